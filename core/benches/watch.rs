@@ -7,12 +7,11 @@ use std::collections::VecDeque;
 use std::time::Instant;
 
 use prost::Message;
-use quorate_core::actors::Watching;
 use quorate_core::api::Subject;
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::store::{Record, Revision, Store, Written};
 use quorate_core::types::Ticks;
-use quorate_core::watch::{Hub, Settings, StreamId, WatchInput};
+use quorate_core::watch::{Hub, Settings, StreamId, WatchInput, Watching};
 use quorate_testkit::watch::harness::{SETTINGS, watch};
 
 const ROOMY: Settings =

@@ -1,6 +1,6 @@
 //! One entry of the replicated log (Raft §5.3), and groups of consecutive ones.
 //!
-//! Not here: the log of a node (`raft/log.rs`), on its disk (`wal/`).
+//! Not here: the log of a node (`raft/src/log.rs`), on its disk (`wal/`).
 
 use alloc::vec::Vec;
 use core::fmt;

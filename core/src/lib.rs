@@ -32,7 +32,6 @@
 
 extern crate alloc;
 
-pub mod actors;
 pub mod api;
 mod compat;
 #[doc(hidden)] // Public for the fuzz tests, which forge checksums.
@@ -62,3 +61,6 @@ pub mod types;
 pub mod version;
 pub mod wal;
 pub mod watch;
+
+#[allow(deprecated)]
+pub use compat::actors;

@@ -237,13 +237,13 @@ impl Member {
                 self.versions.learn(&facts);
                 self.leases.learn(facts);
             }
-            Input::Stored(index) => self.raft.stored(index),
-            Input::Captured { outgoing, chunk } => self.raft.captured(outgoing, chunk),
-            Input::Kept { incoming, kept } => self.raft.kept(incoming, kept),
-            Input::Installed(snapshot) => self.raft.installed(snapshot),
-            Input::CutOff(member) => self.raft.cut_off(member),
+            Input::Stored(index) => self.raft.checkpointed(index),
+            Input::Captured { outgoing, chunk } => self.raft.chunk_read(outgoing, chunk),
+            Input::Kept { incoming, kept } => self.raft.chunk_written(incoming, kept),
+            Input::Installed(snapshot) => self.raft.snapshot_installed(snapshot),
+            Input::CutOff(member) => self.raft.report_unreachable(member),
             Input::Runs(member, release) => {
-                self.raft.may_ask(member, release.is_some());
+                self.raft.allow_recovery_source(member, release.is_some());
                 self.versions.note(member, release);
             }
         }
@@ -266,7 +266,7 @@ impl Member {
             self.process_leases();
             self.steer_membership();
             self.raft.flush(out);
-            let confirmed = self.raft.take_confirmed();
+            let confirmed = self.raft.confirmed_reads();
             let round_is_due = !confirmed.is_empty() && self.raft.has_readers();
             for (reader, index) in confirmed {
                 match reader {
@@ -277,7 +277,7 @@ impl Member {
             }
             let again = self.learn_of_handed(&out[first..]);
             let more = again || round_is_due || self.reads.wants_to_ask() || self.has_lease_work();
-            if !more || self.raft.leader().is_none() {
+            if !more || self.raft.leader_id().is_none() {
                 break;
             }
         }
@@ -295,7 +295,7 @@ impl Member {
     /// Who counts in quorums, by this member's log.
     #[must_use]
     pub fn configuration(&self) -> &Configuration {
-        self.raft.configuration()
+        self.raft.membership()
     }
 
     /// The state that invariants and metrics read.
@@ -327,7 +327,7 @@ impl Member {
     /// facts leads to no output, and a driver may hand it in with the next input.
     #[must_use]
     pub fn awaits_store(&self) -> bool {
-        self.raft.awaits_store() || self.reads.await_store() || self.leases_await_store()
+        self.raft.is_waiting_for_apply() || self.reads.await_store() || self.leases_await_store()
     }
 
     fn on_tick(&mut self, ticks: Ticks) {
@@ -367,7 +367,7 @@ impl Member {
                 self.on_tell_leases(index, &answers);
             }
             Message::TellLeases { .. } => {}
-            message => self.raft.receive(Envelope { message, ..envelope }),
+            message => self.raft.step(Envelope { message, ..envelope }),
         }
     }
 
@@ -402,9 +402,9 @@ impl Member {
 
     /// Whether this leader has applied all of earlier terms, and an entry that it has written, unless that was replaced.
     fn has_applied_all_until(&self, written: LogId) -> bool {
-        let applied = self.raft.applied_index();
-        let is_under_way = written.index > applied && self.raft.log().holds(written);
-        !is_under_way && self.raft.own_entry().is_some_and(|own| applied >= own)
+        let applied = self.raft.last_applied();
+        let is_under_way = written.index > applied && self.raft.node().log().contains(written);
+        !is_under_way && self.raft.noop_index().is_some_and(|own| applied >= own)
     }
 
     /// KV-35. A member still publishes its name: it is not ready before, and its store may lag for as long as others write.
@@ -414,23 +414,23 @@ impl Member {
     }
 
     fn is_overloaded(&self) -> bool {
-        let log = self.raft.log();
-        log.committed().0.saturating_sub(self.raft.applied_index().0) > MAX_UNAPPLIED
-            || self.raft.is_store_far_behind()
-            || log.uncommitted_bytes() > MAX_UNCOMMITTED_BYTES
+        let log = self.raft.node().log();
+        log.commit_index().0.saturating_sub(self.raft.last_applied().0) > MAX_UNAPPLIED
+            || self.raft.is_backlogged()
+            || log.bytes_between(log.commit_index(), log.last().index) > MAX_UNCOMMITTED_BYTES
             || self.pending.bytes() > MAX_UNCOMMITTED_BYTES
     }
 
     /// Reads that wait for a read index from the former leader fail (semantics KV-21).
     fn notice_leader(&mut self) {
-        let led_by = (self.raft.term(), self.raft.leader());
+        let led_by = (self.raft.current_term(), self.raft.leader_id());
         if led_by == self.led_by {
             return;
         }
         self.led_by = led_by;
         self.changes += 1;
-        if self.raft.leads() {
-            self.admission.lead(self.raft.term());
+        if self.raft.is_leader() {
+            self.admission.lead(self.raft.current_term());
         }
         self.leases.leader_changed();
         for n in self.reads.leader_changed() {
@@ -442,17 +442,17 @@ impl Member {
     }
 
     fn ask(&mut self) {
-        let Some(leader) = self.raft.leader() else { return };
+        let Some(leader) = self.raft.leader_id() else { return };
         let Some(round) = self.reads.ask(self.now) else { return };
         if leader == self.raft.id() {
             self.raft.read_index(Reader::Own { round });
         } else {
-            self.raft.send(leader, Message::AskReadIndex { boot: self.boot, round });
+            self.raft.send_custom(leader, Message::AskReadIndex { boot: self.boot, round });
         }
     }
 
     fn release_reads(&mut self, out: &mut Vec<Output>) {
-        for n in self.reads.readable(self.raft.applied_index()) {
+        for n in self.reads.readable(self.raft.last_applied()) {
             if self.pending.remove(n).is_some() {
                 out.push(Output::Readable(self.id(n)));
             }
@@ -467,7 +467,7 @@ impl Member {
         }
         self.unsent.remove(&n);
         let why = if self.leases.forget(n) {
-            self.raft.leader().map_or(Unavailable::NoLeader, |_| Unavailable::Timeout) // LE-10
+            self.raft.leader_id().map_or(Unavailable::NoLeader, |_| Unavailable::Timeout) // LE-10
         } else if self.moves.forget(n) {
             Unavailable::HandoverTimeout
         } else if !pending.is_read && pending.proposed.is_none() {

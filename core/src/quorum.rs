@@ -6,10 +6,12 @@ use core::fmt;
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_raft::Quorum;
-pub use quorate_raft::{majority, majority_value as agreed};
+pub use quorate_raft::{majority, majority_value};
 
 use crate::api::wire::command::Action;
 use crate::api::wire::{Command, Voters};
+#[allow(deprecated)]
+pub use crate::compat::agreed;
 use crate::types::NodeId;
 
 /// Who counts in quorums.

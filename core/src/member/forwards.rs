@@ -36,10 +36,10 @@ impl Member {
         let Some(id) = genuine else { return };
         if !self.leads_term(term) {
             if self.admission.never_admitted(term, id) {
-                self.raft.send(from, Message::Returned { term, command });
+                self.raft.send_custom(from, Message::Returned { term, command });
             }
         } else if !self.is_overloaded() && is_sound(&command) && self.admission.admit(term, id) {
-            if self.raft.is_handing_over() {
+            if self.raft.is_transferring() {
                 self.held.push_back((from, term, command));
             } else {
                 self.append(command);
@@ -49,7 +49,7 @@ impl Member {
 
     /// Whether this member leads that term. Once it does not, it never will again.
     fn leads_term(&self, term: Term) -> bool {
-        self.raft.leads() && self.raft.term() == term
+        self.raft.is_leader() && self.raft.current_term() == term
     }
 
     /// M1: a command that the leader returned may be forwarded to the next one. The term in which
@@ -68,14 +68,14 @@ impl Member {
     /// Handles the forwards that were held during a hand-over. If that failed, they are proposed
     /// here; otherwise they are returned, for the next leader.
     pub(super) fn release_held(&mut self) {
-        if self.held.is_empty() || self.raft.is_handing_over() {
+        if self.held.is_empty() || self.raft.is_transferring() {
             return;
         }
         for (from, term, command) in core::mem::take(&mut self.held) {
             if self.leads_term(term) {
                 self.append(command);
             } else {
-                self.raft.send(from, Message::Returned { term, command });
+                self.raft.send_custom(from, Message::Returned { term, command });
             }
         }
     }

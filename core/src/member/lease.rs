@@ -185,13 +185,13 @@ impl Member {
             self.send_lease_requests();
         }
         self.advance_lease_rounds();
-        if self.raft.leads()
+        if self.raft.is_leader()
             && let Some(round) = self.leases.rounds.start(self.now)
         {
             self.raft.read_index(Reader::Leases { round });
         }
         self.send_lease_responses();
-        for (n, life) in self.leases.calls.take_ready(self.raft.applied_index()) {
+        for (n, life) in self.leases.calls.take_ready(self.raft.last_applied()) {
             self.reply_to_lease_client(n, life);
         }
     }
@@ -199,24 +199,24 @@ impl Member {
     /// Whether [`Member::process_leases`] should run again in this flush.
     pub(super) fn has_lease_work(&self) -> bool {
         let rounds = &self.leases.rounds;
-        rounds.should_start() || rounds.has_ready(self.raft.applied_index())
+        rounds.should_start() || rounds.has_ready(self.raft.last_applied())
     }
 
     /// Whether any lease work is waiting for the applied index to advance.
     pub(super) fn leases_await_store(&self) -> bool {
         let Leases { rounds, calls, timers, .. } = &self.leases;
-        let begins = self.raft.leads() && !timers.is_primary(self.raft.term());
+        let begins = self.raft.is_leader() && !timers.is_primary(self.raft.current_term());
         begins || rounds.await_store() || calls.await_store()
     }
 
     fn advance_lease_rounds(&mut self) {
-        if !self.raft.is_handing_over() {
+        if !self.raft.is_transferring() {
             self.leases.rounds.resume();
             if self.leases.timers.is_check_due(self.now) && !self.is_overloaded() {
                 self.check_leases();
             }
         }
-        for batch in self.leases.rounds.take_ready(self.raft.applied_index()) {
+        for batch in self.leases.rounds.take_ready(self.raft.last_applied()) {
             self.handle_lease_batch(batch);
         }
     }
@@ -229,7 +229,7 @@ impl Member {
         boot: u64,
         questions: &[LeaseQuestion],
     ) {
-        if term != self.raft.term() || !self.raft.leads() {
+        if term != self.raft.current_term() || !self.raft.is_leader() {
             return;
         }
         for LeaseQuestion { n, lease, renew } in questions.iter().copied() {
@@ -240,7 +240,7 @@ impl Member {
 
     /// Handles the leader's responses, which reflect its state at applied index `index`.
     pub(super) fn on_tell_leases(&mut self, index: Index, answers: &[LeaseAnswer]) {
-        let applied = self.raft.applied_index();
+        let applied = self.raft.last_applied();
         for LeaseAnswer { n, life } in answers.iter().copied() {
             if self.leases.calls.handle_response(n, life, index, applied) {
                 self.reply_to_lease_client(n, life);
@@ -250,7 +250,7 @@ impl Member {
 
     pub(super) fn retry_lease_requests(&mut self) {
         // The leader's local requests do not cross the network, so they cannot be lost.
-        if !self.raft.leads() {
+        if !self.raft.is_leader() {
             self.leases.calls.retry_overdue(self.now);
         }
     }
@@ -279,7 +279,8 @@ impl Member {
 
     /// Counts an expiry, unless it was applied before promotion and so came from an earlier leader.
     fn count_expiry(&mut self, fact: &Fact) {
-        if matches!(fact, Fact::LeaseExpired(_)) && self.leases.timers.is_primary(self.raft.term())
+        if matches!(fact, Fact::LeaseExpired(_))
+            && self.leases.timers.is_primary(self.raft.current_term())
         {
             self.leases.counts.expired += 1;
         }
@@ -287,9 +288,9 @@ impl Member {
 
     /// Makes the leader primary once it has applied all entries of earlier terms (N1).
     fn maybe_promote(&mut self) {
-        let term = self.raft.term();
-        let Some(own) = self.raft.own_entry() else { return };
-        if self.raft.applied_index() >= own && !self.leases.timers.is_primary(term) {
+        let term = self.raft.current_term();
+        let Some(own) = self.raft.noop_index() else { return };
+        if self.raft.last_applied() >= own && !self.leases.timers.is_primary(term) {
             self.leases.timers.promote(term, self.now, self.leases.election_timeout);
         }
     }
@@ -303,14 +304,14 @@ impl Member {
     }
 
     fn send_lease_requests(&mut self) {
-        let Some(leader) = self.raft.leader() else { return };
+        let Some(leader) = self.raft.leader_id() else { return };
         let questions = self.leases.calls.take_unsent(self.now);
         if leader != self.raft.id() {
             if questions.is_empty() {
                 return; // All of the requests have timed out.
             }
             let boot = self.boot;
-            return self.raft.send(leader, Message::AskLeases { boot, questions });
+            return self.raft.send_custom(leader, Message::AskLeases { boot, questions });
         }
         for LeaseQuestion { n, lease, renew } in questions {
             self.leases.rounds.call(Call::new(Caller::Local(n), lease, renew, self.now));
@@ -319,7 +320,7 @@ impl Member {
 
     /// Serves a batch whose round is confirmed and whose read index is applied.
     fn handle_lease_batch(&mut self, mut batch: Batch) {
-        if self.raft.is_handing_over() {
+        if self.raft.is_transferring() {
             // A leadership transfer blocks proposals, so postpone only the work that needs an
             // entry. Other renewals must proceed: if the transfer fails, no new leader extends
             // their leases.
@@ -376,7 +377,7 @@ impl Member {
     fn respond(&mut self, caller: Caller, life: Option<LeaseLife>) {
         match caller {
             Caller::Local(n) => {
-                let applied = self.raft.applied_index();
+                let applied = self.raft.last_applied();
                 if self.leases.calls.handle_response(n, life, applied, applied) {
                     self.reply_to_lease_client(n, life);
                 }
@@ -389,10 +390,10 @@ impl Member {
     }
 
     fn send_lease_responses(&mut self) {
-        let index = self.raft.applied_index();
+        let index = self.raft.last_applied();
         while let Some(((node, boot), answers)) = self.leases.answers.pop_first() {
             for answers in answers.chunks(RESPONSES_PER_MESSAGE).map(<[_]>::to_vec) {
-                self.raft.send(node, Message::TellLeases { boot, index, answers });
+                self.raft.send_custom(node, Message::TellLeases { boot, index, answers });
             }
         }
     }

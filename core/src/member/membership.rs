@@ -156,16 +156,17 @@ impl Member {
 
     fn list_members(&mut self) {
         let Membership { listed, farewells, .. } = &self.membership;
-        self.raft.list_members(listed.keys().chain(farewells.keys()).copied().collect());
+        self.raft.set_members(listed.keys().chain(farewells.keys()).copied().collect());
     }
 
     /// Takes the next step towards the voters that the list asks for, if one is due (G1).
     pub(super) fn steer_membership(&mut self) {
-        let may = self.raft.may_reconfigure() && self.has_applied_all_until(self.membership.asked);
+        let may =
+            self.raft.can_change_membership() && self.has_applied_all_until(self.membership.asked);
         if !self.membership.is_open || !may {
             return;
         }
-        let present = self.raft.configuration();
+        let present = self.raft.membership();
         if !present.counts(self.raft.id()) {
             // It had to win because the others lacked this very configuration.
             return self.leave_to(&present.voters.clone());
@@ -218,8 +219,8 @@ impl Member {
         }
         self.membership.next_handover = Ticks(self.now.0 + 2 * self.election.0);
         let may = |node| successors.contains(&node) && self.raft.is_voter(node);
-        if let Some(target) = self.raft.transfer_target(may) {
-            self.raft.hand_over(target);
+        if let Some(target) = self.raft.best_successor(may) {
+            self.raft.transfer_leadership(target);
         }
     }
 

@@ -29,16 +29,16 @@ impl Member {
     /// Only a leader can hand over. A member that does not lead has resigned already.
     pub(super) fn on_move(&mut self, n: u64, goal: Goal) {
         let target = match goal {
-            Goal::To(_) if !self.raft.leads() => Err(Unavailable::NotLeader),
+            Goal::To(_) if !self.raft.is_leader() => Err(Unavailable::NotLeader),
             Goal::To(target) if !self.raft.is_voter(target) => Err(Unavailable::BadTransferee),
             Goal::To(target) => Ok(target),
-            Goal::Away if !self.raft.leads() => Ok(self.raft.id()),
-            Goal::Away if self.raft.is_alone() => Ok(self.raft.id()),
+            Goal::Away if !self.raft.is_leader() => Ok(self.raft.id()),
+            Goal::Away if self.raft.is_only_voter() => Ok(self.raft.id()),
             Goal::Away => {
                 let is_voter = |node| self.raft.is_voter(node);
                 let has_space = |node| is_voter(node) && !self.disks.is_full(node);
-                let target = self.raft.transfer_target(has_space);
-                target.or_else(|| self.raft.transfer_target(is_voter)).ok_or(Unavailable::Unhealthy)
+                let target = self.raft.best_successor(has_space);
+                target.or_else(|| self.raft.best_successor(is_voter)).ok_or(Unavailable::Unhealthy)
             }
         };
         match target {
@@ -47,7 +47,7 @@ impl Member {
                 self.replies.push(Output::Moved(self.id(n)));
             }
             Ok(target) => {
-                self.raft.hand_over(target);
+                self.raft.transfer_leadership(target);
                 self.moves.wait(n, goal);
             }
             Err(why) => {
@@ -59,7 +59,7 @@ impl Member {
 
     /// Answers the requests whose goal is reached.
     pub(super) fn answer_moves(&mut self) {
-        for n in self.moves.fulfilled(self.raft.id(), self.raft.leader()) {
+        for n in self.moves.fulfilled(self.raft.id(), self.raft.leader_id()) {
             self.pending.remove(n);
             self.replies.push(Output::Moved(self.id(n)));
         }

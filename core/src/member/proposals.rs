@@ -105,24 +105,24 @@ impl Pending {
 impl Member {
     /// Proposes what waits, if there is a leader that takes it.
     pub(super) fn send_unsent(&mut self) {
-        let term = self.raft.term();
-        let waits = self.raft.is_handing_over() || term <= self.ended_term;
-        let Some(leader) = self.raft.leader().filter(|_| !waits) else { return };
+        let term = self.raft.current_term();
+        let waits = self.raft.is_transferring() || term <= self.ended_term;
+        let Some(leader) = self.raft.leader_id().filter(|_| !waits) else { return };
         while let Some((n, command)) = self.unsent.pop_first() {
             let Some(pending) = self.pending.get_mut(n) else { continue };
             pending.propose(term, command.clone(), self.now);
             if leader == self.raft.id() {
                 self.append(command);
             } else {
-                self.raft.send(leader, Message::Forward { command });
+                self.raft.send_custom(leader, Message::Forward { command });
             }
         }
     }
 
     /// Sends again what the leader may not have got.
     pub(super) fn forward_again(&mut self) {
-        let (now, term) = (self.now, self.raft.term());
-        let Some(leader) = self.raft.leader().filter(|leader| *leader != self.raft.id()) else {
+        let (now, term) = (self.now, self.raft.current_term());
+        let Some(leader) = self.raft.leader_id().filter(|leader| *leader != self.raft.id()) else {
             return;
         };
         if now < self.repetitions.next_look {
@@ -133,7 +133,7 @@ impl Member {
         *room = (*room + REPEATED).min(MOST_REPEATED);
         for (_, pending) in self.pending.iter_mut().filter(|(_, it)| it.proposed == Some(term)) {
             if let Some(command) = pending.repeat(now, room) {
-                self.raft.send(leader, Message::Forward { command });
+                self.raft.send_custom(leader, Message::Forward { command });
             }
         }
     }

@@ -72,7 +72,7 @@ impl Member {
         }
         self.versions.next_look = Ticks(self.now.0 + INTERVAL.0);
         let knows_version = self.has_applied_all_until(self.versions.asked);
-        if !knows_version || !self.raft.may_reconfigure() {
+        if !knows_version || !self.raft.can_change_membership() {
             return;
         }
         let heard: BTreeSet<NodeId> = self.raft.answering().collect();
@@ -81,7 +81,7 @@ impl Member {
         let changes = |running: &Running| cluster.among(*running) != *cluster;
         if let Some(running) = running.filter(changes) {
             self.propose_own(Action::Running(running.into()));
-            self.versions.asked = self.raft.log().last();
+            self.versions.asked = self.raft.node().log().last();
         }
     }
 }

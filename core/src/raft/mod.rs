@@ -7,11 +7,11 @@
 macro_rules! forward {
     (@target $this:ident ($($path:tt)+)) => { $this $($path)+ };
     ($receiver:ty, $owner:ident, $path:tt:
-        $($name:ident($($arg:ident: $type:ty),*) $(-> $result:ty)? = $target:ident;)+
+        $($name:ident($($arg:ident: $type:ty),*) $(-> $result:ty)?;)+
     ) => {$(
-        #[doc = concat!("See [`quorate_raft::", stringify!($owner), "::", stringify!($target), "`].")]
+        #[doc = concat!("See [`quorate_raft::", stringify!($owner), "::", stringify!($name), "`].")]
         pub fn $name(self: $receiver, $($arg: $type),*) $(-> $result)? {
-            forward!(@target self $path).$target($($arg),*)
+            forward!(@target self $path).$name($($arg),*)
         }
     )+};
 }
@@ -19,7 +19,6 @@ macro_rules! forward {
 mod codec;
 mod convert;
 mod interface;
-mod log;
 mod message;
 
 use alloc::collections::BTreeSet;
@@ -28,12 +27,12 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use quorate_raft::{ChunkOutcome, InitialState, Limits, ReadId};
 pub use quorate_raft::{Progress, RoleKind};
-use ref_cast::RefCast;
 
 pub use self::codec::{CodecError, MAX_CHUNK_BYTES};
 pub use self::interface::{Bounds, Config, Output, Start, View};
-pub use self::log::Log;
 pub use self::message::{Envelope, LeaseAnswer, LeaseQuestion, Message};
+#[allow(deprecated)]
+pub use crate::compat::raft::Log;
 pub use crate::entry::Entry;
 use crate::quorum::Configuration;
 use crate::snap::{Chunk, IncomingId, Kept, OutgoingId};
@@ -117,43 +116,43 @@ impl Raft {
     }
 
     forward! { &mut Self, Raft, (.0):
-        tick(elapsed: Ticks) = tick;
-        send(to: NodeId, message: Message) = send_custom;
-        applied(index: Index) = applied;
-        apply_progressed() = apply_progressed;
-        stored(index: Index) = checkpointed;
-        captured(id: OutgoingId, chunk: Chunk) = chunk_read;
-        installed(snapshot: LogId) = snapshot_installed;
-        may_ask(node: NodeId, allowed: bool) = allow_recovery_source;
-        list_members(members: BTreeSet<NodeId>) = set_members;
-        hand_over(target: NodeId) = transfer_leadership;
-        cut_off(node: NodeId) = report_unreachable;
-        report_down(node: NodeId) = report_down;
-        report_alive(node: NodeId) = report_alive;
-        pause_appends(paused: bool) = pause_appends;
-        retry_snapshot(node: NodeId) = retry_snapshot;
+        tick(elapsed: Ticks);
+        send_custom(to: NodeId, message: Message);
+        applied(index: Index);
+        apply_progressed();
+        checkpointed(index: Index);
+        chunk_read(id: OutgoingId, chunk: Chunk);
+        snapshot_installed(snapshot: LogId);
+        allow_recovery_source(node: NodeId, allowed: bool);
+        set_members(members: BTreeSet<NodeId>);
+        transfer_leadership(target: NodeId);
+        report_unreachable(node: NodeId);
+        report_down(node: NodeId);
+        report_alive(node: NodeId);
+        pause_appends(paused: bool);
+        retry_snapshot(node: NodeId);
     }
 
     forward! { &Self, Raft, (.0):
-        node() -> &Node = node;
-        awaits_store() -> bool = is_waiting_for_apply;
-        is_store_far_behind() -> bool = is_backlogged;
-        lacks_store() -> bool = is_recovering;
+        node() -> &Node;
+        is_waiting_for_apply() -> bool;
+        is_backlogged() -> bool;
+        is_recovering() -> bool;
     }
 
     forward! { &Self, Node, (.node()):
-        id() -> NodeId = id;
-        term() -> Term = current_term;
-        leader() -> Option<NodeId> = leader_id;
-        leads() -> bool = is_leader;
-        own_entry() -> Option<Index> = noop_index;
-        applied_index() -> Index = last_applied;
-        configuration() -> &Configuration = membership;
-        is_alone() -> bool = is_only_voter;
-        may_reconfigure() -> bool = can_change_membership;
-        has_caught_up(node: NodeId) -> bool = has_caught_up;
-        is_handing_over() -> bool = is_transferring;
-        transfer_target(eligible: impl Fn(NodeId) -> bool) -> Option<NodeId> = best_successor;
+        id() -> NodeId;
+        current_term() -> Term;
+        leader_id() -> Option<NodeId>;
+        is_leader() -> bool;
+        noop_index() -> Option<Index>;
+        last_applied() -> Index;
+        membership() -> &Configuration;
+        is_only_voter() -> bool;
+        can_change_membership() -> bool;
+        has_caught_up(node: NodeId) -> bool;
+        is_transferring() -> bool;
+        best_successor(eligible: impl Fn(NodeId) -> bool) -> Option<NodeId>;
     }
 
     /// Whether a message is from another node to this one. Others must be dropped; they arrive when
@@ -164,7 +163,7 @@ impl Raft {
     }
 
     /// Handles a message that passed [`Self::is_for_us`].
-    pub fn receive(&mut self, envelope: Envelope) {
+    pub fn step(&mut self, envelope: Envelope) {
         let Envelope { from, to, term, message } = envelope;
         self.0.step(quorate_raft::Envelope { from, to, term, message: convert::to_raft(message) });
     }
@@ -180,7 +179,7 @@ impl Raft {
     }
 
     /// Reports the result of storing a snapshot chunk.
-    pub fn kept(&mut self, id: IncomingId, kept: Kept) {
+    pub fn chunk_written(&mut self, id: IncomingId, kept: Kept) {
         let outcome = match kept {
             Kept::Part(offset) => ChunkOutcome::Partial(offset),
             Kept::Whole(configuration) => ChunkOutcome::Complete(configuration),
@@ -201,16 +200,21 @@ impl Raft {
             Reader::Leases { round } => (LEASE_READS, round),
             Reader::Peer { peer: from, boot, round } => {
                 let message = Message::AskReadIndex { boot, round };
-                return self.receive(Envelope { from, to: self.id(), term: self.term(), message });
+                return self.step(Envelope {
+                    from,
+                    to: self.id(),
+                    term: self.current_term(),
+                    message,
+                });
             }
         };
-        if self.leads() {
+        if self.is_leader() {
             self.0.read_index(ReadId { session, sequence });
         }
     }
 
     /// Returns the newly confirmed reads, each with the index to apply before serving it.
-    pub fn take_confirmed(&mut self) -> Vec<(Reader, Index)> {
+    pub fn confirmed_reads(&mut self) -> Vec<(Reader, Index)> {
         let reader = |ReadId { session, sequence: round }| {
             if session == LEASE_READS { Reader::Leases { round } } else { Reader::Own { round } }
         };
@@ -223,16 +227,10 @@ impl Raft {
         self.node().pending_reads() > 0
     }
 
-    /// Returns the log.
-    #[must_use]
-    pub fn log(&self) -> &Log {
-        Log::ref_cast(self.node().log())
-    }
-
     /// Whether `node` is a voter.
     #[must_use]
     pub fn is_voter(&self, node: NodeId) -> bool {
-        self.configuration().counts(node)
+        self.membership().counts(node)
     }
 
     /// Returns a leader's active followers, and this node.
@@ -248,7 +246,7 @@ impl Raft {
 
     /// Returns the followers that have 90% of the log: etcd's rule for promoting a learner (CL-9).
     pub fn in_step(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let last = self.log().last().index.0;
+        let last = self.node().log().last().index.0;
         self.followers(move |it| it.match_index().0 >= last - last / 10)
     }
 
@@ -263,7 +261,7 @@ impl Raft {
             ("messages that wait for a write", pending.held_messages),
             ("appends that wait for the store", pending.deferred_appends),
             ("reads that wait for a quorum", self.node().pending_reads()),
-            ("changes of leader", self.is_handing_over().into()),
+            ("changes of leader", self.is_transferring().into()),
             ("outgoing snapshots", pending.outgoing_snapshots),
             ("incoming snapshots", pending.incoming_snapshots),
         ]

@@ -68,22 +68,6 @@ pub enum Fact {
     Version(ClusterVersion),
 }
 
-impl Fact {
-    /// Whether a lease ended.
-    #[must_use]
-    pub const fn ends_lease(&self) -> bool {
-        match self {
-            Self::LeaseRevoked(_) | Self::LeaseExpired(_) => true,
-            Self::Restored
-            | Self::LeaseGranted(..)
-            | Self::LeaseRemaining(..)
-            | Self::MemberListed(..)
-            | Self::MemberRemoved(_)
-            | Self::Version(_) => false,
-        }
-    }
-}
-
 /// The result of a command: an answer or a refusal.
 pub(super) type Outcome = Result<Response, Refusal>;
 

@@ -51,7 +51,7 @@ pub struct AppliedStep {
     /// Their effects.
     pub effects: Effects,
     /// Whether some event lacks its previous value. Watchers must then read these events from the
-    /// store instead, so [close](crate::actors::Backlog::close) their backlog.
+    /// store instead, so [close](crate::watch::Backlog::close) their backlog.
     pub lacks_previous: bool,
     /// The key-values that responses omit, with [`Applier::inline_bytes`].
     pub omitted_pairs: Vec<(RequestId, OmittedPairs)>,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::actors::{Attempt, LogIns, Source};
+use quorate_core::limits::{Attempt, LogIns, Source};
 use quorate_core::random::Random;
 use quorate_core::types::Ticks;
 

@@ -2,7 +2,7 @@
 //!
 //! There is one revision for each tick, so a revision tells its age.
 
-use quorate_core::actors::{AutoCompaction, CompactionInput, CompactionStep, Retention};
+use quorate_core::maintenance::{AutoCompaction, CompactionInput, CompactionStep, Retention};
 use quorate_core::random::Random;
 use quorate_core::types::Ticks;
 

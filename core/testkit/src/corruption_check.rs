@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::actors::{
+use quorate_core::maintenance::{
     Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
 };
 use quorate_core::random::Random;

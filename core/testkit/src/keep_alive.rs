@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::actors::{KeepAliveLimits, KeepAlives, KeptAlive};
 use quorate_core::random::Random;
+use quorate_core::router::{KeepAliveLimits, KeepAlives, KeptAlive};
 use quorate_core::types::{LeaseId, LeaseLife, Seconds};
 
 const LIMITS: KeepAliveLimits = KeepAliveLimits { asked: 2, leases: 4 };

@@ -1,6 +1,6 @@
 //! Large requests that come and go in any order, beside a queue that says who may be read.
 
-use quorate_core::actors::{Receiving, Room, Ticket};
+use quorate_core::limits::{Receiving, Room, Ticket};
 use quorate_core::random::Random;
 use quorate_core::types::Ticks;
 

@@ -1,7 +1,6 @@
 //! A member right after its cluster was founded, with its log and its store.
 
 use bytes::Bytes;
-use quorate_core::actors;
 use quorate_core::api::etcdserverpb::Member as Listed;
 use quorate_core::entry::Group;
 use quorate_core::member::{Config, FORWARDS, Input, Member, Output};
@@ -131,7 +130,7 @@ pub fn founded(voters: u64) -> (Member, Wal, Store) {
         panic!("no log")
     };
     let store = Store::new();
-    let member = actors::start(config, &mut recovered, &store, None).unwrap();
+    let member = quorate_core::startup::start(config, &mut recovered, &store, None).unwrap();
     (member, recovered.wal, store)
 }
 

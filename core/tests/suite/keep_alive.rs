@@ -1,6 +1,6 @@
 //! Lease keep-alive streams.
 
-use quorate_core::actors::{KeepAlives, KeptAlive};
+use quorate_core::router::{KeepAlives, KeptAlive};
 use quorate_core::types::LeaseId;
 use quorate_testkit::keep_alive::{stream, world};
 

@@ -1,6 +1,6 @@
 //! The queue of authentication requests.
 
-use quorate_core::actors::{Attempt, Crowded, LogIns, Source};
+use quorate_core::limits::{Attempt, Crowded, LogIns, Source};
 use quorate_core::types::Ticks;
 use quorate_testkit::authentication::{A, arrive, world};
 

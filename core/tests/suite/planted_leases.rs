@@ -7,17 +7,19 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{LeaseCheckpoint, LeaseRemaining};
 use quorate_core::planted::Bug;
 use quorate_core::store::{Loader, Store};
-use quorate_core::types::{LeaseId, NodeId};
+use quorate_core::types::LeaseId;
 use quorate_testkit::store::harness::{Disk, Node, load_with, put};
 
 /// A store of a member, loaded from a disk, with a bug in it.
-fn loaded(disk: &Disk, planted: Option<Bug>, member: u64) -> Store {
-    load_with(Loader::with_planted(planted, NodeId(member)), disk).unwrap()
+fn loaded(disk: &Disk) -> Store {
+    load_with(Loader::new(), disk).unwrap()
 }
 
 fn node(planted: Option<Bug>, member: u64) -> Node {
     Bug::activate(planted);
-    Node { store: Store::with_planted(planted, NodeId(member)), ..Node::new() }
+    let mut store = Store::new();
+    store.set_member(member); // `lease.bugs` adds this method.
+    Node { store, ..Node::new() }
 }
 
 fn grant(node: &mut Node, id: i64) {
@@ -53,7 +55,7 @@ fn forgotten_negative_leases_make_members_differ() {
         grant(&mut node, -1);
         put_with(&mut node, "a", -1);
         node.flush();
-        node.store = loaded(&node.disk, planted, 1);
+        node.store = loaded(&node.disk);
         revoke(&mut node, -1);
         (node.store.keys(), node.store.state_hash())
     };
@@ -87,7 +89,7 @@ fn a_checkpoint_that_is_not_stored_is_gone_after_a_restart() {
         let span = |store: &Store| store.leases().find(|(id, _)| *id == LeaseId(1)).unwrap().1;
         let before = span(&node.store).remaining;
         assert!(before.is_some());
-        span(&loaded(&node.disk, planted, 1)).remaining == before
+        span(&loaded(&node.disk)).remaining == before
     };
     assert!(remaining(None));
     assert!(!remaining(Some(Bug::CheckpointNotStored)));

@@ -1,6 +1,6 @@
 //! Majorities, against a table and against what they are meant to be.
 
-use quorate_core::quorum::{agreed, majority};
+use quorate_core::quorum::{majority, majority_value};
 
 #[test]
 fn a_majority_is_more_than_half() {
@@ -39,7 +39,7 @@ fn agreed_is_what_a_majority_reaches() {
         (&[1, 9, 1, 9, 1], 1),
     ];
     for (values, expected) in table {
-        assert_eq!(agreed(&mut values.to_vec()), expected, "{values:?}");
+        assert_eq!(majority_value(&mut values.to_vec()), expected, "{values:?}");
     }
 }
 
@@ -53,7 +53,7 @@ fn agreed_is_right_for_every_small_cluster() {
                 (0..voters).map(|voter| case / VALUES.pow(voter) % VALUES).collect();
             let reached = |value| values.iter().filter(|other| **other >= value).count();
             let expected = (0..VALUES).rev().find(|v| reached(*v) >= majority(values.len()));
-            assert_eq!(Some(agreed(&mut values.clone())), expected, "{values:?}");
+            assert_eq!(Some(majority_value(&mut values.clone())), expected, "{values:?}");
         }
     }
 }
@@ -61,5 +61,5 @@ fn agreed_is_right_for_every_small_cluster() {
 #[test]
 #[should_panic(expected = "without voters")]
 fn nobody_agrees_on_nothing() {
-    let _ = agreed::<u64>(&mut []);
+    let _ = majority_value::<u64>(&mut []);
 }

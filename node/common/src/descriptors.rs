@@ -5,7 +5,7 @@
 //!
 //! Not here: how they are divided between the member and those who connect (core's `Shares`).
 
-use quorate_core::actors::Shares;
+use quorate_core::limits::Shares;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::platform;

@@ -1,7 +1,7 @@
 //! Changes that nobody has to read again, since somebody has found out why they change nothing.
 //!
 //! ```text
-//!   core/src/raft/log.rs
+//!   core/raft/src/log.rs
 //!   -        if index < self.first {       as the report prints it
 //!   +        if index <= self.first {
 //!   The first entry is .. (the reason, until an empty line)

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use quorate_core::actors::{self, Connections, Consensus, Inbox};
-use quorate_core::member::{Config, Input};
+use quorate_core::limits::Connections;
+use quorate_core::member::{Config, Consensus, Inbox, Input};
 use quorate_core::raft::Bounds;
 use quorate_core::request::RequestLimits;
 use quorate_core::router::{Limits, Waiters};
@@ -171,7 +171,7 @@ fn assemble(
     let removed = store.removed();
     let mut held = Held::default();
     held.synced(removed);
-    let consensus = actors::start(config, &mut recovered, &store, others)?;
+    let consensus = quorate_core::startup::start(config, &mut recovered, &store, others)?;
     let consensus = consensus.with_bounds(bounds(cluster)).with_lease_step(NonZeroUsize::MIN);
     let limits = Limits {
         lease_floor,

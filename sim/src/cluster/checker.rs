@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use quorate_core::actors::{CompactionInput, CompactionStep, Dispatch, Round};
 use quorate_core::api::etcdserverpb::{Compare, RangeRequest, WatchResponse};
 use quorate_core::api::wire::Command;
 use quorate_core::api::{Credentials, Failure, Login, Refusal};
-use quorate_core::member::Input;
+use quorate_core::maintenance::{CompactionInput, CompactionStep};
+use quorate_core::member::{Input, Round};
 use quorate_core::raft::{Entry, Envelope};
 use quorate_core::request::{Answer, Request as Question};
 use quorate_core::router::Request;
@@ -16,7 +16,7 @@ use quorate_core::startup::{Incarnation, Roster};
 use quorate_core::store::Effects;
 use quorate_core::types::RequestId;
 use quorate_core::wal::{FileOp, Recovered, Write};
-use quorate_core::watch::WatchInput;
+use quorate_core::watch::{Dispatch, WatchInput};
 
 use super::Cluster;
 use super::backups::Content;

@@ -2,9 +2,9 @@
 //! client.
 
 use quorate_checks::history::{self, ClientId, OpNumber, Operation, Outcome};
-use quorate_core::actors::{AutoCompaction, CompactionInput, CompactionStep, Retention};
 use quorate_core::api::etcdserverpb::CompactionRequest;
 use quorate_core::api::{Failure, Refusal};
+use quorate_core::maintenance::{AutoCompaction, CompactionInput, CompactionStep, Retention};
 use quorate_core::raft::RoleKind;
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::types::Ticks;

@@ -4,8 +4,8 @@
 //! After a pause it handles the waiting messages first and the elapsed time last, as the server
 //! does.
 
-use quorate_core::actors::{Load, Round};
-use quorate_core::member::Input;
+use quorate_core::limits::Load;
+use quorate_core::member::{Input, Round};
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::{Envelope, Message, View};
 use quorate_core::request::Request;

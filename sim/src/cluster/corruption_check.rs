@@ -2,7 +2,7 @@
 //!
 //! Its messages are subject to partitions. No fault corrupts a keyspace, so any mismatch is a bug.
 
-use quorate_core::actors::{
+use quorate_core::maintenance::{
     Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
 };
 use quorate_core::store::{HashStep, KvHash};

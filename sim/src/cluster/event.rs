@@ -1,6 +1,6 @@
 //! The events of a run, and where each of them happens.
 
-use quorate_core::actors::Attempt;
+use quorate_core::limits::Attempt;
 use quorate_core::store::KvHash;
 
 use super::admission::{JoinAnswer, JoinQuestion};

@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use quorate_core::actors::{AutoCompaction, Comparison, Connections, Consensus, Inbox, KeepAlives};
+use quorate_core::limits::Connections;
+use quorate_core::maintenance::{AutoCompaction, Comparison};
+use quorate_core::member::{Consensus, Inbox};
 use quorate_core::raft::{Entry, RoleKind, View};
-use quorate_core::router::{Limits, Route, Waiters};
+use quorate_core::router::{KeepAlives, Limits, Route, Waiters};
 use quorate_core::startup::{Admission, Started};
 use quorate_core::store::{Applier, Batch, Held, Image, Revision, Store};
 use quorate_core::tokens::Tokens;

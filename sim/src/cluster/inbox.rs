@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::actors::{Gathering, Urgency};
-use quorate_core::member::Input;
+use quorate_core::member::{Gathering, Input, Urgency};
 use quorate_core::wal::Write;
 
 use crate::base::time::{MILLI, Micros};

@@ -3,10 +3,11 @@
 //!
 //! Each boot has a different URL, so that an earlier publication cannot pass for the current one.
 
-use quorate_core::actors::{
-    CompactionInput, Publish, PublishInput, PublishStep, Resign, ResignInput, ResignStep, Resigned,
-};
 use quorate_core::api::{Failure, Unavailable};
+use quorate_core::maintenance::CompactionInput;
+use quorate_core::member::{
+    Publish, PublishInput, PublishStep, Resign, ResignInput, ResignStep, Resigned,
+};
 use quorate_core::request::Answer;
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::types::Ticks;

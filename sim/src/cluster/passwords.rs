@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::actors::{Attempt, LogIns, Source};
 use quorate_core::api::Unavailable;
+use quorate_core::limits::{Attempt, LogIns, Source};
 use quorate_core::router::Route;
 
 use super::event::Event;

@@ -321,7 +321,7 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
         history.read_snapshot(host.data.snapshot_file(snapshot), ready.revision());
     }
     let Some(running) = host.running() else { return Ok(()) };
-    let (_, told) = quorate_core::actors::install(&mut running.store, ready);
+    let (_, told) = quorate_core::member::install(&mut running.store, ready);
     std::mem::replace(&mut running.history, history).clear();
     running.readers.on_install();
     running.hub.was_store_replaced = true;

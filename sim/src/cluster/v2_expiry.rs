@@ -1,8 +1,8 @@
 //! Drives the expiry of v2 keys at the leader.
 
-use quorate_core::actors::V2Expiry;
 use quorate_core::api::wire::V2Change;
 use quorate_core::api::wire::v2_change::Change;
+use quorate_core::maintenance::V2Expiry;
 use quorate_core::raft::RoleKind;
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::store::{Store, V2Limits};

@@ -7,12 +7,13 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 
 use prost::Message as _;
-use quorate_core::actors::{Backlog, Dispatch, Load, StoreAccess, Watching};
 use quorate_core::api::etcdserverpb::WatchResponse;
+use quorate_core::limits::Load;
 use quorate_core::store::{OmittedPrevious, Store, Values, ValuesRemoved, Written};
 use quorate_core::types::{Term, Ticks};
 use quorate_core::watch::{
-    Audience, Ending, Fetch, Fetched, Hub, Message, Settings, StreamId, WatchInput,
+    Audience, Backlog, Dispatch, Ending, Fetch, Fetched, Hub, Message, Settings, StoreAccess,
+    StreamId, WatchInput, Watching,
 };
 
 use super::checker::Check;

@@ -1,6 +1,6 @@
 //! A run that handles one event at a time.
 
-use quorate_core::actors::Attempt;
+use quorate_core::limits::Attempt;
 use quorate_core::planted::Bug;
 use quorate_core::store::KvHash;
 use ref_cast::RefCast;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::actors::Round;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::member_change::Change;
 use quorate_core::api::wire::{Command, MemberChange};
+use quorate_core::member::Round;
 use quorate_core::quorum::Configuration;
 use quorate_core::store::{Effects, Store};
 use quorate_core::types::NodeId;

@@ -3,8 +3,7 @@
 //! Later entries in its log may be a former leader's. They are usually correct anyway, so the
 //! mistake would otherwise go unnoticed for thousands of runs.
 
-use quorate_core::actors::Round;
-use quorate_core::member::Input;
+use quorate_core::member::{Input, Round};
 use quorate_core::raft::{Message, RoleKind};
 use quorate_core::types::Index;
 

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_core::actors::Round;
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
+use quorate_core::member::Round;
 use quorate_core::store::Fact;
 use quorate_core::types::{Index, LeaseId, Seconds, Term};
 

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::actors::Round;
-use quorate_core::member::Input;
+use quorate_core::member::{Input, Round};
 use quorate_core::request::{Answer, Request};
 use quorate_core::types::RequestId;
 

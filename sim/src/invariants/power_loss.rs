@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::actors;
 use quorate_core::startup::Keyspace;
 use quorate_core::store::Store;
 use quorate_core::types::LogId;
@@ -135,7 +134,7 @@ impl PowerLoss {
             Some(known) => known,
             None => read_store(cluster, member, data, recovered)?,
         };
-        let fits = actors::fit(recovered, &read.store);
+        let fits = quorate_core::startup::fit(recovered, &read.store);
         self.stores.insert(member, read);
         fits.or_else(|why| Violation::of(Invariant::MemberMustStart, why))
     }

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::actors::Round;
 use quorate_core::api::Unavailable;
+use quorate_core::member::Round;
 use quorate_core::request::Answer;
 use quorate_core::types::RequestId;
 

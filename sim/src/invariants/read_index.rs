@@ -6,7 +6,7 @@
 
 use std::fmt::Display;
 
-use quorate_core::actors::Round;
+use quorate_core::member::Round;
 use quorate_core::raft::Envelope;
 use quorate_core::request::Answer;
 use quorate_core::types::RequestId;

@@ -5,8 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use quorate_core::actors::Dispatch;
-use quorate_core::watch::{Ending, StreamId, WatchInput};
+use quorate_core::watch::{Dispatch, Ending, StreamId, WatchInput};
 
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};

@@ -3,11 +3,10 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use quorate_core::actors::Watching;
 use quorate_core::api::Subject;
 use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::store::{Database, Restoration, Store, Summary};
-use quorate_core::watch::{Hub, StreamId, WatchInput};
+use quorate_core::watch::{Hub, StreamId, WatchInput, Watching};
 
 use super::wording;
 use crate::base::counters::Counter;

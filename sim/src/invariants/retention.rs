@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::actors::{CompactionInput, CompactionStep, Round};
+use quorate_core::maintenance::{CompactionInput, CompactionStep};
+use quorate_core::member::Round;
 
 use crate::base::time::{Micros, SECOND, Span, TICK};
 use crate::base::violation::{Invariant, Violation};

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::actors::Round;
-use quorate_core::member::Input;
+use quorate_core::member::{Input, Round};
 use quorate_core::raft::{Envelope, Message};
 use quorate_core::snap::{Chunk, Order, OutgoingId};
 use quorate_core::types::{NodeId, Term};

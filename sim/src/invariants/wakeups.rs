@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::actors::Round;
-use quorate_core::member::Input;
+use quorate_core::member::{Input, Round};
 use quorate_core::request::Answer;
 use quorate_core::types::RequestId;
 

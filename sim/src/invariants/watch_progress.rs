@@ -3,9 +3,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::actors::Dispatch;
 use quorate_core::api::etcdserverpb::WatchResponse;
-use quorate_core::watch::WatchInput;
+use quorate_core::watch::{Dispatch, WatchInput};
 
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};

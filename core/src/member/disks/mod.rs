@@ -119,7 +119,7 @@ impl DiskMonitor {
     }
 
     pub fn report_for(&self, raft: &Raft, peer: NodeId) -> DiskReport {
-        let (log, fsync) = (raft.log(), self.fsyncs.latency(self.now));
+        let (log, fsync) = (raft.node().log(), self.fsyncs.latency(self.now));
         let theirs = self.report_of(peer).map(|report| report.last_index);
         let theirs = theirs.filter(|index| *index >= log.memory_base());
         let backlog = theirs.map_or(0, |index| log.bytes_between(index, log.last().index));
@@ -172,7 +172,7 @@ impl DiskMonitor {
             self.state_below_reserve(raft, data.free.min(wal.free))
         };
         raft.pause_appends(self.state.pauses_appends());
-        if self.state == SpaceState::Paused && raft.leads() {
+        if self.state == SpaceState::Paused && raft.is_leader() {
             self.transfer_for_space(raft);
         }
         DiskOutput {
@@ -214,8 +214,8 @@ impl DiskMonitor {
     }
 
     fn state_below_reserve(&self, raft: &Raft, free: u64) -> SpaceState {
-        let may_pause = match raft.leader() {
-            Some(_) if raft.leads() => Some(self.quorum_has_space),
+        let may_pause = match raft.leader_id() {
+            Some(_) if raft.is_leader() => Some(self.quorum_has_space),
             Some(leader) => self.report_of(leader).map(|report| {
                 let is_too_late = report.backlog.saturating_mul(COPIES) > free;
                 report.flags.quorum_has_space || (self.state.pauses_appends() && is_too_late)
@@ -238,7 +238,7 @@ impl DiskMonitor {
 
     fn transfer_if_slow(&mut self, raft: &mut Raft) -> Option<(NodeId, Ticks)> {
         let (latency, limit) = (self.fsyncs.latency(self.now), Ticks(self.election_timeout.0 / 2));
-        let is_slow = raft.leads()
+        let is_slow = raft.is_leader()
             && latency > limit
             && raft.node().membership().is_quorum(|id| self.is_much_faster(id, latency));
         if !is_slow {
@@ -308,6 +308,6 @@ fn transfer(raft: &mut Raft, eligible: impl Fn(NodeId) -> bool) -> Option<NodeId
     }
     let is_ready = |id| raft.is_voter(id) && raft.has_caught_up(id) && eligible(id);
     let target = raft.node().best_successor(is_ready)?;
-    raft.hand_over(target);
+    raft.transfer_leadership(target);
     Some(target)
 }

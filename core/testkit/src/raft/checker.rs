@@ -43,8 +43,8 @@ impl Judge {
     pub fn check_voters(&self, node: &Node) {
         let log = &node.written;
         let newest = log.entries.iter().rev().find_map(|it| Configuration::in_command(&it.command));
-        let newest = newest.or_else(|| (!node.raft.lacks_store()).then(|| self.voters(log.base)));
-        let counts = node.raft.configuration();
+        let newest = newest.or_else(|| (!node.raft.is_recovering()).then(|| self.voters(log.base)));
+        let counts = node.raft.membership();
         assert!(
             newest.as_ref().is_none_or(|it| it == counts),
             "it counts {counts}, not {newest:?}"
@@ -53,7 +53,7 @@ impl Judge {
 
     /// Whether a node leads, and has given outputs since it does.
     pub fn has_seen_lead(&self, raft: &Raft) -> bool {
-        raft.leads() && self.leaders.contains_key(&raft.term())
+        raft.is_leader() && self.leaders.contains_key(&raft.current_term())
     }
 
     /// How many entries are committed.
@@ -84,7 +84,7 @@ impl Judge {
         expect_eq!(view.last, log.last(), "{id} has other entries than it writes");
         let durable = log.at(view.durable);
         assert!(durable.is_none_or(|it| node.disk.log.covers(it)), "{id} counts on {durable:?}");
-        let may_lead = node.disk.promised.is_none() && !node.raft.lacks_store();
+        let may_lead = node.disk.promised.is_none() && !node.raft.is_recovering();
         assert!(may_lead || view.role == RoleKind::Follower, "{node} is not whole, and campaigns");
         if view.role == RoleKind::Leader {
             self.note_leader(id, view.term, log);
@@ -153,10 +153,11 @@ pub fn check_electable(nodes: &[Node]) {
     for down in damaged.map_or(0..nodes.len(), |at| at..at + 1) {
         let up = |id: NodeId| nodes.get(id.0 as usize - 1).filter(|_| id.0 as usize - 1 != down);
         let can_win = |node: &Node| {
-            let (id, log) = (node.raft.id(), node.raft.log());
-            let votes =
-                |it| up(it).is_some_and(|it| log.last().is_as_recent_as(it.raft.log().last()));
-            up(id).is_some() && log.may_count(id) && log.configuration().is_quorum(votes)
+            let (id, log) = (node.raft.id(), node.raft.node().log());
+            let votes = |it| {
+                up(it).is_some_and(|it| log.last().is_as_recent_as(it.raft.node().log().last()))
+            };
+            up(id).is_some() && log.may_be_voter(id) && log.membership().is_quorum(votes)
         };
         assert!(
             nodes.iter().any(can_win),
@@ -169,10 +170,11 @@ pub fn check_electable(nodes: &[Node]) {
 
 /// A node that has lost entries would not vote for a candidate with the log that it has left (F1). Real elections seldom ask.
 pub fn check_refuses_own_log(node: &Node, from: NodeId) {
-    let (to, term, last) = (node.raft.id(), node.raft.term().next(), node.raft.log().last());
+    let (to, term, last) =
+        (node.raft.id(), node.raft.current_term().next(), node.raft.node().log().last());
     if node.disk.promised.is_some_and(|promised| !last.is_as_recent_as(promised)) {
         let mut raft = node.raft.clone();
-        raft.receive(Envelope { from, to, term, message: Message::RequestVote { last } });
+        raft.step(Envelope { from, to, term, message: Message::RequestVote { last } });
         assert_ne!(raft.view().vote, Some(from), "{node} would vote for a log like its own");
     }
 }
@@ -188,7 +190,7 @@ pub fn tick_and_check(node: &mut Node, election: Ticks) {
         !waits || node.raft.view().role == RoleKind::Candidate,
         "{node} gives up before it has asked"
     );
-    if node.raft.leads() {
+    if node.raft.is_leader() {
         check_stall(node, election);
     }
 }
@@ -218,16 +220,23 @@ pub fn receive_and_check(node: &mut Node, envelope: Envelope, max_unapplied: u64
     let before = raft.view();
     let (mut due, mut is_full) = (None, false);
     if let Message::Append { prev, entries, commit, .. } = &envelope.message
-        && raft.lacks_store()
+        && raft.is_recovering()
     {
-        let backlog = raft.log().bytes_between(before.base.index, before.commit);
+        let backlog = raft.node().log().bytes_between(before.base.index, before.commit);
         is_full = backlog > max_unapplied && *commit >= before.base.index;
-        let fits = !is_full && envelope.term >= raft.term() && raft.log().holds(*prev);
+        let fits =
+            !is_full && envelope.term >= raft.current_term() && raft.node().log().contains(*prev);
         due = entries.last().filter(|_| fits).map(|entry| entry.id());
     }
-    raft.receive(envelope);
-    assert!(!is_full || raft.log().last() == before.last, "the backlog grows without a store");
-    assert!(due.is_none_or(|end| raft.log().holds(end)), "{due:?} is not taken without a store");
+    raft.step(envelope);
+    assert!(
+        !is_full || raft.node().log().last() == before.last,
+        "the backlog grows without a store"
+    );
+    assert!(
+        due.is_none_or(|end| raft.node().log().contains(end)),
+        "{due:?} is not taken without a store"
+    );
 }
 
 /// A node gives these outputs. A part without an answer leaves again within two election timeouts, or its snapshot is
@@ -243,13 +252,13 @@ pub fn check_repetitions(node: &mut Node, outputs: &[Output], election: Ticks) {
         }
     }
     let is_late = |(_, ticks): &(_, &u64)| **ticks > 2 * election.0;
-    let late = node.unanswered.iter().find(is_late).filter(|_| node.raft.leads());
+    let late = node.unanswered.iter().find(is_late).filter(|_| node.raft.is_leader());
     expect_eq!(late, None, "{node} does not send a part again");
 }
 
 /// What a node keeps for peers that catch up is no more than it may, or than a snapshot of so many bytes (R2).
 pub fn check_retention(node: &Node, config: &Config, snapshot: u64) {
-    let (view, log) = (node.raft.view(), node.raft.log());
+    let (view, log) = (node.raft.view(), node.raft.node().log());
     let tail = Index(node.applied.index.0.saturating_sub(config.kept_tail));
     let dispensable = tail.min(node.stored).min(view.durable);
     let behind = Index(view.base.index.0 + config.discard_batch);

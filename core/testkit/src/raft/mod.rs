@@ -65,7 +65,11 @@ pub fn world(seed: u64) -> [u64; 3] {
     cluster.come_to_rest(Some(down));
     cluster.come_to_rest(None);
     cluster.lose_store_at_rest();
-    [cluster.judge.committed() as u64, cluster.nodes[0].raft.term().0, cluster.installed as u64]
+    [
+        cluster.judge.committed() as u64,
+        cluster.nodes[0].raft.current_term().0,
+        cluster.installed as u64,
+    ]
 }
 
 impl Cluster {
@@ -136,7 +140,7 @@ impl Cluster {
     /// Any node, and more often a leader.
     fn any(&mut self) -> usize {
         let at = self.random.below(2 * self.nodes.len() as u64) as usize;
-        let leader = self.nodes.iter().position(|node| node.raft.leads());
+        let leader = self.nodes.iter().position(|node| node.raft.is_leader());
         leader.filter(|_| at > self.nodes.len()).unwrap_or(at % self.nodes.len())
     }
 
@@ -151,7 +155,7 @@ impl Cluster {
         }
         // It runs a release that cannot give its state, or does so no more.
         let (other, may) = (self.all[one], !self.one_in(3));
-        self.nodes.iter_mut().for_each(|node| node.raft.may_ask(other, may));
+        self.nodes.iter_mut().for_each(|node| node.raft.allow_recovery_source(other, may));
     }
 
     /// A node starts again. One at a time may have lost entries, or its store.
@@ -196,7 +200,7 @@ impl Cluster {
                     (&mut self.nodes[at].raft, self.all[(at + most) % self.all.len()]);
                 if raft.is_voter(target) {
                     narrate!("n{}: request a leadership transfer to n{target}", at + 1);
-                    raft.hand_over(target);
+                    raft.transfer_leadership(target);
                 }
             }
         }
@@ -246,7 +250,7 @@ impl Cluster {
             let (snapshot, bytes) = (leader.applied, Bytes::from_static(b"s"));
             let chunk = Chunk { snapshot, offset: 0, bytes, last: true, total: 1 };
             let message = Message::Snapshot { outgoing: OutgoingId(0), chunk };
-            let (from, to, term) = (leader.raft.id(), to.raft.id(), leader.raft.term());
+            let (from, to, term) = (leader.raft.id(), to.raft.id(), leader.raft.current_term());
             self.wire.queue.push_back(Envelope { from, to, term, message });
         }
     }
@@ -264,8 +268,8 @@ impl Cluster {
     fn read(&mut self, at: usize) {
         narrate!("n{}: request a read index", at + 1);
         let (raft, round) = (&mut self.nodes[at].raft, self.judge.read());
-        match raft.leader().filter(|leader| *leader != raft.id()) {
-            Some(leader) => raft.send(leader, Message::AskReadIndex { boot: 0, round }),
+        match raft.leader_id().filter(|leader| *leader != raft.id()) {
+            Some(leader) => raft.send_custom(leader, Message::AskReadIndex { boot: 0, round }),
             None => raft.read_index(Reader::Own { round }),
         }
     }
@@ -275,7 +279,7 @@ impl Cluster {
         let mut voters = self.all.clone();
         voters.retain(|_| !self.one_in(4));
         let raft = &mut self.nodes[at].raft;
-        let present = raft.configuration().clone();
+        let present = raft.membership().clone();
         let next = match present.is_joint() {
             true => Configuration::of(present.voters),
             false => {
@@ -283,7 +287,7 @@ impl Cluster {
             }
         };
         let is_sound = next.voters.len() >= 3 && next.voters != next.outgoing;
-        if is_sound && next.counts(raft.id()) && raft.may_reconfigure() {
+        if is_sound && next.counts(raft.id()) && raft.can_change_membership() {
             narrate!("n{}: propose the configuration {next}", at + 1);
             let action = Some(Action::Voters(Voters::from(&next)));
             raft.propose(Command { action, ..Command::default() }.encode_to_vec().into());
@@ -340,12 +344,16 @@ impl Cluster {
                 Output::Snapshot(order) => node.orders.push_back(order),
             }
         }
-        node.raft.take_confirmed().into_iter().for_each(|(reader, at)| judge.confirmed(reader, at));
+        node.raft
+            .confirmed_reads()
+            .into_iter()
+            .for_each(|(reader, at)| judge.confirmed(reader, at));
     }
 
     /// A follower gets its store back although nobody writes, also if its log begins where that of the leader ends.
     fn lose_store_at_rest(&mut self) {
-        let has_no_entries = |node: &Node| !node.raft.leads() && node.disk.log.entries.is_empty();
+        let has_no_entries =
+            |node: &Node| !node.raft.is_leader() && node.disk.log.entries.is_empty();
         let Some(at) = self.nodes.iter().position(has_no_entries) else { return };
         let mut disk = self.nodes[at].disk.clone();
         disk.lose_store();
@@ -357,7 +365,7 @@ impl Cluster {
     fn come_to_rest(&mut self, down: Option<usize>) {
         self.stalls = Stalls::default();
         for node in &mut self.nodes {
-            self.all.iter().for_each(|other| node.raft.may_ask(*other, true));
+            self.all.iter().for_each(|other| node.raft.allow_recovery_source(*other, true));
         }
         let up: Vec<usize> = (0..self.nodes.len()).filter(|at| Some(*at) != down).collect();
         let down = down.map(|at| self.all[at]);
@@ -372,10 +380,11 @@ impl Cluster {
                 wire.filter(|it| Some(it.to) != down).for_each(|it| _ = self.receive(it));
             }
             let nodes = || up.iter().map(|at| &self.nodes[*at]);
-            let leader = nodes().find(|node| node.raft.leads()).map(|it| it.raft.view());
+            let leader = nodes().find(|node| node.raft.is_leader()).map(|it| it.raft.view());
             let rests = |node: &Node| {
-                leader.is_some_and(|it| it.term == node.raft.term() && it.last == node.disk.stored)
-                    && node.raft.under_way().all(|(_, count)| count == 0)
+                leader.is_some_and(|it| {
+                    it.term == node.raft.current_term() && it.last == node.disk.stored
+                }) && node.raft.under_way().all(|(_, count)| count == 0)
             };
             if nodes().all(rests) {
                 return;

@@ -154,7 +154,7 @@ impl Node {
         };
         let mut raft = Raft::new(config, start);
         raft.set_bounds(bounds);
-        raft.list_members(all.iter().copied().collect());
+        raft.set_members(all.iter().copied().collect());
         Self {
             raft,
             written: disk.log.clone(),
@@ -209,10 +209,10 @@ impl Node {
         }
         if let Some(snapshot) = self.refill.take() {
             (self.disk.stored, self.disk.lacks_store) = (snapshot, false);
-            self.raft.installed(snapshot);
+            self.raft.snapshot_installed(snapshot);
         } else if !self.disk.lacks_store {
             self.disk.stored = self.applied;
-            self.raft.stored(self.applied.index);
+            self.raft.checkpointed(self.applied.index);
         }
         self.stored = self.disk.stored.index;
     }
@@ -227,15 +227,16 @@ impl Node {
                 let state = self.captures.entry(outgoing).or_insert(Some(self.applied));
                 let Some(snapshot) = *state else { return };
                 let (bytes, last) = (Bytes::from_static(b"s"), offset + 1 == parts);
-                self.raft.captured(outgoing, Chunk { snapshot, offset, bytes, last, total: parts });
+                self.raft
+                    .chunk_read(outgoing, Chunk { snapshot, offset, bytes, last, total: parts });
             }
             Some(Order::Release { outgoing, .. }) => _ = self.captures.remove(&outgoing),
             Some(Order::Keep(Piece { incoming, chunk, .. })) if chunk.last => {
                 self.disk.snapshots.push(chunk.snapshot);
-                self.raft.kept(incoming, Kept::Whole(judge.voters(chunk.snapshot)));
+                self.raft.chunk_written(incoming, Kept::Whole(judge.voters(chunk.snapshot)));
             }
             Some(Order::Keep(Piece { incoming, chunk, .. })) => {
-                self.raft.kept(incoming, Kept::Part(chunk.end()));
+                self.raft.chunk_written(incoming, Kept::Part(chunk.end()));
             }
             Some(Order::Forget(snapshot)) => self.disk.snapshots.retain(|kept| *kept != snapshot),
             None => {}
@@ -245,7 +246,7 @@ impl Node {
 
 impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (id, voters) = (self.raft.id(), self.raft.configuration());
+        let (id, voters) = (self.raft.id(), self.raft.membership());
         let View { role, term, commit, base, last, .. } = self.raft.view();
         write!(f, "n{id} {role} term={term} log={base}..{last} commit={commit} {voters}")?;
         self.disk.promised.map_or(Ok(()), |promised| write!(f, " promised={promised}"))?;

@@ -13,7 +13,6 @@ use std::fmt;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_core::actors;
 use quorate_core::api::wire::Command;
 use quorate_core::member::{Config, Input, Member, Output};
 use quorate_core::raft::{self, Bounds, Entry, Envelope, Message, RoleKind, Start, View};
@@ -271,7 +270,7 @@ impl Node {
                     narrate!("n{} installs the snapshot {snapshot}", self.last.member);
                     self.refill = Some(snapshot);
                     judge.installed(self.last.member);
-                    actors::install(&mut self.store, judge.store_at(snapshot)).1
+                    quorate_core::member::install(&mut self.store, judge.store_at(snapshot)).1
                 }
             };
             self.member.handle(told);

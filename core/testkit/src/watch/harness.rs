@@ -7,12 +7,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::actors::{Dispatch, Watching};
 use quorate_core::api::Subject;
 use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::store::Written;
 use quorate_core::types::{ClusterId, NodeId, Term, Ticks};
-use quorate_core::watch::{Ending, Hub, Message, Settings, StreamId, WatchId, WatchInput};
+use quorate_core::watch::{
+    Dispatch, Ending, Hub, Message, Settings, StreamId, WatchId, WatchInput, Watching,
+};
 
 use crate::narration::brief;
 use crate::watch::checker::Judge;

@@ -7,10 +7,9 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
-use quorate_core::actors::StoreAccess;
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::store::{Detail, Kind, Record, Revision, Store, Written};
-use quorate_core::watch::{Audience, Fetch, Past, WatchInput};
+use quorate_core::watch::{Audience, Fetch, Past, StoreAccess, WatchInput};
 
 /// What one transaction does to a key.
 #[derive(Clone, Debug)]

@@ -11,12 +11,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use quorate_core::actors::Watching;
 use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Login, Subject};
 use quorate_core::random::Random;
-use quorate_core::watch::{Hub, Settings, StreamId, WatchInput};
+use quorate_core::watch::{Hub, Settings, StreamId, WatchInput, Watching};
 
 use crate::store::auth::{
     add_role, add_user, allow, certificate, checked, disable, enable, forbid, give, take,

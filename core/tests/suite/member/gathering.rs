@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::actors::{Consensus, Gathering, Urgency, Wait};
-use quorate_core::member::Input;
+use quorate_core::member::{Consensus, Gathering, Input, Urgency, Wait};
 use quorate_core::request::Request;
 use quorate_core::types::{Index, LogId, NodeId, RequestId, Term, Ticks};
 use quorate_testkit::single_member::founded;

@@ -18,7 +18,6 @@ use std::collections::BTreeSet;
 use std::mem::take;
 
 use bytes::Bytes;
-use quorate_core::actors;
 use quorate_core::api::etcdserverpb::{
     self, DeleteRangeRequest, PutRequest, RequestOp, ResponseHeader, TxnRequest, request_op,
 };
@@ -109,7 +108,8 @@ impl Node {
             let opened = snapshots::open(config.cluster, &snap, recovered.base, stored);
             opened.expect("log, store and snapshots that fit together")
         };
-        let member = actors::start(config, &mut recovered, &store, others).expect("a sound disk");
+        let member = quorate_core::startup::start(config, &mut recovered, &store, others)
+            .expect("a sound disk");
         Self {
             lines: Vec::new(),
             sends: Vec::new(),
@@ -341,7 +341,7 @@ impl Node {
     fn apply(&mut self, most: usize) {
         if let Some(snapshot) = self.snapshots.install.take() {
             let ready = self.snapshots.take_ready(snapshot);
-            let (_, told) = actors::install(&mut self.store, ready);
+            let (_, told) = quorate_core::member::install(&mut self.store, ready);
             self.snapshots.refill = Some(snapshot);
             self.watches.installed(&self.store);
             self.take_in([told]);

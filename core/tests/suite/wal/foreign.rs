@@ -1,8 +1,8 @@
 //! Bytes that this program never wrote: garbage, forgeries with right sums, strangers' files.
 
 use bytes::Bytes;
-use quorate_core::actors::fit;
 use quorate_core::random::Random;
+use quorate_core::startup::fit;
 use quorate_core::store::Store;
 use quorate_core::types::{ClusterId, LogId, NodeId};
 use quorate_core::wal::{

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::actors::{Backlog, Watching};
 use quorate_core::api::Subject;
 use quorate_core::api::etcdserverpb::PutRequest;
 use quorate_core::api::wire::Command;
@@ -12,7 +11,7 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
 use quorate_core::store::Store;
 use quorate_core::types::{Index, Term};
-use quorate_core::watch::{Hub, Settings, StreamId, WatchInput};
+use quorate_core::watch::{Backlog, Hub, Settings, StreamId, WatchInput, Watching};
 use quorate_testkit::watch::harness::{SETTINGS, watch};
 
 const LIMIT: usize = 5000;

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::actors::Watching;
 use quorate_core::api::Subject;
 use quorate_core::api::etcdserverpb::{DeleteRangeRequest, PutRequest, WatchCreateRequest};
 use quorate_core::api::wire::Command;
@@ -13,7 +12,7 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
 use quorate_core::store::Store;
 use quorate_core::types::{Index, Term};
-use quorate_core::watch::{Hub, Settings, StreamId, WatchInput};
+use quorate_core::watch::{Hub, Settings, StreamId, WatchInput, Watching};
 use quorate_testkit::backup::{at_once, restore};
 use quorate_testkit::store::backend::DiskCopy;
 use quorate_testkit::store::harness::{Node, put};

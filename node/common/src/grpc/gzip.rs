@@ -11,8 +11,8 @@ use flate2::bufread::MultiGzDecoder;
 use futures_util::stream::{BoxStream, StreamExt, try_unfold};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use quorate_core::actors::{RECEIVING_TIME, Receiving};
 use quorate_core::api::Unavailable;
+use quorate_core::limits::{RECEIVING_TIME, Receiving};
 use tonic::Status;
 
 use super::framing::PREFIX;

@@ -14,7 +14,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use futures_util::future::BoxFuture;
-use quorate_core::actors::{RECEIVING_TIME, Receiving};
+use quorate_core::limits::{RECEIVING_TIME, Receiving};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 use tonic::Status;

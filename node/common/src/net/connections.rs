@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quorate_core::actors;
+use quorate_core::limits;
 use quorate_core::types::Ticks;
 use tokio::task::{AbortHandle, yield_now};
 use tokio::time::interval;
@@ -23,7 +23,7 @@ pub struct Connections {
 }
 
 struct State {
-    open: actors::Connections,
+    open: limits::Connections,
     /// The task that serves each of them.
     tasks: BTreeMap<u64, AbortHandle>,
     /// The tasks that were aborted. Each still has its socket until the runtime has dropped it.
@@ -38,7 +38,7 @@ pub struct Slot {
 
 impl Connections {
     /// No connections yet. `of` is their name in the log.
-    pub fn new(of: &'static str, open: actors::Connections) -> Arc<Self> {
+    pub fn new(of: &'static str, open: limits::Connections) -> Arc<Self> {
         let state = Mutex::new(State { open, tasks: BTreeMap::new(), closing: Vec::new() });
         Arc::new(Self { of, state })
     }

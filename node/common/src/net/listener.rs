@@ -21,7 +21,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
-use quorate_core::actors::{RECEIVING_BYTES, REQUEST_WINDOW, UNREAD_BYTES};
+use quorate_core::limits::{RECEIVING_BYTES, REQUEST_WINDOW, UNREAD_BYTES};
 use rustix::io::Errno;
 use socket2::{Domain, SockAddr, SockRef, TcpKeepalive, Type};
 use tokio::net::{TcpListener, TcpSocket, UnixListener};

@@ -15,12 +15,12 @@ use std::time::Duration;
 use http::uri::PathAndQuery;
 use quorate_common::clock::TICK;
 use quorate_common::grpc::protocol::status;
-use quorate_core::actors::{KeepAliveLimits, KeepAlives, KeptAlive};
 use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, ResponseHeader,
 };
 use quorate_core::proxy::{Renewals, Reopening};
+use quorate_core::router::{KeepAliveLimits, KeepAlives, KeptAlive};
 use quorate_core::types::{LeaseId, LeaseLife, Seconds};
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::sync::oneshot;

@@ -36,8 +36,8 @@ use quorate_common::tls::server::Server;
 use quorate_common::tls::{client, names};
 use quorate_common::url::Url;
 use quorate_common::{descriptors, systemd};
-use quorate_core::actors;
 use quorate_core::api::Unavailable;
+use quorate_core::limits;
 use quorate_core::proxy::{Cache, Namespace};
 use tokio::sync::{Semaphore, watch as signal};
 use tonic::Status;
@@ -153,7 +153,7 @@ async fn serve(config: Config) -> Result<(), String> {
         received: AllReceived::default(),
         downloads: Arc::new(Semaphore::new(DOWNLOADS)),
     });
-    let connections = actors::Connections::of_clients(descriptors::shares().clients);
+    let connections = limits::Connections::of_clients(descriptors::shares().clients);
     let connections = Connections::new("clients", connections);
     let end = (stopped, PATIENCE);
     let settings =

@@ -16,8 +16,7 @@ mod turns;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use quorate_core::actors::Round;
-use quorate_core::member::Input;
+use quorate_core::member::{Input, Round};
 use quorate_core::raft::{Envelope, Message, RoleKind};
 use quorate_core::types::{LogId, NodeId, Term};
 

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use bytes::Bytes;
-use quorate_core::actors::{self, Consensus, Round};
 use quorate_core::api::etcdserverpb::{Member as Listed, PutRequest};
 use quorate_core::api::wire::Publish;
 use quorate_core::api::wire::command::Action;
 use quorate_core::link::{ConnectionId, Link};
-use quorate_core::member::{Config, FORWARDS, Input};
+use quorate_core::member::{Config, Consensus, FORWARDS, Input, Round};
 use quorate_core::raft::{Envelope, RETENTION_BYTES, WINDOW_BYTES};
 use quorate_core::request::{self, Answer, RequestLimits};
 use quorate_core::snap::{Order, SnapshotFiles, SnapshotRoom};
@@ -85,7 +84,8 @@ impl Member {
             planted: None,
         };
         let sources = started.keyspace_sources();
-        let consensus = actors::start(config, &mut started.wal, &started.store, sources);
+        let consensus =
+            quorate_core::startup::start(config, &mut started.wal, &started.store, sources);
         let mut member = Self {
             identity,
             boot,
@@ -171,8 +171,10 @@ impl Member {
         }
         let mut members_changed = round.install.is_some();
         if let Some(snapshot) = round.install {
-            let (_, applied) =
-                actors::install(&mut self.store, self.snapshotter.take_ready(snapshot));
+            let (_, applied) = quorate_core::member::install(
+                &mut self.store,
+                self.snapshotter.take_ready(snapshot),
+            );
             self.image.clear();
             data.execute(Operation::InstallSnapshot(self.identity.cluster, snapshot));
             self.inbox.extend([applied, Input::Installed(snapshot)]);

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use quorate_checks::history::{Operation, Outcome};
-use quorate_core::actors::{KeepAliveLimits, KeepAlives, KeptAlive};
 use quorate_core::api::etcdserverpb::{LeaseKeepAliveResponse, ResponseHeader};
 use quorate_core::member::Input;
 use quorate_core::request::{Answer, Request};
+use quorate_core::router::{KeepAliveLimits, KeepAlives, KeptAlive};
 use quorate_core::types::{LeaseId, RequestId};
 
 use super::Client;

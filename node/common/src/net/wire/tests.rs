@@ -11,7 +11,7 @@ use http_body_util::Full;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use quorate_core::actors;
+use quorate_core::limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::task::{JoinSet, yield_now};
@@ -25,7 +25,7 @@ const HTTP1: &[u8] = b"GET / HTTP/1.1\r\n\r\n";
 
 fn both_ends() -> (Wire, OtherEnd) {
     let (near, far) = UnixStream::pair().unwrap();
-    let slot = Connections::new("tests", actors::Connections::of_clients(1)).enter().unwrap();
+    let slot = Connections::new("tests", limits::Connections::of_clients(1)).enter().unwrap();
     (Wire::new((Stream::Unix(near), slot), None), far.into_std().unwrap())
 }
 
