@@ -1,6 +1,4 @@
-//! One entry of the replicated log (Raft §5.3), and groups of consecutive ones.
-//!
-//! Not here: the log of a node (`raft/src/log.rs`), on its disk (`wal/`).
+//! Raft log entries (§5.3), and groups of consecutive entries.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -14,7 +12,7 @@ use crate::types::{Index, LogId, Term};
 /// A log entry. Cloning shares the bytes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// Its place in the log.
+    /// The entry's position in the log.
     pub index: Index,
     /// Term of the leader that created it.
     pub term: Term,
@@ -25,12 +23,12 @@ pub struct Entry {
 /// Consecutive committed entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Group {
-    /// At least one.
+    /// The entries. Never empty.
     pub entries: Vec<Entry>,
 }
 
 impl Entry {
-    /// Its identity.
+    /// Returns the entry's index and term.
     #[must_use]
     pub fn id(&self) -> LogId {
         LogId { index: self.index, term: self.term }

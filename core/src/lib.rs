@@ -1,8 +1,8 @@
-//! The core of Quorate: what could be wrong in a distributed way, as pure state machines.
+//! Quorate's distributed logic, as deterministic state machines.
 //!
-//! No file, socket, clock, thread or ambient randomness: `#![no_std]` sees to it. Inputs are
-//! values, outputs are values, and the same inputs in the same order give the same outputs on
-//! every platform. The server (`node/`) and the simulator (`sim/`) drive the very same code.
+//! The crate is `no_std`, so it has no access to files, sockets, clocks, threads or ambient
+//! randomness. The same inputs in the same order produce the same outputs on every platform. The
+//! server (`node/`) and the simulator (`sim/`) drive the same code.
 //!
 //! ```text
 //!   Input --> Member --> Persist --> Wal    --> file operations --> receipt --> Member
@@ -12,19 +12,18 @@
 //!               +------> Send    --> another member's Input::Receive
 //! ```
 //!
-//! Reading order: [`types`] (a newtype per quantity), [`random`]; [`api`] (the
-//! wire messages and what a client may be refused), [`request`] (the life of a request),
-//! [`mod@entry`] (a record of the log), [`quorum`] (who counts), [`version`] (of the
-//! cluster), [`feature`] (new apply behavior); [`raft`] (consensus), [`member`] (consensus with its
-//! clients); [`wal`] (the log on disk), [`snap`] (received snapshots on disk), [`startup`] (what a
-//! start does to a data directory, and whether it may join), [`mod@discovery`] (whom it founds a cluster
-//! with); [`store`] (the key space and its
-//! leases, users), [`tokens`] (who is logged in), [`watch`] (watchers and what they receive);
-//! [`router`] (the steps of a client's call), [`lock`] (locks and elections, made of such calls);
-//! [`limits`] (admission control), [`maintenance`] (background tasks), [`snapshotter`] (snapshot
-//! transfer); [`link`] (the
-//! connections to another member); [`proxy`] (what stands between clients and a cluster);
-//! [`migration`] (taking over from a running etcd).
+//! Suggested reading order:
+//!
+//! - Basics: [`types`], [`random`], [`api`] (wire messages and errors), [`request`] (validation and
+//!   encoding), [`mod@entry`] (log entries), [`quorum`] (membership), [`version`] (cluster
+//!   version), [`feature`] (feature levels).
+//! - Consensus: [`raft`], and [`member`], which adds client requests.
+//! - Persistence and startup: [`wal`], [`snap`] (received snapshots), [`startup`] (recovery,
+//!   bootstrap and joining), [`mod@discovery`] (finding the initial members).
+//! - State machine: [`store`] (keyspace, leases and users), [`tokens`] (auth tokens), [`watch`].
+//! - Requests: [`router`], [`lock`] (locks and elections), [`limits`] (admission control).
+//! - Others: [`maintenance`] (background tasks), [`snapshotter`] (snapshot transfer), [`link`]
+//!   (peer connections), [`proxy`], [`migration`] (taking over from a running etcd).
 
 #![no_std]
 #![forbid(unsafe_code)]

@@ -1,31 +1,27 @@
-//! One cluster member: consensus with its clients.
+//! A cluster member: Raft, plus the client requests that depend on it.
 //!
 //! ```text
-//!   Request::Propose --> leads? ----> own log
-//!                        follows? --> Forward to the leader, again if that may be lost
-//!                        no leader -> waits for one
-//!                        it did not get into the log of that leader: to the next one
-//!   Request::Read -----> joins the next round of ReadIndex --> Readable once applied that far
-//!   Request::CatchUp --> the same, without a deadline: the member is ready (`member/ready.rs`)
-//!   Request::KeepAlive, TimeToLive --> the leader's lease clocks (`member/lease.rs`)
-//!   Request::MoveLeader, Resign --> the leader hands over --> Moved once another one leads
+//!   Propose -----> leader:    append to the log
+//!                  follower:  forward to the leader, and resend if that may have been lost
+//!                  no leader: wait for one
+//!                  retry with the next leader if it did not reach the previous one's log
+//!   Read --------> join the next ReadIndex round --> Readable once that index is applied
+//!   CatchUp -----> the same, without a deadline; signals readiness (member/ready.rs)
+//!   KeepAlive, TimeToLive --> the leader's lease timers (member/lease.rs)
+//!   MoveLeader, Resign -----> leadership transfer --> Moved once another member leads
 //! ```
-//! The store answers a proposal when it applies the entry. After `Readable` the caller of a read
-//! reads the store. The member itself answers questions about leases, changes of leadership, and
-//! requests that it gives up.
+//! The store responds to a proposal when it applies the entry. After `Readable`, the caller reads
+//! from the store. The member itself responds to lease requests, leadership transfers and failed
+//! requests. Most of this code treats a command as opaque bytes with a request ID.
 //!
 //! Invariants:
-//! - M1. In each term a request is proposed to the leader of that term only, and a leader admits each id
-//!   once, however often it comes. It is proposed in a later term only if it certainly is not in the
-//!   log of the former one and never will be: the leader of that term has returned it, or the store
-//!   was handed an entry of a later term without it (`member/proposals.rs`). So it is applied at most
-//!   once, whatever the network repeats.
-//! - M2. Every request but `CatchUp` is answered or given up within its timeout; the first answer
-//!   counts (`router/waiters.rs`).
-//! - M3. A read uses only a read index that was requested after the read arrived.
-//!
-//! Not here: the inputs and outputs (`member/border.rs`), the store, and what a command does. Most
-//! of this code sees a command as bytes with a request id.
+//! - A request is applied at most once, even if the network duplicates it. In each term it is
+//!   proposed only to that term's leader, which admits each ID once. It is retried in a later term
+//!   only if it can never commit in the earlier one: that leader returned it, or an entry of a
+//!   later term reached the store without it (`member/proposals.rs`).
+//! - Every request except `CatchUp` completes or fails within its timeout. The first response wins
+//!   (`router/waiters.rs`).
+//! - A read uses only a read index that was requested after the read arrived.
 
 mod actor;
 mod admission;
@@ -79,11 +75,10 @@ use versions::Versions;
 const MAX_UNAPPLIED: u64 = 5000;
 /// Back-pressure: bytes that wait for a quorum.
 const MAX_UNCOMMITTED_BYTES: u64 = 256 << 20;
-/// A request to the leader that stays without an answer is repeated after this; one for a read index
-/// sooner at first (semantics KV-21).
+/// The retry interval for requests to the leader. ReadIndex retries start sooner (KV-21).
 const ASK_AGAIN: Ticks = Ticks::from_millis(500);
 
-/// The config of a member: its identity, its timing, its limits.
+/// A member's identity, timing and limits.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     /// The member.
@@ -92,25 +87,25 @@ pub struct Config {
     pub cluster: ClusterId,
     /// Identifies this run of the member's process: not 0, and never used before.
     pub boot: u64,
-    /// Between two heartbeats of a leader.
+    /// The heartbeat interval.
     pub heartbeat: Ticks,
-    /// Silence after which a follower may campaign; randomised up to twice as much.
+    /// The election timeout, randomized up to twice this value.
     pub election: Ticks,
-    /// Entries to gather before the log's head is discarded.
+    /// The number of entries to accumulate before the log is compacted.
     pub discard_batch: u64,
-    /// Between two checkpoints of a lease; a lease with less left has none (LE-14).
+    /// The lease checkpoint interval. Leases with less time remaining are not checkpointed (LE-14).
     pub lease_checkpoint: Ticks,
-    /// Applied entries that stay in the log for followers that are behind.
+    /// The number of applied entries retained for lagging followers.
     pub kept_tail: u64,
-    /// Bytes of commands under way to one peer, at most; a single append always goes.
+    /// The maximum bytes of commands in flight to one peer. A single append is always allowed.
     pub window: usize,
-    /// Bytes of the log that may stay for a peer that gets a snapshot or catches up behind one; a
-    /// larger snapshot allows as many bytes as it has.
+    /// The bytes of log retained for a peer that receives a snapshot or catches up after one. A
+    /// larger snapshot raises the limit to its own size.
     pub retention: usize,
-    /// Forwarded requests of each peer that a leader remembers, so as to take none twice
-    /// ([`FORWARDS`]). Older ones are not taken any more.
+    /// The number of forwarded request IDs per peer that a leader remembers for deduplication
+    /// ([`FORWARDS`]). Older requests are no longer admitted.
     pub forwards: usize,
-    /// Decides the randomised timeouts.
+    /// The seed for randomized timeouts.
     pub seed: u64,
     /// Ignored; see [`mod@crate::planted`].
     pub planted: Option<Bug>,
@@ -133,32 +128,31 @@ pub struct Member {
     membership: Membership,
     versions: Versions,
     disks: DiskMonitor,
-    /// The election timeout.
     election: Ticks,
     admission: Admission,
-    /// The newest term whose leader has returned a forward, and so leads no longer.
+    /// The latest term whose leader returned a forwarded command, and has therefore stepped down.
     ended_term: Term,
-    /// The newest term of an entry that the store was handed.
+    /// The term of the last entry passed to the store.
     handed_term: Term,
-    /// Forwards that were admitted during a hand-over of leadership.
+    /// Forwarded commands that were admitted during a leadership transfer.
     held: VecDeque<(NodeId, Term, Bytes)>,
     /// The term and leader at the last flush.
     led_by: (Term, Option<NodeId>),
     changes: u64,
-    /// The request that is answered when this member is ready.
+    /// The pending `CatchUp` request.
     catching_up: Option<u64>,
     replies: Vec<Output>,
 }
 
 impl Config {
-    /// How long a request may wait: 5 s and two election timeouts (semantics KV-36).
+    /// Returns the request timeout: 5 s plus two election timeouts (KV-36).
     #[must_use]
     pub fn request_timeout(&self) -> Ticks {
         Ticks(Ticks::from_millis(5000).0 + 2 * self.election.0)
     }
 
-    /// The shortest TTL that this member lets a client grant: one and a half election timeouts,
-    /// since a shorter lease could end before a new leader begins to renew it (LE-2).
+    /// Returns the minimum lease TTL: 1.5 election timeouts, because a shorter lease could expire
+    /// before a new leader starts renewing it (LE-2).
     #[must_use]
     pub fn lease_floor(&self) -> Seconds {
         let ticks = (3 * self.election.0).div_ceil(2);
@@ -167,7 +161,7 @@ impl Config {
 }
 
 impl Member {
-    /// A member that starts, or comes back, with what its disk holds.
+    /// Creates a member from its recovered state.
     #[must_use]
     pub fn new(config: Config, start: Start) -> Self {
         assert!(config.boot != 0, "boot must not be 0");
@@ -213,15 +207,15 @@ impl Member {
         }
     }
 
-    /// The same with less under way at a time than in a real member.
+    /// Overrides the flow control limits, so that tests can use smaller ones than the server.
     #[must_use]
     pub fn with_bounds(mut self, bounds: Bounds) -> Self {
         self.raft.set_bounds(bounds);
         self
     }
 
-    /// Consumes an input. A driver hands in all that wait and flushes once, so that a burst becomes one
-    /// write and one message per peer.
+    /// Consumes an input. The driver should pass in all waiting inputs and then flush once, so that
+    /// a burst becomes one write and one message per peer.
     pub fn handle(&mut self, input: Input) {
         match input {
             Input::Tick(ticks) => self.on_tick(ticks),
@@ -292,20 +286,20 @@ impl Member {
         self.raft.node()
     }
 
-    /// Who counts in quorums, by this member's log.
+    /// Returns the membership according to this member's log.
     #[must_use]
     pub fn configuration(&self) -> &Configuration {
         self.raft.membership()
     }
 
-    /// The state that invariants and metrics read.
+    /// Returns a summary of the state, for invariant checks and metrics.
     #[must_use]
     pub fn view(&self) -> View {
         View { pending: self.pending.len(), leases: self.leases.counts(), ..self.raft.view() }
     }
 
-    /// What is under way, each with its number. Once a cluster is at rest, there is nothing: what stays then,
-    /// stays for ever.
+    /// Returns a label and a count for each kind of unfinished work. Anything left once the cluster
+    /// is idle is a leak.
     pub fn under_way(&self) -> impl Iterator<Item = (&'static str, usize)> {
         let (asked, to_answer, parked) = self.leases.open();
         let own = [
@@ -323,8 +317,8 @@ impl Member {
         own.into_iter().chain(self.raft.under_way()).filter(|(_, count)| *count > 0)
     }
 
-    /// Whether something waits for the store to apply more. If not, an [`Input::Applied`] without
-    /// facts leads to no output, and a driver may hand it in with the next input.
+    /// Whether anything waits for the store to apply more entries. If not, an [`Input::Applied`]
+    /// without facts produces no output, and the driver may defer it until the next input.
     #[must_use]
     pub fn awaits_store(&self) -> bool {
         self.raft.is_waiting_for_apply() || self.reads.await_store() || self.leases_await_store()
@@ -333,7 +327,8 @@ impl Member {
     fn on_tick(&mut self, ticks: Ticks) {
         self.now.0 += ticks.0;
         self.raft.tick(ticks);
-        // Deadlines of answered requests go early: those of a whole timeout would take megabytes.
+        // Drop the deadlines of completed requests early. Keeping them until they expire would take
+        // megabytes.
         while let Some(&(deadline, n)) = self.deadlines.front()
             && (deadline <= self.now || !self.pending.contains(n))
         {
@@ -357,7 +352,7 @@ impl Member {
             Message::Forward { command } => self.on_forward(envelope.from, envelope.term, command),
             Message::Returned { term, command } => self.on_returned(term, command),
             Message::ReadIndex { boot, round, index } if boot == self.boot => {
-                self.reads.answered(round, index); // M3: it ignores older rounds.
+                self.reads.answered(round, index); // Stale rounds are ignored.
             }
             Message::ReadIndex { .. } => {}
             Message::AskLeases { boot, questions } => {
@@ -400,15 +395,19 @@ impl Member {
         self.send_unsent();
     }
 
-    /// Whether this leader has applied all of earlier terms, and an entry that it has written, unless that was replaced.
+    /// Whether this leader has applied all entries of earlier terms, and also `written` unless it
+    /// was overwritten.
     fn has_applied_all_until(&self, written: LogId) -> bool {
         let applied = self.raft.last_applied();
         let is_under_way = written.index > applied && self.raft.node().log().contains(written);
         !is_under_way && self.raft.noop_index().is_some_and(|own| applied >= own)
     }
 
-    /// KV-35. A member still publishes its name: it is not ready before, and its store may lag for as long as others write.
-    /// There is one such command at a time. That cannot be known of a peer's, so forwards have no such exception.
+    /// Whether to reject a proposal because of overload (KV-35).
+    ///
+    /// The member's own publish command is exempt: it is required for readiness, and the store may
+    /// lag for as long as clients write. There is only one at a time. That cannot be verified for a
+    /// peer, so forwarded commands are never exempt.
     fn refuses(&self, command: &[u8]) -> bool {
         self.is_overloaded() && !publishes(command)
     }
@@ -421,7 +420,8 @@ impl Member {
             || self.pending.bytes() > MAX_UNCOMMITTED_BYTES
     }
 
-    /// Reads that wait for a read index from the former leader fail (semantics KV-21).
+    /// Handles a change of term or leader. Reads that await the previous leader's read index fail
+    /// (KV-21).
     fn notice_leader(&mut self) {
         let led_by = (self.raft.current_term(), self.raft.leader_id());
         if led_by == self.led_by {
@@ -459,7 +459,7 @@ impl Member {
         }
     }
 
-    /// M2: the request has timed out.
+    /// Fails request `n` with a timeout error, if it is still pending.
     fn give_up(&mut self, n: u64) {
         let Some(pending) = self.pending.remove(n) else { return };
         if pending.is_read {

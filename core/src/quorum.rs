@@ -14,26 +14,26 @@ use crate::api::wire::{Command, Voters};
 pub use crate::compat::agreed;
 use crate::types::NodeId;
 
-/// Who counts in quorums.
+/// A Raft configuration: the set of voters, or two sets during joint consensus.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Configuration {
     /// The voters.
     pub voters: BTreeSet<NodeId>,
-    /// The voters before these, while they count as well; otherwise nobody.
+    /// The previous voters during joint consensus; otherwise empty.
     pub outgoing: BTreeSet<NodeId>,
 }
 
 impl Configuration {
-    /// These voters, and no others.
+    /// Creates a non-joint configuration.
     #[must_use]
     pub fn of(voters: impl IntoIterator<Item = NodeId>) -> Self {
         Self { voters: voters.into_iter().collect(), outgoing: BTreeSet::new() }
     }
 
-    /// The configuration that an entry of the log brings into force; none if it brings none.
+    /// Returns the configuration that a log entry's command sets, if any.
     ///
-    /// Such entries are recognised by their first byte: they have no requester, which would come
-    /// before the action.
+    /// Such commands are recognized by their first bytes, because they have no request ID before
+    /// the action.
     #[must_use]
     pub fn in_command(command: &Bytes) -> Option<Self> {
         let begins = |tag: [u8; 2]| command.starts_with(&tag);
@@ -88,8 +88,7 @@ impl Quorum for Configuration {
     }
 }
 
-/// How commands begin that bring a configuration into force: the tags of `configuration` and
-/// `voters` in `log.proto`.
+/// The encoded tags of `configuration` and `voters` in `log.proto`.
 const FOUNDING: [u8; 2] = [0xa2, 0x01];
 const VOTERS: [u8; 2] = [0xd2, 0x01];
 

@@ -1,16 +1,12 @@
-//! The life of a client request, from the wire to the log.
+//! Validates client requests, and encodes them as log commands.
 //!
 //! ```text
 //!  put, delete, txn, ..  --check--> Command, encoded once --> Request::Propose --> Member --> log
 //!  range, read-only txn  --check--> Request::Read --> Member --> Answer::Readable --> Store
 //!                        serializable: straight to the store
 //! ```
-//! A command is checked and encoded before consensus sees it; consensus carries bytes. They are
-//! copied into an allocation of their size: a message decoded from a connection refers to the whole
-//! receive buffer, and is therefore never kept.
-//!
-//! Not here: what a command does (`store/apply.rs`), the calls that wait for its answer
-//! (`router/waiters.rs`).
+//! Consensus treats a command as opaque bytes. Each command gets an allocation of its exact size,
+//! because a message decoded from a connection would pin the whole receive buffer.
 
 mod cost;
 mod txn;
@@ -43,49 +39,48 @@ pub(crate) use self::txn::{may_repeat_keys, txn_level};
 /// etcd's default for `max-request-bytes`: 1.5 MiB.
 pub const MAX_REQUEST_BYTES: usize = 1_572_864;
 
-/// The largest value of `max-request-bytes`: 32 MiB. Messages between members and parts of snapshots
-/// have room for a command or a record of this size, whatever the limits of their members are.
+/// The maximum value of `max-request-bytes`: 32 MiB. Peer messages and snapshot chunks can always
+/// carry a command or record of this size, whatever the members' limits.
 pub const LARGEST_REQUEST_BYTES: usize = 32 << 20;
 
-/// The longest path of a key of API version 2 in bytes, and the deepest one. Each directory above a key is a row of its
-/// own, which has its whole path for a key.
+/// The maximum length and depth of a v2 path. Each parent directory is a separate row, keyed by its
+/// full path.
 const V2_PATH_BYTES: usize = 4096;
 const V2_LEVELS: usize = 100;
 /// What the path of an appended key adds to that of its directory: a slash and 20 digits.
 const V2_APPENDED_BYTES: usize = 21;
-/// The largest change of such a key. Its event is one row with the value before and the one after, and a row must fit
-/// a part of a snapshot.
+/// The maximum size of a v2 change. Its event is one row with the old and the new value, and a row
+/// must fit in a snapshot chunk.
 const V2_CHANGE_BYTES: usize = LARGEST_REQUEST_BYTES / 2;
 
-/// The most that a client may say of a member, mostly its peer URLs. All members are one row, and one answer to whoever
-/// joins.
+/// The maximum encoded size of a member, which is mostly its peer URLs. The whole member list must
+/// fit in one row, and in one response to a joining member.
 const MEMBER_BYTES: usize = 16 << 10;
 
 /// The longest TTL that may be granted (LE-2).
 pub const MAX_TTL: Seconds = Seconds(9_000_000_000);
 
-/// How large the commands of clients may be. Each member has limits of its own. Only the member that
-/// takes a client's call applies them: a command that another one forwards, or that is in the log, may
-/// exceed them.
+/// Size limits for client commands. They are per member, and enforced only by the member that
+/// receives the request. A forwarded or logged command may exceed them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RequestLimits {
-    /// Bytes of the encoded command.
+    /// The maximum size of the encoded command.
     pub bytes: usize,
-    /// Compares of a transaction, and operations in one of its lists.
+    /// The maximum number of compares in a transaction, and of operations in each branch.
     pub txn_ops: usize,
 }
 
 impl RequestLimits {
     /// etcd's defaults, and the fixed limits of the first release.
     pub const USUAL: Self = Self { bytes: MAX_REQUEST_BYTES, txn_ops: MAX_TXN_OPS };
-    /// Those of commands that no client makes.
+    /// The limits for internal commands.
     pub const LARGEST: Self = Self { bytes: LARGEST_REQUEST_BYTES, txn_ops: usize::MAX };
 
     /// Bytes by which a message may exceed the limit of requests, as in etcd.
     pub const OVERHEAD: usize = 512 << 10;
 
-    /// Bytes that a client's whole message may have. One below that may still be refused as too large, with
-    /// etcd's own text.
+    /// Returns the maximum size of a client's whole message. A smaller one can still fail with
+    /// etcd's "request is too large".
     #[must_use]
     pub const fn message_bytes(&self) -> usize {
         self.bytes + Self::OVERHEAD
@@ -101,10 +96,10 @@ impl RequestLimits {
 pub enum Request {
     /// Propose this command for the log.
     Propose(Bytes),
-    /// Answer when the local store is recent enough for a linearizable read.
+    /// Completes when the local store is recent enough for a linearizable read.
     Read,
-    /// Answer when the member, which has just started, has applied all that was acknowledged
-    /// before. This is the only request without a timeout.
+    /// Completes when the newly started member has applied everything that was acknowledged before.
+    /// This is the only request without a timeout.
     CatchUp,
     /// Renew a lease (LE-8).
     KeepAlive(LeaseId),
@@ -116,7 +111,7 @@ pub enum Request {
     Resign,
 }
 
-/// Consensus's answer to a [`Request`].
+/// The result of a [`Request`].
 #[derive(Clone, PartialEq, Debug)]
 pub enum Answer {
     /// The member is ready to serve clients.
@@ -125,23 +120,21 @@ pub enum Answer {
     Readable,
     /// The result of the applied command.
     Applied(Result<Response, Refusal>),
-    /// The TTL and the remaining time of the lease that was asked about or renewed; none if there
-    /// is no such lease.
+    /// The granted and remaining TTL of the lease, or `None` if it does not exist.
     Lease(Option<LeaseLife>),
-    /// This member has no answer. Unless the reason says otherwise, the request may still take
+    /// The request failed on this member. Unless the error documents otherwise, it may still take
     /// effect.
     Failed(Unavailable),
     /// Leadership was transferred as requested.
     Moved,
 }
 
-/// The request that a command belongs to, and the user who makes it; none if the client has named
-/// nobody.
+/// The request ID and user of a command.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Origin {
     /// The request.
     pub id: RequestId,
-    /// The user.
+    /// The user, or `None` for an anonymous client.
     pub caller: Option<Caller>,
 }
 
@@ -151,8 +144,8 @@ impl From<RequestId> for Origin {
     }
 }
 
-/// Checks a command and encodes it. A lease gets at least the TTL `floor`, and a member announces
-/// only itself.
+/// Validates and encodes a command. A lease's TTL is raised to `floor`, and a publish always refers
+/// to the proposing member.
 pub fn command(
     origin: Origin,
     action: Action,
@@ -221,7 +214,7 @@ pub fn lease_revoke(
     propose(id, Action::LeaseRevoke(revoke), RequestLimits::of_bytes(limit))
 }
 
-/// A positive lease id: a hash of the request id. Two requests get the same one with a probability
+/// Derives a positive lease ID by hashing the request ID. Two requests collide with a probability
 /// of about 2^-63.
 fn fresh_lease(id: RequestId) -> LeaseId {
     let mut digest = Digest::new(0);
@@ -244,15 +237,15 @@ pub fn compact(
     propose(id, Action::Compact(compaction), RequestLimits::of_bytes(limit))
 }
 
-/// The first command of every log. It is equal on all founding members, and has no request id.
+/// Encodes the first command of a new cluster's log. It is identical on all initial members, and
+/// has no request ID.
 #[must_use]
 pub fn found(members: Vec<etcdserverpb::Member>) -> Bytes {
     let action = Some(Action::Configuration(Configuration { members, ..Configuration::default() }));
     Bytes::from(Command { member: 0, boot: 0, n: 0, caller: None, action }.encode_to_vec())
 }
 
-/// Checks a range request at the border. What depends on the store is checked when the range is
-/// read.
+/// Validates a range request. Checks that depend on the store happen during the read.
 pub fn check_range(range: &RangeRequest) -> Result<(), Refusal> {
     if range.key.is_empty() {
         return Err(Refusal::EmptyKey);
@@ -265,7 +258,7 @@ pub fn check_range(range: &RangeRequest) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks a range that is read page by page: it comes in the order of its keys, and is not filtered.
+/// Validates a RangeStream request, which must be in key order and have no revision filters.
 pub fn check_streamed_range(range: &RangeRequest) -> Result<(), Refusal> {
     check_range(range)?;
     // A sort target without a direction means ascending (KV-14).
@@ -278,7 +271,7 @@ pub fn check_streamed_range(range: &RangeRequest) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Whether the revisions of the pairs are bounded (KV-13).
+/// Whether the request filters by create or mod revision (KV-13).
 pub fn has_revision_filters(range: &RangeRequest) -> bool {
     range.min_mod_revision != 0
         || range.max_mod_revision != 0
@@ -286,13 +279,13 @@ pub fn has_revision_filters(range: &RangeRequest) -> bool {
         || range.max_create_revision != 0
 }
 
-/// The conditions that every command fulfils. They are checked where a client's call or a command
-/// forwarded by another member comes in, and asserted where the command is applied.
+/// Checks the conditions that every command must meet. They are enforced on client requests and
+/// forwarded commands, and asserted at apply time.
 pub fn check(action: &Action) -> Result<(), Refusal> {
     check_within(action, usize::MAX, FeatureLevel::LATEST)
 }
 
-/// The same for a client's command, whose transaction has at most `txn_ops` operations.
+/// Like `check`, with a limit on transaction operations and a feature level.
 fn check_within(action: &Action, txn_ops: usize, level: FeatureLevel) -> Result<(), Refusal> {
     match action {
         Action::Put(put) => check_put(put),
@@ -322,7 +315,7 @@ fn check_within(action: &Action, txn_ops: usize, level: FeatureLevel) -> Result<
     }
 }
 
-/// Whether a command names something that is too long to keep, however large requests may be.
+/// Whether a command exceeds a fixed storage limit, which is independent of `max-request-bytes`.
 fn is_too_long(action: &Action) -> bool {
     if let Action::V2Change(change) = action {
         // The key that is appended to a directory must be within the limits, too.
@@ -356,8 +349,8 @@ fn check_grant(grant: &LeaseGrantRequest) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// No password gets into the log (U3 in `store/auth`), and a token only as its hash. What a client
-/// can do wrong is refused when the command is applied: whether it may do that at all comes first.
+/// Checks that no plaintext password or unhashed token enters the log. Client errors are detected
+/// at apply time, because the permission check must come first.
 fn check_auth(command: &AuthCommand) -> Result<(), Refusal> {
     let sound = match &command.change {
         Some(Change::UserAdd(add)) => add.password.is_empty(),
@@ -379,7 +372,8 @@ fn check_auth(command: &AuthCommand) -> Result<(), Refusal> {
     if sound { Ok(()) } else { Err(Refusal::InvalidAuthManagement) }
 }
 
-/// Only a member needs peer URLs. Whether they are valid is checked where the call comes in.
+/// Checks that an added or updated member has peer URLs. Their syntax is validated where the
+/// request is received.
 fn check_member(change: &MemberChange) -> Result<(), Refusal> {
     match &change.change {
         Some(member_change::Change::Add(member) | member_change::Change::Update(member))
@@ -392,19 +386,20 @@ fn check_member(change: &MemberChange) -> Result<(), Refusal> {
     }
 }
 
-/// Whether an encoded command changes the members, as a client asked.
+/// Whether an encoded command is a client's membership change.
 #[must_use]
 pub fn changes_members(command: &[u8]) -> bool {
     action_of(command).is_some_and(|action| action.starts_with(&[0xca, 0x01])) // Field 25.
 }
 
-/// Whether a member makes its name and URLs known with an encoded command.
+/// Whether an encoded command publishes a member's name and URLs.
 #[must_use]
 pub fn publishes(command: &[u8]) -> bool {
     action_of(command).is_some_and(|action| action.starts_with(&[0xaa, 0x01])) // Field 21.
 }
 
-/// A request's action from its tag on. It follows the requester, and the caller if there is one.
+/// Returns the encoded action, starting at its tag. It follows the request ID and the optional
+/// caller.
 fn action_of(command: &[u8]) -> Option<&[u8]> {
     const CALLER: u8 = 0x22;
     let (_, rest) = split_requester(command)?;
@@ -413,21 +408,21 @@ fn action_of(command: &[u8]) -> Option<&[u8]> {
     rest.get(usize::try_from(length).ok()?..)
 }
 
-/// The request that a command belongs to; none for the founding entry.
+/// Returns a command's request ID, or `None` for an internal command such as the bootstrap entry.
 #[must_use]
 pub fn requester(command: &Command) -> Option<RequestId> {
     let id = RequestId { member: NodeId(command.member), boot: command.boot, n: command.n };
     (command.n > 0).then_some(id)
 }
 
-/// The same for an encoded command, without decoding its action.
+/// Returns an encoded command's request ID, without decoding its action.
 pub fn requester_of(command: &[u8]) -> Option<RequestId> {
     split_requester(command).map(|(id, _)| id)
 }
 
-/// The same, with the rest of the command.
+/// Splits an encoded command into its request ID and the remaining bytes.
 fn split_requester(command: &[u8]) -> Option<(RequestId, &[u8])> {
-    // The three fields come first, each behind its tag: 0x09 u64, 0x11 u64, 0x18 varint.
+    // The three fields come first, each after its tag: 0x09 u64, 0x11 u64, 0x18 varint.
     let (&[0x09, ref member @ ..], rest) = command.split_first_chunk::<9>()? else { return None };
     let (&[0x11, ref boot @ ..], rest) = rest.split_first_chunk::<9>()? else { return None };
     let (&0x18, mut rest) = rest.split_first()? else { return None };

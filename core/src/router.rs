@@ -1,35 +1,31 @@
-//! The request router: it takes a client's call from its arrival to its answer.
+//! The request router, which takes a client's call from arrival to response.
 //!
 //! ```text
 //!   Call { caller, request }
 //!     |
-//!     |  admission      waits until the member is ready; refused if it needs a leader without one
+//!     |  admission      wait until the member is ready; reject if a required leader is missing
 //!     v
-//!   Route --Ask---> consensus: a command is applied, a read index is confirmed, a lease renewed
-//!     |  ^-----------------------------------------------------------------------+
-//!     +--Look--> the store, for one page; again, as long as there is more
+//!   Route --Ask---> consensus: apply a command, confirm a read index, or renew a lease
 //!     |
-//!     +--Send--> the client, a page of a streamed range; again, when it has taken that
+//!     +--Look--> read one page from the store; repeats while there is more
 //!     |
-//!     +--Verify--> the hash of a password, for a log-in
+//!     +--Send--> send one page of a streamed range; continues once the client accepts it
+//!     |
+//!     +--Verify--> check a password against its hash
 //!     |
 //!     +--Done--> one Response, or one Failure
 //! ```
-//! A driver (the server's tasks, the simulator's actor) asks [`Call::admission`], then does what
-//! [`Route::next`] says until that is `Done`. It decides nothing itself. So the simulator tests
-//! every decision about a call: whether it must wait, whether a read needs consensus, whether
-//! another page follows.
+//! The driver checks [`Call::admission`], then follows [`Route::next`] until it returns `Done`. It
+//! makes no decisions itself, so the simulator tests all of them: whether a call must wait, whether
+//! a read needs consensus, and whether another page follows.
 //!
 //! Invariants:
-//! - Q1. Until the member is ready, clients see nothing of its state but `Status`.
-//! - Q2. A linearizable read looks at the store only after a read index has been applied there that
-//!   was requested after the call arrived; or, where the member decides alone what is committed, once
-//!   all of that is applied.
-//! - Q3. All pages of a read show one revision.
-//! - Q4. While users are checked, no look at the store shows a client anything to which it has no
-//!   right at that moment, and none is refused by a state that is older than its call.
-//!
-//! Not here: who has which right (`store/auth`).
+//! - Until the member is ready, it serves clients only `Status`.
+//! - A linearizable read accesses the store only after it has applied a read index requested after
+//!   the call arrived. A sole voter needs only to have applied all committed entries.
+//! - All pages of a read are at the same revision.
+//! - With auth enabled, every store access is checked against the caller's current permissions. A
+//!   call is never denied based on state older than the call.
 
 mod access;
 mod keep_alive;
@@ -65,7 +61,7 @@ pub use self::waiters::{WaitLimits, Waiters};
 pub use crate::compat::response_budget::{Reservation, ResponseBudget};
 pub use crate::limits::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
 
-/// A call of the API, and its caller.
+/// An API request and its caller.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Call {
     /// The caller.
@@ -74,33 +70,33 @@ pub struct Call {
     pub request: Request,
 }
 
-/// The caller.
+/// The origin of a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Caller {
     /// The member itself. A client's call never gets this caller.
     System,
-    /// A health check, which never waits: until the member is ready, it gets what the local store
-    /// can answer, or is refused.
+    /// A health check, which never waits. Until the member is ready, it is either served from the
+    /// local store or rejected.
     Health,
     /// A client.
     Client {
-        /// Whether it wants an error from a member that knows no leader (NL-2).
+        /// Whether the call must fail if the member has no leader (NL-2).
         needs_leader: bool,
-        /// What it has shown to prove who it is.
+        /// The credentials that it presented.
         credentials: Credentials,
     },
 }
 
-/// A request, in the messages of the API.
+/// An API request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Request {
-    /// Read pairs.
+    /// Read a range of keys.
     Range(RangeRequest),
-    /// Read pairs page by page, as the client takes them.
+    /// Stream a range of keys, page by page.
     RangeStream(RangeRequest),
-    /// Put a pair.
+    /// Put a key.
     Put(PutRequest),
-    /// Delete pairs.
+    /// Delete a range of keys.
     DeleteRange(DeleteRangeRequest),
     /// Execute a transaction.
     Txn(TxnRequest),
@@ -125,9 +121,9 @@ pub enum Request {
     Status,
     /// Hash everything that this member stores.
     Hash,
-    /// Hash the key space up to a revision.
+    /// Hash the keyspace up to a revision.
     HashKv(i64),
-    /// List the alarms of a kind; 0: all.
+    /// List the alarms of this type, or all if it is 0.
     Alarms(i32),
     /// Raise or disarm an alarm.
     Alarm(AlarmRequest),
@@ -143,82 +139,81 @@ pub enum Request {
     Publish(String, Vec<String>),
     /// Open a stream of watches or keep-alives.
     Stream,
-    /// Make a call that the driver carries out by itself.
+    /// Only authorize a method, which the driver then executes itself.
     Permit(Method),
-    /// Change users or roles, or whether users are checked. Passwords are hashed already.
+    /// Change users or roles, or enable or disable auth. Passwords are already hashed.
     Auth(AuthCommand),
-    /// Log in with a password, which the driver keeps.
+    /// Authenticate with a password, which stays with the driver.
     LogIn {
         /// The name of the user.
         user: String,
-        /// The hash of the simple token that the client will get; none for a signed one.
+        /// The hash of the simple token that the client will get, or `None` for a JWT.
         token: Option<TokenId>,
     },
-    /// Whether users are checked.
+    /// Return whether auth is enabled.
     AuthStatus,
     /// List the users.
     Users,
-    /// The roles of a user.
+    /// Return a user's roles.
     User(String),
     /// List the roles.
     Roles,
-    /// The permissions of a role.
+    /// Return a role's permissions.
     Role(String),
-    /// Change the keys of API version 2.
+    /// Write through the v2 API.
     V2Change(V2Change),
-    /// Read one of them, or a directory.
+    /// Read a v2 key or directory.
     V2Get(V2Get),
-    /// Look for an event that somebody waits for.
+    /// Poll for the next event of a v2 watch.
     V2Wait(V2Wait),
 }
 
-/// A read of the keys of API version 2.
+/// A v2 read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct V2Get {
     /// The key or directory ([`v2_path`](crate::store::v2_path)).
     pub path: String,
-    /// Whether everything below a directory is shown, or only what is directly in it.
+    /// Whether to return all descendants of a directory, instead of only its children.
     pub recursive: bool,
-    /// Whether the present state of this member will do.
+    /// Whether the local state is sufficient.
     pub serializable: bool,
 }
 
-/// A look for an event of these keys.
+/// One poll of a v2 watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct V2Wait {
     /// The key or directory ([`v2_path`](crate::store::v2_path)).
     pub path: String,
-    /// Whether events of everything below a directory count.
+    /// Whether to include the events of a directory's descendants.
     pub recursive: bool,
-    /// The index from which on they count; 0: that of the next change.
+    /// The first index to match, or 0 for the next change.
     pub since: u64,
 }
 
-/// The state of a member, as far as the admission of calls depends on it.
+/// The member state that admission depends on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemberState {
     /// It has caught up since it started (`member/ready.rs`).
     pub ready: bool,
     /// It knows a leader.
     pub led: bool,
-    /// Some other member is known to run the first release, which stops for ever at an entry of the
-    /// log that it does not know.
+    /// Another member is known to run release 0.1.0, which can never get past an unknown log entry.
     pub outdated: bool,
     /// It is a learner.
     pub learner: bool,
-    /// Whether all members are known to be able to read entries of the log about versions. It counts
-    /// only for a call with such an entry.
+    /// Whether all members are known to support cluster version entries. Only requests that need
+    /// this check it.
     pub versions: Result<(), Unavailable>,
 }
 
 /// Whether a call is admitted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Admission {
-    /// Yes: go on with [`Route::new`].
+    /// Continue with [`Route::new`].
     Enter,
-    /// Not yet: ask again when the member is ready.
+    /// Check again when the member is ready.
     Wait,
-    /// No: this is its answer.
+    /// Fail with this error.
     Refuse(Unavailable),
 }
 
@@ -234,15 +229,15 @@ pub struct Limits {
 }
 
 impl Call {
-    /// A call of a client that does not require a leader.
+    /// Creates an anonymous client call that does not require a leader.
     #[must_use]
     pub const fn of_client(request: Request) -> Self {
         let credentials = Credentials::None;
         Self { caller: Caller::Client { needs_leader: false, credentials }, request }
     }
 
-    /// Whether a member in this state admits the call (Q1). Once the member is ready, a client that
-    /// requires a leader is refused if there is none; before that it waits like all others.
+    /// Decides whether a member in `state` admits the call. A client that requires a leader waits
+    /// like any other until the member is ready, and is rejected only if there is no leader then.
     #[must_use]
     pub fn admission(&self, state: MemberState) -> Admission {
         let MemberState { ready, led, outdated, learner, versions } = state;
@@ -275,8 +270,8 @@ impl Call {
 }
 
 impl Request {
-    /// Whether the first release would stop at its command: one about users or alarms, or a larger one
-    /// than its fixed limits allow.
+    /// Whether release 0.1.0 cannot apply the command: it changes auth, alarms or membership, or
+    /// exceeds that release's fixed limits.
     fn is_new(&self) -> bool {
         let RequestLimits { bytes, txn_ops } = RequestLimits::USUAL;
         if let Self::Txn(txn) = self {
@@ -288,8 +283,8 @@ impl Request {
             || matches!(self, Self::DeleteRange(delete) if delete.encoded_len() > bytes)
     }
 
-    /// Whether its entry turns members away that know nothing of versions: it begins a downgrade, or
-    /// changes keys of API version 2.
+    /// Whether the request's entry locks out members without cluster version support: it enables a
+    /// downgrade, or writes v2 keys.
     #[must_use]
     pub fn needs_versions(&self) -> bool {
         let enable = DowngradeAction::Enable as i32;
@@ -297,7 +292,7 @@ impl Request {
             || matches!(self, Self::V2Change(_))
     }
 
-    /// Whether a learner answers it (CL-10).
+    /// Whether a learner serves this request (CL-10).
     fn is_for_learners(&self) -> bool {
         match self {
             Self::Range(range) | Self::RangeStream(range) => range.serializable,
@@ -306,8 +301,8 @@ impl Request {
         }
     }
 
-    /// Whether the local store is enough for what a health check, or another member that compares hashes,
-    /// asks.
+    /// Whether the local store can serve this request from a health check or a peer's corruption
+    /// check.
     fn is_local(&self) -> bool {
         matches!(self, Self::Range(RangeRequest { serializable: true, .. }) | Self::HashKv(_))
     }

@@ -1,30 +1,26 @@
-//! Snapshots between members: their chunks, and the files in which a received one is kept.
+//! Snapshot transfer tasks, and the files that hold received snapshots.
 //!
 //! ```text
-//!   leader                                     follower                     snap/
-//!   Capture --> Chunk ==id, offset========> Keep --> draft: Create, Write, Write ..
-//!                                           the last one:   Sync  SyncDir  Rename  SyncDir
-//!                                           the log begins behind it (one durable write)
-//!                                           Install: the store and its durable copy are replaced
-//!                                           Forget:                        Remove  SyncDir
+//!   leader                          follower           snap/
+//!   Capture --> Chunk ============> Keep               Create .tmp, Write, Write ..
+//!                                   the last chunk     Sync, SyncDir, Rename, SyncDir
+//!                                   reset the log to the snapshot (one durable write)
+//!                                   Install: replace the store and the backend
+//!                                   Forget             Remove, SyncDir
 //! ```
-//! This order makes a crash harmless at every step (etcd #11888). A snapshot is complete and
-//! durable before the log discards the entries that it replaces, and its file stays until the
-//! store's durable copy holds it. So a start always finds one of these cases:
+//! This order is crash-safe at every step (etcd #11888). A snapshot is durable before the log
+//! discards the entries that it replaces, and its file stays until the backend has its contents.
+//! Startup therefore finds one of these cases:
 //!
 //! ```text
-//!   the durable copy is at or above the log's base      use it; files here are no longer needed
-//!   it is below, and a snapshot of the base is here     install that
-//!   it is below, and there is none                      the store is damaged: refuse
+//!   the backend is at or after the log's base         use it, and delete the snapshot files
+//!   it is older, and a snapshot of the base exists    install the snapshot
+//!   it is older, and there is none                    the store is corrupt: fail
 //! ```
 //!
 //! Invariants:
-//! - N1. A file gets its final name only when all of it is durable.
-//! - N2. A snapshot's file is removed only when the store's durable copy holds it, or when nothing
-//!   relies on it.
-//!
-//! Not here: what is in a snapshot (`store/snapshot.rs`), when one is sent (`snapshot/sender.rs`) and
-//! when it is installed (`snapshot/receiver.rs`).
+//! - A file gets its final name only when all of it is durable.
+//! - A file is removed only when the backend has its contents, or nothing depends on it.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -38,44 +34,44 @@ use crate::quorum::Configuration;
 use crate::types::{Index, LogId, NodeId, Term};
 use crate::wal::{FileOp, ReadDisk};
 
-/// A received chunk, to be kept.
+/// A received chunk to store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Piece {
-    /// Of which incoming snapshot. Its chunks come in order, without gap.
+    /// The transfer. Its chunks arrive in order and without gaps.
     pub incoming: IncomingId,
-    /// Who sent it.
+    /// The sender.
     pub from: NodeId,
     /// The chunk.
     pub chunk: Chunk,
 }
 
-/// The result of keeping a received chunk.
+/// The result of storing a received chunk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Kept {
-    /// It was written, and so many bytes of the snapshot are there. They need not be durable.
+    /// The chunk was written. Holds the bytes received so far, which need not be durable.
     Part(u64),
-    /// It was the last one: the snapshot is complete, checked, and durable under its final name. This
-    /// is who counts in quorums according to it.
+    /// The snapshot is complete, verified, and durable under its final name. Holds its membership.
     Whole(Configuration),
-    /// The snapshot is damaged, or there is no room for it: nothing of it can be used.
+    /// The snapshot was rejected, because it is corrupt or does not fit on the disk.
     Refused,
 }
 
-/// What a member has on its disk for a snapshot, in bytes.
+/// The disk space available for a snapshot, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SnapshotRoom {
-    /// What is free.
+    /// The free space.
     pub free: u64,
-    /// What the durable copy of its store takes. That is removed before the new one is written.
+    /// The size of the current backend, which is deleted before the new one is written.
     pub store: u64,
 }
 
 impl SnapshotRoom {
-    /// Enough for any.
+    /// Unlimited space.
     pub const ENDLESS: Self = Self { free: u64::MAX, store: 0 };
 
-    /// How many bytes are missing for the rest of a snapshot's file, and for the durable copy that is made of it. Once
-    /// the log begins behind the snapshot, the member cannot start without that copy.
+    /// Returns the shortfall, if there is too little space for the rest of the snapshot file and
+    /// the backend built from it. Once the log is reset, the member cannot start without that
+    /// backend.
     #[must_use]
     pub fn lacks(self, chunk: &Chunk) -> Option<u64> {
         let whole = chunk.total.max(chunk.end());
@@ -85,47 +81,48 @@ impl SnapshotRoom {
     }
 }
 
-/// The free bytes that it takes to write tables of so many bytes of records: with their indexes, a journal, and the log
-/// that goes on meanwhile. What is added, about 32 MiB in practice, is less than the smallest reserve of a disk (`router/room.rs`).
+/// Returns the disk space needed to write `records` bytes as tables, including indexes, a journal
+/// and concurrent WAL growth. The overhead, about 32 MiB in practice, is below the minimum disk
+/// reserve (`router/room.rs`).
 #[must_use]
 pub fn room_for_tables(records: u64) -> u64 {
     records.saturating_add(records.min(56 << 20))
 }
 
-/// What consensus wants done about snapshots, in order.
+/// A snapshot task that consensus requests. Tasks run in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Order {
-    /// Hand in a part of the store's state. All parts of an outgoing snapshot are of one applied
-    /// index, which is fixed with the first one.
+    /// Read the next chunk of the store's state. The first chunk fixes the applied index for the
+    /// whole snapshot.
     Capture {
         /// For which outgoing snapshot.
         outgoing: OutgoingId,
-        /// Who gets it.
+        /// The recipient.
         to: NodeId,
-        /// Bytes that were handed in before.
+        /// The bytes captured so far.
         offset: u64,
     },
-    /// This outgoing snapshot is over: drop its capture.
+    /// Drop the capture of a finished transfer.
     Release {
-        /// Which one.
+        /// The transfer.
         outgoing: OutgoingId,
-        /// Who got it.
+        /// The recipient.
         to: NodeId,
-        /// Whether all of it did arrive. If not, it was given up.
+        /// Whether the snapshot was delivered, as opposed to abandoned.
         arrived: bool,
     },
-    /// Keep a received chunk ([`SnapshotFiles::keep`]).
+    /// Store a received chunk ([`SnapshotFiles::keep`]).
     Keep(Piece),
-    /// Remove what was kept of a received snapshot ([`SnapshotFiles::forget`]).
+    /// Delete a received snapshot ([`SnapshotFiles::forget`]).
     Forget(LogId),
 }
 
-/// How a start continues, as decided by the files here.
+/// Whether startup must install a received snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Opening {
-    /// The store's durable copy is used as it is.
+    /// Use the backend as it is.
     UseStore,
-    /// The durable copy is to be replaced by this file, and then [`SnapshotFiles::forget`] comes.
+    /// Replace the backend with this file, then call [`SnapshotFiles::forget`].
     Install {
         /// The snapshot.
         snapshot: LogId,
@@ -134,12 +131,12 @@ pub enum Opening {
     },
 }
 
-/// What a start does in order to remove the files here when it needs none of them.
+/// A step in deleting unneeded snapshot files at startup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Clearing {
-    /// Sync the store's durable copy: an earlier process may have written it without.
+    /// Sync the backend, which an earlier process may have left unsynced.
     SyncStore,
-    /// Execute this.
+    /// Execute this file operation.
     Execute(FileOp),
 }
 
@@ -150,7 +147,7 @@ pub struct SnapshotFiles {
     whole: BTreeSet<Place>,
 }
 
-/// A log position in the order of the log.
+/// A `LogId` that sorts by index.
 type Place = (Index, Term);
 
 impl fmt::Display for Order {
@@ -165,7 +162,7 @@ impl fmt::Display for Order {
 }
 
 impl SnapshotFiles {
-    /// Lists the whole snapshots that earlier runs left.
+    /// Lists the complete snapshots that earlier runs left.
     pub fn open<D: ReadDisk>(disk: &D) -> Result<Self, String> {
         let whole = list(disk, Form::Whole)?.map(|(snapshot, _)| (snapshot.index, snapshot.term));
         Ok(Self { whole: whole.collect(), ..Self::default() })
@@ -176,13 +173,13 @@ impl SnapshotFiles {
         self.whole.iter().rev().map(|&(index, term)| LogId { index, term })
     }
 
-    /// The operations that remove the incomplete ones.
+    /// Returns the operations that delete incomplete snapshots.
     pub fn drafts<D: ReadDisk>(disk: &D) -> Result<Vec<FileOp>, String> {
         Ok(list(disk, Form::Draft)?.map(|(_, name)| FileOp::Remove { name }).collect())
     }
 
-    /// Decides how a member starts. Its log begins behind `base`, and its store's durable copy ends
-    /// at `stored`; none if the copy was being replaced, or is empty.
+    /// Decides how a member starts whose log begins after `base`. `stored` is the backend's last
+    /// entry, or `None` if it is empty or was being replaced.
     pub fn decide(&self, base: LogId, stored: Option<LogId>) -> Result<Opening, String> {
         let stored = stored.unwrap_or_default();
         if stored.index >= base.index {
@@ -198,8 +195,8 @@ impl SnapshotFiles {
         ))
     }
 
-    /// Plans to keep a chunk. Chunks of a snapshot come in order. The first one creates a file, and
-    /// removes that of an incomplete snapshot before. The last one completes it (N1).
+    /// Plans the writing of a chunk. Chunks must arrive in order. The first creates the file and
+    /// deletes any earlier partial one, and the last syncs and renames it.
     pub fn keep(&mut self, chunk: &Chunk, out: &mut Vec<FileOp>) {
         let draft = name(chunk.snapshot, Form::Draft);
         if chunk.offset == 0 {
@@ -207,7 +204,7 @@ impl SnapshotFiles {
             out.push(FileOp::Create { name: draft.clone(), size: 0, filled: true });
             self.draft = Some(chunk.snapshot);
         }
-        assert_eq!(self.draft, Some(chunk.snapshot), "N1: {chunk} has no beginning");
+        assert_eq!(self.draft, Some(chunk.snapshot), "{chunk} arrived before the first chunk");
         let (offset, bytes) = (chunk.offset, chunk.bytes.clone());
         out.push(FileOp::Write { name: draft.clone(), offset, bytes });
         if chunk.last {
@@ -224,7 +221,7 @@ impl SnapshotFiles {
         }
     }
 
-    /// Plans to remove what there is of a snapshot.
+    /// Plans the deletion of a partial or complete snapshot.
     pub fn forget(&mut self, snapshot: LogId, out: &mut Vec<FileOp>) {
         if self.draft == Some(snapshot) {
             self.drop_draft(out);
@@ -235,9 +232,8 @@ impl SnapshotFiles {
         }
     }
 
-    /// Plans to remove everything, because the store's durable copy is as new as
-    /// the log needs it. But a process that was killed may have written it without a sync, so it is
-    /// synced first (N2).
+    /// Plans the deletion of all files, when the backend is recent enough for the log. The backend
+    /// is synced first, because a killed process may not have done so.
     pub fn clear(&mut self) -> Vec<Clearing> {
         let mut files = Vec::new();
         self.drop_draft(&mut files);
@@ -256,7 +252,7 @@ impl SnapshotFiles {
     }
 }
 
-/// The file of a whole snapshot.
+/// Returns the file name of a complete snapshot.
 #[must_use]
 pub fn file_name(snapshot: LogId) -> String {
     name(snapshot, Form::Whole)
@@ -268,7 +264,7 @@ enum Form {
     Whole,
 }
 
-/// The snapshots of one form on a disk, with the names of their files.
+/// Lists the snapshots of one form, with their file names.
 fn list<D: ReadDisk>(
     disk: &D,
     form: Form,
@@ -285,7 +281,7 @@ fn name(snapshot: LogId, form: Form) -> String {
     format!("{:016x}-{:016x}.{ending}", snapshot.index.0, snapshot.term.0)
 }
 
-/// Reads a name that this version gives.
+/// Parses a snapshot file name.
 fn parse(text: &str) -> Option<(LogId, Form)> {
     let number = |digits: Option<&str>| digits.and_then(|hex| u64::from_str_radix(hex, 16).ok());
     let snapshot =

@@ -1,5 +1,5 @@
-//! Carries snapshots between consensus, the store and the disk: the same code for the server's
-//! thread and for the simulator's actor.
+//! Moves snapshots between consensus, the store and the disk. The driver executes the file
+//! operations that it plans.
 //!
 //! ```text
 //!   Capture, Release  --> captures of the store, one per outgoing snapshot --> Input::Captured
@@ -7,10 +7,8 @@
 //!   Forget            --> SnapshotFiles (plans)
 //!   a complete one    --> the store with that state, to be installed
 //! ```
-//! A received snapshot is read as it arrives, so that a damaged one is refused before anything
-//! relies on it, and a good one need not be read again. One that the disk has no room for is refused, too.
-//!
-//! Not here: the execution of file operations (`node/server/`, `sim/src/run/world/`).
+//! A snapshot is decoded as it arrives, so a corrupt one is rejected before anything depends on it,
+//! and a valid one need not be read again. One that does not fit on the disk is rejected too.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -24,15 +22,15 @@ use crate::store::{Capture, Damage, Loader, Reader, Recent, Store, Values};
 use crate::types::{ClusterId, LogId};
 use crate::wal::{FileOp, Identity};
 
-/// Captures that are under way, and the snapshot that is received.
+/// The outgoing captures and the incoming snapshot.
 #[derive(Debug)]
 pub struct Snapshotter {
     cluster: ClusterId,
-    /// Bytes of rows in a part.
+    /// The bytes of rows per chunk.
     budget: usize,
     snapshot_files: SnapshotFiles,
     captures: BTreeMap<OutgoingId, Capture>,
-    /// The snapshot that is received, and the store that is made of it meanwhile.
+    /// The snapshot being received, and the reader that builds a store from it.
     incoming: Option<(IncomingId, LogId, Reader)>,
     /// The store that a complete snapshot contains, until it is installed or forgotten.
     ready: Option<(LogId, Store)>,
@@ -48,12 +46,12 @@ pub struct Unkept {
     kept: Kept,
 }
 
-/// Why a snapshot is refused.
+/// The reason why a snapshot was rejected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SnapshotRefusal {
-    /// It is not what a member sends.
+    /// The snapshot is corrupt.
     Damaged(Damage),
-    /// So many more bytes must be free.
+    /// The disk is short of this many bytes.
     NoRoom(u64),
 }
 
@@ -69,15 +67,15 @@ impl fmt::Display for SnapshotRefusal {
 }
 
 impl Unkept {
-    /// To be called when every operation has succeeded.
+    /// Returns the input for consensus. Call it once every operation has succeeded.
     pub fn done(self) -> Input {
         Input::Kept { incoming: self.incoming, kept: self.kept }
     }
 }
 
 impl Snapshotter {
-    /// With the files of received snapshots that earlier runs left. `budget` bytes of rows make a
-    /// part.
+    /// Creates a snapshotter with the files that earlier runs left. Each chunk holds `budget` bytes
+    /// of rows.
     #[must_use]
     pub fn new(
         identity: Identity,
@@ -104,8 +102,9 @@ impl Snapshotter {
         Self { cache: Some((recent, bytes)), ..self }
     }
 
-    /// The next part for an outgoing snapshot; none if the store was replaced since it began, which
-    /// ends it. The store must not change during the call.
+    /// Captures the next chunk of an outgoing snapshot. Returns `None` if the store has been
+    /// replaced since the first, which aborts the transfer. The store must not change during the
+    /// call.
     pub fn capture(&mut self, store: &Store, outgoing: OutgoingId, offset: u64) -> Option<Input> {
         self.capture_with(store, outgoing, offset, &mut Values::default())
     }
@@ -122,33 +121,33 @@ impl Snapshotter {
         if !capture.is_of(store) || capture.offset() < offset {
             return None;
         }
-        assert_eq!(capture.offset(), offset, "Y1: parts come in order");
+        assert_eq!(capture.offset(), offset, "chunks are captured in order");
         let Poll::Ready(chunk) = capture.next_with(store, self.budget, values) else { return None };
         if chunk.last {
-            // Its receiver may take any time from here on, and must not hold up removal.
+            // A slow receiver must not block the removal of compacted history.
             self.release(outgoing);
         }
         Some(Input::Captured { outgoing, chunk })
     }
 
-    /// An outgoing snapshot needs no more parts.
+    /// Drops the capture of an outgoing snapshot.
     pub fn release(&mut self, outgoing: OutgoingId) {
         self.captures.remove(&outgoing);
     }
 
-    /// How many states are being captured.
+    /// Returns the number of captures in progress.
     #[must_use]
     pub fn captures(&self) -> usize {
         self.captures.len()
     }
 
-    /// Whether it has a store, or a part of one, that is made of a received snapshot.
+    /// Whether it holds a partial or complete store built from a received snapshot.
     #[must_use]
     pub fn holds_store(&self) -> bool {
         self.incoming.is_some() || self.ready.is_some()
     }
 
-    /// Checks a received chunk and plans to keep it. If it is refused, also returns why.
+    /// Verifies a received chunk, and plans its write. Also returns the reason if it is rejected.
     pub fn keep(
         &mut self,
         piece: &Piece,
@@ -184,7 +183,7 @@ impl Snapshotter {
             self.incoming = Some((incoming, chunk.snapshot, reader));
         }
         let incoming = self.incoming.as_mut().filter(|(id, ..)| *id == incoming);
-        // After a refusal, later chunks of the same incoming snapshot are refused as well.
+        // After a rejection, the transfer's later chunks are rejected too.
         let (.., reader) =
             incoming.ok_or_else(|| Damage::snapshot("is missing its first chunk"))?;
         let read = reader.part(&chunk.bytes);
@@ -207,15 +206,15 @@ impl Snapshotter {
         }
     }
 
-    /// The store that a complete snapshot contains, to be installed.
+    /// Takes the store built from a complete snapshot, to install it.
     pub fn take_ready(&mut self, snapshot: LogId) -> Store {
         match self.ready.take() {
             Some((ready, store)) if ready == snapshot => store,
-            Some(_) | None => panic!("J1: {snapshot} is to be installed and is not complete"),
+            Some(_) | None => panic!("cannot install the incomplete snapshot {snapshot}"),
         }
     }
 
-    /// Frees what was made of a snapshot, and plans to remove what was kept of it.
+    /// Drops the store built from a snapshot, and plans the deletion of its file.
     pub fn forget(&mut self, snapshot: LogId, out: &mut Vec<FileOp>) {
         self.incoming.take_if(|(_, incoming, _)| *incoming == snapshot);
         self.ready.take_if(|(ready, _)| *ready == snapshot);

@@ -1,29 +1,23 @@
-//! Simple tokens: who is logged in, and for how long (AU-13).
+//! Simple auth tokens and their expiry (AU-13).
 //!
 //! ```text
-//!   log-in applied --> token of ann ---- used ---- used ------------- its time is over: removed
-//!                      |<--- TTL --->|
-//!                             |<--- TTL --->|
-//!                                      |<--- TTL --->|
+//!   login applied --> token of ann ---- used ---- used ------------- expired
+//!                     |<--- TTL --->|
+//!                            |<--- TTL --->|
+//!                                     |<--- TTL --->|
 //! ```
-//! A log-in is an entry of the log, so every member knows each token. How long a token counts each
-//! member decides by itself: every use there extends it. Tokens are not stored, and so a restart
-//! or a snapshot may lose them; clients log in again.
+//! A login is a log entry, so every member learns the token's hash. Expiry is local: a member
+//! rejects a token that has not been used there for the TTL. Tokens are not persisted, so a restart
+//! or a snapshot can lose them, and clients then authenticate again.
 //!
-//! A token that is in here may still not count: the user may have another password since
-//! (`store/auth`).
-//!
-//! Invariants:
-//! - U4. No token is accepted that was not used here for longer than the TTL.
-//!
-//! Not here: the tokens themselves, of which only clients know more than a hash.
+//! `store/auth` can still reject a known token, if the user's password has changed.
 
 use alloc::collections::BTreeMap;
 
 use crate::api::{Login, TokenId};
 use crate::types::Ticks;
 
-/// Between two removals of expired tokens.
+/// The interval between removals of expired tokens.
 const SWEEP: Ticks = Ticks::from_millis(10_000);
 
 /// The tokens that a member knows.
@@ -42,13 +36,13 @@ struct Session {
 }
 
 impl Tokens {
-    /// No tokens. Each will count for `ttl` after its last use.
+    /// Creates an empty table whose tokens expire after `ttl` of inactivity.
     #[must_use]
     pub fn new(ttl: Ticks) -> Self {
         Self { ttl, now: Ticks(0), next_sweep: SWEEP, known: BTreeMap::new() }
     }
 
-    /// Time has passed.
+    /// Advances the clock, and periodically removes expired tokens.
     pub fn tick(&mut self, ticks: Ticks) {
         self.now.0 += ticks.0;
         if self.next_sweep <= self.now {
@@ -57,7 +51,7 @@ impl Tokens {
         }
     }
 
-    /// Takes the log-ins that were applied.
+    /// Adds the tokens of applied logins.
     pub fn learn(&mut self, log_ins: impl IntoIterator<Item = (TokenId, Login)>) {
         let deadline = Ticks(self.now.0 + self.ttl.0);
         for (token, login) in log_ins {
@@ -65,7 +59,7 @@ impl Tokens {
         }
     }
 
-    /// The user who has this token, which is used now.
+    /// Returns the user of a valid token, and restarts its TTL.
     pub fn find(&mut self, token: &TokenId) -> Option<Login> {
         let now = self.now;
         let session = self.known.get_mut(token).filter(|session| now < session.deadline)?;
@@ -73,13 +67,13 @@ impl Tokens {
         Some(session.login.clone())
     }
 
-    /// How many there are, the expired ones included that are not removed yet.
+    /// Returns the number of tokens, including expired ones that await removal.
     #[must_use]
     pub fn len(&self) -> usize {
         self.known.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no tokens.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.known.is_empty()

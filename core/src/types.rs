@@ -1,51 +1,50 @@
-//! A newtype per quantity, so that a term can never be taken for an index.
+//! Newtypes for IDs and quantities, so that a term cannot be mistaken for an index.
 //!
-//! All of them print the way traces and logs show them: ids in lower-case hex
-//! without leading zeros (as etcd does), a log position as `index@term`.
+//! They display as in traces and log output: IDs in lowercase hex, as in etcd, and a log position
+//! as `index@term`.
 
 use core::fmt;
 
 pub use quorate_raft::{HardState, Index, LogId, NodeId, Term, Ticks};
 
-/// One cluster, fixed when it is founded.
+/// A cluster ID, fixed at bootstrap.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct ClusterId(pub u64);
 
-/// The id of a client request, never used twice: the member that received it, the run of that
-/// member's process, and a count.
+/// The unique ID of a client request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct RequestId {
-    /// The member that the client talked to.
+    /// The member that received the request.
     pub member: NodeId,
-    /// The run of that member's process: a number that is unique for each start.
+    /// The boot ID, which is unique for each start of that member's process.
     pub boot: u64,
-    /// Counts the requests of that run from 1.
+    /// The request number within that process, starting at 1.
     pub n: u64,
 }
 
-/// One lease. Clients may choose any number but 0, negative ones too (semantics LE-1).
+/// A lease ID. Clients may choose any nonzero value, including negative ones (LE-1).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct LeaseId(pub i64);
 
-/// A span of time as the API counts it: a lease's TTL.
+/// A duration in whole seconds, such as a lease's TTL.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash)]
 pub struct Seconds(pub i64);
 
-/// The granted TTL of a lease, and what is left of it.
+/// A lease's granted and remaining TTL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaseLife {
-    /// Its TTL.
+    /// The granted TTL.
     pub granted: Seconds,
-    /// What is left, rounded down; 0 if it is over and its end is not applied yet.
+    /// The remaining TTL, rounded down. It is 0 while an expiry has yet to be applied.
     pub left: Seconds,
 }
 
-/// Leases that a member renewed and ended as their leader, since it started.
+/// Counts a member's lease operations as leader, since it started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LeaseCounts {
-    /// Renewals.
+    /// The number of renewals.
     pub renewed: u64,
-    /// Leases whose time was over, and which ended.
+    /// The number of expired leases.
     pub expired: u64,
 }
 

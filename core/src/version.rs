@@ -1,19 +1,17 @@
-//! The version of a cluster: the release of etcd whose features all of its members share (CL-15).
+//! The cluster version: the etcd release whose features all members support (CL-15).
 //!
 //! ```text
-//!   members run    3.6 3.6 3.6    3.7 3.6 3.7    3.7 3.7 3.7    3.7 3.7 3.7    3.7 3.6 3.6    3.6 3.6 3.6
-//!   cluster            3.6            3.6            3.7            3.6            3.6            3.6
-//!                                                             downgrade to 3.6 --------------> it is over
+//!   members run   3.6 3.6    3.7 3.6    3.7 3.7    3.7 3.7    3.7 3.6    3.6 3.6
+//!   cluster         3.6        3.6        3.7        3.6        3.6        3.6
+//!                                             downgrade to 3.6 --------> complete
 //! ```
-//! The leader tells the log which releases the members run, if that changes anything
-//! (`member/versions.rs`). What follows is decided where that entry is applied, by [`ClusterVersion`]:
-//! so it does not matter what has happened since the leader looked.
+//! The leader proposes the releases that the members run whenever they would change the version
+//! (`member/versions.rs`). [`ClusterVersion`] decides the effect at apply time, so entries that
+//! were applied in between do no harm.
 //!
 //! Invariants:
-//! - V1. The version goes back only to the target of a downgrade, one minor version below.
-//! - V2. No member takes part that runs an earlier release than the version of its cluster.
-//!
-//! Not here: which version of the protocol two members speak (`link/`).
+//! - The version decreases only to the target of a downgrade, which is one minor version lower.
+//! - No member participates with a release older than the cluster version.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -23,21 +21,21 @@ use core::fmt;
 use crate::api::{Refusal, Unavailable, wire};
 use crate::types::NodeId;
 
-/// A release, as etcd counts them: 3.6.
+/// An etcd release, such as 3.6.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct Release {
-    /// The first number.
+    /// The major version.
     pub major: u64,
-    /// The second one.
+    /// The minor version.
     pub minor: u64,
 }
 
-/// The version of a cluster, and the downgrade that is under way.
+/// The cluster version, and any downgrade in progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClusterVersion {
     /// The version.
     pub release: Release,
-    /// The target of a downgrade, from its beginning until all members run it or it is cancelled.
+    /// The target of a downgrade, until all members run it or it is canceled.
     pub target: Option<Release>,
 }
 
@@ -50,24 +48,25 @@ pub struct Running {
     pub latest: Release,
 }
 
-/// What members have told of the releases that they run.
+/// The releases that members have reported.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Releases(BTreeMap<NodeId, Option<Release>>);
 
-/// A member runs too early a release for its cluster (V2). `Display` says what to do.
+/// A member's release is older than the cluster version. `Display` includes the remedy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TooEarly {
-    /// What it runs.
+    /// The member's release.
     pub runs: Release,
     /// The version of the cluster.
     pub cluster: Release,
 }
 
 impl Release {
-    /// What the first releases of Quorate stand in for. They do not tell it.
+    /// The etcd release assumed for Quorate's first releases, which do not report one.
     pub const FIRST: Self = Self { major: 3, minor: 6 };
 
-    /// Reads a version as etcd does: `3.5`, `3.5.0`, `3.5.0-rc.1`. Only the first two numbers count.
+    /// Parses a version as etcd does: `3.5`, `3.5.0` or `3.5.0-rc.1`. Only the major and minor
+    /// numbers are kept.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let bare = text.split(['-', '+']).next()?;
@@ -80,29 +79,29 @@ impl Release {
         is_whole.then_some(release)
     }
 
-    /// With the third number, which is 0 for what a whole cluster has: `3.6.0`.
+    /// Formats the release with patch version 0, as in `3.6.0`.
     #[must_use]
     pub fn whole(self) -> String {
         format!("{self}.0")
     }
 
-    /// The release before this one, to which a cluster can go back.
+    /// Returns the previous minor release, the only valid downgrade target.
     #[must_use]
     pub fn previous(self) -> Option<Self> {
         Some(Self { minor: self.minor.checked_sub(1)?, ..self })
     }
 }
 
-/// Only digits: Rust would also take a sign.
+/// Parses digits only, because `str::parse` also accepts a sign.
 fn number(text: &str) -> Option<u64> {
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten()
 }
 
 impl ClusterVersion {
-    /// That of a cluster whose log says nothing about versions.
+    /// The version of a cluster whose log has no version entry.
     pub const FIRST: Self = Self { release: Release::FIRST, target: None };
 
-    /// Whether a downgrade may begin.
+    /// Checks whether a downgrade to `target` may start.
     pub fn check_target(&self, target: Release) -> Result<(), Refusal> {
         if Some(target) != self.release.previous() {
             return Err(Refusal::InvalidTarget);
@@ -110,12 +109,12 @@ impl ClusterVersion {
         if self.target.is_some() { Err(Refusal::DowngradeRuns) } else { Ok(()) }
     }
 
-    /// What it becomes when the members run these releases (V1).
+    /// Returns the version that results when the members run these releases.
     #[must_use]
     pub fn among(self, members: Running) -> Self {
         let Running { earliest, latest } = members;
         match self.target {
-            // Only members of the next release know how to serve such a cluster.
+            // Only the release directly after the target can serve the downgraded cluster.
             Some(target) if target < self.release && earliest.previous() == Some(target) => {
                 Self { release: target, ..self }
             }
@@ -127,7 +126,7 @@ impl ClusterVersion {
         }
     }
 
-    /// Whether a member of this release may take part (V2).
+    /// Checks whether a member that `runs` this release may participate.
     pub fn admit(&self, runs: Release) -> Result<(), TooEarly> {
         let cluster = self.release;
         if runs < cluster { Err(TooEarly { runs, cluster }) } else { Ok(()) }
@@ -135,12 +134,13 @@ impl ClusterVersion {
 }
 
 impl Releases {
-    /// A member has told it, or is of a release that does not (none).
+    /// Records a member's release, or `None` if it is too old to report one.
     pub fn note(&mut self, member: NodeId, release: Option<Release>) {
         self.0.insert(member, release);
     }
 
-    /// The releases that these members run; none unless each has told its own, and is heard now.
+    /// Returns the range of releases that `members` run, or `None` unless each has reported one and
+    /// is active.
     pub fn running(
         &self,
         members: impl Iterator<Item = NodeId>,
@@ -156,7 +156,7 @@ impl Releases {
         all
     }
 
-    /// Whether all of these members can read an entry of the log about versions.
+    /// Checks that all `members` support cluster version entries.
     pub fn can_read_versions(
         &self,
         members: impl Iterator<Item = NodeId>,
@@ -259,7 +259,7 @@ mod tests {
         for (version, target, earliest, latest, expected) in [
             (6, None, 6, 7, (6, None)),
             (6, None, 7, 8, (7, None)),
-            // Members that were replaced too early are refused; the version stays.
+            // Members that were downgraded prematurely are rejected, and the version stays.
             (7, None, 6, 7, (7, None)),
             (7, Some(6), 7, 7, (6, Some(6))),
             (7, Some(6), 8, 8, (7, Some(6))),

@@ -1,12 +1,9 @@
-//! The calls of the API, and the right that each of them needs while users are checked (AU-8 to
-//! AU-10).
+//! The API methods, and the privilege that each requires when auth is enabled (AU-8 to AU-10).
 //!
-//! This is the only place that says so. A call that is missing here cannot be routed, and a test of
-//! the server compares the list with the services that it offers.
-//!
-//! Not here: the check itself (`store/auth/permit.rs`).
+//! This table is the single source of truth, and `store/auth/permit.rs` enforces it. A method that
+//! is missing here cannot be routed. A server test compares the table with the exposed services.
 
-/// A call of the API.
+/// An API method.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[allow(missing_docs, reason = "each is named as in the API")]
 pub enum Method {
@@ -56,24 +53,25 @@ pub enum Method {
     V2Keys,
 }
 
-/// What a caller needs for a call while users are checked.
+/// The privilege that a method requires when auth is enabled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Right {
-    /// Nothing, not even a name.
+    /// No authentication is required.
     Nothing,
-    /// To be known: any valid token or certificate.
+    /// Any valid token or certificate.
     Name,
-    /// Permissions for the keys that it reads and writes, and for those of its leases.
+    /// Permissions for the keys that the request reads or writes, including those attached to its
+    /// leases.
     Keys,
-    /// To ask about itself, or about a role that it has; else the role root.
+    /// Users may query themselves and their own roles. Anything else requires the root role.
     Own,
-    /// The role root.
+    /// The root role.
     Root,
 }
 
 use Method as M;
 
-/// Every call: its path in gRPC, or in HTTP if it is of version 2 of the API, and the right that it needs.
+/// Every method, with its gRPC path (HTTP path for the v2 API) and required privilege.
 pub const METHODS: [(Method, &str, Right); 44] = [
     (M::Range, "/etcdserverpb.KV/Range", Right::Keys),
     (M::RangeStream, "/etcdserverpb.KV/RangeStream", Right::Keys),
@@ -121,7 +119,7 @@ pub const METHODS: [(Method, &str, Right); 44] = [
     (M::V2Keys, "/v2/keys", Right::Root),
 ];
 
-/// The table is in the order of the enum, so that a method finds its line by its number.
+/// Checks that the table can be indexed by the enum's discriminant.
 const _: () = {
     let mut at = 0;
     while at < METHODS.len() {
@@ -131,7 +129,7 @@ const _: () = {
 };
 
 impl Method {
-    /// The right that it needs.
+    /// Returns the privilege that the method requires.
     #[must_use]
     pub const fn right(self) -> Right {
         METHODS[self as usize].2

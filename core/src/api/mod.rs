@@ -1,10 +1,8 @@
-//! The messages of clients and members as types.
+//! Client and peer message types.
 //!
-//! The messages are generated from `core/proto`: names and numbers are the contract with every etcd
-//! client. Where the wire format has sentinels (a range end of one zero byte, a negative limit),
-//! the rest of the core sees a typed view.
-//!
-//! Not here: what a request does (`store/`), how it becomes a log entry (`request.rs`).
+//! The messages are generated from `core/proto`. Their names and field numbers must match what etcd
+//! clients expect. Where the wire format uses sentinels (a range end of one zero byte, a negative
+//! limit), the rest of the core uses a typed view.
 
 mod method;
 mod range;
@@ -38,13 +36,13 @@ pub mod authpb {
     include!(concat!(env!("OUT_DIR"), "/authpb.rs"));
 }
 
-/// The service of locks.
+/// The lock service.
 #[allow(missing_docs, clippy::all, clippy::pedantic)]
 pub mod v3lockpb {
     include!(concat!(env!("OUT_DIR"), "/v3lockpb.rs"));
 }
 
-/// The service of elections.
+/// The election service.
 #[allow(missing_docs, clippy::all, clippy::pedantic)]
 pub mod v3electionpb {
     include!(concat!(env!("OUT_DIR"), "/v3electionpb.rs"));

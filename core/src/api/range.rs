@@ -1,7 +1,5 @@
-//! The keys that a request names (semantics KV-8): one key, an interval, or every key from one on.
-//! On the wire, all three are a pair of byte strings; here they are three cases.
-//!
-//! Not here: access rights.
+//! Key ranges (KV-8): a single key, an interval, or an open-ended range. The wire format encodes
+//! all three as `key` and `range_end`.
 
 use core::fmt;
 
@@ -17,7 +15,8 @@ pub enum KeyRange<'a> {
 }
 
 impl<'a> KeyRange<'a> {
-    /// Reads the wire form: an empty end means one key, an end of one zero byte means no end.
+    /// Parses the wire form: an empty `range_end` means a single key, and one zero byte means no
+    /// upper bound.
     #[must_use]
     pub fn new(key: &'a [u8], range_end: &'a [u8]) -> Self {
         match range_end {
@@ -27,13 +26,13 @@ impl<'a> KeyRange<'a> {
         }
     }
 
-    /// Whether no key at all can be in it.
+    /// Whether the range cannot contain any key.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         matches!(self, Self::Span(key, end) if end <= key)
     }
 
-    /// Whether `key` belongs to it.
+    /// Whether the range contains `key`.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {
@@ -43,7 +42,7 @@ impl<'a> KeyRange<'a> {
         }
     }
 
-    /// The rest of the range from its key `next` on, when all keys before that have been handled.
+    /// Returns the remainder of the range, starting at `next`.
     #[must_use]
     pub fn going_on_at<'b>(self, next: &'b [u8]) -> KeyRange<'b>
     where

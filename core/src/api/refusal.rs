@@ -1,11 +1,10 @@
-//! The errors that a client can get.
+//! Errors returned to clients.
 //!
-//! There are two kinds, which must never be confused. A *refusal* is part of the replicated result:
-//! it is the same on every member, and the request has changed nothing. *Unavailable* is the answer
-//! of one member at one moment; unless its documentation says otherwise, the request may still take
-//! effect.
+//! There are two kinds, which must not be confused. A `Refusal` is part of the replicated result:
+//! it is the same on every member, and the request had no effect. `Unavailable` is transient and
+//! local to one member. Unless the variant documents otherwise, the request may still take effect.
 //!
-//! Codes and texts are etcd's to the letter, since clients compare them.
+//! Codes and messages match etcd's exactly, because clients compare them.
 
 use core::fmt;
 
@@ -38,9 +37,10 @@ pub enum Code {
     Unauthenticated,
 }
 
-/// A request that had no effect, on any member.
+/// The reason why a request was rejected. It had no effect on any member.
 ///
-/// The number of each must never change: it goes into the rolling hash of a store (`store/apply.rs`).
+/// The discriminants must never change, because they feed the store's rolling hash
+/// (`store/apply.rs`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusal {
     /// A key of length zero.
@@ -53,9 +53,9 @@ pub enum Refusal {
     LeaseProvided = 104,
     /// Sort order or target outside the enum.
     InvalidSortOption = 105,
-    /// A streamed range in another order than that of the keys.
+    /// A RangeStream request with a custom sort order.
     StreamSorted = 135,
-    /// A streamed range with bounds for the revisions of its pairs.
+    /// A RangeStream request with revision filters.
     StreamFiltered = 136,
     /// A read below the compact revision.
     Compacted = 106,
@@ -69,29 +69,29 @@ pub enum Refusal {
     DuplicateKey = 110,
     /// A transaction with too many compares or operations (TX-9).
     TooManyOps = 111,
-    /// A grant that names a lease that exists.
+    /// A lease with the requested ID already exists.
     LeaseExists = 112,
     /// A grant with a TTL of more than 9,000,000,000 s.
     LeaseTtlTooLarge = 113,
-    /// The caller has no right to this (AU-6).
+    /// The caller lacks the required permission (AU-6).
     PermissionDenied = 114,
-    /// Nobody said who asks; also a user with an empty name.
+    /// The request has no credentials, or a user name is empty.
     UserEmpty = 115,
-    /// The token is unknown, expired, or of a user who has another password since.
+    /// The token is unknown or expired, or the user's password has changed since it was issued.
     InvalidToken = 116,
-    /// The signed token is older than the last change of users and roles (AU-14).
+    /// The JWT predates the current auth revision (AU-14).
     OldToken = 117,
-    /// A log-in while users are not checked.
+    /// Authenticate was called while auth is disabled.
     AuthNotEnabled = 118,
-    /// A log-in with an unknown user or a wrong password.
+    /// The user is unknown or the password is wrong.
     AuthFailed = 119,
-    /// A log-in with the password of a user who has none.
+    /// Password authentication was attempted for a user without a password.
     NoPasswordUser = 120,
     /// This member cannot sign tokens: it has only the public key.
     VerifyOnly = 121,
-    /// Users cannot be checked: there is no user `root`.
+    /// Auth cannot be enabled, because the user `root` does not exist.
     NoRootUser = 122,
-    /// Users cannot be checked: the user `root` does not have the role of that name.
+    /// Auth cannot be enabled, because the user `root` lacks the root role.
     NoRootRole = 123,
     /// A user with this name exists.
     UserExists = 124,
@@ -105,57 +105,58 @@ pub enum Refusal {
     RoleEmpty = 128,
     /// A grant without a permission.
     NoPermission = 129,
-    /// The user does not have the role that is to be taken away.
+    /// The user does not have the role to be revoked.
     RoleNotGranted = 130,
-    /// The role does not have exactly the permission that is to be taken away.
+    /// The role does not have the exact permission to be revoked.
     PermissionNotGranted = 131,
-    /// Root must stay root while users are checked (AU-3), or a permission has an impossible range.
+    /// The change would strip root of its privileges while auth is enabled (AU-3), or a permission
+    /// has an invalid range.
     InvalidAuthManagement = 132,
-    /// A member has no room for more, and its alarm is not disarmed (MA-2).
+    /// The NOSPACE alarm is active (MA-2).
     NoSpace = 133,
-    /// Members have different data, and that alarm is not disarmed (MA-3).
+    /// The CORRUPT alarm is active (MA-3).
     Corrupt = 134,
     /// A member without a valid peer URL (CL-5).
     InvalidMemberUrls = 137,
     /// Another member has one of these peer URLs.
     PeerUrlsExist = 138,
-    /// There is a member with this id.
+    /// A member with this ID already exists.
     MemberExists = 139,
-    /// There is no member with this id, or there was one.
+    /// The member ID is unknown, or belongs to a removed member.
     MemberNotFound = 140,
     /// Only a learner can be promoted (CL-9).
     NotLearner = 141,
-    /// The learner lacks too much of the log.
+    /// The learner lags too far behind the leader.
     LearnerNotReady = 142,
-    /// There may not be one more learner.
+    /// The maximum number of learners has been reached.
     TooManyLearners = 143,
-    /// With this change, too few of the members that count would have started (CL-11).
+    /// The change would leave too few started voters (CL-11).
     NotEnoughStarted = 144,
-    /// With this change, the leader would hear too few of the members that count.
+    /// The change would leave the leader in contact with too few voters.
     Unhealthy = 145,
-    /// The target of a downgrade is no version.
+    /// The downgrade target is not a valid version.
     WrongTargetFormat = 146,
     /// The target of a downgrade is not one minor version below that of the cluster.
     InvalidTarget = 147,
-    /// Another downgrade is under way.
+    /// Another downgrade is in progress.
     DowngradeRuns = 148,
-    /// A call about downgrades asks for something that is not known.
+    /// The downgrade action is unknown.
     UnknownMethod = 149,
 }
 
-/// Why one member cannot answer at this moment.
+/// The reason why this member cannot serve a request right now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unavailable {
-    /// The member has not caught up since it started. Only health checks get this answer: clients
-    /// wait.
+    /// The member has not caught up since it started. Only health checks get this error; client
+    /// requests wait.
     NotReady,
-    /// Not answered in time. A write may still take effect.
+    /// The request timed out. A write may still take effect.
     Timeout,
-    /// Not answered in time, and the leader changed meanwhile. A write may still take effect.
+    /// The request timed out, and the leader changed meanwhile. A write may still take effect.
     TimeoutLeaderLost,
     /// No leader was known during the whole wait: the request never left this member.
     NeverProposed,
-    /// No leader was known that could answer a question about a lease (LE-10).
+    /// No leader was available to serve a lease request (LE-10).
     NoLeader,
     /// A read was waiting when leadership changed.
     LeaderChanged,
@@ -165,35 +166,35 @@ pub enum Unavailable {
     Stopped,
     /// Only the leader can do this.
     NotLeader,
-    /// No member that can become leader has this id.
+    /// The transferee is not a member that can become leader.
     BadTransferee,
-    /// Leadership was to be transferred to another member, which did not become leader in time.
+    /// The leadership transfer timed out.
     HandoverTimeout,
     /// No other member that could become leader is reachable.
     Unhealthy,
-    /// Another member runs the first release, which cannot apply such a command: about users, or a
-    /// larger one than its limits allow.
+    /// Another member runs release 0.1.0, which cannot apply auth commands or commands above its
+    /// size limits.
     OldMember,
-    /// Nobody knows whether another member runs the first release: it has not been met since this one
-    /// started.
+    /// Another member's release is unknown, because there has been no handshake with it since this
+    /// member started.
     UnknownRelease,
-    /// This member is a learner, which serves hardly anything (CL-10).
+    /// This member is a learner, and learners do not serve this method (CL-10).
     Learner,
     /// The response exceeds the memory available for responses. A write has taken effect.
     AnswerTooLarge,
 }
 
-/// Either of the two.
+/// Any error returned to a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failure {
-    /// Equal on every member; no effect.
+    /// A deterministic rejection. The request had no effect.
     Refused(Refusal),
-    /// This member, at this moment.
+    /// A transient error local to this member.
     Unavailable(Unavailable),
 }
 
 impl Refusal {
-    /// The gRPC code and the exact text.
+    /// Returns the gRPC code and message.
     #[must_use]
     pub const fn status(self) -> (Code, &'static str) {
         match self {
@@ -282,7 +283,7 @@ impl Refusal {
             Self::TooManyLearners => {
                 (Code::FailedPrecondition, "etcdserver: too many learner members in cluster")
             }
-            // The error table of etcd says FailedPrecondition, but its servers answer Unknown.
+            // etcd's error table lists FailedPrecondition, but its servers return Unknown.
             Self::NotEnoughStarted => (
                 Code::Unknown,
                 "etcdserver: re-configuration failed due to not enough started members",
@@ -303,7 +304,7 @@ impl Refusal {
 }
 
 impl Unavailable {
-    /// The gRPC code and the exact text.
+    /// Returns the gRPC code and message.
     #[must_use]
     pub const fn status(self) -> (Code, &'static str) {
         match self {
@@ -316,7 +317,7 @@ impl Unavailable {
             Self::NeverProposed => (Code::DeadlineExceeded, "context deadline exceeded"),
             Self::NoLeader => (Code::Unavailable, "etcdserver: no leader"),
             Self::LeaderChanged => (Code::Unavailable, "etcdserver: leader changed"),
-            // The error table of etcd says ResourceExhausted, but its servers answer Unknown.
+            // etcd's error table lists ResourceExhausted, but its servers return Unknown.
             Self::TooManyRequests => (Code::Unknown, "etcdserver: too many requests"),
             Self::Stopped => (Code::Unavailable, "etcdserver: server stopped"),
             Self::NotLeader => (Code::FailedPrecondition, "etcdserver: not leader"),
@@ -347,7 +348,7 @@ impl Unavailable {
         }
     }
 
-    /// Whether a write that got this answer is certain to have no effect.
+    /// Whether a write that failed with this error is guaranteed to have no effect.
     #[must_use]
     pub const fn surely_without_effect(self) -> bool {
         match self {
@@ -372,7 +373,7 @@ impl Unavailable {
 }
 
 impl Failure {
-    /// The gRPC code and the exact text.
+    /// Returns the gRPC code and message.
     #[must_use]
     pub const fn status(self) -> (Code, &'static str) {
         match self {

@@ -1,5 +1,5 @@
-//! The result of an applied command, which is equal on every member, and the response header, which
-//! is not. Also what a part of an answer takes when it is encoded by hand.
+//! Results of applied commands, which are identical on every member, and response headers, which
+//! are not.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -13,36 +13,36 @@ use crate::api::etcdserverpb::{
 };
 use crate::types::{ClusterId, Index, NodeId, Term};
 
-/// The result of an applied command. Its header holds the revision only: the id and the term of the
-/// answering member are filled in by [`Header`].
+/// The result of an applied command. Its header contains only the revision; [`Header`] adds the
+/// responding member's ID and term.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Response {
-    /// Of a put.
+    /// The result of a put.
     Put(PutResponse),
-    /// Of a delete.
+    /// The result of a delete.
     DeleteRange(DeleteRangeResponse),
-    /// Of a transaction.
+    /// The result of a transaction.
     Txn(TxnResponse),
-    /// Of a compaction.
+    /// The result of a compaction.
     Compact(CompactionResponse),
-    /// Of a grant.
+    /// The result of a lease grant.
     LeaseGrant(LeaseGrantResponse),
-    /// Of a revoke.
+    /// The result of a lease revocation.
     LeaseRevoke(LeaseRevokeResponse),
-    /// Of a change of users or roles: only a header.
+    /// The result of a user or role change, which is just a header.
     Auth(Option<ResponseHeader>),
-    /// Of a log-in.
+    /// The result of Authenticate.
     LoggedIn {
         /// The header.
         header: Option<ResponseHeader>,
         /// The index of the entry, which becomes a part of the token.
         index: Index,
     },
-    /// Of an alarm that a client raised or disarmed.
+    /// The result of raising or disarming an alarm.
     Alarm(AlarmResponse),
-    /// Of a downgrade that began or was cancelled.
+    /// The result of enabling or canceling a downgrade.
     Downgrade(DowngradeResponse),
-    /// Of a change of the members.
+    /// The result of a membership change.
     Members {
         /// The header.
         header: Option<ResponseHeader>,
@@ -51,25 +51,25 @@ pub enum Response {
         /// All members.
         members: Vec<Member>,
     },
-    /// Of a change of the keys of API version 2.
+    /// The result of a v2 write.
     V2(Box<V2Answer>),
-    /// Of entries that no client asked for (configuration, publish): there is nothing to return.
+    /// The empty result of an internal entry (configuration, publish).
     Done,
 }
 
-/// The part of a response header that belongs to the answering member.
+/// The response header fields that depend on the responding member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The member that answers.
+    /// The responding member.
     pub member: NodeId,
-    /// Its term at this moment.
+    /// Its current term.
     pub term: Term,
 }
 
 impl Header {
-    /// A complete header for an answer that shows the store at `revision`.
+    /// Returns a complete header for a response at `revision`.
     #[must_use]
     pub fn at(&self, revision: i64) -> ResponseHeader {
         ResponseHeader {
@@ -87,13 +87,14 @@ impl Header {
     }
 }
 
-/// A header that holds only a revision, for [`Header::complete`].
+/// Returns a header with only a revision, to be filled in by [`Header::complete`].
 #[must_use]
 pub fn short_header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..Default::default() })
 }
 
-/// The bytes of a field with a number below 16 that holds `length` bytes: its tag, that length, and those bytes.
+/// Returns the encoded size of a length-delimited protobuf field with `length` bytes of payload.
+/// The field number must be below 16.
 #[must_use]
 pub fn field_len(length: usize) -> usize {
     1 + encoded_len_varint(length as u64) + length

@@ -1,16 +1,14 @@
-//! Who makes a call: what the client has shown, and the user behind it.
+//! Caller identity: the credentials of a request, and the user that they resolve to.
 //!
 //! ```text
-//!   Credentials          what the server found on the request     --Tokens-->  Subject
-//!   nothing                                                                    Anonymous
-//!   simple token         known since a log-in, until it expires                User, or Invalid
-//!   signed token         its signature and its time are right                  Signed
-//!   certificate          of a trusted authority, with a name                   User
+//!   Credentials                                --Tokens-->  Subject
+//!   none                                                    Anonymous
+//!   simple token   valid from Authenticate until expiry     User, or Invalid
+//!   JWT            correctly signed, and not expired        Signed
+//!   certificate    issued by a trusted CA, with a name      User
 //! ```
-//! A log-in counts as of an auth revision. If the user's password was changed after that, or the
-//! user was deleted, it counts no longer: `store/auth` knows.
-//!
-//! Not here: signatures, certificates and hashes (the driver).
+//! A login is tied to an auth revision. `store/auth` rejects it if the user has been deleted or the
+//! password has changed since. The driver verifies signatures and certificates.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -18,21 +16,22 @@ use core::fmt;
 
 use super::wire::Caller;
 
-/// What a client has shown to prove who it is.
+/// The credentials that a client presented.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Credentials {
-    /// Nothing.
+    /// No credentials.
     #[default]
     None,
     /// A simple token.
     Token(TokenId),
-    /// A signed token, whose signature was checked.
+    /// A JWT with a verified signature.
     Signed(Login),
-    /// A token of either kind that counted when a long call began to wait. It does not expire meanwhile.
+    /// A token of either kind that was valid when a long-running call began. It does not expire
+    /// during the call.
     Proven(Login),
-    /// A certificate with this name, which was checked.
+    /// The name in a verified client certificate.
     Certificate(Arc<str>),
-    /// Something that is no token.
+    /// An invalid token.
     Invalid,
 }
 
@@ -40,34 +39,33 @@ pub enum Credentials {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TokenId(pub [u8; 32]);
 
-/// A user, and since when it is proven that a client is this user.
+/// An authenticated user.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Login {
     /// The name of the user.
     pub user: Arc<str>,
-    /// The auth revision at which the password was checked; none if a certificate names the user.
+    /// The auth revision at which the password was verified, or `None` for a client certificate.
     pub revision: Option<u64>,
 }
 
-/// The user behind a call.
+/// The identity under which a request runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Subject {
-    /// The client has named nobody.
+    /// The client presented no credentials.
     #[default]
     Anonymous,
-    /// This user.
+    /// An authenticated user.
     User(Login),
-    /// This user, by a signed token: it must be as new as the last change of users and roles
-    /// (AU-14).
+    /// A user authenticated by a JWT, which must not predate the current auth revision (AU-14).
     Signed(Login),
-    /// The client has a token that counts no longer, or never did.
+    /// The client's token is invalid or expired.
     Invalid,
-    /// A member itself, which may do everything. No client gets this.
+    /// The member itself, with all permissions. Never assigned to a client.
     System,
 }
 
 impl Subject {
-    /// The user, if there is one.
+    /// Returns the authenticated user, if any.
     #[must_use]
     pub fn login(&self) -> Option<&Login> {
         match self {
@@ -76,7 +74,7 @@ impl Subject {
         }
     }
 
-    /// For the command in the log.
+    /// Returns the caller to record in a proposed command.
     #[must_use]
     pub fn caller(&self) -> Option<Caller> {
         match self {
@@ -89,8 +87,8 @@ impl Subject {
         }
     }
 
-    /// The subject of a command in the log. Whether a signed token was recent enough was decided
-    /// when the command was proposed.
+    /// Returns the subject of a logged command. A JWT's auth revision was already checked when the
+    /// command was proposed.
     #[must_use]
     pub fn of_command(caller: Option<&Caller>) -> Self {
         match caller {
@@ -104,7 +102,7 @@ impl Subject {
     }
 }
 
-/// Shows enough to tell two tokens apart, and not the whole: who has that can look for the token.
+/// Prints only a prefix, because the full hash would allow a brute-force search for the token.
 impl fmt::Debug for TokenId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self([first, second, ..]) = self;

@@ -1,6 +1,4 @@
-//! What a call about the keys of API version 2 gets (`store/v2/`).
-//!
-//! Not here: its JSON, and the codes of HTTP (`node/server/src/http/v2/`).
+//! Responses and errors of the v2 keys API (`store/v2/`).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -8,18 +6,18 @@ use core::fmt;
 
 use crate::api::wire::V2Event;
 
-/// An answer.
+/// The response to a v2 request.
 #[derive(Clone, PartialEq, Debug)]
 pub struct V2Answer {
-    /// The index of the last change that it shows.
+    /// The index of the last change that the response reflects.
     pub index: u64,
-    /// The event; none if what a caller waits for has not happened yet.
+    /// The event, or `None` if the watched event has not happened yet.
     pub outcome: Result<Option<V2Event>, V2Refusal>,
 }
 
 impl V2Answer {
-    /// The index from which on somebody looks again who waits for an event, and has looked from `since`
-    /// on; 0 stands for the next change. What was looked at need not be kept for him any longer.
+    /// Returns the index at which a watch that started at `since` resumes. A `since` of 0 means the
+    /// next change. Advancing lets the history drop the events that were already scanned.
     #[must_use]
     pub fn go_on(&self, since: u64) -> u64 {
         match &self.outcome {
@@ -29,16 +27,16 @@ impl V2Answer {
     }
 }
 
-/// Why a call has no effect, or no result.
+/// A v2 API error.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct V2Refusal {
     /// The reason.
     pub reason: V2Reason,
-    /// What it is about: mostly a key.
+    /// The subject of the error, usually a key.
     pub cause: String,
 }
 
-/// The reasons. The number of each is that of etcd, and `Display` prints its text.
+/// The v2 error codes. The discriminants and the `Display` messages match etcd's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "each is named as in etcd")]
 pub enum V2Reason {
@@ -53,13 +51,12 @@ pub enum V2Reason {
 }
 
 impl V2Reason {
-    /// Its number in the API.
+    /// Returns the numeric error code.
     #[must_use]
     pub const fn code(self) -> u16 {
         self as u16
     }
 
-    /// The refusal of a call that is about `cause`.
     pub(crate) fn about(self, cause: impl Into<String>) -> V2Refusal {
         V2Refusal { reason: self, cause: cause.into() }
     }
@@ -80,7 +77,7 @@ impl fmt::Display for V2Reason {
     }
 }
 
-/// The path of a key as it is stored: `/a/b`, without what `.`, `..` and repeated slashes stand for.
+/// Normalizes a key to the stored form `/a/b`, resolving `.`, `..` and repeated slashes.
 #[must_use]
 pub fn v2_path(text: &str) -> String {
     let mut names = Vec::new();

@@ -42,7 +42,7 @@ impl Store {
 }
 
 impl Fact {
-    /// Whether a lease ended.
+    /// Whether a lease was revoked or expired.
     #[deprecated(since = "0.4.0", note = "match on `LeaseRevoked` and `LeaseExpired`")]
     #[must_use]
     pub const fn ends_lease(&self) -> bool {

@@ -24,7 +24,7 @@ pub type RouteReservation = Reservation;
 
 impl Route {
     /// Charges the unfinished result of a read to `budget`. Call it between two steps.
-    #[deprecated(since = "0.4.0", note = "use `Route::look_within`")]
+    #[deprecated(since = "0.4.0", note = "use `Route::read_store_within`")]
     pub fn reserve(&mut self, budget: &ResponseBudget) -> Result<(), Unavailable> {
         let bytes = self.read_memory();
         budget.grow(&mut self.reservation, bytes)

@@ -1,70 +1,69 @@
-//! What the entries of a registry mean for the member that reads them.
+//! Derives the initial members from the entries of a discovery registry.
 //!
 //! ```text
-//!   size 3     n1  n2  n3 | n4           the oldest three found the cluster, n4 came too late
-//!              n1  n2     |              one is missing: wait
-//!              n1  n1'    |              two members with one name: nobody can use this token
+//!   size 3     n1  n2  n3 | n4     the oldest three bootstrap the cluster; n4 is too late
+//!              n1  n2     |        one is missing: wait
+//!              n1  n1'    |        duplicate name: the token is unusable
 //! ```
-//! Not here: when the entries are read, and when an own one is added (`registry.rs`).
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
-/// The largest cluster that can be found. Clusters have three, five or seven members: a larger number
-/// is a mistake.
+/// The maximum cluster size for discovery. Real clusters have three, five or seven members, so a
+/// size above this is a mistake.
 pub const MOST_MEMBERS: usize = 100;
 
 /// One member in a registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// The id of the member, as its key ends.
+    /// The member ID, which is the last segment of the entry's key.
     pub id: String,
     /// `name=url`, once for each URL.
     pub value: String,
-    /// When it was added, in the registry's own count.
+    /// The registry revision at which the entry was created.
     pub created: u64,
 }
 
-/// Where a member stands among the entries.
+/// The state of this member's registration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Standing {
-    /// It is not there, and there is room for it.
+    /// The member is not registered, and the cluster is not full.
     Missing,
-    /// It is there, with so many others that all of them wait for more.
+    /// The member is registered, but others are missing. Holds the number of registered members.
     Waiting(usize),
-    /// The founding members, oldest first.
+    /// The initial members, oldest first.
     Complete(Vec<String>),
 }
 
-/// Why a member does not get its founders from a registry, however often it asks.
+/// A permanent discovery error.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refusal {
-    /// Nobody has said how many members there will be.
+    /// The cluster size is not set.
     NoSize,
-    /// That is no number of members.
+    /// The cluster size is invalid.
     BadSize(String),
     /// The cluster has all its members already.
     Full(Vec<String>),
-    /// Two members have one name: the name, and their entries.
+    /// Two members have the same name. Holds the name and both entries.
     SameName(String, [String; 2]),
-    /// The member is there with another name or other URLs.
+    /// This member is already registered with a different name or URLs.
     OtherValue(String),
     /// An entry names several members.
     SeveralMembers(String),
-    /// The registry refuses the member.
+    /// The registry rejected the request.
     Refused(String),
 }
 
 impl Entry {
-    /// Its parts, sorted: the order of URLs does not matter.
+    /// Returns the `name=url` parts, sorted because their order is irrelevant.
     fn parts(&self) -> Vec<&str> {
         let mut parts: Vec<&str> = self.value.split(',').map(str::trim).collect();
         parts.sort_unstable();
         parts
     }
 
-    /// The name of the member; none if the entry is of several ones.
+    /// Returns the member's name, or `None` if the entry lists several members.
     fn name(&self) -> Option<&str> {
         let mut names = self.parts().into_iter().map(|part| part.split('=').next());
         let first = names.next()??;
@@ -72,7 +71,7 @@ impl Entry {
     }
 }
 
-/// How many members there will be.
+/// Parses and validates the cluster size.
 pub fn size(text: Option<&str>) -> Result<usize, Refusal> {
     let text = text.ok_or(Refusal::NoSize)?;
     let size = text.trim().parse().ok();
@@ -80,9 +79,9 @@ pub fn size(text: Option<&str>) -> Result<usize, Refusal> {
         .ok_or_else(|| Refusal::BadSize(text.chars().take(40).collect()))
 }
 
-/// Where the member of `own` stands in a cluster of this size.
+/// Returns the status of `own` in a cluster of `size` members.
 pub fn standing(mut entries: Vec<Entry>, own: &Entry, size: usize) -> Result<Standing, Refusal> {
-    // As in etcd, what is not of this form does not count.
+    // As in etcd, malformed entries are ignored.
     entries.retain(|entry| entry.value.contains('='));
     entries.sort_by(|a, b| (a.created, &a.id).cmp(&(b.created, &b.id)));
     entries.truncate(size);
@@ -96,7 +95,7 @@ pub fn standing(mut entries: Vec<Entry>, own: &Entry, size: usize) -> Result<Sta
     if found.is_none() && entries.len() == size {
         return Err(Refusal::Full(values()));
     }
-    // A member with a name that is taken does not even take a place.
+    // Check before registering, so that a duplicate name does not occupy a slot.
     let candidate = found.is_none().then_some(own);
     check_names(entries.iter().chain(candidate))?;
     Ok(match found {

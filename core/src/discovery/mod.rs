@@ -1,4 +1,4 @@
-//! How members that do not know each other yet find out with whom they found their cluster.
+//! Discovery of a new cluster's initial members, through a registry or DNS.
 //!
 //! ```text
 //!   a registry, under a token that all members were given          DNS
@@ -8,14 +8,13 @@
 //!     fd422379        : n3=http://10.0.1.12:2380                       10.0.1.12:2380
 //!   each member adds itself and waits (registry.rs, entries.rs)    each reads them all (records.rs)
 //! ```
-//! Both only yield the founding members. What follows is the same as for members that were told them.
+//! Both methods only produce the list of initial members. Bootstrap then proceeds as with a static
+//! list.
 //!
 //! Invariants:
-//! - F1. All members that find founders through one registry find the same ones: entries are never
-//!   replaced or removed by members, and the oldest ones count.
-//! - F2. Nothing about the founders depends on which of them asks.
-//!
-//! Not here: the bytes of either registry and of DNS, addresses of names (the driver).
+//! - All members that use the same registry discover the same initial members: they never replace
+//!   or remove entries, and the oldest entries take precedence.
+//! - The result does not depend on which member runs the discovery.
 
 mod entries;
 mod records;

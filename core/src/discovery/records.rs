@@ -1,51 +1,48 @@
-//! What the SRV records of a domain mean for the member that reads them.
+//! Derives the initial members from DNS SRV records.
 //!
 //! ```text
 //!   _etcd-server-ssl._tcp.example.com   a.example.com:2380   --> https://a.example.com:2380
 //!   _etcd-server._tcp.example.com       b.example.com:2380   --> http://b.example.com:2380
-//!                                                 ^ which of them is this member? The one at the place
-//!                                                   that its --initial-advertise-peer-urls names
 //! ```
-//! Records have no names of members. In etcd, each member gives the others numbers for names, until it has
-//! heard of the real ones. Here host and port are the name meanwhile, since all members must write the same
-//! first entry.
+//! A member identifies its own record by `--initial-advertise-peer-urls`.
 //!
-//! **Departure**: a host whose address is not known (yet) counts all the same. etcd leaves it out, and
-//! then members that ask at different times found different clusters.
+//! SRV records contain no member names. etcd numbers the other members until it learns their names.
+//! Quorate uses host and port instead, because all members must write the same first log entry.
 //!
-//! Not here: DNS, and the addresses of hosts.
+//! Difference from etcd: a host that does not resolve yet is still included. etcd omits it, so
+//! members that query at different times bootstrap different clusters.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 use core::net::SocketAddr;
 
-/// Where a member is.
+/// A member's peer address.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Address {
-    /// A name or an address.
+    /// A host name or IP address.
     pub host: String,
     /// The port.
     pub port: u16,
-    /// Whether it speaks TLS.
+    /// Whether the member uses TLS.
     pub is_secure: bool,
-    /// What the host resolves to, as far as that is known.
+    /// The socket addresses that the host resolves to, if known.
     pub places: Vec<SocketAddr>,
 }
 
-/// Why a member does not find itself among the records.
+/// The reason why a member cannot identify its own SRV record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Mismatch {
-    /// No record is at its place.
+    /// No record matches its peer URLs.
     Missing,
-    /// This one is, but with TLS where the member has none, or the other way round.
+    /// This record matches, except for the scheme (`http` or `https`).
     Scheme(Address),
-    /// Several are: others would take them for several members.
+    /// Several records match, and peers would treat them as different members.
     Several(Vec<Address>),
 }
 
-/// All members that the records name. A host that is listed both with TLS and without it speaks as the
-/// member does that asks.
+/// Returns the sorted, deduplicated members in `records`. For a host listed both with and without
+/// TLS, the record that matches `is_secure` is used.
 #[must_use]
 pub fn founders(records: Vec<Address>, is_secure: bool) -> Vec<Address> {
     let mut founders = records;
@@ -57,7 +54,7 @@ pub fn founders(records: Vec<Address>, is_secure: bool) -> Vec<Address> {
     founders
 }
 
-/// Which of them is the member that has these peer URLs.
+/// Returns the index of the member with the peer addresses `own`.
 pub fn own_among(founders: &[Address], own: &[Address]) -> Result<usize, Mismatch> {
     let named = |it: &Address| own.iter().any(|own| (&own.host, own.port) == (&it.host, it.port));
     let shares = |it: &Address, own: &Address| it.places.iter().any(|at| own.places.contains(at));
@@ -65,7 +62,7 @@ pub fn own_among(founders: &[Address], own: &[Address]) -> Result<usize, Mismatc
     let which = |is_own: &dyn Fn(&Address) -> bool| -> Vec<usize> {
         (0..founders.len()).filter(|at| is_own(&founders[*at])).collect()
     };
-    // The same name says more than the same address, which several names may share.
+    // Prefer a match by host name, because several names may resolve to one address.
     let found = Some(which(&named)).filter(|found| !found.is_empty());
     match found.unwrap_or_else(|| which(&placed))[..] {
         [] => Err(Mismatch::Missing),

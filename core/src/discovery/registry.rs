@@ -1,22 +1,19 @@
-//! A member registers under its cluster's token, and waits for the others.
+//! Registers a member under its cluster's discovery token, and waits for the others.
 //!
 //! ```text
-//!            +--------------------- something has changed, or 30 s are over --------------+
-//!            v                                                                            |
-//!   ask: how many? --> ask: who? --not there--> register --> ask: how many? ..            |
-//!            ^             |------- there, but others are missing --> ask: tell changes --+
-//!            |             |------- all there --> found
-//!            |             +------- full, a name twice .. --> refused
-//!            +-- pause <-- no answer, or none that helps
+//!       +------------------- on a change, or after 30 s -------------------+
+//!       v                                                                  |
+//!   get size --> list entries --not registered--> register --> get size .. |
+//!       ^             |-- registered, but others are missing --> watch ----+
+//!       |             |-- all registered --> done
+//!       |             +-- cluster full, duplicate name .. --> error
+//!       +-- back off <-- timeout or transient error
 //! ```
-//! It decides by what it has just read, and by nothing it remembers. So it does not matter which
-//! question or answer was lost, nor whether the process has started anew in between. A registration
-//! adds an entry only if there is none under this id.
+//! Decisions depend only on the latest read, so lost messages and restarts are harmless.
+//! Registering adds an entry only if the ID has none.
 //!
-//! It never gives up by itself: the others may start tomorrow. Only an answer that time will not
-//! change ends it.
-//!
-//! Not here: what the entries mean (`entries.rs`); the questions' way to a registry.
+//! There is no overall timeout, because the other members may start much later. Only a permanent
+//! error aborts discovery.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -25,95 +22,94 @@ use alloc::vec::Vec;
 use super::entries::{self, Entry, Refusal, Standing};
 use crate::types::Ticks;
 
-/// The first pause after a question that came to nothing, and the longest one: each is twice as long
-/// as the one before.
+/// The initial and maximum backoff after a failed request. The backoff doubles with each failure.
 pub const PAUSES: (Ticks, Ticks) = (Ticks(50), Ticks(1600));
-/// A wait for others is renewed after this: it may be dead, and nobody would notice.
+/// A watch is restarted after this time, because it may have died silently.
 pub const WAIT: Ticks = Ticks(3000);
-/// Before a change is looked at. Members are often started together, and a registry that tells changes
-/// where there are none is not asked without end.
+/// The delay between a change notification and the next read. It batches members that start
+/// together, and prevents a busy loop on spurious notifications.
 const GATHERING: Ticks = Ticks(5);
 
-/// What a registry is asked.
+/// A request to the registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Question {
-    /// How many members the cluster will have.
+    /// Gets the cluster size.
     Size,
-    /// All entries.
+    /// Lists all entries.
     Entries,
-    /// Add this one, unless there is one with its id.
+    /// Adds this entry, unless its ID is already registered.
     Register(Entry),
-    /// Answer when an entry has come that is newer than this revision.
+    /// Waits for an entry newer than this revision.
     Changes(u64),
 }
 
-/// What came of a question.
+/// The result of a registry request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Answer {
     /// The size, as text, if there is one.
     Size(Option<String>),
     /// All entries, as of this revision.
     Entries(Vec<Entry>, u64),
-    /// There is an entry with that id.
+    /// The entry was added, or already existed.
     Registered,
-    /// There are new entries, or it cannot be told whether there are.
+    /// There may be new entries.
     Changed,
-    /// It did not work, and may work later.
+    /// A transient error.
     Failed(String),
-    /// It will not work.
+    /// A permanent error.
     Refused(String),
 }
 
-/// Everything that can happen to a registration.
+/// An input to a `Registration`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
     /// Time passes.
     Tick(Ticks),
-    /// The question of this number was answered.
+    /// The response to the request with this number.
     Answered(u64, Answer),
 }
 
-/// Everything that a registration can ask for.
+/// An action for the driver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Output {
-    /// Ask this. Questions before it are of no interest any more.
+    /// Send this numbered request. It supersedes all earlier ones.
     Ask(u64, Question),
-    /// For the log: so many members are there, and so many there will be.
+    /// Log the number of registered members and the cluster size.
     Waiting(usize, usize),
-    /// For the log: why it asks again after this time.
+    /// Log an error and the delay until the retry.
     Trouble(String, Ticks),
-    /// The values of all founding members. Nothing follows.
+    /// Discovery succeeded with the values of all initial members. This is the last output.
     Found(Vec<String>),
-    /// It ends without them. Nothing follows.
+    /// Discovery failed. This is the last output.
     Refused(Refusal),
 }
 
-/// A member that looks for the others.
+/// The state machine for registry-based discovery.
 #[derive(Clone, Debug)]
 pub struct Registration {
     own: Entry,
-    /// How long an answer may take.
     patience: Ticks,
-    /// The number of the last question.
+    /// The number of the latest request.
     asked: u64,
     size: usize,
     failures: u32,
-    /// Whether the registry has taken the entry, but not shown it yet.
+    /// Whether the registry has accepted the entry, but not listed it yet.
     is_registered: bool,
     stage: Stage,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Stage {
-    /// It asks again after this.
+    /// Waiting for this long before the next request.
     Pause(Ticks),
-    /// The answer may take so long.
+    /// A request is in flight, and times out after this long.
     Asked(Question, Ticks),
     Over,
 }
 
 impl Registration {
-    /// For the member with this id and value. It asks with its first tick.
+    /// Creates the registration of the member with this ID and value. The first tick sends the
+    /// first request.
     #[must_use]
     pub fn new(id: String, value: String, patience: Ticks) -> Self {
         let own = Entry { id, value, created: 0 };
@@ -131,7 +127,7 @@ impl Registration {
                     Stage::Asked(question, _) if number == self.asked => {
                         self.answered(&question, answer, out);
                     }
-                    // It comes too late: something else was asked since.
+                    // Ignore the response to a superseded request.
                     stage => self.stage = stage,
                 }
             }
@@ -184,7 +180,7 @@ impl Registration {
 
     fn stands(&mut self, standing: Standing, revision: u64, out: &mut Vec<Output>) {
         match standing {
-            // It was removed at once, or another server has answered, which is behind.
+            // The entry was removed immediately, or a lagging server responded.
             Standing::Missing if core::mem::take(&mut self.is_registered) => {
                 self.pause(
                     "the service accepted this member's registration, but does not list it"
@@ -199,7 +195,7 @@ impl Registration {
                 self.ask(Question::Changes(revision), out);
             }
             Standing::Complete(founders) => {
-                assert_eq!(founders.len(), self.size, "F1: the oldest entries found the cluster");
+                assert_eq!(founders.len(), self.size, "the initial members fill the cluster");
                 self.end(Ok(founders), out);
             }
         }

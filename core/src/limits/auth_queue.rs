@@ -1,59 +1,58 @@
-//! The order in which passwords are checked: whoever guesses waits, and nobody else.
+//! Fair scheduling of password checks, with backoff after failures.
 //!
 //! ```text
-//!   source A   ann bob ann ann ann ..  --+   one check at a time for each source, in turns
-//!   source B   eve                     --+--> a few checks at a time
+//!   source A   ann bob ann ann ann ..  --+   round-robin, one check at a time per source
+//!   source B   eve                     --+--> a few concurrent checks
 //!
-//!   ann from A is wrong: pause 100 ms | wrong: 200 ms | wrong: 400 ms | .. 1 s | right: no pause
+//!   backoff while ann keeps failing from A: 100 ms, 200 ms, 400 ms .. 1 s; success resets it
 //! ```
-//! A password check takes long on purpose, so that stolen hashes are worth little. So a client that
-//! guesses costs the member much, and others wait with it. Here each source gets its turn, and
-//! after a wrong password only the same user from the same source has to wait. A pause never grows
-//! so long that somebody who shares the source with a guesser is locked out.
+//! Password hashing is deliberately slow, to protect stolen hashes, so a client that guesses
+//! passwords could starve the others. Sources therefore take turns, and a failure delays only the
+//! same user from the same source. The backoff is capped, so that a client that shares a source
+//! with an attacker is not locked out.
 //!
 //! Invariants:
-//! - O1. No more checks run than allowed, and at most one for each source.
-//! - O2. What is remembered and what waits is bounded, whatever clients send.
-//!
-//! Not here: the check itself, threads.
+//! - Concurrent checks never exceed the limit, and each source runs at most one.
+//! - The queues and the failure history are bounded, whatever clients send.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::digest::Digest;
 use crate::types::Ticks;
 
-/// The first pause after a wrong password, and the longest one: etcdctl waits 2 s for a log-in.
+/// The initial and maximum backoff after a wrong password. etcdctl allows 2 s for authentication.
 const PAUSES: (Ticks, Ticks) = (Ticks::from_millis(100), Ticks::from_millis(1000));
-/// Attempts of one source that may always wait. Users who were wrong leave their places slowly: once half are taken,
-/// they get one each.
+/// The queue length that each source may always use. Attempts under backoff drain slowly, so once
+/// the queue is half full, a user with failures gets only one slot.
 const WAITING_EACH: usize = 64;
-/// A source may exceed that in a burst, as many clients behind one proxy do, while fewer than this many attempts of
-/// all sources wait.
+/// A source may exceed its queue length while fewer than this many attempts are queued in total.
+/// This allows bursts from many clients behind one proxy.
 const BURST: usize = 1024;
-/// Sources that may have something waiting.
+/// The maximum number of sources with queued attempts.
 const SOURCES: usize = 4096;
-/// Users by source whose failures are remembered, and for how long after the last one.
+/// The maximum number of (source, user) failure records, and their retention after the last
+/// failure.
 const REMEMBERED: (usize, Ticks) = (8192, Ticks::from_millis(600_000));
 
-/// Where an attempt comes from: an address, or the network of one.
+/// The IP address or network that an attempt comes from.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Source(pub u64);
 
-/// One attempt to log in. The driver numbers them.
+/// The ID of an authentication attempt, assigned by the driver.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Attempt(pub u64);
 
-/// Too many attempts of this source wait, or too many sources.
+/// The source has too many queued attempts, or there are too many sources.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Crowded;
 
-/// A hash of the name: names are as long as clients like.
+/// A hash of the user name, whose length is controlled by the client.
 type User = u64;
 
-/// All attempts to log in.
+/// Schedules authentication attempts.
 #[derive(Debug)]
 pub struct LogIns {
-    /// How many checks may run.
+    /// The maximum number of concurrent checks.
     parallel: usize,
     now: Ticks,
     waiting: BTreeMap<Source, VecDeque<(Attempt, User)>>,
@@ -66,13 +65,13 @@ pub struct LogIns {
 #[derive(Clone, Copy, Debug)]
 struct Failures {
     count: u32,
-    /// The next check may not begin before.
+    /// The end of the backoff.
     until: Ticks,
 }
 
 impl LogIns {
-    /// No attempts. `parallel` checks may run at a time: they should leave most of the machine to
-    /// other work.
+    /// Creates an empty queue that runs up to `parallel` checks at once. The limit should leave
+    /// most CPUs free for other work.
     #[must_use]
     pub fn new(parallel: usize) -> Self {
         Self {
@@ -85,12 +84,12 @@ impl LogIns {
         }
     }
 
-    /// Time has passed.
+    /// Advances the clock.
     pub fn tick(&mut self, ticks: Ticks) {
         self.now.0 += ticks.0;
     }
 
-    /// A client wants to log in as `user`.
+    /// Queues an attempt to authenticate as `user`.
     pub fn arrive(&mut self, attempt: Attempt, source: Source, user: &str) -> Result<(), Crowded> {
         let is_new = !self.waiting.contains_key(&source);
         if is_new && self.waiting.len() >= SOURCES {
@@ -115,7 +114,7 @@ impl LogIns {
         Ok(())
     }
 
-    /// The next attempt whose password is to be checked now; none: nothing is due.
+    /// Starts and returns the next attempt whose password should be checked, if one is due.
     pub fn begin(&mut self) -> Option<Attempt> {
         if self.waiting.is_empty() || self.running.len() >= self.parallel {
             return None;
@@ -136,7 +135,7 @@ impl LogIns {
         Some(attempt)
     }
 
-    /// A check has ended.
+    /// Records the result of a check.
     pub fn finish(&mut self, attempt: Attempt, right: bool) {
         let Some(key) = self.running.remove(&attempt) else { return };
         if right {
@@ -150,12 +149,12 @@ impl LogIns {
         self.failures.insert(key, failures);
     }
 
-    /// There will be no check of this attempt, though it was its turn.
+    /// Releases a started attempt without a result.
     pub fn skip(&mut self, attempt: Attempt) {
         self.running.remove(&attempt);
     }
 
-    /// The client of an attempt has gone. If its check runs, that goes on.
+    /// Dequeues the attempt of a disconnected client. A running check continues.
     pub fn leave(&mut self, attempt: Attempt) {
         self.waiting.retain(|_, queue| {
             queue.retain(|(waiting, _)| *waiting != attempt);
@@ -163,7 +162,7 @@ impl LogIns {
         });
     }
 
-    /// The time until an attempt that waits is due; none if nothing waits for time to pass.
+    /// Returns the time until the backoff of a queued attempt next expires, if any.
     #[must_use]
     pub fn rest(&self) -> Option<Ticks> {
         let waiting = self.waiting.iter();
@@ -174,14 +173,14 @@ impl LogIns {
         until.filter(|until| *until > self.now).min().map(|until| Ticks(until.0 - self.now.0))
     }
 
-    /// The place of the first attempt of a source that need not wait any longer.
+    /// Returns the index of the source's first attempt that is not under backoff.
     fn due(&self, source: Source) -> Option<usize> {
         self.waiting[&source].iter().position(|(_, user)| {
             self.failures.get(&(source, *user)).is_none_or(|failures| failures.until <= self.now)
         })
     }
 
-    /// Makes room for one more failure (O2).
+    /// Evicts old failure records if the history is full.
     fn forget(&mut self) {
         if self.failures.len() < REMEMBERED.0 {
             return;

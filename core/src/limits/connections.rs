@@ -1,19 +1,15 @@
-//! Limits for connections, so that they never use up the file descriptors that the member needs.
+//! Connection limits, which keep connections from exhausting the member's file descriptors.
 //!
 //! ```text
-//!   what the process may open:  | own files | store | members | clients ............. |
-//!                                                             a further one is refused
+//!   descriptor limit:  | reserved | store | peers | clients ............. |
 //! ```
-//! A member that cannot open its next log file must end. So each kind of connection has a share of
-//! its own, and the rest is for the member. A client's connection above the share is refused at
-//! once instead of left to wait, so that the client can try another endpoint.
+//! A member that cannot open its next WAL segment must exit, so each kind of connection has a fixed
+//! share. An excess client connection is rejected immediately, so that the client can try another
+//! endpoint.
 //!
-//! On the port of members, a connection counts until the other side has greeted, which a member
-//! does at once. Silent connections must not keep members out: the oldest one is closed for a new
-//! one if there is no room, and all are closed after a while, but those on which a member waits for a hash.
-//!
-//! Not here: sockets, what the process may open at all, and connections that members have greeted
-//! on (`link/`).
+//! On the peer port, a connection occupies the share only until its handshake, which a member sends
+//! immediately. Silent connections must not lock out peers: when the share is full, a new
+//! connection evicts the oldest. They also time out, unless a peer is waiting on them for a hash.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -21,18 +17,17 @@ use alloc::vec::Vec;
 use crate::planted::Bug;
 use crate::types::Ticks;
 
-/// Descriptors for the log and its removed files, snapshots, the store's journals, the listening sockets, the connections
-/// that this member opens, and the runtime.
+/// Descriptors reserved for the WAL (including removed segments), snapshots, the store's journals,
+/// listeners, outgoing connections and the runtime.
 const OWN: usize = 80;
 /// Descriptors that the store keeps open for its tables: a quarter, within these bounds.
 const STORE: (usize, usize) = (16, 900);
-/// Tables that a merge may open out of `OWN`.
+/// The number of tables that a merge may open out of `OWN`.
 const MERGED: usize = 30;
-/// The most reads of tables that clients run at once.
+/// The maximum number of concurrent table reads for clients.
 const MAX_READS: usize = 64;
-/// Connections of other members: an eighth, within these bounds.
+/// Descriptors for peer connections: an eighth, within these bounds.
 const MEMBERS: (usize, usize) = (16, 64);
-/// A connection without a greeting is closed after this.
 const SILENCE: Ticks = Ticks::from_millis(10_000);
 /// The smallest useful share for clients: a member's own tools need some.
 const FEWEST_CLIENTS: usize = 16;
@@ -42,31 +37,31 @@ const FEWEST_CLIENTS: usize = 16;
 pub struct Shares {
     /// For tables of the store.
     pub store: usize,
-    /// For connections on the port of members.
+    /// For peer connections.
     pub members: usize,
-    /// For connections on the port of clients.
+    /// For client connections.
     pub clients: usize,
 }
 
-/// A process may open too few descriptors for a member.
+/// The file descriptor limit is too low to run a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TooFew {
-    /// What would be enough.
+    /// The minimum limit.
     pub enough: usize,
 }
 
-/// The connections of one kind.
+/// Tracks and limits either client or peer connections.
 #[derive(Debug)]
 pub struct Connections {
     share: usize,
-    /// How long each may stay. If there is a limit, a further one replaces the oldest; if none, it
-    /// is refused.
+    /// The maximum lifetime of a connection. If set, an excess connection evicts the oldest;
+    /// otherwise it is rejected.
     timeout: Option<Ticks>,
     now: Ticks,
-    /// When each began, by its number; none if it may stay. Numbers grow.
+    /// Start times by increasing connection number. `None` exempts a connection from the timeout.
     open: BTreeMap<u64, Option<Ticks>>,
     last: u64,
-    /// Whether it was reported that there is no room.
+    /// Whether reaching the limit has been reported.
     reported: bool,
 }
 
@@ -75,19 +70,20 @@ pub struct Connections {
 pub struct Entered {
     /// Its number.
     pub number: u64,
-    /// The one that must be closed for it.
+    /// The evicted connection, which the driver must close.
     pub instead_of: Option<u64>,
 }
 
-/// There is no room for a further connection.
+/// The connection limit has been reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Full {
-    /// Whether to report this: once, until half of the share was free again.
+    /// Whether to log this rejection. It is set once, and again only after half of the share has
+    /// been free.
     pub news: bool,
 }
 
 impl Shares {
-    /// Divides what a process may open.
+    /// Divides the process's file descriptor limit.
     pub fn of(limit: usize) -> Result<Self, TooFew> {
         let shares = Self::divide(limit);
         if shares.clients >= FEWEST_CLIENTS {
@@ -96,20 +92,21 @@ impl Shares {
         Err(TooFew { enough: OWN + STORE.0 + MEMBERS.0 + FEWEST_CLIENTS })
     }
 
-    /// Tables that may wait for a merge, which opens all of them. A quarter of the store's share is for that.
+    /// Returns how many tables may await a merge, which opens all of them. A quarter of the store's
+    /// share is reserved for this.
     #[must_use]
     pub const fn unmerged_tables(self) -> usize {
         MERGED + self.store / 4
     }
 
-    /// Reads of tables that clients may run at once. Each may hold a file that is not among the
-    /// cached tables. Up to a quarter of the store's share is for that.
+    /// Returns the maximum number of concurrent table reads for clients. Each may hold an uncached
+    /// file. Up to a quarter of the store's share is reserved for this.
     #[must_use]
     pub const fn table_reads(self) -> usize {
         if self.store / 4 < MAX_READS { self.store / 4 } else { MAX_READS }
     }
 
-    /// Tables that stay open for readers: the rest of the store's share.
+    /// Returns how many tables stay open for readers: the rest of the store's share.
     #[must_use]
     pub const fn cached_tables(self) -> usize {
         self.store - self.store / 4 - self.table_reads()
@@ -124,21 +121,21 @@ impl Shares {
 }
 
 impl Connections {
-    /// For at most `share` connections of clients.
+    /// Creates a limit of `share` client connections.
     #[must_use]
     pub const fn of_clients(share: usize) -> Self {
         let open = BTreeMap::new();
         Self { share, timeout: None, now: Ticks(0), open, last: 0, reported: false }
     }
 
-    /// For at most `share` connections on the port of members without a greeting.
+    /// Creates a limit of `share` peer connections that await their handshake.
     #[must_use]
     pub fn of_members(share: usize, _: Option<Bug>) -> Self {
         Self { timeout: Some(SILENCE), ..Self::of_clients(share) }
     }
 
-    /// Admits a connection, if there is room or another one can be closed. Each admitted connection
-    /// must [`leave`](Self::leave).
+    /// Admits a connection if there is capacity, or if another can be evicted. Each admitted
+    /// connection must [`leave`](Self::leave).
     pub fn enter(&mut self) -> Result<Entered, Full> {
         let mut instead_of = None;
         if self.open.len() >= self.share {
@@ -153,22 +150,23 @@ impl Connections {
         Ok(Entered { number: self.last, instead_of })
     }
 
-    /// A connection has ended, or a member has greeted on it. It may have been closed before.
+    /// Releases a connection that has closed or completed its handshake. It may already have been
+    /// evicted.
     pub fn leave(&mut self, number: u64) {
         self.open.remove(&number);
-        // One free place does not count: a client that reconnects at once would cause a report each
-        // time.
+        // Without hysteresis, a client that reconnects immediately would cause a report each time.
         if self.open.len() <= self.share / 2 {
             self.reported = false;
         }
     }
 
-    /// A member has asked something on a connection that takes long. It still counts, and may be closed to make room.
+    /// Exempts a connection with a long-running peer request from the timeout. It still occupies
+    /// the share, and can be evicted.
     pub fn stay(&mut self, number: u64) {
         self.open.entry(number).and_modify(|since| *since = None);
     }
 
-    /// Time has passed. Returns the connections that are to be closed.
+    /// Advances the clock, and returns the timed-out connections to close.
     pub fn tick(&mut self, ticks: Ticks) -> Vec<u64> {
         self.now.0 += ticks.0;
         if self.open.is_empty() {
@@ -181,13 +179,13 @@ impl Connections {
         self.open.extract_if(.., |_, since| late(*since)).map(|(number, _)| number).collect()
     }
 
-    /// How many there are.
+    /// Returns the number of open connections.
     #[must_use]
     pub fn open(&self) -> usize {
         self.open.len()
     }
 
-    /// How many there may be.
+    /// Returns the connection limit.
     #[must_use]
     pub const fn share(&self) -> usize {
         self.share
@@ -230,12 +228,12 @@ mod tests {
         assert_eq!(enter(&mut connections), Err(Full { news: true }));
         assert_eq!(enter(&mut connections), Err(Full { news: false }));
         connections.leave(2);
-        assert_eq!(enter(&mut connections), Ok(5), "there was room again");
-        assert_eq!(enter(&mut connections), Err(Full { news: false }), "the same crowd");
+        assert_eq!(enter(&mut connections), Ok(5), "a slot is free");
+        assert_eq!(enter(&mut connections), Err(Full { news: false }), "already reported");
         connections.leave(1);
         connections.leave(5);
         assert_eq!([(); 2].map(|()| enter(&mut connections)), [Ok(6), Ok(7)]);
-        assert_eq!(enter(&mut connections), Err(Full { news: true }), "another crowd");
+        assert_eq!(enter(&mut connections), Err(Full { news: true }), "reported again");
         assert_eq!((connections.open(), connections.share()), (4, 4));
         assert_eq!(connections.tick(Ticks(1 << 40)), [], "clients may be silent");
     }

@@ -1,88 +1,85 @@
-//! Back-pressure for large requests of clients.
+//! Backpressure for large client requests.
 //!
 //! ```text
-//!   its length has come --> room? --yes--> it is received, decoded, carried out, answered: room again
-//!                             | \---no---> it waits for its turn, and its client cannot send more than a window of it
-//!                             \----------> still none after a while, or too many wait: refused
+//!   length known --> fits? --yes--> receive, decode, execute, respond, release
+//!                      | \---no---> wait; the client can send only one flow-control window
+//!                      \----------> reject after a timeout, or if too many wait
 //! ```
-//! A request takes several times its size of memory until it is answered, and clients may begin as many
-//! as they like and end none. So the large ones share a limit. It counts whole requests from their
-//! beginning on: if it counted what has come of them, all could wait for each other. Small ones never
-//! wait: other clients get through whatever one of them does.
+//! A request occupies several times its size in memory until it completes, and a client can start
+//! any number without finishing them. Large requests therefore share a budget. Each reserves its
+//! full size up front, because partial reservations could deadlock. Small requests never wait, so
+//! one client cannot block the others.
 //!
 //! Invariants:
-//! - V1. Large requests are admitted while they have at most `limit` bytes together. One that is larger
-//!   is admitted when there is no other.
-//! - V2. They are admitted in the order in which they came.
-//! - V3. Of those that wait, clients can send at most [`UNREAD_BYTES`]: a window each, whatever length they have announced. A connection must take more than that, or the
-//!   admitted ones could not come whole, and nothing else would get through.
-//!
-//! Not here: how large one request may be (`request.rs`), how many may wait (`router/waiters.rs`).
+//! - Admitted requests total at most `limit` bytes. A request above the limit is admitted alone.
+//! - Requests are admitted in arrival order.
+//! - Waiting requests buffer at most [`UNREAD_BYTES`]: one window each, whatever their announced
+//!   length. A connection's window must be larger than that, or waiting requests would block all
+//!   others, including admitted ones.
 
 use alloc::collections::BTreeMap;
 
 use crate::api::Unavailable;
 use crate::types::Ticks;
 
-/// Bytes that large requests may have in a real member.
+/// The server's budget for large requests, in bytes.
 pub const RECEIVING_BYTES: usize = 32 << 20;
-/// Bytes that a client may send of a request before it is read,
+/// The bytes of a request that a client may send before the server reads it.
 pub const REQUEST_WINDOW: usize = 256 << 10;
-/// and of all requests that wait.
+/// The maximum bytes buffered for all waiting requests.
 pub const UNREAD_BYTES: usize = 192 << 20;
 /// A request of at most this size is small.
 const SMALL: usize = 16 << 10;
-/// A large request that has not come whole by then is refused: it keeps others waiting.
+/// The timeout for receiving a large request, which blocks others meanwhile.
 pub const RECEIVING_TIME: Ticks = Ticks::from_millis(30_000);
-/// Between two attempts to get room, and for how long to go on.
 const PAUSE: Ticks = Ticks::from_millis(20);
 const PATIENCE: Ticks = Ticks::from_millis(5000);
 
-/// The large requests that are under way.
+/// The budget for large requests in progress.
 #[derive(Debug)]
 pub struct Receiving {
     limit: usize,
     taken: usize,
-    /// The sizes of those that wait, by their numbers.
+    /// The sizes of waiting requests, by ticket number.
     waiting: BTreeMap<u64, usize>,
     last: u64,
 }
 
-/// A large request that waits or is admitted. It counts until [`Receiving::leave`].
+/// A waiting or admitted large request. It must be released with [`Receiving::leave`].
 #[derive(Debug)]
 pub struct Ticket {
     number: u64,
     bytes: usize,
 }
 
-/// Whether there is room for a request.
+/// The admission decision for a large request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Room {
-    /// Yes.
+    /// The request may be read.
     Enter,
-    /// Not now: ask again after this time.
+    /// Check again after this delay.
     Wait(Ticks),
-    /// No, for too long.
+    /// Reject the request, which has waited too long.
     Refuse(Unavailable),
 }
 
 impl Receiving {
-    /// Nothing is under way. `limit` is in bytes.
+    /// Creates a budget of `limit` bytes.
     #[must_use]
     pub const fn new(limit: usize) -> Self {
         Self { limit, taken: 0, waiting: BTreeMap::new(), last: 0 }
     }
 
-    /// Whether requests of this size are counted at all.
+    /// Whether a request of this size is subject to the budget.
     #[must_use]
     pub const fn counts(bytes: usize) -> bool {
         bytes > SMALL
     }
 
-    /// A large request begins.
+    /// Queues a large request, and admits it if it fits.
     pub fn arrive(&mut self, bytes: usize) -> Result<Ticket, Unavailable> {
         if self.waiting.len() >= UNREAD_BYTES / REQUEST_WINDOW {
-            return Err(Unavailable::TooManyRequests); // V3
+            return Err(Unavailable::TooManyRequests);
         }
         self.last += 1;
         self.waiting.insert(self.last, bytes);
@@ -90,7 +87,7 @@ impl Receiving {
         Ok(Ticket { number: self.last, bytes })
     }
 
-    /// Whether a request may be read that has `waited` so long.
+    /// Decides whether a request may be read, given how long it has `waited`.
     #[must_use]
     pub fn room(&self, ticket: &Ticket, waited: Ticks) -> Room {
         if !self.waiting.contains_key(&ticket.number) {
@@ -102,16 +99,16 @@ impl Receiving {
         }
     }
 
-    /// A large request is answered or refused, or its client has gone.
+    /// Releases a request that has completed, or was rejected or canceled.
     #[expect(clippy::needless_pass_by_value, reason = "it can leave only once")]
     pub fn leave(&mut self, ticket: Ticket) {
         if self.waiting.remove(&ticket.number).is_none() {
-            self.taken = self.taken.checked_sub(ticket.bytes).expect("V1: it had room");
+            self.taken = self.taken.checked_sub(ticket.bytes).expect("the request was admitted");
         }
         self.admit();
     }
 
-    /// V1 and V2.
+    /// Admits waiting requests in arrival order while they fit.
     fn admit(&mut self) {
         while let Some(first) = self.waiting.first_entry()
             && (self.taken == 0 || self.taken + first.get() <= self.limit)

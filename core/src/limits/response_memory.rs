@@ -11,13 +11,13 @@
 //! small responses, stay until the client reads or disconnects, so they count in the small pool.
 //!
 //! Invariants:
-//! - RM1. A waiting response holds no reservation, so responses never wait for each other in a cycle.
-//! - RM2. Large responses are admitted in arrival order, except that a connection above its share
-//!   yields to other connections that wait.
-//! - RM3. Each connection may hold `small` bytes in the small pool, whatever the others hold.
-//! - RM4. A response is canceled only after `stall_timeout` without progress, and only if another
-//!   one waits for its memory or its own client is what it waits for.
-//! - RM5. Watch streams may exceed the large pool by a quarter, so their events do not wait for reads.
+//! - A waiting response holds no reservation, so responses never wait for each other in a cycle.
+//! - Large responses are admitted in arrival order, except that a connection above its share yields
+//!   to other waiting connections.
+//! - Each connection may hold `small` bytes in the small pool, whatever the others hold.
+//! - A response is canceled only after `stall_timeout` without progress, and only if another
+//!   response needs its memory or it is blocked by its own client.
+//! - Watch streams may exceed the large pool by a quarter, so their events do not wait for reads.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -70,7 +70,7 @@ pub struct ResponseMemory {
     queued: ByPool<BTreeSet<u64>>,
     waiting: usize,
     actions: Vec<(ResponseId, ResponseAction)>,
-    /// Numbers responses, and their places in the queues.
+    /// The last number assigned as a response ID or queue position.
     last: u64,
 }
 
@@ -86,7 +86,7 @@ struct Response {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
     Holds(usize),
-    /// The bytes, and its place in the queues.
+    /// The requested bytes, and the queue position.
     Waits(usize, u64),
     /// The bytes that remain in the transport.
     Canceled(usize),
@@ -98,8 +98,8 @@ struct Connection {
     held: ByPool<usize>,
     /// Whether it has released memory since the last tick.
     has_progressed: bool,
-    /// Its waiting responses and their sizes, by place. Each connection has its own queues, so
-    /// that the length of one does not slow down the others.
+    /// Its waiting responses and their sizes, by queue position. Queues are per connection, so that
+    /// a long one does not slow down the others.
     queues: ByPool<BTreeMap<u64, (ResponseId, usize)>>,
 }
 
@@ -113,7 +113,7 @@ impl ResponseLimits {
     /// A response up to this size needs no reservation: its request takes as much memory.
     pub const EXEMPT: usize = 8 << 10;
 
-    /// The server's limits for `capacity` bytes.
+    /// Returns the server's limits for `capacity` bytes.
     #[must_use]
     pub const fn new(capacity: usize) -> Self {
         let (stall_timeout, pin_timeout) = (Ticks::from_millis(10_000), Ticks::from_millis(60_000));
@@ -161,7 +161,8 @@ impl ResponseMemory {
         ResponseId(self.last)
     }
 
-    /// Registers a watch stream (RM5). If it waited, it would fall behind and could be compacted.
+    /// Registers a watch stream, which may exceed the large pool. If it waited, it would lag and
+    /// could be compacted.
     pub fn open_watch(&mut self, connection: u64) -> ResponseId {
         let id = self.open(connection);
         self.responses.get_mut(&id).expect("it was just opened").is_watch = true;
@@ -169,7 +170,7 @@ impl ResponseMemory {
     }
 
     /// Grows a reservation to at least `bytes`. If this returns false, the response has lost its
-    /// reservation (RM1), and waits for [`ResponseAction::Resume`] or [`ResponseAction::Cancel`].
+    /// reservation, and waits for [`ResponseAction::Resume`] or [`ResponseAction::Cancel`].
     pub fn reserve(&mut self, id: ResponseId, bytes: usize) -> bool {
         let Response { connection, state, is_watch, .. } = self.responses[&id];
         let State::Holds(held) = state else { return false };
@@ -258,7 +259,7 @@ impl ResponseMemory {
         }
     }
 
-    /// Returns the actions that the calls since the last one have caused.
+    /// Takes the pending actions.
     pub fn take_actions(&mut self) -> Vec<(ResponseId, ResponseAction)> {
         mem::take(&mut self.actions)
     }
@@ -293,13 +294,13 @@ impl ResponseMemory {
         self.actions.push((id, ResponseAction::Resume));
     }
 
-    /// Whether a client must read what it has been sent before it gets more (RM3).
+    /// Whether a client must read what it has been sent before it gets more.
     fn is_blocked(&self, connection: u64) -> bool {
         self.connections[&connection].held.small >= self.limits.small
             && self.total.small >= self.limits.capacity / 4
     }
 
-    /// Returns the large response to admit next, and its size (RM2).
+    /// Returns the large response to admit next, and its size.
     fn next_large(&self) -> Option<(ResponseId, usize)> {
         let share = self.limits.capacity / self.sharing.max(1);
         let unblocked =

@@ -1,12 +1,9 @@
-//! One connection, and whether each of its directions works.
-//!
-//! Not here: which of several is used (`mod.rs`).
+//! Tracks whether each direction of a peer connection works.
 
 use super::{CONFIRMATION_TIMEOUT, ConnectionId, TWO_WAY};
 use crate::types::Ticks;
 
-/// A connection that has lasted so long has worked: its end does not count as a failed attempt to
-/// dial.
+/// A connection that closes sooner than this is treated as a failed dial attempt.
 const GOOD: Ticks = Ticks(100);
 
 /// One connection to a peer.
@@ -15,23 +12,22 @@ pub(super) struct Connection {
     pub id: ConnectionId,
     protocol: u64,
     since: Ticks,
-    /// When something last arrived on it.
     heard: Option<Ticks>,
-    /// Whether that was after the last beat was sent.
+    /// Whether data has arrived since the last heartbeat was sent.
     is_news: bool,
-    /// When the peer was last known to hear us on it.
+    /// When the peer last confirmed delivery on this connection.
     answered: Ticks,
-    /// The peer's name for it.
+    /// The peer's ID for this connection.
     pub peers_name: Option<u64>,
 }
 
 impl Connection {
-    /// A connection on which both sides have received something.
+    /// Creates a connection on which both sides have received data.
     pub fn heard(id: ConnectionId, protocol: u64, now: Ticks) -> Self {
         Self { heard: Some(now), ..Self::greeted(id, protocol, now) }
     }
 
-    /// A connection on which the peer has greeted, and may not have received the answer.
+    /// Creates an inbound connection whose handshake response may not have reached the peer yet.
     pub fn greeted(id: ConnectionId, protocol: u64, now: Ticks) -> Self {
         let (since, answered) = (now, now);
         Self { id, protocol, since, heard: None, is_news: false, answered, peers_name: None }
@@ -41,7 +37,7 @@ impl Connection {
         matches!(self.id, ConnectionId::Dialled(_))
     }
 
-    /// This member's name for it.
+    /// Returns the ID that this member uses for the connection in heartbeats.
     pub fn name(&self) -> u64 {
         match self.id {
             ConnectionId::Accepted(number) => number << 1,
@@ -62,8 +58,8 @@ impl Connection {
         self.has_spoken() && (self.is_dialled() || self.has_beats())
     }
 
-    /// Whether the peer is known to receive what this member sends. It is assumed of a peer that
-    /// sends no beats.
+    /// Whether the peer has recently confirmed delivery. This is assumed if its protocol has no
+    /// heartbeats.
     pub fn is_heard(&self, now: Ticks) -> bool {
         self.has_spoken() && (!self.has_beats() || now.0 - self.answered.0 < CONFIRMATION_TIMEOUT.0)
     }
@@ -76,13 +72,13 @@ impl Connection {
         now.0 - self.heard.unwrap_or(self.since).0 >= span.0
     }
 
-    /// Whether this one replaces `other` (C2).
+    /// Whether this connection supersedes `other`.
     pub fn replaces(&self, other: &Self) -> bool {
         self.has_spoken() && self.id.is_newer_than(other.id)
     }
 
-    /// Something arrived. Returns whether it was the first time: then the peer has received the
-    /// answer to its greeting.
+    /// Records that data arrived. Returns whether it was the first time, which proves that the peer
+    /// received the handshake response.
     pub fn on_heard(&mut self, now: Ticks) -> bool {
         let first = self.heard.replace(now).is_none();
         self.is_news = true;
@@ -92,12 +88,12 @@ impl Connection {
         first
     }
 
-    /// The peer reports that it receives what this member sends.
+    /// Records that the peer confirmed delivery.
     pub fn on_answered(&mut self, now: Ticks) {
         self.answered = now;
     }
 
-    /// The peer's name for this connection, if something arrived on it since the last call.
+    /// Returns the peer's ID for this connection, if data has arrived since the last call.
     pub fn take_heard(&mut self) -> Option<u64> {
         core::mem::take(&mut self.is_news).then_some(self.peers_name).flatten()
     }

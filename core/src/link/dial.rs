@@ -1,12 +1,11 @@
-//! When to dial, which address, and whether to report a failure.
+//! Dials a peer with backoff, rotating through its addresses, and deduplicates failure reports.
 //!
 //! ```text
-//!   resting --due--> trying --reached--> greeted --agreed--> connected
-//!      ^               |                    |                    |
-//!      +--- longer ----+------ failed ------+     ended soon ----+
-//!      +--- short -------------------------- lasted a second ----+
+//!   backoff --due--> dialing --reached--> handshake --accepted--> connected
+//!      ^                |                     |                      |
+//!      +--- longer -----+------ failed -------+---- closed early ----+
+//!      +--- reset ------------------------ closed after 1 s or more -+
 //! ```
-//! Not here: connections that came about (`connection.rs`).
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -16,17 +15,17 @@ use core::ops::Range;
 use super::{News, Output};
 use crate::types::Ticks;
 
-/// The first pause after a failure, and the longest.
+/// The initial and maximum backoff after a failure.
 pub const PAUSES: (Ticks, Ticks) = (Ticks(5), Ticks(100));
 /// The longest pause between two attempts at one address, with prompt redialing.
 const REDIAL: Ticks = Ticks::from_millis(150);
-/// A peer that was reached must answer the greeting within this.
+/// The timeout for the peer's handshake response.
 pub const ANSWER: Ticks = Ticks(300);
 
 #[derive(Debug)]
 pub(super) struct Dialler {
     addresses: usize,
-    /// The address whose turn it is.
+    /// The index of the address to dial.
     address: usize,
     /// The number of the newest attempt.
     attempt: u64,
@@ -35,19 +34,18 @@ pub(super) struct Dialler {
     refused: Range<u64>,
     pause: Ticks,
     pub is_prompt: bool,
-    /// The failure that was reported last of each address, until a connection has lasted.
+    /// The last reported failure for each address. Cleared once a connection is stable.
     reported: BTreeMap<usize, String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
-    /// Until then.
+    /// No attempt starts before this time.
     Resting(Ticks),
-    /// An attempt is under way, and has reached the peer at this time.
+    /// An attempt is in progress. Holds the time at which it connected, if it has.
     Trying(Option<Ticks>),
 }
 
-/// The reason for the failure of an attempt that reached the peer and got no answer.
 pub(super) fn no_answer() -> String {
     format!("no handshake response within {} s", ANSWER.0 / 100)
 }
@@ -79,7 +77,7 @@ impl Dialler {
         }
     }
 
-    /// When the next attempt or the end of this one is due.
+    /// Returns when the next attempt starts, or the current one times out.
     pub fn due(&self) -> Option<Ticks> {
         match self.phase {
             Phase::Resting(until) => (self.addresses > 0).then_some(until),
@@ -95,7 +93,7 @@ impl Dialler {
         matches!(self.phase, Phase::Trying(_))
     }
 
-    /// Whether the last report was that the peer is not reached.
+    /// Whether the peer was last reported as unreachable.
     pub fn is_failing(&self) -> bool {
         !self.reported.is_empty()
     }
@@ -106,25 +104,25 @@ impl Dialler {
         }
     }
 
-    /// An attempt that has waited too long for an answer.
+    /// Returns the current attempt if its handshake has timed out.
     pub fn overdue(&self, now: Ticks) -> Option<u64> {
         let late = matches!(self.phase, Phase::Trying(Some(at)) if now.0 - at.0 >= ANSWER.0);
         late.then_some(self.attempt)
     }
 
-    /// The peer has accepted. If this connection ends, the next attempt is due after a pause.
+    /// Records a successful handshake. The next attempt still observes the backoff.
     pub fn on_dialled(&mut self, now: Ticks) {
         self.phase = Phase::Resting(Ticks(now.0 + self.pause.0));
     }
 
-    /// A connection has lasted. Returns what to report.
+    /// Resets the backoff once a connection is stable. Returns the event to log, if any.
     pub fn on_good(&mut self) -> Option<News> {
         self.pause = PAUSES.0;
         (!core::mem::take(&mut self.reported).is_empty()).then_some(News::Reached)
     }
 
-    /// An attempt has failed, or its connection has ended at once. Returns the address and the
-    /// reason, if that is to be reported.
+    /// Records that an attempt failed, or that its connection closed early. Returns the address and
+    /// reason, unless they were already reported.
     pub fn fail(&mut self, now: Ticks, why: String) -> Option<(usize, String)> {
         let address = self.address;
         self.address = (address + 1) % self.addresses.max(1);
@@ -145,7 +143,7 @@ impl Dialler {
         self.refused.start = self.refused.end;
     }
 
-    /// The next attempt comes after a pause, and the next pause is longer.
+    /// Schedules the next attempt, and doubles the backoff.
     pub fn rest(&mut self, now: Ticks) {
         if self.is_prompt {
             // The addresses are tried in turn, so they share the pause.
@@ -155,14 +153,14 @@ impl Dialler {
         self.pause = Ticks(self.pause.0 * 2).min(PAUSES.1);
     }
 
-    /// The peer has other addresses from here on, or none.
+    /// Starts over with a new number of addresses, which may be zero.
     pub fn readdress(&mut self, addresses: usize, now: Ticks) {
         (self.addresses, self.address, self.pause) = (addresses, 0, PAUSES.0);
         self.forget_refusals();
         self.hurry(now);
     }
 
-    /// The next attempt will probably succeed: makes it soon.
+    /// Shortens the current wait, because the next attempt will probably succeed.
     pub fn hurry(&mut self, now: Ticks) {
         if let Phase::Resting(until) = &mut self.phase {
             *until = (*until).min(Ticks(now.0 + PAUSES.0.0));

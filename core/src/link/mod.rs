@@ -1,35 +1,32 @@
-//! The connections to one other member: which of them carries messages, when to dial, what to
-//! report to the operator.
+//! Manages the connections to one peer: which one carries messages, when to dial, and what to log.
 //!
 //! ```text
-//!                 this member           the other one
-//!   dialled 4         |=====================>|     each side sends over whichever is open:
-//!   accepted 7        |<=====================|     its own first, as long as that works
-//!                     |                      |
-//!                     |--beat "you are 4; I hear you on 7" -->|      each second, on all of them
+//!             this member               peer
+//!   dialed 4      |=====================>|   each side can send on either connection,
+//!   accepted 7    |<=====================|   and prefers the one that it dialed
+//!                 |                      |
+//!                 |----- heartbeat ----->|   "this is 4; I receive on 7", every second
 //! ```
-//! A member may be able to dial others that cannot dial it: its name is published late, or its
-//! address has changed. And a connection may still work in one direction when it has stopped
-//! working in the other. So each side sends beats on every connection, which name those on which it
-//! has received something (*heard* the other side).
+//! Connectivity can be asymmetric. A member may be impossible to dial because its DNS name is
+//! published late or its address has changed, and a connection can fail in only one direction. Each
+//! side therefore sends heartbeats on every connection, listing the connections on which it has
+//! received data.
 //!
-//! Its own connection comes first because only that is tied to the peer's URL and certificate: anybody can greet in the
-//! peer's name, a running copy of it, too. The price is that TCP acknowledges messages with packets of their own.
+//! A member prefers the connection that it dialed, because only that one is tied to the peer's URL
+//! and certificate. Any process, including a running clone, can claim the peer's identity in a
+//! handshake. The cost is that TCP acknowledgments need separate packets.
 //!
-//! A member of the first release (protocol 2) sends only on connections that it has dialled,
-//! receives only on those that it has accepted, and sends no beats.
+//! A member on release 0.1.0 (protocol 2) sends only on dialed connections, receives only on
+//! accepted ones, and sends no heartbeats.
 //!
 //! Invariants:
-//! - C1. While any connection is open from which the peer reads messages, one of these is the route
-//!   for them; and one on which the peer is known to receive them, if there is any.
-//! - C2. A connection is closed only in favour of a newer one of the same dialler on which
-//!   something has arrived: a greeting is not enough.
-//! - C3. At most [`MOST`] connections are open.
-//! - C4. While no connection that this member has dialled works, it dials, at the latest
-//!   [`PAUSES`]`.1` after the last attempt.
-//!
-//! Not here: sockets, names and the bytes of a greeting (`node/server/src/peer/`); whether a peer's
-//! messages may be accepted at all.
+//! - If the peer reads from any open connection, one of those is the route. Connections with
+//!   confirmed delivery take precedence.
+//! - A connection is replaced only by a newer one dialed by the same side that has received data. A
+//!   handshake is not enough.
+//! - At most [`MOST`] connections are open.
+//! - While no dialed connection works, the member redials at most [`PAUSES`]`.1` after the last
+//!   attempt.
 
 mod connection;
 mod dial;
@@ -46,115 +43,112 @@ use crate::types::Ticks;
 
 pub use self::dial::{ANSWER, PAUSES};
 
-/// The protocols between members that this release supports: two members use the newest common one.
+/// The supported peer protocol versions. Two members use the newest that both support.
 pub const PROTOCOLS: RangeInclusive<u64> = 2..=DISK_REPORTS;
-/// From this one on both sides send on each connection, and there are beats.
+/// The first protocol version with bidirectional connections and heartbeats.
 pub const TWO_WAY: u64 = 3;
-/// From this one on each side answers the other's probes, which measure how long a message takes.
+/// The first protocol version with latency probes.
 pub const PROBES: u64 = 4;
-/// From this one on members exchange [reports](crate::member::DiskReport) about their disks.
+/// The first protocol version with [disk reports](crate::member::DiskReport).
 pub const DISK_REPORTS: u64 = 5;
-/// Whether a member that speaks this protocol can apply commands about users. An older release stops
-/// for ever at such an entry of the log, so there must be none while it takes part.
+/// Whether a member with this protocol version can apply auth commands. An older release can never
+/// get past such an entry, so none may be proposed while it is a member.
 #[must_use]
 pub const fn knows_users(protocol: u64) -> bool {
     protocol >= TWO_WAY
 }
 
-/// Connections to one peer, at most. Of those that either side dialled: the one in use, the one
-/// before, which may still carry messages, and of the peer's one that was only greeted.
+/// The maximum number of connections to one peer: a current and a draining one in each direction,
+/// and an accepted one that has only completed the handshake.
 pub const MOST: usize = 5;
 
-/// Between two beats.
 const BEAT: Ticks = Ticks(100);
-/// If the peer has not confirmed for so long that it receives something on a connection, that does
-/// not work.
+/// A connection is considered broken if the peer has not confirmed delivery on it for this long.
 const CONFIRMATION_TIMEOUT: Ticks = Ticks(300);
-/// A connection that was replaced is closed when nothing has arrived on it for so long.
+/// A replaced connection is closed after being idle for this long.
 const DRAIN_TIMEOUT: Ticks = Ticks(200);
-/// A peer that is reached and has not dialled for so long probably cannot.
+/// A reachable peer that has not dialed back within this time probably cannot.
 const ONE_WAY: Ticks = Ticks(1000);
 
-/// A connection, by who has dialled it. Numbers grow.
+/// Identifies a connection by its direction and an increasing number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum ConnectionId {
-    /// The peer has dialled it.
+    /// An inbound connection.
     Accepted(u64),
-    /// This member has dialled it: the number of the attempt.
+    /// An outbound connection, with the number of its dial attempt.
     Dialled(u64),
 }
 
-/// Everything that can happen to the connections.
+/// An input to a `Link`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
     /// Time has passed.
     Tick(Ticks),
-    /// An attempt has reached the peer, which was greeted and has not answered yet.
+    /// This dial attempt has connected and sent its handshake, and awaits the response.
     Reached(u64),
-    /// The peer has accepted an attempt; with the newest protocol that both support.
+    /// The peer accepted the handshake. Holds the attempt and the negotiated protocol version.
     Dialled(u64, u64),
     /// An attempt has failed, for this reason.
     Failed(u64, String),
-    /// The peer has dialled, greeted, and been answered.
+    /// An inbound handshake completed. Holds the connection number and the protocol version.
     Accepted(u64, u64),
-    /// Something arrived on a connection: to be reported the first time, and once between two
-    /// ticks.
+    /// Data arrived on a connection. Report the first arrival, and then one per tick.
     Heard(ConnectionId),
-    /// A beat arrived on a connection.
+    /// A heartbeat arrived on a connection.
     Beat(ConnectionId, Beat),
-    /// A connection has ended.
+    /// A connection has closed, for this reason.
     Broken(ConnectionId, String),
-    /// The peer has so many addresses from here on. None: it cannot be dialled.
+    /// The peer now has this many addresses. With zero, it cannot be dialed.
     Addresses(usize),
 }
 
-/// Everything that the connections can ask for.
+/// An action for the driver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Output {
     /// Dial the peer at one of its addresses.
     Dial {
         /// The number of the attempt.
         attempt: u64,
-        /// Which address, counted from 0.
+        /// The index of the address.
         address: usize,
     },
-    /// Messages go over this connection from here on; none: they are lost.
+    /// Send messages over this connection from now on, or drop them if `None`.
     Route(Option<ConnectionId>),
-    /// Send a beat.
+    /// Send a heartbeat.
     Beat(ConnectionId, Beat),
     /// Close a connection, or give up an attempt. Further inputs about it are not needed.
     Close(ConnectionId),
-    /// Report this to the operator.
+    /// Log this event.
     Tell(News),
 }
 
-/// What the two ends of a connection tell each other about all connections between them.
+/// A connection-level heartbeat, which tells the receiver on which connections its data arrives.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Beat {
-    /// The sender's name for the connection that carries this.
+    /// The sender's ID for the connection that carries this heartbeat.
     pub name: u64,
-    /// The connections on which the sender has received something since its last beat, by the
-    /// receiver's names.
+    /// The receiver's IDs for the connections on which the sender has received data since its last
+    /// heartbeat.
     pub heard: Vec<u64>,
 }
 
-/// What is reported to the operator.
+/// A connectivity change to log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum News {
     /// Dialling fails, for a reason that was not reported yet.
     Unreached {
-        /// Which address.
+        /// The index of the address.
         address: usize,
         /// The reason.
         why: String,
     },
-    /// Messages go over a connection that the peer has dialled, because dialling it fails.
+    /// Dialing fails, so messages use an inbound connection.
     Detour,
-    /// The peer is reached, after it was not.
+    /// The peer is reachable again.
     Reached,
-    /// A connection that had worked has ended.
+    /// A working connection has closed.
     Lost(String),
-    /// The peer is reached, and does not reach this member.
+    /// The peer is reachable, but does not connect to this member.
     OneWay,
 }
 
@@ -168,12 +162,13 @@ pub struct Link {
     next_beat: Ticks,
     /// Whether it was reported that messages go over the peer's connection only.
     detour: bool,
-    /// Since when the peer has not dialled though it is reached; none if that was reported.
+    /// Since when the peer has been reachable without dialing back. `None` once that is reported.
     undialled: Option<Ticks>,
 }
 
 impl Link {
-    /// No connection to a peer that has so many addresses, and the first attempt due at once.
+    /// Creates a link to a peer with this many `addresses`. The first dial attempt is due
+    /// immediately.
     #[must_use]
     pub fn new(addresses: usize, _: Option<Bug>) -> Self {
         Self {
@@ -208,7 +203,7 @@ impl Link {
             }
             Input::Accepted(number, protocol) => self.on_accepted(number, protocol, out),
             Input::Heard(id) => {
-                // The usual case: nothing follows from it.
+                // Only the first arrival on a connection can change the route.
                 if !self.on_heard(id) {
                     return;
                 }
@@ -233,7 +228,7 @@ impl Link {
         is_evidence && self.dialler.on_refused()
     }
 
-    /// The time until something is due, if there is no other input.
+    /// Returns the time until the next timer is due.
     #[must_use]
     pub fn rest(&self) -> Ticks {
         let dial = if self.is_reached() { None } else { self.dialler.due() };
@@ -261,13 +256,12 @@ impl Link {
         }
     }
 
-    /// Whether a connection that this member has dialled is heard.
+    /// Whether an outbound connection has confirmed delivery.
     #[must_use]
     pub fn is_reached(&self) -> bool {
         self.open.iter().any(|each| each.is_dialled() && each.is_heard(self.now))
     }
 
-    /// Sends beats: on which connections the peer was heard, and this member's name for each.
     fn beat(&mut self, out: &mut Vec<Output>) {
         let heard: Vec<u64> = self.open.iter_mut().filter_map(Connection::take_heard).collect();
         for each in self.open.iter().filter(|each| each.has_beats() && !self.is_replaced(each)) {
@@ -299,7 +293,7 @@ impl Link {
             return out.push(Output::Close(id));
         }
         self.dialler.on_dialled(self.now);
-        // The answer to the greeting has shown that both directions work.
+        // The handshake response proves that both directions work.
         let connection = Connection::heard(id, protocol, self.now);
         if connection.has_beats() {
             // The other side uses this connection only when something has arrived on it.
@@ -320,8 +314,7 @@ impl Link {
         self.dialler.hurry(self.now);
     }
 
-    /// Returns whether it was the first time. A dialler sends only after it was answered, so it has
-    /// then received something, too.
+    /// Records that data arrived, and returns whether it was the first time.
     fn on_heard(&mut self, id: ConnectionId) -> bool {
         let now = self.now;
         self.open.iter_mut().find(|each| each.id == id).is_some_and(|each| each.on_heard(now))
@@ -360,7 +353,7 @@ impl Link {
         out.extend(news.map(|(address, why)| Output::Tell(News::Unreached { address, why })));
     }
 
-    /// Whether something has arrived on a later connection of the same dialler.
+    /// Whether a newer connection in the same direction has received data.
     fn is_replaced(&self, connection: &Connection) -> bool {
         self.open.iter().any(|it| it.replaces(connection))
     }
@@ -370,7 +363,7 @@ impl Link {
         let newer = |each: &Connection| self.open.iter().filter(|it| it.replaces(each)).count();
         let drained =
             |each: &Connection| !each.has_beats() || each.is_silent(self.now, DRAIN_TIMEOUT);
-        // Of each dialler, one may go on for a while.
+        // In each direction, one replaced connection may keep draining.
         let is_over = |each: &&Connection| newer(each) > 1 || newer(each) == 1 && drained(each);
         let over: Vec<_> = self.open.iter().filter(is_over).map(|each| each.id).collect();
         self.open.retain(|each| !over.contains(&each.id));
@@ -389,11 +382,11 @@ impl Link {
     }
 
     fn check_invariants(&self) {
-        assert!(self.open.len() <= MOST, "C3: {:?}", self.open);
+        assert!(self.open.len() <= MOST, "too many connections: {:?}", self.open);
         let heard = |each: &&Connection| each.listens() && each.is_heard(self.now);
         let mut heard = self.open.iter().filter(heard).map(|each| Some(each.id)).peekable();
         let reliable = heard.peek().is_none() || heard.any(|each| each == self.route);
-        assert!(reliable, "C1: {:?} of {:?}", self.route, self.open);
+        assert!(reliable, "unconfirmed route: {:?} of {:?}", self.route, self.open);
     }
 }
 

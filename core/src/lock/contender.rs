@@ -1,33 +1,31 @@
-//! One call that waits until it is first under a name: `Lock` and `Campaign`.
+//! `Lock` and `Campaign`, which wait until their key is the oldest under a name.
 //!
 //! ```text
-//!   Grant --> Enter ---first---------------------------> Tell --> Done
+//!   Grant --> Enter ---oldest--------------------------> Respond --> Done
 //!   (no lease   |  ^                                     ^  |
-//!    was given) |  | first, but put by another call last |  | the client has gone, or was refused
+//!    was given) |  | oldest, but another call put it last|  | disconnect or error
 //!               v  |                                     |  v
-//!              Look ---nobody before it, own key there---+  Leave --> Done
+//!              Check ---own key exists and is oldest-----+  Leave --> Done
 //!               |  ^                                        ^
-//!               v  | one of the two is deleted              |
-//!              Wait for the own key and the one before it --+ given up
+//!               v  | either key is deleted                  |
+//!              Wait on the own key and its predecessor -----+ canceled
 //! ```
-//! `Enter` is one transaction: it puts the own key and reads which one is the oldest. So a lock that
-//! is free costs one round. Whoever waits watches two keys, and not the whole queue: the departure of
-//! one contender wakes one other.
+//! `Enter` puts the key and reads the oldest one in a single transaction, so an uncontended lock
+//! costs one consensus round. A waiter watches only two keys, so a contender that leaves wakes only
+//! one other.
 //!
-//! Two calls with one lease have one key. So the second one puts it again, which shows in its
-//! modification revision, and a call removes the key only if it was the last to put it, and grants
-//! only then. **Departure**: etcd's server removes the key by its name, and with it the lock of a
-//! client that has repeated its call.
+//! Calls with the same lease share a key. Each puts it again, which changes its mod revision. A
+//! call is granted the lock, or deletes the key, only if it was the last to put it.
 //!
-//! **Departure**: a lost lease ends the wait at once; in etcd, when all older keys are gone. In an
-//! election, etcd does not look at the own key at all. A wait also outlives changes of the leader
-//! and compactions, which end it in etcd.
+//! Differences from etcd:
+//! - etcd deletes the key unconditionally, which releases the lock of a client that has retried.
+//! - Losing the lease fails the wait immediately. etcd notices only when all older keys are gone,
+//!   and in an election never checks the candidate's key.
+//! - A wait survives leader changes and compactions.
 //!
-//! What is left behind by a call that has given up: the key, until its lease ends, if this member
-//! stops or is overloaded, if the caller has lost his rights meanwhile, or if the outcome of `Enter`
-//! is not known. A lease that was made for the call is revoked, and the key with it.
-//!
-//! Not here: the requests (`keys.rs`).
+//! A canceled call leaves its key until the lease expires if this member stops or is overloaded, if
+//! the caller has lost its permissions, or if the outcome of `Enter` is unknown. A lease that was
+//! granted for the call is revoked, which deletes the key.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -47,19 +45,19 @@ use crate::api::{Failure as CallFailure, Refusal, Response as Applied, Unavailab
 use crate::router::{self, Request};
 use crate::types::LeaseId;
 
-/// The TTL of a lease that is made for a call, in seconds.
+/// The TTL, in seconds, of the lease granted for a call that has none.
 const TTL: i64 = 60;
 
-/// A contender's place in the queue.
+/// A contender's position in the queue.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Place {
     /// Its key.
     pub key: Bytes,
     /// The revision that created the key: the fencing token.
     pub created: i64,
-    /// The revision in which this call has put it.
+    /// The revision at which this call put the key.
     pub written: i64,
-    /// The revision at which it was first; none while it waits.
+    /// The revision at which the lock was granted, or `None` while waiting.
     pub granted: Option<i64>,
 }
 
@@ -82,7 +80,7 @@ pub struct Contender {
 #[derive(Debug)]
 enum Kind {
     Lock,
-    /// With its value.
+    /// Holds the candidate's value.
     Campaign(Bytes),
 }
 
@@ -91,7 +89,7 @@ enum Stage {
     Grant,
     Enter,
     Look,
-    /// For the key before the own one. The revision: where the watches start.
+    /// Holds the predecessor's key, and the start revision of the watches.
     Wait(Bytes, i64),
     Tell(Result<Response, Failure>),
     Leave,
@@ -111,7 +109,7 @@ impl Contender {
         Self::new(Kind::Campaign(Bytes::copy_from_slice(&value)), &name, LeaseId(lease))
     }
 
-    /// It may wait for long, so it keeps nothing of the buffer that its request came in.
+    /// Copies `name`, so that a long wait does not pin the request's buffer.
     fn new(kind: Kind, name: &[u8], lease: LeaseId) -> Self {
         let has_own_lease = lease.0 == 0;
         Self {
@@ -169,7 +167,7 @@ impl Contender {
         }
     }
 
-    /// One of the two keys was deleted, or the watch has ended: in any case it is time to look.
+    /// Rechecks the queue if either key was deleted or a watch was canceled.
     pub fn watched(&mut self, message: &WatchResponse) {
         let has_news = message.canceled || !message.events.is_empty();
         if has_news && matches!(self.stage, Stage::Wait(..)) {
@@ -182,7 +180,9 @@ impl Contender {
     }
 
     pub fn told(&mut self, received: bool) {
-        let Stage::Tell(result) = &self.stage else { panic!("{:?} tells nothing", self.stage) };
+        let Stage::Tell(result) = &self.stage else {
+            panic!("{:?} has no response to send", self.stage)
+        };
         let stays = result.is_ok() && (received || self.is_shared);
         let has_left = matches!(result, Err(Failure::SessionExpired | Failure::NotLeader));
         let has_nothing = self.place.is_none() || has_left;
@@ -234,7 +234,7 @@ impl Contender {
 
     fn looked(&mut self, txn: TxnResponse) {
         let Some(Place { created, written, .. }) = self.place else {
-            panic!("it has looked without a key")
+            panic!("the queue was checked before the key was put")
         };
         let mut parts = keys::pairs(txn.responses);
         let (own, before) = (parts.next().flatten(), parts.next().flatten());
@@ -243,7 +243,8 @@ impl Contender {
             _ if own.is_none() => Stage::Tell(Err(self.expired())),
             _ if self.has_given_up => Stage::Leave,
             Some(before) => Stage::Wait(before.key, keys::revision(&txn.header) + 1),
-            // Not while it waits: calls with one lease would take the key from each other without an end.
+            // Put the key again only once it is the oldest. Otherwise, waiting calls with the same
+            // lease would overwrite each other forever.
             None if own.is_some_and(|own| own.mod_revision != written) => Stage::Enter,
             None => return self.grant(txn.header),
         };
@@ -257,7 +258,7 @@ impl Contender {
             Kind::Lock => Response::Lock(LockResponse { header, key }),
             Kind::Campaign(_) => {
                 let leader = LeaderKey { name: self.name.clone(), key, rev, lease: self.lease.0 };
-                // As etcd does it: of the moment at which it has joined the queue.
+                // As in etcd, the header dates from when the candidate joined the queue.
                 let header = self.entered;
                 Response::Campaign(CampaignResponse { header, leader: Some(leader) })
             }
@@ -288,7 +289,7 @@ impl Contender {
         vec![deletes(before.clone()), deletes(self.key())]
     }
 
-    /// Removes what this call has made, and nothing else (Y2).
+    /// Returns the request that removes what this call created, and nothing else.
     fn leave(&self) -> Request {
         if self.has_own_lease {
             return Request::LeaseRevoke(LeaseRevokeRequest { id: self.lease.0 });
@@ -306,7 +307,8 @@ impl Contender {
     }
 }
 
-/// Whether a call has failed for want of a leader, and may be repeated. Each attempt takes its time.
+/// Whether a request failed for lack of a leader. Such failures are slow, so retries need no
+/// backoff.
 const fn takes_time(why: CallFailure) -> bool {
     matches!(
         why,

@@ -1,30 +1,28 @@
-//! Why a call of the two services fails, in etcd's words.
-//!
-//! Not here: the refusals of the calls that it is made of (`api/refusal.rs`).
+//! Errors of the Lock and Election services, with etcd's messages.
 
 use crate::api::{Code, Failure as CallFailure, Unavailable};
 
-/// Why a call fails.
+/// The reason why a Lock or Election call failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failure {
-    /// A call that it is made of has failed.
+    /// An underlying request failed.
     Call(CallFailure),
-    /// The own key is gone: its lease has ended, or somebody has deleted it.
+    /// The contender's key was deleted, or its lease expired.
     SessionExpired,
-    /// The same of a candidate, or of a leader that proclaims.
+    /// The key of a candidate, or of a proclaiming leader, no longer exists.
     NotLeader,
-    /// Nobody leads.
+    /// The election has no leader.
     NoLeader,
-    /// The request does not name the leader.
+    /// The request has no `leader` field.
     NoLeaderKey,
 }
 
 impl Failure {
-    /// The gRPC code and the exact text.
+    /// Returns the gRPC code and message.
     #[must_use]
     pub const fn status(self) -> (Code, &'static str) {
         match self {
-            // These are no answers of the service in etcd, but of what is around it.
+            // In etcd, these errors originate outside the service, so they keep their codes.
             Self::Call(CallFailure::Unavailable(
                 why @ (Unavailable::Learner
                 | Unavailable::NoLeader

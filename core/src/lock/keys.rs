@@ -1,6 +1,4 @@
-//! The keys of contenders, and the requests about them.
-//!
-//! Not here: which request comes when (`contender.rs`, `observer.rs`, `once.rs`).
+//! Builds contender keys, and the KV requests that operate on them.
 
 use alloc::format;
 use alloc::vec;
@@ -21,25 +19,25 @@ use crate::api::mvccpb::KeyValue;
 use crate::router::{Request, Response};
 use crate::types::LeaseId;
 
-/// The key of a lease's contender under a name.
+/// Returns the key of the contender with `lease` under `name`.
 pub fn own(name: &[u8], lease: LeaseId) -> Bytes {
     // As Go prints it: a negative number has a sign.
     let sign = if lease.0 < 0 { "-" } else { "" };
     [name, format!("/{sign}{:x}", lease.0.unsigned_abs()).as_bytes()].concat().into()
 }
 
-/// All keys under a name, from the key up to the end.
+/// Returns the `key` and `range_end` that cover all contenders under `name`.
 pub fn under(name: &[u8]) -> (Bytes, Bytes) {
-    // The end is the name and the byte behind the slash.
+    // `0` is the byte after `/`.
     ([name, b"/"].concat().into(), [name, b"0"].concat().into())
 }
 
-/// The key that was created first under a name.
+/// Builds a read of the oldest key under `name`.
 pub fn oldest(name: &[u8]) -> RangeRequest {
     by_creation(name, SortOrder::Ascend, 0)
 }
 
-/// The last key under a name that was created before this revision.
+/// Builds a read of the newest key under `name` that was created before revision `created`.
 pub fn newest_before(name: &[u8], created: i64) -> RangeRequest {
     by_creation(name, SortOrder::Descend, created - 1)
 }
@@ -57,18 +55,19 @@ fn by_creation(name: &[u8], order: SortOrder, newest: i64) -> RangeRequest {
     }
 }
 
-/// One key.
+/// Builds a read of one key.
 pub fn one(key: &Bytes) -> RangeRequest {
     RangeRequest { key: key.clone(), ..RangeRequest::default() }
 }
 
-/// Reads these ranges at one revision.
+/// Builds a transaction that reads `ranges` at one revision.
 pub fn read(ranges: impl IntoIterator<Item = RangeRequest>) -> Request {
     let success = ranges.into_iter().map(|range| operation(Op::RequestRange(range))).collect();
     Request::Txn(TxnRequest { success, ..TxnRequest::default() })
 }
 
-/// Reads a key, puts it, and reads which key is the oldest. With `keeps_value`, one that is there keeps its value.
+/// Builds a transaction that reads a key, puts it, and reads the oldest key under `name`. With
+/// `keeps_value`, an existing key keeps its value.
 pub fn enter(name: &[u8], put: PutRequest, keeps_value: bool) -> Request {
     let steps = |put: PutRequest| {
         let keys_only = |range| Op::RequestRange(RangeRequest { keys_only: true, ..range });
@@ -76,7 +75,7 @@ pub fn enter(name: &[u8], put: PutRequest, keeps_value: bool) -> Request {
             .map(operation)
             .into()
     };
-    // Any other value is there only once, so that it may be as large as in any request.
+    // A campaign's value appears in only one branch, so that it can use the full request size.
     let (compare, failure) = match keeps_value {
         true => {
             (vec![created(&put.key, 0)], steps(PutRequest { ignore_value: true, ..put.clone() }))
@@ -86,19 +85,19 @@ pub fn enter(name: &[u8], put: PutRequest, keeps_value: bool) -> Request {
     Request::Txn(TxnRequest { compare, success: steps(put), failure })
 }
 
-/// Does one thing if a condition holds.
+/// Builds a transaction that runs `then` if `condition` holds.
 pub fn only_if(condition: Compare, then: Op) -> Request {
     let (compare, success) = (vec![condition], vec![operation(then)]);
     Request::Txn(TxnRequest { compare, success, ..TxnRequest::default() })
 }
 
-/// The condition that a key was created at this revision; 0: that there is none.
+/// Builds a compare on the key's create revision, which is 0 if the key does not exist.
 pub fn created(key: &Bytes, revision: i64) -> Compare {
     let target = TargetUnion::CreateRevision(revision);
     equal(key, CompareTarget::Create, target)
 }
 
-/// The condition that a key was written last at this revision.
+/// Builds a compare on the key's mod revision.
 pub fn written(key: &Bytes, revision: i64) -> Compare {
     equal(key, CompareTarget::Mod, TargetUnion::ModRevision(revision))
 }
@@ -113,7 +112,7 @@ fn equal(key: &Bytes, target: CompareTarget, value: TargetUnion) -> Compare {
     }
 }
 
-/// The deletion of one key.
+/// Builds a delete of one key.
 pub fn delete(key: &Bytes) -> DeleteRangeRequest {
     DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() }
 }
@@ -122,7 +121,7 @@ fn operation(request: Op) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 
-/// What a transaction answered. The router gives no other answer to one.
+/// Unwraps the router's response to a transaction.
 pub fn txn(response: Response) -> TxnResponse {
     match response {
         Response::Applied(Applied::Txn(txn)) => txn,
@@ -131,7 +130,7 @@ pub fn txn(response: Response) -> TxnResponse {
     }
 }
 
-/// The first pair that each part of an answer shows.
+/// Returns the first key-value of each range response, and `None` for other operations.
 pub fn pairs(responses: Vec<ResponseOp>) -> impl Iterator<Item = Option<KeyValue>> {
     responses.into_iter().map(|part| match part.response {
         Some(Told::ResponseRange(range)) => range.kvs.into_iter().next(),
@@ -141,7 +140,7 @@ pub fn pairs(responses: Vec<ResponseOp>) -> impl Iterator<Item = Option<KeyValue
     })
 }
 
-/// The revision of a header.
+/// Returns the header's revision, or 0 without a header.
 pub fn revision(header: &Option<ResponseHeader>) -> i64 {
     header.as_ref().map_or(0, |header| header.revision)
 }

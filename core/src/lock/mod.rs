@@ -1,31 +1,30 @@
-//! The services Lock and Election: calls that wait, made of the other calls of the API.
+//! The Lock and Election services, built on the KV, Lease and Watch APIs.
 //!
 //! ```text
 //!   name/694d8a12b   created at revision 4   is first: it holds the lock, or leads
 //!   name/694d8a155   created at revision 6   waits until the one above is deleted
 //!   name/694d8a19c   created at revision 9   waits until the one above is deleted
 //! ```
-//! Each contender has one key, named after its lease. Its creation revision is the place in the
-//! queue, and a *fencing token*: it grows from holder to holder, so whoever writes only if his key
-//! still has it changes nothing once he has lost the lock.
+//! Each contender has one key, named after its lease. The key's create revision is its position in
+//! the queue, and a *fencing token* that increases from holder to holder. A write that is
+//! conditional on this revision has no effect once the lock is lost.
 //!
 //! ```text
-//!   Request --> Work: Admit ---> the member, until it is ready -------------+
-//!                 |   Call  ---> the request router, for the same caller ---+
-//!                 ^   Watch ---> the hub -----------------------------------+
-//!                 |   Tell  ---> the client ---------------------------------+
-//!                 +------------------------------------------------------- Done
+//!   Request --> Admit ---> wait until the member is ready ---------+
+//!               Call  ---> the request router, as the same caller -+
+//!           +-> Watch ---> the watch hub --------------------------+
+//!           |   Tell  ---> respond to the client ------------------+
+//!           +----------------------- until Done -------------------+
 //! ```
-//! A driver does what [`Work::next`] says until that is `Done`, also when the client has gone: then
-//! the work is to leave nothing behind. Nothing new stands in the log, and a caller needs the
-//! rights for the keys that the calls read and write.
+//! The driver follows [`Work::next`] until it returns `Done`, even after the client disconnects,
+//! because the remaining steps clean up. The services add no commands to the Raft log. The caller
+//! needs permissions for the underlying keys, and keeps its own lease alive.
 //!
 //! Invariants:
-//! - Y1. A lock is granted only as of a revision at which its key was there and no older one.
-//! - Y2. A call that has given up removes its key only if no other call has relied on it since.
-//! - Y3. A call that gives up before its member is ready does nothing: it could begin at any later time.
-//!
-//! Not here: the leases, which the clients keep alive.
+//! - A lock is granted only at a revision at which its key exists and is the oldest.
+//! - A canceled call deletes its key only if no other call has relied on it since.
+//! - A call that is canceled before the member is ready does nothing. Otherwise it could take
+//!   effect arbitrarily late.
 
 mod contender;
 mod failure;
@@ -52,26 +51,26 @@ use self::once::Once;
 pub use self::contender::Place;
 pub use self::failure::Failure;
 
-/// A call of one of the two services.
+/// A Lock or Election request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Request {
     /// Wait for a lock.
     Lock(LockRequest),
-    /// Give it back.
+    /// Release a lock.
     Unlock(UnlockRequest),
     /// Wait until elected.
     Campaign(CampaignRequest),
     /// Change the value of the leader.
     Proclaim(ProclaimRequest),
-    /// Who leads.
+    /// Get the current leader.
     Leader(LeaderRequest),
-    /// Who leads, and who will.
+    /// Stream the current and future leaders.
     Observe(LeaderRequest),
     /// Stop leading.
     Resign(ResignRequest),
 }
 
-/// What a client is told.
+/// A Lock or Election response.
 #[derive(Clone, PartialEq, Debug)]
 #[allow(missing_docs, reason = "each is named as in the API")]
 pub enum Response {
@@ -83,22 +82,24 @@ pub enum Response {
     Resign(ResignResponse),
 }
 
-/// What the work needs next.
+/// The next action for the driver.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Next {
-    /// Nothing is done yet. Wait until the member would let this call in: [`Work::admitted`], unless it gives up before.
+    /// Wait until the member would admit this request, without executing it. Then call
+    /// [`Work::admitted`], unless the call was canceled.
     Admit(router::Request),
-    /// This call, for the same caller: [`Work::answered`], however long that takes.
+    /// Execute this request as the same caller, however long it takes, and pass the result to
+    /// [`Work::answered`].
     Call(router::Request),
-    /// These watches, on a stream of their own, until [`Work::watched`] has heard enough.
+    /// Open these watches on a dedicated stream, and pass its messages to [`Work::watched`].
     Watch(Vec<WatchCreateRequest>),
-    /// The client is to be told this: [`Work::told`].
+    /// Send this result to the client, then call [`Work::told`].
     Tell(Result<Response, Failure>),
-    /// Nothing.
+    /// The call is complete.
     Done,
 }
 
-/// The progress of one call.
+/// The state machine for one Lock or Election call.
 #[derive(Debug)]
 pub struct Work {
     kind: Kind,
@@ -135,7 +136,7 @@ impl Work {
         Self { kind, admission: Admission::Awaited }
     }
 
-    /// What it needs next.
+    /// Returns the next action for the driver.
     #[must_use]
     pub fn next(&self) -> Next {
         let next = match &self.kind {
@@ -150,16 +151,17 @@ impl Work {
         }
     }
 
-    /// The member lets the first call in, or refuses it.
+    /// Handles the result of `Next::Admit`.
     pub fn admitted(&mut self, admitted: Result<(), Unavailable>) {
-        assert_eq!(self.admission, Admission::Awaited, "Y3: {self:?} was admitted");
+        assert_eq!(self.admission, Admission::Awaited, "{self:?} does not await admission");
         self.admission = Admission::Over;
         if let Err(why) = admitted {
             self.answered(Err(why.into()));
         }
     }
 
-    /// Whether its next call removes what it has made. That waits for a leader, even if the client would not.
+    /// Whether the next request is the cleanup, which waits for a leader even if the client would
+    /// not.
     #[must_use]
     pub const fn is_leaving(&self) -> bool {
         match &self.kind {
@@ -168,7 +170,7 @@ impl Work {
         }
     }
 
-    /// Takes the answer to a [`Next::Call`].
+    /// Handles the result of a [`Next::Call`].
     pub fn answered(&mut self, answer: Result<router::Response, CallFailure>) {
         match &mut self.kind {
             Kind::Contender(contender) => contender.answered(answer),
@@ -177,8 +179,8 @@ impl Work {
         }
     }
 
-    /// Takes a message of the watches. If [`Work::next`] asks for the same ones again, it goes on
-    /// with their stream, unless one of them was canceled.
+    /// Handles a watch response. If [`Work::next`] then returns the same watches, the driver keeps
+    /// their stream, unless one of them was canceled.
     pub fn watched(&mut self, message: &WatchResponse) {
         match &mut self.kind {
             Kind::Contender(contender) => contender.watched(message),
@@ -187,7 +189,7 @@ impl Work {
         }
     }
 
-    /// The stream of the watches has ended, or was not opened.
+    /// Handles a watch stream that closed or failed to open.
     pub fn unwatched(&mut self, why: CallFailure) {
         match &mut self.kind {
             Kind::Contender(contender) => contender.unwatched(why),
@@ -196,7 +198,7 @@ impl Work {
         }
     }
 
-    /// Whether the client was told what [`Next::Tell`] said, or had gone.
+    /// Completes a [`Next::Tell`]. `received` is false if the client had disconnected.
     pub fn told(&mut self, received: bool) {
         match &mut self.kind {
             Kind::Contender(contender) => contender.told(received),
@@ -205,10 +207,11 @@ impl Work {
         }
     }
 
-    /// The client has gone, or its time is over. A call that is in progress is still to be answered.
+    /// Cancels the call after a disconnect or timeout. The result of a request in flight must still
+    /// be delivered.
     pub fn give_up(&mut self) {
         if self.admission == Admission::Awaited {
-            self.admission = Admission::Withdrawn; // Y3
+            self.admission = Admission::Withdrawn;
         }
         match &mut self.kind {
             Kind::Contender(contender) => contender.give_up(),
@@ -217,7 +220,7 @@ impl Work {
         }
     }
 
-    /// The key of a contender, once that is there.
+    /// Returns a contender's position in the queue, once its key exists.
     #[must_use]
     pub fn place(&self) -> Option<Place> {
         match &self.kind {

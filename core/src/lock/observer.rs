@@ -1,15 +1,14 @@
-//! `Observe`: who leads, and each later leader and value.
+//! `Observe`, which streams an election's current leader, and later leaders and values.
 //!
 //! ```text
-//!   Look --somebody leads--> Tell --> Wait for changes of his key --put--> Tell
-//!    ^  \--nobody--> Wait for the first put under the name --put--> Tell
-//!    +------------------------------------ his key is deleted
+//!   Read --leader--> send --> watch the leader's key --put--> send
+//!    ^  \--no leader--> watch for the first put under the name --put--> send
+//!    +------------------------------------ the leader's key is deleted
 //! ```
-//! Not every value is told: what changes while the observer looks anew shows only as the newest.
+//! Values can be skipped: of the changes made while the observer rereads, it sends only the latest.
 //!
-//! Invariants:
-//! - Y3. Leaders and values are told in their order, and none twice in a row. The next leader's key may well be
-//!   older than the last value of the one before.
+//! Leaders and values are sent in order, and never twice in a row. The next leader's key may be
+//! older than the previous leader's last value.
 
 use alloc::collections::VecDeque;
 use alloc::vec;
@@ -28,9 +27,9 @@ use crate::router;
 #[derive(Debug)]
 pub struct Observer {
     name: Bytes,
-    /// What the client is still to be told.
+    /// Responses not yet sent to the client.
     news: VecDeque<Result<Response, Failure>>,
-    /// The key of the leader that was told last, and when it was written.
+    /// The key and mod revision of the last reported leader.
     last: Option<(Bytes, i64)>,
     stage: Stage,
 }
@@ -38,9 +37,9 @@ pub struct Observer {
 #[derive(Debug)]
 enum Stage {
     Look,
-    /// For changes of the leader's key from this revision on.
+    /// Watching the leader's key from this revision.
     WaitForChange(Bytes, i64),
-    /// For the first leader.
+    /// Watching for the first leader from this revision.
     WaitForLeader(i64),
     Done,
 }
@@ -103,7 +102,7 @@ impl Observer {
             return;
         }
         if message.canceled {
-            self.stage = Stage::Look; // A compaction was faster, or a right is gone.
+            self.stage = Stage::Look; // Compacted, or a permission was revoked.
             return;
         }
         for (position, event) in message.events.iter().enumerate() {
@@ -123,7 +122,7 @@ impl Observer {
                     let header = message.header.map(|header| ResponseHeader { revision, ..header });
                     self.tell(header, kv.clone());
                     self.stage = Stage::WaitForChange(kv.key.clone(), revision + 1);
-                    return; // The rest may be about others. The new watch tells what is about him.
+                    return; // The new watch redelivers this key's remaining events.
                 }
                 Stage::WaitForLeader(_) => {}
                 Stage::Look | Stage::Done => return,
@@ -149,7 +148,7 @@ impl Observer {
         self.stage = Stage::Done;
     }
 
-    /// Whether it has ended, or its client has gone. What was under way may still come, and changes nothing.
+    /// Whether the call has failed or was canceled. Late results are then ignored.
     fn is_done(&self) -> bool {
         matches!(self.stage, Stage::Done)
     }

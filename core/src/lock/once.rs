@@ -1,9 +1,8 @@
-//! The calls of the two services that wait for nobody: `Unlock`, `Proclaim`, `Leader`, `Resign`.
+//! The non-blocking Lock and Election calls: `Unlock`, `Proclaim`, `Leader` and `Resign`. Each
+//! translates to a single KV request.
 //!
-//! Each is one other call, and its answer in other words.
-//!
-//! **Departure**: a `Proclaim` without a lease leaves the key with the one that it has; etcd makes
-//! a new lease for it.
+//! Difference from etcd: a `Proclaim` without a lease keeps the key's current lease. etcd grants a
+//! new one.
 
 use alloc::boxed::Box;
 
@@ -21,9 +20,9 @@ use crate::router::{self, Request};
 /// The progress of one call.
 #[derive(Debug)]
 pub enum Once {
-    /// The call that it is made of.
+    /// The KV request to execute.
     Ask(Kind, Box<Request>),
-    /// What the client is told.
+    /// The result to send to the client.
     Tell(Result<Response, Failure>),
     /// Nothing is left to do.
     Done,
@@ -39,7 +38,8 @@ pub enum Kind {
 }
 
 impl Once {
-    /// Deletes a key. Only its name is known, so this may be the lock of another call by now.
+    /// Deletes the lock's key. The request has no revision, so the key may belong to another call
+    /// by now.
     pub fn unlock(request: &UnlockRequest) -> Self {
         Self::ask(Kind::Unlock, Request::DeleteRange(keys::delete(&request.key)))
     }
@@ -56,7 +56,7 @@ impl Once {
         Self::ask(Kind::Proclaim, keys::only_if(is_leader, Op::RequestPut(put)))
     }
 
-    /// Reads who leads.
+    /// Reads the current leader.
     pub fn leader(request: &LeaderRequest) -> Self {
         Self::ask(Kind::Leader, keys::read([keys::oldest(&request.name)]))
     }
@@ -83,7 +83,7 @@ impl Once {
     }
 
     pub fn answered(&mut self, answer: Result<router::Response, CallFailure>) {
-        let Self::Ask(kind, _) = self else { panic!("{self:?} has asked nothing") };
+        let Self::Ask(kind, _) = self else { panic!("{self:?} has no request in flight") };
         *self = Self::Tell(answer.map_err(Failure::Call).and_then(|it| translate(*kind, it)));
     }
 

@@ -1,18 +1,15 @@
-//! Automatic compaction: the leader gives up history that nobody is promised any more (KV-30).
+//! Automatic compaction of history that is older than the retention (KV-30).
 //!
 //! ```text
-//!   by time         |--s--s--s--s--s--s--s--s--s--s--> now       s: the revision at that moment
-//!                   ^ this one is as old as history must get: everything before it may go
-//!   by revisions    present revision - so many
+//!   periodic    |--s--s--s--s--s--s--s--s--s--s--> now       s: a sample of the revision
+//!               ^ as old as the retention: compact up to this sample
+//!   revision    current revision - retention
 //! ```
-//! By time, the first compaction comes after the whole retention, and then one in each retention, or in
-//! each hour if that is shorter. By revisions, one may come every five minutes. Every member notes
-//! revisions, so that a new leader can go on; only the leader compacts.
+//! In periodic mode, the first compaction runs after one retention period, and then once per
+//! period, or hourly if that is more often. Revision mode may compact every five minutes. Only the
+//! leader compacts, but every member samples revisions, so that a new leader can continue.
 //!
-//! Invariants:
-//! - G1. No revision is given up that was the present one within the retention.
-//!
-//! Not here: the compaction itself (`store/compact.rs`).
+//! A revision that was current at any time within the retention is never compacted.
 
 use alloc::collections::VecDeque;
 
@@ -20,44 +17,44 @@ use crate::planted::Bug;
 use crate::types::Ticks;
 
 const HOUR: Ticks = Ticks::from_millis(3_600_000);
-/// Between two compactions by revisions.
+/// The interval between compactions in revision mode.
 pub const REVISION_INTERVAL: Ticks = Ticks::from_millis(300_000);
-/// How many samples there are in a retention, or in the hour.
+/// The number of samples per retention period, or per hour if that is shorter.
 const SAMPLES: u64 = 10;
 
 /// How much history is kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Retention {
-    /// What was present in so much time.
+    /// Every revision that was current within this period.
     Time(Ticks),
-    /// So many revisions; looked at whenever so much time has passed.
+    /// This many revisions, checked at the given interval.
     Revisions(i64, Ticks),
 }
 
-/// Everything that can happen.
+/// An input to `AutoCompaction`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CompactionInput {
     /// Time has passed.
     Tick(Ticks),
     /// The state of the member.
     Seen {
-        /// The present revision of its store.
+        /// The store's current revision.
         revision: i64,
         /// Whether it is the leader.
         leads: bool,
     },
-    /// The compaction was answered: whether history is compacted up to there now.
+    /// The result of a compaction: whether history is now compacted up to the requested revision.
     Answered(bool),
 }
 
-/// What is to be done.
+/// The next action for the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CompactionStep {
-    /// Look at the member, and hand its state in.
+    /// Pass in the member's state as `CompactionInput::Seen`.
     Look,
-    /// Compact to this revision, and hand the answer in.
+    /// Compact to this revision, and pass in the result.
     Compact(i64),
-    /// Nothing, until so much time has passed.
+    /// Sleep for this long.
     Wait(Ticks),
 }
 
@@ -65,25 +62,21 @@ pub enum CompactionStep {
 #[derive(Debug)]
 pub struct AutoCompaction {
     retention: Retention,
-    /// Between two looks at the member.
     interval: Ticks,
-    /// The time until the next one.
     rest: Ticks,
-    /// The revisions at the last looks; the first one is as old as the retention when all are there.
+    /// Sampled revisions. Once it is full, the first is as old as the retention.
     samples: VecDeque<i64>,
-    /// How many are kept.
     most: usize,
     /// The time since the last compaction, or since the start.
     since: Ticks,
-    /// How long that must be.
+    /// The minimum time between compactions.
     pause: Ticks,
-    /// The last compact revision.
     last: i64,
     asked: Option<i64>,
 }
 
 impl AutoCompaction {
-    /// That of a member that starts.
+    /// Creates the state machine for a starting member.
     #[must_use]
     pub fn new(retention: Retention, _: Option<Bug>) -> Self {
         let (interval, rest, pause) = match retention {
@@ -115,7 +108,7 @@ impl AutoCompaction {
                 }
             }
             CompactionInput::Answered(done) => {
-                let asked = self.asked.take().expect("an answer without a request");
+                let asked = self.asked.take().expect("a compaction was requested");
                 if done {
                     (self.last, self.since, self.pause) = (asked, Ticks(0), self.pause.min(HOUR));
                 }
@@ -127,7 +120,7 @@ impl AutoCompaction {
         CompactionStep::Wait(self.rest.max(Ticks(1)))
     }
 
-    /// The revision up to which history may be given up now (G1).
+    /// Returns the revision to compact to, if a compaction is due.
     fn due(&self, revision: i64) -> Option<i64> {
         match self.retention {
             Retention::Time(_) if self.samples.len() < self.most || self.since < self.pause => None,
@@ -151,8 +144,8 @@ mod tests {
 
     use super::*;
 
-    /// When a member compacts, and to which revision, if it leads and `works` says that it succeeds.
-    /// At each tick there is one revision more.
+    /// Returns the times and revisions of a leader's first three compactions. The revision grows by
+    /// one per tick.
     fn compactions(retention: Retention, works: impl Fn(u64) -> bool) -> Vec<(u64, i64)> {
         let mut machine = AutoCompaction::new(retention, None);
         let (mut now, mut done) = (0_u64, Vec::new());
@@ -212,6 +205,6 @@ mod tests {
         };
         let followed: Vec<_> = (0..20).map(|revision| seen(5 + revision, false)).collect();
         assert_eq!(followed, vec![CompactionStep::Wait(Ticks(1)); 20]);
-        assert_eq!(seen(25, true), CompactionStep::Compact(15), "it need not begin anew");
+        assert_eq!(seen(25, true), CompactionStep::Compact(15), "earlier samples are used");
     }
 }

@@ -1,38 +1,38 @@
-//! When a member merges its tables without being asked to, and so gives back the room of removed history.
+//! Decides when to defragment automatically, which merges the backend's tables to reclaim the space
+//! of compacted history.
 //!
-//! etcd writes new records into the pages of removed ones. Tables are never changed: a removed row stays until its table
-//! is merged with the one that notes its removal. The storage engine does that for new tables only, so the files of
-//! a large store would grow without an end, however often it is compacted.
+//! etcd reuses the pages of deleted records. LSM tables are immutable: a deleted row remains until
+//! its table is merged with the one that has its tombstone. The storage engine does that only for
+//! new tables, so a large store's files would grow without bound despite compaction.
 //!
-//! A merge writes all that is in use. It waits for waste in proportion to that, which bounds its cost for each put.
-//!
-//! Not here: the merge (`node/server/src/backend/tables.rs`), the quota (`router/room.rs`).
+//! A merge rewrites all live data. It waits for a proportional amount of waste, which bounds the
+//! amortized cost per put.
 
 /// Less waste is not worth a merge, unless the quota is near.
 const LITTLE: u64 = 64 << 20;
 
-/// The sizes of a store after a removal of history has become durable, in bytes.
+/// A store's sizes in bytes, once the removal of compacted history is durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sizes {
-    /// Of its records.
+    /// The size of the live records.
     pub in_use: u64,
-    /// Of its tables.
+    /// The size of the table files.
     pub files: u64,
     /// Its quota, if it has one.
     pub quota: Option<u64>,
-    /// What may still be written to its disk.
+    /// The writable disk space.
     pub disk_left: u64,
 }
 
 impl Sizes {
-    /// Whether to merge all tables now. It is done sooner near the quota, because operators are alerted
-    /// when the files approach that, and on a disk where waste would soon leave no room for it.
+    /// Whether to merge all tables now. The threshold is lower near the quota, where operators get
+    /// alerts, and when waste would soon leave no disk space for the merge.
     #[must_use]
     pub fn is_worth_merging(&self) -> bool {
         let Self { in_use, files, quota, disk_left } = *self;
         let waste = files.saturating_sub(in_use);
         let below_quota = quota.map_or(u64::MAX, |quota| quota.saturating_sub(in_use));
-        // Clients go on writing while the former tables and the new ones are on the disk.
+        // Clients keep writing while both the old and the new tables are on disk.
         let Some(spare) = disk_left.checked_sub(in_use + in_use / 2) else { return false };
         let room = below_quota.min(spare.saturating_add(waste));
         waste > (in_use / 2).max(LITTLE).min(room / 2).max(in_use / 8)

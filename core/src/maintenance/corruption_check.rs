@@ -1,23 +1,20 @@
-//! Whether all members hold the same keys: their hashes are compared from time to time (MA-3).
+//! Detects corruption by periodically comparing the members' keyspace hashes (MA-3).
 //!
 //! ```text
-//!   leader   --due--> revision r --a second later--> every member, this one too: hash up to r?
+//!   leader   --due--> pick revision r --1 s later--> request the hash at r from every member
 //!
-//!   answers     a  a  b    a quorum has a: the third member is wrong
-//!               a  b       no quorum agrees: all of them may be wrong
-//!               a  a  -    the third was not reached, or is behind: the next comparison shows
+//!   hashes      a  a  b    a quorum has a: the third member is corrupt
+//!               a  b       no quorum agrees: any of them may be corrupt
+//!               a  a  -    the third is unreachable or lagging: wait for the next check
 //! ```
-//! Members apply the same entries, so hashes differ only if memory or a disk is damaged, or a release
-//! applies an entry in another way than the one before. Whoever is wrong is named in an alarm.
-//!
-//! A member can also compare itself with the others once, before it takes part.
+//! Members apply the same entries, so hashes differ only after memory or disk corruption, or if two
+//! releases apply an entry differently. An alarm names each diverged member. A member can also run
+//! a single check at startup.
 //!
 //! Invariants:
-//! - V1. Only hashes of equal revisions and equal compact revisions are compared: others may differ
-//!   between members that hold the same (`mvcc/hash.rs`, F1).
-//! - V2. An answer counts only in the comparison that has asked for it, so all are of one revision.
-//!
-//! Not here: the hash itself.
+//! - Hashes are compared only at the same revision and compact revision. Otherwise they can differ
+//!   between healthy members (see `mvcc/hash.rs`).
+//! - A response is used only in the round that requested it.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -26,75 +23,75 @@ use crate::quorum::majority;
 use crate::store::KvHash;
 use crate::types::{NodeId, Ticks};
 
-/// Members may be so far behind without being left out.
+/// The time that lagging members get to reach the revision.
 const LAG: Ticks = Ticks::from_millis(1000);
-/// After this, a member that was asked counts as not reached. It reads all of its history, from a disk that may be slow.
+/// The timeout for a hash. Hashing reads the whole history, possibly from a slow disk.
 const PATIENCE: Ticks = Ticks::from_millis(180_000);
-/// The same for a single comparison, for which a start waits.
+/// The timeout for the initial check, which delays startup.
 const PATIENCE_AT_START: Ticks = Ticks::from_millis(30_000);
 
-/// When members are compared.
+/// When corruption checks run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Comparisons {
-    /// Again and again, after so much time.
+    /// The interval of the periodic check.
     pub regular: Option<Ticks>,
-    /// Once after each compaction; looked at whenever so much time has passed.
+    /// The interval at which to poll for a new compaction, which triggers a check.
     pub compactions: Option<Ticks>,
 }
 
-/// Everything that can happen.
+/// An input to the corruption check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ComparisonInput {
     /// Time has passed.
     Tick(Ticks, Sight),
-    /// A member has told its hash; none: it was not reached, or cannot tell it.
+    /// A member's hash, or `None` if it was unreachable or could not compute it.
     Told(HashQuestion, Option<KvHash>),
 }
 
-/// A question for the hash of a member's keys. It comes back with its answer.
+/// A request for a member's keyspace hash. The driver passes it back with the result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HashQuestion {
-    /// Who is asked. It may be the own member.
+    /// The member to query, which may be this one.
     pub member: NodeId,
-    /// Up to which revision.
+    /// The revision to hash up to.
     pub revision: i64,
-    /// The number of the comparison. Without writes, all of them are about the same revision.
+    /// Distinguishes rounds, which have the same revision if there are no writes.
     round: u64,
 }
 
-/// What the member looks like at that time.
+/// The member's state at a tick.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sight {
     /// Whether it is the leader.
     pub leads: bool,
-    /// The present revision.
+    /// The current revision.
     pub revision: i64,
     /// The compact revision.
     pub compacted: i64,
 }
 
-/// What is to be done.
+/// An output of the corruption check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ComparisonOutput {
-    /// Ask a member for its hash.
+    /// Request a member's hash.
     Ask(HashQuestion),
     /// The data of this member differs from that of the others.
     Differs(NodeId),
-    /// Nothing follows until the next comparison: so many members told comparable hashes.
+    /// The round is complete. Holds the number of members with comparable hashes.
     Compared(usize),
 }
 
-/// The comparisons of one member.
+/// One member's corruption check.
 #[derive(Debug)]
 pub struct Comparison {
     members: Vec<NodeId>,
     when: Comparisons,
-    /// The time since the last regular comparison, and since compactions were looked at.
+    /// The time since the last periodic check, and since the last poll for compactions.
     since: (Ticks, Ticks),
     /// The compact revision of the last comparison.
     compacted: i64,
     round: Option<Round>,
-    /// How many have begun.
+    /// The number of rounds started.
     rounds: u64,
     patience: Ticks,
 }
@@ -102,28 +99,28 @@ pub struct Comparison {
 #[derive(Debug)]
 struct Round {
     revision: i64,
-    /// Until the members are asked; none if they are.
+    /// The time until the requests are sent, or `None` once they have been.
     lag: Option<Ticks>,
     patience: Ticks,
-    /// None while a member has not answered.
+    /// The responses so far. `None` is a failed request.
     told: BTreeMap<NodeId, Option<KvHash>>,
 }
 
 impl Comparison {
-    /// Among these members, of which the own one is one.
+    /// Creates a check of `members`, which include this member.
     #[must_use]
     pub fn new(members: Vec<NodeId>, when: Comparisons) -> Self {
         let (since, patience) = ((Ticks(0), Ticks(0)), PATIENCE);
         Self { members, when, since, compacted: 0, round: None, rounds: 0, patience }
     }
 
-    /// The same, with another time after which a member counts as not reached.
+    /// Sets the timeout for hash requests.
     #[must_use]
     pub fn with_patience(self, patience: Ticks) -> Self {
         Self { patience, ..self }
     }
 
-    /// A single comparison, which begins at once.
+    /// Creates a one-off check that starts immediately.
     #[must_use]
     pub fn once(members: Vec<NodeId>, revision: i64) -> Self {
         let mut comparison =
@@ -132,7 +129,7 @@ impl Comparison {
         comparison
     }
 
-    /// Notes who the members are. If they have changed, a comparison under way is given up: returns whether one was.
+    /// Updates the members. A change aborts the round in progress; returns whether one was aborted.
     pub fn among(&mut self, members: Vec<NodeId>) -> bool {
         let have_changed = members != self.members;
         self.members = members;
@@ -149,7 +146,7 @@ impl Comparison {
                 }
             }
             ComparisonInput::Told(question, hash) => {
-                let is_present = question.round == self.rounds; // V2
+                let is_present = question.round == self.rounds;
                 let Some(round) = self.round.as_mut().filter(|_| is_present) else { return };
                 round.told.insert(question.member, hash);
             }
@@ -197,7 +194,7 @@ impl Comparison {
     }
 
     fn conclude(&self, told: BTreeMap<NodeId, Option<KvHash>>, out: &mut Vec<ComparisonOutput>) {
-        // By compact revision, and then by hash (V1).
+        // Members grouped by compact revision, then by hash.
         let mut all: BTreeMap<i64, BTreeMap<u32, Vec<NodeId>>> = BTreeMap::new();
         for (member, hash) in told {
             if let Some(hash) = hash {
@@ -223,7 +220,7 @@ mod tests {
 
     const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-    /// What members say: a hash and a compact revision each.
+    /// Runs a check in which each member returns the given hash and compact revision.
     fn verdict(told: &[Option<(u32, i64)>]) -> Vec<ComparisonOutput> {
         let members = MEMBERS[..told.len()].to_vec();
         let mut comparison = Comparison::once(members, 9);

@@ -1,32 +1,30 @@
-//! The keys of API version 2 that end by themselves: when the leader says that the time has come.
+//! Decides when the leader proposes the expiry of v2 keys with a TTL.
 //!
-//! Each of these keys has the moment at which it ends, by the clock of the member that took the call. The
-//! leader's clock decides when that is; if it is ahead of others, keys live shorter. As etcd's clients know
-//! it, such a key is no lock: for those there are leases.
-//!
-//! Not here: what ends (`store/v2/`).
+//! The member that received the request sets the expiration time from its clock, but the leader's
+//! clock decides when it is reached. If the leader's clock is ahead, keys expire early. As in etcd,
+//! such keys are therefore unsafe as locks; use leases instead.
 
 use crate::types::Ticks;
 
-/// Before a member looks again that does not lead, or whose command got lost.
+/// The delay before rechecking on a follower, or after a lost proposal.
 const PAUSE: Ticks = Ticks::from_millis(500);
-/// The longest time that a member sleeps: its clock may be set.
+/// Sleeps are bounded, because the wall clock can jump.
 const LONGEST: Ticks = Ticks::from_millis(60_000);
 
-/// What is to be done. Moments are in milliseconds of Unix time.
+/// The next action for v2 key expiry. Timestamps are Unix milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum V2Expiry {
-    /// Propose that the keys end which were to live until this moment.
+    /// Propose expiring the keys that are due at or before this time.
     Propose(i64),
-    /// Look again after so much time, or when a key has changed.
+    /// Check again after this delay, or when a key changes.
     Wait(Ticks),
-    /// Look again when a key has changed.
+    /// Check again when a key changes.
     Sleep,
 }
 
 impl V2Expiry {
-    /// What is to be done at the moment `now`, if the next key ends at `end`. `lost` says that the last
-    /// command got no answer.
+    /// Returns the action at time `now`, if the next key expires at `end`. `lost` means that the
+    /// last proposal got no response.
     #[must_use]
     pub fn at(now: i64, end: Option<i64>, leads: bool, lost: bool) -> Self {
         match end {

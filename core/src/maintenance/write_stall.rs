@@ -1,31 +1,29 @@
-//! How long the next table of the durable copy waits while earlier ones are not merged yet.
+//! Write stalls: delays the backend's next table while earlier ones await a merge.
 //!
 //! ```text
-//!   pause                    | until the merge is over
+//!   delay                    | blocked until the merge completes
 //!     1 s                  / |
 //!       0  ______________/   |
-//!          none        half  all     of the tables, or of the bytes, that may wait
+//!          0           50%  100%    of the limit on unmerged tables or bytes
 //! ```
-//! A merge of a large store takes many seconds, in which no other tables are merged. Applying waits for tables, and
-//! clients for that. With a limit alone they would write at full speed, and then wait for the rest of the merge, longer
-//! than a call may take. Growing pauses spread that wait over many calls.
-//!
-//! Not here: when all tables are merged (`auto_defrag.rs`), how many the process can open (`connections.rs`).
+//! Merging a large store takes many seconds, and blocks other merges. Apply waits for table writes,
+//! and clients wait for apply. With only a hard limit, they would write at full speed and then time
+//! out waiting for the merge. Growing delays spread that wait over many requests.
 
 use crate::types::Ticks;
 
-/// Bytes of tables that may wait. Their merge writes them and the older ones among them, so they also take at most
-/// half of what is free on the disk.
+/// The maximum size of unmerged tables. They are also limited to half of the free disk space,
+/// because a merge rewrites them along with the older tables that they overlap.
 const MOST_BYTES: u64 = 2 << 30;
-/// The pause just before the limit.
+/// The delay just below the limit.
 const LONGEST: Ticks = Ticks::from_millis(1000);
-/// So many tables may wait without a merge having begun: a pause would gain nothing.
+/// With fewer tables, a merge may not have started, so a delay would gain nothing.
 const FEW: usize = 20;
 
 /// The tables that wait for a merge, or are in one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Unmerged {
-    /// How many.
+    /// The number of tables.
     pub tables: usize,
     /// Their size.
     pub bytes: u64,
@@ -34,7 +32,8 @@ pub struct Unmerged {
 }
 
 impl Unmerged {
-    /// Whether a table that has `waited` so long may be written, where there may be `most` of them.
+    /// Whether a table that has `waited` this long may be written, given the limit on unmerged
+    /// tables.
     #[must_use]
     pub fn admit(self, most: usize, waited: Ticks) -> bool {
         let pause = |now: u64, most: u64| LONGEST.0 * (2 * now).saturating_sub(most) / most;

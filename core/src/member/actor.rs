@@ -4,10 +4,10 @@
 //! ```text
 //!   inputs ==drain==> Consensus --writes--> Wal::plan --file operations--> receipt --+
 //!     ^                  |   |                                                       |
-//!     |                  |   +--apply--> Applier --answers--> Waiters                |
-//!     |                  |                  |   --rows-----> Image (durable copy)    |
-//!     |                  +--sends, answers  |                                        |
-//!     |                  +--orders--> Snapshotter: to and from other members ---------+
+//!     |                  |   +--apply--> Applier --results--> Waiters                |
+//!     |                  |                  |   --rows-----> Image (backend)         |
+//!     |                  +--sends, results  |                                        |
+//!     |                  +--orders--> Snapshotter: to and from other members --------+
 //!     +---------------------applied---------+----------------------------------------+
 //! ```
 
@@ -33,17 +33,17 @@ pub struct Consensus {
 /// The outputs of one drain of the consensus actor.
 #[derive(Debug, Default)]
 pub struct Round {
-    /// For the log: one plan, one sync, one receipt.
+    /// WAL writes, which share one plan, one fsync and one receipt.
     pub writes: Vec<Write>,
-    /// For the peers. None of them relies on the writes above.
+    /// Messages to peers. None of them depends on `writes`.
     pub sends: Vec<Envelope>,
-    /// For the applier, before any entry: a received snapshot that replaces the store.
+    /// A received snapshot that must replace the store before any entry is applied.
     pub install: Option<LogId>,
-    /// For the applier, in order.
+    /// Committed entries to apply, in order.
     pub apply: Vec<Entry>,
-    /// For the snapshotter, in order.
+    /// Tasks for the snapshotter, in order.
     pub orders: Vec<Order>,
-    /// For the calls that wait.
+    /// Results for waiting client requests.
     pub answers: Vec<(RequestId, Answer)>,
 }
 
@@ -105,20 +105,20 @@ impl Consensus {
         self.member.raft.apply_progressed();
     }
 
-    /// Whether an [`Input::Applied`] without facts should be handed in at once
+    /// Whether an [`Input::Applied`] without facts must be passed in immediately
     /// ([`Member::awaits_store`]).
     #[must_use]
     pub fn awaits_store(&self) -> bool {
         self.member.awaits_store()
     }
 
-    /// Who counts in quorums, by this member's log.
+    /// Returns the membership according to this member's log.
     #[must_use]
     pub fn configuration(&self) -> &Configuration {
         self.member.configuration()
     }
 
-    /// The state that invariants and metrics read.
+    /// Returns a summary of the state, for invariant checks and metrics.
     #[must_use]
     pub fn view(&self) -> View {
         self.member.view()
@@ -130,7 +130,7 @@ impl Consensus {
         self.member.raft_node()
     }
 
-    /// What is under way ([`Member::under_way`]).
+    /// See [`Member::under_way`].
     pub fn under_way(&self) -> impl Iterator<Item = (&'static str, usize)> {
         self.member.under_way()
     }
@@ -155,20 +155,23 @@ impl Round {
             raft::Output::Apply(group) => self.apply.extend(group.entries),
             raft::Output::Snapshot(order) => self.orders.push(order),
             raft::Output::Install(snapshot) => {
-                assert!(self.apply.is_empty() && self.install.is_none(), "J3: {snapshot}");
+                assert!(
+                    self.apply.is_empty() && self.install.is_none(),
+                    "snapshot {snapshot} must be installed first"
+                );
                 self.install = Some(snapshot);
             }
         }
     }
 }
 
-/// Replaces the store by a received snapshot. Returns the former store, to be dropped when the
-/// caller no longer borrows `store`, and an [`Input::Applied`] for consensus. Rows of the former
-/// store that wait to be written are void.
+/// Replaces the store with a received snapshot. Returns the old store, to be dropped once the
+/// caller no longer borrows `store`, and an [`Input::Applied`] for consensus. Unwritten rows of the
+/// old store must be discarded.
 pub fn install(store: &mut Store, mut snapshot: Store) -> (Store, Input) {
     snapshot.keep_v2_events(store.v2_limits());
     let (before, id) = (store.applied(), snapshot.applied());
-    assert!(id.index > before.index, "J2: a snapshot of {id} for a store at {before}");
+    assert!(id.index > before.index, "stale snapshot {id} for a store at {before}");
     let former = core::mem::replace(store, snapshot);
     (former, Input::Applied { id, facts: store.facts() })
 }

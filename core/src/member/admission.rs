@@ -1,20 +1,21 @@
-//! A leader admits each forwarded request once (invariant M1).
+//! Deduplicates forwarded requests on the leader, so that each is applied at most once.
 //!
-//! The network may repeat a forwarded command, however late. A leader remembers the ids that it
-//! admitted in its term. Forwards name the term, so a later leader ignores the repetition. The
-//! memory is bounded: ids far behind the newest of their origin are not admitted any more, nor any behind
-//! the newest once two other processes of that member are heard. One is not enough: it may be a former one, whose
-//! forward is late.
+//! The network can duplicate a forwarded command with any delay. A leader remembers the IDs that it
+//! admitted in its term. Forwards carry the term, so a later leader ignores duplicates.
 //!
-//! It is kept after the term, until this member leads again. So when a forward arrives after the
-//! term, the member can tell for certain that no copy of it was admitted, and return it. A member
-//! that was restarted has no such memory, and does not answer.
+//! Memory is bounded. IDs far below the newest one of their origin (a member and boot ID) are
+//! rejected. Once two other processes of a member have been seen, all IDs up to an origin's newest
+//! are rejected. One is not enough, because it may be an earlier process whose forward was delayed.
+//!
+//! The IDs are kept until this member leads again. If a forward arrives after the term, the member
+//! can thus prove that it never admitted it, and return it. A restarted member cannot, and does not
+//! respond.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::types::{NodeId, RequestId, Term};
 
-/// Ids remembered per origin in a real member.
+/// The number of forwarded request IDs that the server remembers per origin.
 pub const FORWARDS: usize = 1 << 16;
 
 /// The forwarded requests that a leader admitted in one term.
@@ -24,31 +25,31 @@ pub struct Admission {
     window: usize,
     term: Term,
     origins: BTreeMap<(NodeId, u64), Origin>,
-    /// The process of each member that was heard last.
+    /// The most recently seen boot ID of each member.
     last: BTreeMap<NodeId, u64>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Origin {
-    /// All numbers up to here count as admitted.
+    /// Request numbers up to this one are treated as admitted.
     floor: u64,
     taken: BTreeSet<u64>,
 }
 
 impl Origin {
-    /// Frees the ids: all up to the newest count as admitted.
+    /// Frees the IDs, treating all up to the newest as admitted.
     fn close(&mut self) {
         self.floor = core::mem::take(&mut self.taken).pop_last().unwrap_or(self.floor);
     }
 }
 
 impl Admission {
-    /// Remembers so many ids of each origin.
+    /// Creates a filter that remembers `window` IDs per origin.
     pub fn new(window: usize) -> Self {
         Self { window, term: Term::default(), origins: BTreeMap::new(), last: BTreeMap::new() }
     }
 
-    /// This member leads `term`: what it admitted in an earlier one is no longer needed.
+    /// Records that this member leads `term`, and forgets earlier terms.
     pub fn lead(&mut self, term: Term) {
         if term != self.term {
             self.term = term;
@@ -73,7 +74,7 @@ impl Admission {
             others.for_each(|(_, origin)| origin.close());
         }
         let origin = self.origins.entry((id.member, id.boot)).or_default();
-        assert!(origin.taken.len() <= self.window, "M1: more ids are remembered than allowed");
+        assert!(origin.taken.len() <= self.window, "more ids are remembered than allowed");
         let fresh = id.n > origin.floor && origin.taken.insert(id.n);
         if origin.taken.len() > self.window {
             origin.floor = origin.taken.pop_first().unwrap_or(origin.floor);

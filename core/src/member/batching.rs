@@ -1,21 +1,16 @@
-//! Batching: when proposals wait for others, so that they share one sync, one message and one
-//! wakeup.
+//! Proposal batching, so that proposals share one fsync, one message and one wakeup.
 //!
 //! ```text
-//!                    a write is under way    many requests wait, and the    otherwise
-//!                                            last write began just now
-//!   proposals        wait for its receipt    wait until the delay is over   consumed at once
-//!   all else         consumed at once        consumed at once               consumed at once
+//!                  WAL write in flight    many pending requests,    otherwise
+//!                                         and a recent write
+//!   proposals      wait for its receipt   wait out the delay        immediate
+//!   other inputs   immediate              immediate                 immediate
 //! ```
-//! A proposal that arrives while the disk is busy could not become durable before the next sync
-//! anyway, so it waits and shares that one. And when many clients wait, a short delay to gather
-//! their proposals costs little.
+//! A proposal that arrives while the disk is busy cannot become durable before the next fsync
+//! anyway. And when many clients are waiting, a short delay to collect their proposals costs
+//! little.
 //!
-//! Invariants:
-//! - G1. No proposal waits beyond the next tick: with it, consensus consumes everything.
-//!
-//! Not here: the queue in which they wait (`node/server/src/member/queues/inbox.rs`; in the simulator a
-//! list).
+//! No proposal waits beyond the next tick, at which consensus consumes all inputs.
 
 use core::time::Duration;
 
@@ -37,7 +32,7 @@ pub enum Urgency {
 }
 
 impl Urgency {
-    /// How long this input can wait.
+    /// Returns the urgency of `input`.
     #[must_use]
     pub const fn of(input: &Input) -> Self {
         match input {
@@ -63,16 +58,16 @@ impl Urgency {
 /// What proposals wait for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wait {
-    /// The receipt of the write under way.
+    /// The receipt of the write in flight.
     Receipt,
-    /// This moment.
+    /// This deadline.
     Until(Duration),
 }
 
-/// Decides whether proposals wait. Times are counted from any fixed moment.
+/// Decides whether proposals wait to be batched. Times are relative to any fixed epoch.
 #[derive(Debug)]
 pub struct Gathering {
-    /// From so many waiting requests on, proposals are delayed.
+    /// The number of pending requests at which proposals start being delayed.
     threshold: usize,
     /// How long they are delayed, counted from the last write.
     delay: Duration,
@@ -84,13 +79,14 @@ pub struct Gathering {
 }
 
 impl Gathering {
-    /// Nothing was written yet.
+    /// Creates a batcher that holds proposals for `delay` after a write, once `threshold` requests
+    /// are pending.
     #[must_use]
     pub const fn new(threshold: usize, delay: Duration) -> Self {
         Self { threshold, delay, asked: 0, done: 0, delayed: false, until: Duration::ZERO }
     }
 
-    /// What proposals wait for, if they have to.
+    /// Returns what proposals must wait for, if anything.
     #[must_use]
     pub fn wait(&self, now: Duration) -> Option<Wait> {
         if self.asked > self.done {
@@ -99,7 +95,7 @@ impl Gathering {
         (self.delayed && self.until > now).then_some(Wait::Until(self.until))
     }
 
-    /// Consensus consumes these inputs.
+    /// Records the WAL receipts among the inputs that consensus consumes.
     pub fn note_inputs(&mut self, inputs: &[Input]) {
         for input in inputs {
             if let Input::Persisted(receipt) = input {
@@ -108,7 +104,7 @@ impl Gathering {
         }
     }
 
-    /// Consensus has requested these writes, while `waiting` requests wait for an answer.
+    /// Records the writes that consensus requested, and the number of `waiting` requests.
     pub fn note_writes(&mut self, writes: &[Write], waiting: usize, now: Duration) {
         self.delayed = waiting >= self.threshold;
         if let Some(last) = writes.last() {

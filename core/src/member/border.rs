@@ -1,9 +1,7 @@
-//! The inputs and outputs of a member: one ordered stream each.
+//! A member's inputs and outputs, each an ordered stream.
 //!
-//! A line of a trace, of the simulator and of the server's debug log is the `Display` of one of
-//! these.
-//!
-//! Not here: how a member handles them (`member.rs`).
+//! Their `Display` forms are the lines of golden traces, simulator traces and the server's debug
+//! log.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -17,31 +15,31 @@ use crate::types::{Index, LeaseLife, LogId, NodeId, RequestId, Ticks};
 use crate::version::Release;
 use crate::wal::Receipt;
 
-/// Everything that can happen to a member. Same inputs in the same order: same outputs.
+/// An input to a member. The same inputs in the same order produce the same outputs.
 #[derive(Debug)]
 pub enum Input {
     /// Whole ticks elapsed: more than one after a pause.
     Tick(Ticks),
-    /// A message from a peer, decoded and checked at the border.
+    /// A decoded and validated message from a peer.
     Receive(Envelope),
-    /// A client's call, checked on the way in.
+    /// A validated client request.
     Request(RequestId, Request),
-    /// Writes became durable. Only a plan that was carried out has such a receipt.
+    /// WAL writes became durable. A receipt can be obtained only by executing their plan.
     Persisted(Receipt),
     /// The store applied everything up to here.
     Applied {
         /// The last entry.
         id: LogId,
-        /// What those entries changed about leases, in order.
+        /// What those entries changed about leases, members and versions, in order.
         facts: Vec<Fact>,
     },
-    /// The store's durable copy was synced up to here: the log before it is not needed to restart.
+    /// The backend is durable up to this index, so a restart no longer needs earlier entries.
     Stored(Index),
-    /// A part of the store's state, as [`Order::Capture`](crate::snap::Order::Capture) asked for.
+    /// A snapshot chunk, as requested by [`Order::Capture`](crate::snap::Order::Capture).
     Captured {
         /// For which outgoing snapshot.
         outgoing: OutgoingId,
-        /// The part.
+        /// The chunk.
         chunk: Chunk,
     },
     /// The result of the last [`Order::Keep`](crate::snap::Order::Keep).
@@ -51,28 +49,28 @@ pub enum Input {
         /// The result.
         kept: Kept,
     },
-    /// The store's durable copy was replaced by a snapshot and synced. The store itself had taken
-    /// it over before that, and [`Input::Applied`] said so.
+    /// The backend was durably replaced by a snapshot. [`Input::Applied`] has already reported the
+    /// replacement of the in-memory store.
     Installed(LogId),
-    /// A member, this one included, has told which release it runs. None: it is one of the first,
-    /// which do not tell.
+    /// A member, possibly this one, reported its release. `None` means an early release that does
+    /// not report it.
     Runs(NodeId, Option<Release>),
-    /// No connection to another member is left.
+    /// The last connection to this peer has closed.
     CutOff(NodeId),
 }
 
-/// Everything a member can ask for. The caller obeys in order and decides nothing.
+/// An action for the driver, which executes outputs in order.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Output {
-    /// What consensus itself asks for.
+    /// An output of Raft.
     Raft(raft::Output),
-    /// This read may now look at the store.
+    /// This linearizable read may now be served from the store.
     Readable(RequestId),
-    /// What the leader knows of the lease that was asked about or renewed; none if there is none.
+    /// The result of a keep-alive or time-to-live request, or `None` if the lease does not exist.
     Lease(RequestId, Option<LeaseLife>),
-    /// This member gives a request up. The first answer to a request counts.
+    /// This request failed. Ignored if it already has a response.
     Reply(RequestId, Unavailable),
-    /// Another member leads, as this request demanded.
+    /// The requested leadership transfer has completed.
     Moved(RequestId),
 }
 

@@ -1,23 +1,19 @@
-//! Commands of one member's clients on their way into another member's log.
+//! Handles commands that followers forward to the leader.
 //!
 //! ```text
 //!   origin                        leader of term t
-//!   Forward @t -----------------> admits each id once ----> log
-//!                                 hands over: holds it -----> the hand-over fails: log
-//!   waits for a term above t <--- Returned of t <------------ another member leads
+//!   Forward @t -----------------> admits each ID once -----> log
+//!                                 holds it in a transfer --> transfer fails: log
+//!   waits for a term above t <--- Returned @t <------------- another member leads
 //! ```
-//! A command that is lost, or dropped because the leader is overloaded, stays without an answer: the
-//! origin cannot know whether it reached a log, until the log itself shows it (`proposals.rs`). A
-//! leader that has handed over knows earlier. It did not propose the commands that it held, and its
-//! term is over. The same is true of a forward that arrives later, unless it had admitted a copy of
-//! that before. So it returns both, and the origin forwards them to the next leader, if the client
-//! still waits.
+//! A command that is lost, or dropped by an overloaded leader, gets no response. The origin learns
+//! its fate only from the log (`proposals.rs`). A leader that has transferred leadership knows
+//! sooner: its term is over, and it never proposed the commands that it held. The same applies to a
+//! late forward of which it never admitted a copy. It returns both kinds, and the origin forwards
+//! them to the next leader if the client is still waiting.
 //!
-//! This keeps M1 because a member never leads the same term twice, not even after a restart: a
-//! command that it has not put into the log of that term never gets there.
-//!
-//! Not here: which forwards were admitted (`admission.rs`), what the origin does with a command before
-//! and after (`proposals.rs`).
+//! This cannot apply a command twice, because a member never leads the same term again, even after
+//! a restart.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -30,7 +26,7 @@ use crate::request::{self, requester_of};
 use crate::types::{NodeId, RequestId, Term};
 
 impl Member {
-    /// M1: only the leader of exactly that term, and each id once.
+    /// Handles a forwarded command. Only the leader of exactly `term` admits it, and only once.
     pub(super) fn on_forward(&mut self, from: NodeId, term: Term, command: Bytes) {
         let genuine = requester_of(&command).filter(|id| id.member == from);
         let Some(id) = genuine else { return };
@@ -52,8 +48,8 @@ impl Member {
         self.raft.is_leader() && self.raft.current_term() == term
     }
 
-    /// M1: a command that the leader returned may be forwarded to the next one. The term in which
-    /// it was forwarded is over, even if this member does not know of a later one yet.
+    /// Requeues a returned command for the next leader. `term` is over, even if this member has not
+    /// seen a later one yet.
     pub(super) fn on_returned(&mut self, term: Term, command: Bytes) {
         let own = |id: &RequestId| (id.member, id.boot) == (self.raft.id(), self.boot);
         let Some(RequestId { n, .. }) = requester_of(&command).filter(own) else { return };
@@ -65,8 +61,8 @@ impl Member {
         }
     }
 
-    /// Handles the forwards that were held during a hand-over. If that failed, they are proposed
-    /// here; otherwise they are returned, for the next leader.
+    /// Releases the forwards held during a leadership transfer. They are proposed if it failed, and
+    /// returned to their origin otherwise.
     pub(super) fn release_held(&mut self) {
         if self.held.is_empty() || self.raft.is_transferring() {
             return;
@@ -81,10 +77,10 @@ impl Member {
     }
 }
 
-/// Whether a foreign command is valid: one that the members cannot apply must never get into a log.
+/// Validates a command from a peer. A command that members cannot apply must never enter the log.
 fn is_sound(command: &Bytes) -> bool {
     match Command::decode(command.clone()) {
-        // Only the founding entry holds a configuration, and it is never proposed.
+        // Only the bootstrap entry holds a configuration, and it is never proposed.
         Ok(Command { action: Some(Action::Configuration(_)), .. }) => false,
         // Only the leader itself proposes these.
         Ok(Command {

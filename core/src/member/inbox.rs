@@ -1,27 +1,24 @@
-//! Back-pressure for messages of other members that wait for consensus.
+//! Backpressure for peer messages that are queued for consensus.
 //!
 //! ```text
-//!   connection --envelope--> admit --yes--> the inbox --> consensus: counted until consumed there
-//!                               \---no----> dropped, as a network might do
+//!   connection --envelope--> admit --yes--> inbox --> consensus
+//!                               \---no----> dropped
 //! ```
-//! Consensus may be slow while the other members go on: its machine was paused, or is busy. When
-//! too much waits, new messages are dropped. That is safe, because members repeat what matters.
+//! A paused or busy member can fall behind its peers' messages. When too many bytes are queued, new
+//! messages are dropped. This is safe, because peers retransmit as after any network loss.
 //!
-//! Invariants:
-//! - I1. Messages are admitted while fewer than `limit` bytes wait. So what waits is bounded by
-//!   that and one message, and a message of any size is admitted in the end.
-//!
-//! Not here: the requests of this member's own clients (`router/waiters.rs`).
+//! Messages are admitted while fewer than `limit` bytes are queued. The queue is thus bounded by
+//! the limit plus one message, and a message of any size is eventually admitted.
 
 use crate::limits::Load;
 use crate::member::Input;
 use crate::planted::Bug;
 use crate::raft::{Entry, Envelope, LeaseAnswer, LeaseQuestion, Message};
 
-/// Bytes that may wait in a real member: far more than healthy members have under way.
+/// The server's inbox limit, which is far above what healthy members have in flight.
 pub const INBOX_BYTES: usize = 64 << 20;
 
-/// The messages that wait.
+/// Tracks and limits the bytes of queued peer messages.
 #[derive(Debug)]
 pub struct Inbox {
     limit: usize,
@@ -30,21 +27,21 @@ pub struct Inbox {
     reported: bool,
 }
 
-/// There is no room for a message.
+/// A message was dropped because the inbox is full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Dropped {
-    /// Whether to report this: once, until half of the room was free again.
+    /// Whether to log the drop. It is set once, and again only after the inbox has drained to half.
     pub news: bool,
 }
 
 impl Inbox {
-    /// Nothing waits. `limit` is in bytes.
+    /// Creates an empty inbox with a limit of `limit` bytes.
     #[must_use]
     pub fn new(limit: usize, _: Option<Bug>) -> Self {
         Self { limit, waiting: Load::default(), reported: false }
     }
 
-    /// Admits a message, if there is room (I1).
+    /// Admits a message unless the inbox is full.
     pub fn admit(&mut self, envelope: &Envelope) -> Result<(), Dropped> {
         if self.waiting.bytes >= self.limit {
             let news = !core::mem::replace(&mut self.reported, true);
@@ -60,7 +57,7 @@ impl Inbox {
         self.waiting.is_empty()
     }
 
-    /// Consensus has consumed so much.
+    /// Releases the load that consensus has consumed.
     pub fn taken(&mut self, load: Load) {
         self.waiting.take(load);
         if self.waiting.bytes <= self.limit / 2 {
@@ -70,7 +67,7 @@ impl Inbox {
 }
 
 impl Load {
-    /// The load of other members' messages among these inputs.
+    /// Returns the load of the peer messages among `inputs`.
     #[must_use]
     pub fn received(inputs: &[Input]) -> Self {
         let mut sum = Self::default();
@@ -83,7 +80,6 @@ impl Load {
     }
 }
 
-/// The load of one message.
 fn load(envelope: &Envelope) -> Load {
     let more = match &envelope.message {
         Message::Append { entries, .. } => {
@@ -131,6 +127,6 @@ mod tests {
         assert_eq!(inbox.admit(&forward(0)), Err(Dropped { news: false }));
         inbox.taken(Load::received(&[Input::Receive(forward(1 << 20))]));
         assert_eq!(inbox.admit(&forward(1000)), Ok(()));
-        assert_eq!(inbox.admit(&forward(0)), Err(Dropped { news: true }), "it is full anew");
+        assert_eq!(inbox.admit(&forward(0)), Err(Dropped { news: true }), "it is full again");
     }
 }

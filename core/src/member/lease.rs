@@ -8,17 +8,17 @@
 //!
 //! Deadlines are not replicated (LE-3). The leader tracks them on its own clock, and every new
 //! leader resets them. As in etcd, a member is the lease *primary* while it leads and has applied
-//! its no-op entry. Two members can both believe that they are primary, yet K3 must hold: *a lease
-//! does not expire until its TTL has elapsed since the last acknowledged grant or renewal, and a
-//! renewal requested after the lease was removed is never acknowledged.* A client measures the TTL
-//! from its request, because the response can be delayed.
+//! its no-op entry. Two members can both believe that they are primary, yet this guarantee must
+//! hold: *a lease does not expire until its TTL has elapsed since the last acknowledged grant or
+//! renewal, and a renewal requested after the lease was removed is never acknowledged.* A client
+//! measures the TTL from its request, because the response can be delayed.
 //!
-//! # Why K3 holds
+//! # Why the guarantee holds
 //!
 //! Leader L of term t receives a renewal at time a and responds at time b. In between, a ReadIndex
 //! round confirms that a quorum follows L in term t. The lease can be removed in four ways:
 //! - *L expires it.* From b on, L's deadline is b + TTL, and L proposes no expiry before then. It
-//!   proposed none before b either, because it never renews a lease past its deadline (C3).
+//!   proposed none before b either, because it never renews a lease past its deadline.
 //! - *An earlier leader expires it.* If that entry ever commits, it precedes L's no-op. L renews
 //!   only after applying its no-op, when the lease is already gone.
 //! - *A later leader M expires it.* One of M's voters confirmed L after a and only then entered M's
@@ -51,9 +51,9 @@
 //!
 //! # Invariants
 //!
-//! - N1. Only the primary renews or expires leases.
-//! - N2. A lease request is served only after a round that started after the request arrived.
-//! - N3. A renewal waits only for an entry that has already been proposed.
+//! - Only the primary renews or expires leases.
+//! - A lease request is served only after a round that started after the request arrived.
+//! - A renewal waits only for an entry that has already been proposed.
 //!
 //! See `lease/timers.rs` for deadlines and `store/lease.rs` for the replicated state.
 
@@ -286,7 +286,7 @@ impl Member {
         }
     }
 
-    /// Makes the leader primary once it has applied all entries of earlier terms (N1).
+    /// Makes the leader primary once it has applied all entries of earlier terms.
     fn maybe_promote(&mut self) {
         let term = self.raft.current_term();
         let Some(own) = self.raft.noop_index() else { return };
@@ -370,7 +370,7 @@ impl Member {
 
     fn park(&mut self, lease: LeaseId, caller: Caller) {
         let is_due = self.leases.timers.has_entry_in_flight(lease);
-        assert!(is_due, "N3: a renewal of lease {lease} waits for no entry");
+        assert!(is_due, "a renewal of lease {lease} waits for no entry");
         self.leases.parked.entry(lease).or_default().insert(caller);
     }
 
@@ -418,7 +418,7 @@ impl Member {
     pub(super) fn propose_own(&mut self, action: Action) {
         let command = Command { member: 0, boot: 0, n: 0, caller: None, action: Some(action) };
         let taken = self.raft.propose(Bytes::from(command.encode_to_vec()));
-        assert!(taken.is_some(), "N1, G1: a proposal by a member that does not lead");
+        assert!(taken.is_some(), "only the leader proposes internal commands");
     }
 }
 

@@ -1,33 +1,32 @@
-//! How the leader changes who counts in quorums (Raft paper §6; thesis §4.1 to §4.3).
+//! Membership changes by joint consensus (Raft paper §6; thesis §4.1 to §4.3).
 //!
 //! ```text
-//!   a client's change --log--> the store's list of members --facts--> what is wanted
-//!                                                                        |
-//!   voters in force:  {a b c} --> {a b d} with {a b c} going out --> {a b d}
-//!                             one entry each; the next one when that is committed
+//!   client request --log--> the store's member list --facts--> desired voters
+//!                                                                   |
+//!   Raft configuration:  {a b c} --> {a b c} joint with {a b d} --> {a b d}
+//!                        one entry per step, each after the previous one commits
 //! ```
-//! Clients change the list. The leader makes the voters follow it, also the changes that a former
-//! leader has begun. An added member gets the log like all others, and counts when it has caught up
-//! (thesis §4.2.1): so it never makes a quorum harder to reach before it can help. A leader that is to
-//! go hands its leadership over first.
+//! Clients change the member list (`store/members.rs`). The leader reconciles the voters with it,
+//! which also completes changes that an earlier leader started. An added member becomes a voter
+//! only once it has caught up (thesis §4.2.1), so it does not raise the quorum before it can
+//! contribute. A leader that is being removed first transfers leadership.
 //!
-//! A member that was removed gets the log for a while longer. So it learns of that by itself, and its
-//! clients get their answers.
+//! A removed member still receives the log for a grace period, so that it learns of its removal and
+//! can respond to its clients.
 //!
-//! **Departure** from the thesis: one entry may change several voters. And from etcd, where a change is
-//! in force when it is applied, and an added voter counts at once.
+//! Unlike in the thesis, one entry may change several voters. Difference from etcd: there, a change
+//! takes effect when it is applied, and an added member is a voter immediately.
 //!
 //! Invariants:
-//! - G1. The leader begins a change only when an entry of its own term is committed, and the change
-//!   before it (Ongaro on raft-dev, July 2015); and when it has applied every change of the list that
-//!   is in its log. Else it could make somebody count who is removed before that.
-//! - G2. Two configurations that follow each other share a voter in any two quorums: one of them is
-//!   joint, and contains the other.
-//! - G3. Nobody leads by a configuration that it has written and does not belong to.
-//! - G4. A change begins only while a quorum of the new voters answers. Else nothing could be committed any more, and
-//!   the change not be taken back. The checks of the list do not see to that: they count on members that still catch up.
-//!
-//! Not here: majorities (`quorum.rs`), the list and its checks (`store/members.rs`).
+//! - The leader starts a change only after committing an entry of its own term and the previous
+//!   change (Ongaro on raft-dev, July 2015). It must also have applied every member list change in
+//!   its log, or it could promote a member that an earlier entry removes.
+//! - Any two quorums of consecutive configurations intersect, because one configuration is joint
+//!   and contains the other.
+//! - A leader never proposes a configuration that excludes itself.
+//! - A change starts only while a quorum of the new voters is responsive. Otherwise nothing could
+//!   commit, not even a rollback. The member list's checks do not ensure this, because they include
+//!   members that are still catching up.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -50,24 +49,23 @@ const FAREWELLS: u64 = 2;
 pub struct Membership {
     listed: BTreeMap<NodeId, Standing>,
     removed: BTreeSet<NodeId>,
-    /// Members that were removed lately, and until when they get the log.
+    /// The end of each recently removed member's grace period.
     farewells: BTreeMap<NodeId, Ticks>,
     /// Whether the voters may differ from the list.
     is_open: bool,
-    /// The last change of the list that this member has put into its log as the leader. Another leader
-    /// may have replaced it since.
+    /// The last member list change that this member appended as leader. A later leader may have
+    /// overwritten it.
     asked: LogId,
-    /// A leader that is to go does not try to hand over before this.
+    /// The earliest time for a departing leader's next transfer attempt.
     next_handover: Ticks,
 }
 
-/// What brings the voters closer to the list.
+/// The next step in reconciling the voters with the member list.
 enum Step {
-    /// Nothing, for now.
     Wait,
-    /// One of these is to lead.
+    /// Transfer leadership to one of these voters.
     HandOver(BTreeSet<NodeId>),
-    /// This comes into force.
+    /// Propose this configuration.
     Change(Configuration),
 }
 
@@ -77,8 +75,8 @@ impl Membership {
         self.removed.contains(&node) && !self.farewells.contains_key(&node)
     }
 
-    /// The store has applied something. Returns whether the list has changed. Whoever is removed with
-    /// that gets the log until `farewell`.
+    /// Mirrors an applied change, and returns whether the member list changed. A member that it
+    /// removes receives the log until `farewell`.
     fn learn(&mut self, fact: &Fact, farewell: Ticks) -> bool {
         match fact {
             Fact::Restored => {
@@ -108,13 +106,12 @@ impl Membership {
         true
     }
 
-    /// All members, learners too.
+    /// Returns all members, including learners.
     pub fn listed(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.listed.keys().copied()
     }
 
-    /// Who should count, if `present` counts now. Whoever does not yet must be ready to: started, and
-    /// caught up.
+    /// Returns the desired voters. A new voter must be ready: started and caught up.
     fn wanted(
         &self,
         present: &Configuration,
@@ -127,7 +124,7 @@ impl Membership {
         self.listed.iter().filter(|each| counts(*each)).map(|(id, _)| *id).collect()
     }
 
-    /// Whether these voters are what the list says, so that there is nothing left to do.
+    /// Whether the configuration matches the member list.
     fn is_settled(&self, present: &Configuration) -> bool {
         let votes = |standing: &Standing| matches!(standing, Standing::Voter { .. });
         !present.is_joint()
@@ -136,7 +133,7 @@ impl Membership {
 }
 
 impl Member {
-    /// The store has applied something.
+    /// Mirrors applied changes of the member list.
     pub(super) fn learn_of_members(&mut self, facts: &[Fact]) {
         let farewell = Ticks(self.now.0 + FAREWELLS * self.election.0);
         let news = facts.iter().filter(|fact| self.membership.learn(fact, farewell)).count();
@@ -145,7 +142,7 @@ impl Member {
         }
     }
 
-    /// Ends the farewells that have lasted long enough.
+    /// Stops replicating to removed members whose grace period is over.
     pub(super) fn end_farewells(&mut self) {
         let before = self.membership.farewells.len();
         self.membership.farewells.retain(|_, until| *until > self.now);
@@ -159,7 +156,7 @@ impl Member {
         self.raft.set_members(listed.keys().chain(farewells.keys()).copied().collect());
     }
 
-    /// Takes the next step towards the voters that the list asks for, if one is due (G1).
+    /// Takes the next step toward the desired voters, if a change may start now.
     pub(super) fn steer_membership(&mut self) {
         let may =
             self.raft.can_change_membership() && self.has_applied_all_until(self.membership.asked);
@@ -168,7 +165,7 @@ impl Member {
         }
         let present = self.raft.membership();
         if !present.counts(self.raft.id()) {
-            // It had to win because the others lacked this very configuration.
+            // A removed member can be elected if the others lacked the entry that removes it.
             return self.leave_to(&present.voters.clone());
         }
         if self.membership.is_settled(present) {
@@ -195,7 +192,7 @@ impl Member {
         let is_ready = |node, started| started && self.raft.has_caught_up(node);
         let mut voters = self.membership.wanted(present, is_ready);
         if !voters.contains(&own) {
-            // It makes all other changes first, since its successor may be new.
+            // Make all other changes first, because the successor may be a new member.
             voters.insert(own);
             if voters == present.voters {
                 voters.remove(&own);
@@ -203,16 +200,16 @@ impl Member {
             }
         }
         if voters == present.voters {
-            return Step::Wait; // Somebody still catches up.
+            return Step::Wait; // A new member is still catching up.
         }
         let answers = |node| self.raft.answering().any(|answering| answering == node);
         if !Configuration::of(voters.iter().copied()).is_quorum(answers) {
-            return Step::Wait; // G4
+            return Step::Wait; // The new voters could not commit.
         }
         Step::Change(Configuration { voters, outgoing: present.voters.clone() })
     }
 
-    /// G3. One of those who stay is to lead.
+    /// Transfers leadership to one of `successors`, at most once per two election timeouts.
     fn leave_to(&mut self, successors: &BTreeSet<NodeId>) {
         if self.now < self.membership.next_handover {
             return;
@@ -224,8 +221,8 @@ impl Member {
         }
     }
 
-    /// Takes a command into the leader's log. To a change of the members it adds what their checks need
-    /// to know of the leader.
+    /// Appends a command to the leader's log. A membership change is first annotated with the
+    /// active and caught-up members, which its validation needs at apply time.
     pub(super) fn append(&mut self, command: Bytes) {
         if !changes_members(&command) {
             self.raft.propose(command);

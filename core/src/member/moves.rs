@@ -1,8 +1,8 @@
-//! Requests that wait for another member to lead (MA-8).
+//! Leadership transfer requests (MA-8).
 //!
-//! The leader's Raft node begins the hand-over at once, and the request is answered when another
-//! member leads. A hand-over that failed is not repeated. But the target may still campaign,
-//! because of a message that it got before, so the request waits until it times out.
+//! The transfer starts immediately, and the request completes when the new leader is known. A
+//! failed transfer is not retried. The target may still campaign because of an earlier message, so
+//! the request waits until it times out.
 
 use alloc::vec::Vec;
 
@@ -10,23 +10,23 @@ use super::{Member, Output};
 use crate::api::Unavailable;
 use crate::types::NodeId;
 
-/// Which member is to lead.
+/// The desired leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Goal {
-    /// This member.
+    /// The given member.
     To(NodeId),
-    /// Anybody but this member.
+    /// Any member other than this one.
     Away,
 }
 
-/// Requests that wait, by their number.
+/// Pending transfer requests, with their request numbers.
 #[derive(Clone, Debug, Default)]
 pub struct Moves {
     waiting: Vec<(u64, Goal)>,
 }
 
 impl Member {
-    /// Only a leader can hand over. A member that does not lead has resigned already.
+    /// Starts a transfer. Resigning succeeds immediately on a member that is not the leader.
     pub(super) fn on_move(&mut self, n: u64, goal: Goal) {
         let target = match goal {
             Goal::To(_) if !self.raft.is_leader() => Err(Unavailable::NotLeader),
@@ -57,7 +57,7 @@ impl Member {
         }
     }
 
-    /// Answers the requests whose goal is reached.
+    /// Responds to the requests whose goal is reached.
     pub(super) fn answer_moves(&mut self) {
         for n in self.moves.fulfilled(self.raft.id(), self.raft.leader_id()) {
             self.pending.remove(n);
@@ -67,7 +67,6 @@ impl Member {
 }
 
 impl Moves {
-    /// A request waits.
     fn wait(&mut self, n: u64, goal: Goal) {
         self.waiting.push((n, goal));
     }
@@ -82,7 +81,7 @@ impl Moves {
         self.waiting.extract_if(.., |(_, goal)| is_met(*goal)).map(|(n, _)| n).collect()
     }
 
-    /// How many requests wait.
+    /// Returns the number of pending requests.
     pub fn open(&self) -> usize {
         self.waiting.len()
     }

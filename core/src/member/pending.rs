@@ -1,15 +1,13 @@
-//! The requests of this member's clients that wait for an answer, and the bytes of their commands.
+//! Pending requests of local clients, and the total size of their commands.
 //!
-//! Nobody tells the member when a client gives up. Its command stays until its time is over, though it no longer counts
-//! among the calls that wait (`router/waiters.rs`). So the bytes are counted here, too.
-//!
-//! Not here: what becomes of a command (`proposals.rs`).
+//! The member is not notified when a client cancels. The command stays until it times out, although
+//! `router/waiters.rs` no longer accounts for it, so its bytes are also tracked here.
 
 use alloc::collections::BTreeMap;
 
 use super::proposals::Pending;
 
-/// By the numbers of their ids.
+/// Pending requests, by request number.
 #[derive(Clone, Debug, Default)]
 pub struct PendingRequests {
     all: BTreeMap<u64, Pending>,
@@ -42,7 +40,7 @@ impl PendingRequests {
         self.all.len()
     }
 
-    /// Those of all commands, as they came.
+    /// Returns the total size of the commands as received.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -1,29 +1,26 @@
-//! Commands of this member's clients, until it is known what became of them (invariant M1).
+//! Tracks and retries the proposals of local clients, without ever applying one twice.
 //!
 //! ```text
-//!             leader of term t
-//!   waits ------------------------> proposed @t ---- its entry is handed to the store ---> answered
+//!           to the leader of term t
+//!   unsent -----------------------> proposed @t ---- its entry reaches the store ---> done
 //!     ^                               |  |  |
-//!     +--- an entry of a later term --+  |  +--- a snapshot in the place of entries ---+
-//!     +--- the leader of t returns it ---+                                            v
-//!                                                                unknown, until its time is over
+//!     +--- an entry of a later term --+  |  +--- a snapshot replaces entries ---+
+//!     +--- the leader of t returns it ---+                                      v
+//!                                                             outcome unknown: times out
 //! ```
-//! A leader may crash before anybody else has the command in its log, or without ever having got it. But
-//! the store is handed all that is committed, in order, and terms never go down in a log (log L1). So when
-//! an entry of a later term is handed over and the command was not among those before, it is in no log
-//! that counts and never will be: only the leader of term `t` takes what was proposed in term `t`. The
-//! command is then proposed again, in the term that this member has come to. So a write outlives its
-//! leader (KV-38). **Departure**: in etcd it times out.
+//! A leader can crash before it has received or replicated a command. The store receives all
+//! committed entries in order, terms in a log never decrease, and only the leader of term `t`
+//! accepts what was proposed in term `t`. So if an entry of a later term arrives first, the command
+//! can never commit, and is proposed again in the current term. A write thus survives a leader
+//! change (KV-38). Difference from etcd: there, it times out.
 //!
-//! A forward may also be lost while its leader goes on: a connection ends, or an inbox is full. The leader
-//! gets it again, since it admits each id once. It may also be slow because it has much to take. So the pauses
-//! become longer and longer, and all repetitions of a member share a small part of the connection. What is
-//! larger than [`MOST_REPEATED`] is sent once.
+//! A forward can also be lost without a leader change, if a connection closes or an inbox is full.
+//! Resending is safe, because the leader admits each ID once. The leader may just be overloaded, so
+//! resends back off and share a small bandwidth budget. A command larger than [`MOST_REPEATED`] is
+//! sent only once.
 //!
-//! A new leader alone is no reason to propose anything again: it may hold the entry of the former one,
-//! and commit it. Nor does a snapshot tell which commands led to it.
-//!
-//! Not here: how a command reaches another member, and what that returns (`forwards.rs`).
+//! A new leader alone does not justify a retry, because it may have the old entry and commit it.
+//! Neither does a snapshot, which does not reveal the commands that it covers.
 
 use bytes::Bytes;
 
@@ -33,41 +30,41 @@ use crate::raft::{self, Message};
 use crate::request::{Request, changes_members, requester_of};
 use crate::types::{Term, Ticks};
 
-/// How often a member looks for forwards that are without an answer.
+/// The interval between scans for forwards to resend.
 const LOOK_AT_FORWARDS: Ticks = Ticks::from_millis(100);
 
-/// How many bytes may be sent again for each such look,
+/// The bytes added to the resend budget at each scan.
 const REPEATED: usize = 64 << 10;
-/// and how many at once, if none were for a while.
+/// The maximum resend budget.
 const MOST_REPEATED: usize = 2 << 20;
 
-/// What a member may send again, and when.
+/// A token bucket that limits resent forwards.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Repetitions {
     next_look: Ticks,
     room: usize,
 }
 
-/// A request that waits for its answer.
+/// A request that awaits its response.
 #[derive(Clone, Debug)]
 pub struct Pending {
-    /// The term in whose log its command may be; none if it is certainly in none.
+    /// The term in which the command was proposed, or `None` if it is certainly in no log.
     pub proposed: Option<Term>,
-    /// That command, as long as the log can still show that it is not there.
+    /// The command, for as long as it can be retried safely.
     command: Option<Bytes>,
-    /// When the leader got it last, and after which pause it gets it again.
+    /// When the command was last sent.
     sent: Ticks,
     pause: Ticks,
-    /// How many changes of leader this member had seen when the request came.
+    /// The number of leader changes that this member had seen when the request arrived.
     pub changes: u64,
-    /// Whether it waits among the reads.
+    /// Whether the request is queued for ReadIndex.
     pub is_read: bool,
     /// The bytes of its command.
     pub bytes: u64,
 }
 
 impl Pending {
-    /// One that has just come.
+    /// Creates the state for a new request.
     pub fn new(changes: u64, request: &Request) -> Self {
         let is_read = matches!(request, Request::Read | Request::CatchUp);
         let bytes = if let Request::Propose(command) = request { command.len() as u64 } else { 0 };
@@ -75,18 +72,18 @@ impl Pending {
         Self { proposed: None, command: None, sent, pause, changes, is_read, bytes }
     }
 
-    /// It is certainly in no log, and goes back to those that wait.
+    /// Marks the command as not proposed, once it is certain never to commit.
     pub fn withdraw(&mut self) {
         (self.proposed, self.command) = (None, None);
     }
 
-    /// The leader of this term gets the command.
+    /// Records that the command was sent to the leader of `term`.
     fn propose(&mut self, term: Term, command: Bytes, now: Ticks) {
         (self.proposed, self.command) = (Some(term), Some(command));
         (self.sent, self.pause) = (now, ASK_AGAIN);
     }
 
-    /// The command, if it is time to send it again and there is room. The next pause is twice as long.
+    /// Returns the command if a resend is due and fits the budget, and doubles the backoff.
     fn repeat(&mut self, now: Ticks, room: &mut usize) -> Option<Bytes> {
         if now.0 < self.sent.0 + self.pause.0 {
             return None;
@@ -103,7 +100,7 @@ impl Pending {
 }
 
 impl Member {
-    /// Proposes what waits, if there is a leader that takes it.
+    /// Proposes or forwards the queued commands, if a leader can accept them.
     pub(super) fn send_unsent(&mut self) {
         let term = self.raft.current_term();
         let waits = self.raft.is_transferring() || term <= self.ended_term;
@@ -119,7 +116,7 @@ impl Member {
         }
     }
 
-    /// Sends again what the leader may not have got.
+    /// Resends forwards that may have been lost.
     pub(super) fn forward_again(&mut self) {
         let (now, term) = (self.now, self.raft.current_term());
         let Some(leader) = self.raft.leader_id().filter(|leader| *leader != self.raft.id()) else {
@@ -138,7 +135,8 @@ impl Member {
         }
     }
 
-    /// Learns from what the store is handed. Returns whether something is to be proposed again.
+    /// Updates pending proposals from the entries and snapshots passed to the store. Returns
+    /// whether any were requeued.
     pub(super) fn learn_of_handed(&mut self, handed: &[Output]) -> bool {
         let waited = self.unsent.len();
         for output in handed {
@@ -159,8 +157,9 @@ impl Member {
         self.unsent.len() > waited
     }
 
-    /// The store answers the requests whose entries it was handed: they are no longer pending here. But
-    /// the removal of a member is answered only when that counts no more, and may time out before.
+    /// Drops the request of a committed entry, to which the store responds. Membership changes stay
+    /// pending: a removal completes only when the member stops being a voter, and may time out
+    /// first.
     fn on_handed(&mut self, entry: &Entry) {
         if entry.term > self.handed_term {
             self.handed_term = entry.term;
@@ -176,8 +175,8 @@ impl Member {
         }
     }
 
-    /// M1: no entry of a term before this one can still be committed, so what was proposed in one and
-    /// has not come by then is proposed again.
+    /// Requeues the commands proposed before `term`. An entry of `term` is committed, so they never
+    /// will be.
     fn propose_again(&mut self, term: Term) {
         for (n, pending) in self.pending.iter_mut() {
             if pending.was_proposed_before(term)
@@ -189,8 +188,8 @@ impl Member {
         }
     }
 
-    /// The store gets a snapshot that ends with an entry of this term. Whatever was proposed up to then
-    /// may be in there, or not.
+    /// Disables retries of commands proposed in or before `term`, because a snapshot that ends in
+    /// that term may include them.
     fn lose_sight(&mut self, term: Term) {
         for (_, pending) in self.pending.iter_mut() {
             if pending.was_proposed_before(term.next()) {

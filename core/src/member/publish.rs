@@ -1,51 +1,48 @@
-//! A started member makes its name and client URLs known, through the log (BO-10).
+//! Publishes a started member's name and client URLs through the Raft log (BO-10).
 //!
 //! ```text
-//!               a leader is known          applied
-//!   Waiting --------------------> Asked ----------> Known --+
-//!      ^                            |                 |  ^  | checks again and again
-//!      +---------- a pause ---------+ refused, lost   |  +--+
-//!      +------------ listed with other URLs ---------+
+//!             a leader is known             applied
+//!   Waiting --------------------> Proposed ---------> Published --+
+//!      ^                            |                   |  ^      | periodic check
+//!      +------- after a delay ------+ failed            |  +------+
+//!      +------------- listed with other URLs -----------+
 //! ```
-//! Until that is applied, clients that ask the cluster for its members get the former URLs of this
-//! one. So it repeats the request until it succeeds. Afterwards it still checks the list: a delayed
-//! request of its former process may be applied later, and overwrite the new URLs.
-//!
-//! Not here: the request itself (`router.rs`), and when clients are served (`member/ready.rs`).
+//! Until the entry is applied, MemberList returns this member's old URLs, so it retries until it
+//! succeeds. It keeps checking the list afterwards, because a delayed proposal from its previous
+//! process can overwrite the new URLs.
 
 use crate::planted::Bug;
 use crate::types::Ticks;
 
-/// Between two attempts.
 const PAUSE: Ticks = Ticks::from_millis(200);
-/// Between two checks of the list of members.
+/// The interval between checks of the member list.
 const CHECK_INTERVAL: Ticks = Ticks::from_millis(2000);
 
-/// Everything that can happen.
+/// An input to `Publish`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PublishInput {
     /// Time has passed.
     Tick(Ticks),
     /// Whether a leader is known.
     Led(bool),
-    /// The request was answered: whether it is applied.
+    /// The result of the proposal: whether it was applied.
     Answered(bool),
     /// The list was checked: whether it contains this member's name and URLs.
     Listed(bool),
 }
 
-/// What is to be done.
+/// The next action for the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PublishStep {
-    /// Ask for it through the log, and hand the answer in.
+    /// Propose the name and URLs, and pass in the result.
     Ask,
-    /// Check the list of members, and hand the result in.
+    /// Check the member list, and pass in the result.
     Look,
-    /// Nothing, until a leader is lost or found, or so much time has passed.
+    /// Wait until a leader is lost or found, or until this timeout.
     Wait(Option<Ticks>),
 }
 
-/// The publication of one start.
+/// The state machine that publishes a member's attributes.
 #[derive(Debug)]
 pub struct Publish {
     led: bool,
@@ -54,15 +51,15 @@ pub struct Publish {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// So much of the pause is left.
+    /// Holds the remaining retry delay.
     Waiting(Ticks),
     Asked,
-    /// So much time is left until the next check.
+    /// Holds the time until the next check.
     Known(Ticks),
 }
 
 impl Publish {
-    /// Nothing is published, and no leader is known.
+    /// Creates the state machine, with no known leader.
     #[must_use]
     pub const fn new(_: Option<Bug>) -> Self {
         Self { led: false, stage: Stage::Waiting(Ticks(0)) }

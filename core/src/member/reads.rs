@@ -1,12 +1,12 @@
-//! The reads of one member's clients on their way through ReadIndex (invariant M3).
+//! Batches the linearizable reads of local clients into ReadIndex rounds.
 //!
 //! ```text
-//!   arrived --> waiting --ask--> asked (one round at a time) --answered--> ready --applied--> out
-//!                                  | leader changed: given up
+//!   waiting --request--> in flight (one round) --response--> ready --applied--> readable
+//!                           | leader change: fail
 //! ```
-//! Reads that arrive while a round is under way wait for the next one: the index of this round may
-//! have been noted before they arrived. So one lost question holds up all reads of the member, and is
-//! repeated sooner than other requests: after two heartbeats, then after twice as long each time.
+//! A read that arrives during a round waits for the next one, because this round's index may
+//! predate it. One lost request therefore blocks all of the member's reads, so it is retried sooner
+//! than other requests: after two heartbeats, with exponential backoff.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -14,32 +14,32 @@ use alloc::vec::Vec;
 use super::ASK_AGAIN;
 use crate::types::{Index, Ticks};
 
-/// Reads by their request number, each list in the order of their arrival.
+/// The request numbers of pending reads. Each queue is in arrival order.
 #[derive(Clone, Debug, Default)]
 pub struct Reads {
     round: u64,
     waiting: VecDeque<u64>,
     asked: VecDeque<u64>,
-    /// When the request for the open round was last sent; none if it must be sent (again).
+    /// When the current round's request was last sent, or `None` if it must be sent.
     sent: Option<Ticks>,
-    /// After how long it is sent again, and after how long the first time.
+    /// The delay before the request is resent.
     pause: Ticks,
     first_pause: Ticks,
     ready: BTreeMap<Index, VecDeque<u64>>,
 }
 
 impl Reads {
-    /// No reads, in a cluster with this time between two heartbeats.
+    /// Creates an empty queue for the given heartbeat interval.
     pub fn new(heartbeat: Ticks) -> Self {
         Self { first_pause: doubled(heartbeat), ..Self::default() }
     }
 
-    /// A read arrives.
+    /// Queues read `n` for the next round.
     pub fn arrived(&mut self, n: u64) {
         self.waiting.push_back(n);
     }
 
-    /// Whether a request for a read index should leave.
+    /// Whether a ReadIndex request is due.
     pub fn wants_to_ask(&self) -> bool {
         self.begins_round() || (!self.asked.is_empty() && self.sent.is_none())
     }
@@ -48,7 +48,7 @@ impl Reads {
         self.asked.is_empty() && !self.waiting.is_empty()
     }
 
-    /// The round for which to request a read index now, if any.
+    /// Returns the round for which to request a read index now, if any.
     pub fn ask(&mut self, now: Ticks) -> Option<u64> {
         if !self.wants_to_ask() {
             return None;
@@ -62,14 +62,15 @@ impl Reads {
         Some(self.round)
     }
 
-    /// A request that has been without an answer for too long is repeated.
+    /// Schedules a resend if the response is overdue.
     pub fn repeat_late(&mut self, now: Ticks) {
         if self.sent.take_if(|sent| now.0 - sent.0 >= self.pause.0).is_some() {
             self.pause = doubled(self.pause);
         }
     }
 
-    /// The read index of `round`. That of an earlier round is ignored (M3).
+    /// Records the read index of `round`. An earlier round is ignored, because its index may
+    /// predate the reads.
     pub fn answered(&mut self, round: u64, index: Index) {
         if round == self.round {
             let asked = core::mem::take(&mut self.asked);
@@ -78,14 +79,14 @@ impl Reads {
         }
     }
 
-    /// The leader changed: returns the reads of the open round, which fail.
+    /// Aborts the current round after a leader change, and returns its reads.
     pub fn leader_changed(&mut self) -> VecDeque<u64> {
         self.sent = None;
-        self.round += u64::from(!self.asked.is_empty()); // A late answer matches no round.
+        self.round += u64::from(!self.asked.is_empty()); // A late response matches no round.
         core::mem::take(&mut self.asked)
     }
 
-    /// The reads that may look at a store that applied up to `applied`.
+    /// Removes and returns the reads whose index is at most `applied`.
     pub fn readable(&mut self, applied: Index) -> Vec<u64> {
         let mut readable = Vec::new();
         while let Some(first) = self.ready.first_entry()
@@ -96,7 +97,7 @@ impl Reads {
         readable
     }
 
-    /// How many reads wait.
+    /// Returns the number of pending reads.
     pub fn open(&self) -> usize {
         self.waiting.len()
             + self.asked.len()
@@ -122,7 +123,7 @@ impl Reads {
     }
 }
 
-/// Twice a pause, but no longer than other requests wait.
+/// Doubles a backoff, up to the retry interval of other requests.
 fn doubled(pause: Ticks) -> Ticks {
     Ticks(2 * pause.0).min(ASK_AGAIN)
 }

@@ -1,48 +1,41 @@
-//! A leader that is to stop hands its leadership over first, so that clients need not wait for an
-//! election.
+//! Graceful shutdown. A leader transfers leadership before it stops, so that clients need not wait
+//! for an election.
 //!
-//! ```text
-//!   leads? --no--------------------------------------> stop
-//!     yes --> asks to resign --> another one leads --> stop
-//!                 \__ refused, or its time is over __/
-//! ```
-//! It does not wait for long: the other members may be down, or about to stop themselves. If a
-//! member is killed instead, the cluster needs an election, and that is all.
-//!
-//! Not here: the choice of the next leader (`member.rs`), and the hand-over (`extensions/transfer.rs`).
+//! The wait is short, because the other members may be down or stopping too. If the transfer fails
+//! or the member is killed, the only cost is an election.
 
 use crate::api::Unavailable;
 use crate::planted::Bug;
 use crate::types::Ticks;
 
-/// How long another member may take to lead.
+/// The timeout for the leadership transfer.
 const TIMEOUT: Ticks = Ticks::from_millis(2000);
 
-/// How long it waits for the answers to its last calls: without a quorum there are none.
+/// The timeout for pending requests, which never complete without a quorum.
 const PATIENCE: Ticks = Ticks::from_millis(500);
-/// How long a call may take from its arrival until it counts as waiting.
+/// The time that a received request may take to be registered as pending.
 const ARRIVAL: Ticks = Ticks::from_millis(50);
 
-/// Everything that can happen.
+/// An input to `Resign`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ResignInput {
-    /// It is to stop, and leads or does not.
+    /// Shutdown was requested.
     Told {
-        /// Whether it leads.
+        /// Whether the member is the leader.
         leads: bool,
     },
     /// Time has passed.
     Tick(Ticks),
-    /// The request was answered.
+    /// The result of the resign request.
     Answered(Result<(), Unavailable>),
 }
 
-/// What is to be done.
+/// The next action for the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ResignStep {
-    /// Ask to resign, and hand the answer in.
+    /// Submit a resign request, and pass in the result.
     Ask,
-    /// Nothing, until there is an answer or so much time has passed.
+    /// Wait for the result, for at most this long.
     Wait(Ticks),
     /// Stop.
     Stop(Resigned),
@@ -51,9 +44,9 @@ pub enum ResignStep {
 /// How a member's leadership ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Resigned {
-    /// It had none.
+    /// The member was not the leader.
     Followed,
-    /// Another member leads, or there is none.
+    /// Another member leads, or this is the only member.
     HandedOver,
     /// No other member could take over.
     Refused(Unavailable),
@@ -61,14 +54,14 @@ pub enum Resigned {
     Late,
 }
 
-/// The end of a member's leadership before it stops.
+/// The state machine that transfers leadership before shutdown.
 #[derive(Debug)]
 pub struct Resign {
     left: Ticks,
 }
 
 impl Resign {
-    /// For a member that is about to stop.
+    /// Creates the state machine for a member that is about to stop.
     #[must_use]
     pub const fn new(_: Option<Bug>) -> Self {
         Self { left: TIMEOUT }
@@ -92,21 +85,20 @@ impl Resign {
     }
 }
 
-/// The calls that are under way when a member stops. It takes no new ones from then on, so these soon
-/// have their answers.
+/// Decides how long a stopping member waits for its pending requests.
 #[derive(Debug)]
 pub struct LastCalls {
     left: Ticks,
 }
 
 impl LastCalls {
-    /// The member takes no new calls from now on.
+    /// Starts draining. The member must no longer accept requests.
     #[must_use]
     pub const fn new() -> Self {
         Self { left: PATIENCE }
     }
 
-    /// So much time has passed, and so many calls wait. Returns whether the member waits for them, too.
+    /// Advances time, and returns whether to keep waiting, given the number of `waiting` requests.
     pub fn wait(&mut self, passed: Ticks, waiting: usize) -> bool {
         self.left = Ticks(self.left.0.saturating_sub(passed.0));
         let may_arrive = self.left.0 + ARRIVAL.0 > PATIENCE.0;

@@ -1,17 +1,12 @@
-//! How the leader has the version of the cluster follow the releases that its members run (CL-15).
+//! Keeps the cluster version in line with the releases that the members run (CL-15).
 //!
-//! ```text
-//!   each member, to all others: "I run 3.6"          drivers hand it in: Input::Runs
-//!                      |
-//!   the leader, once a second: does that change the version? --yes--> an entry that tells it
-//! ```
-//! The entry holds what the leader has seen, and the store decides (`version.rs`). There is one only if
-//! every member has told its release, and is heard: a member that is down may come back with an earlier
-//! one. The first releases of Quorate do not tell it, and end at such an entry: so there is none while
-//! one of them takes part.
+//! Each member reports its release to its peers (`Input::Runs`). Once per second, the leader checks
+//! whether the reports change the cluster version. If so, it proposes an entry with what it
+//! observed, and the store decides (`version.rs`).
 //!
-//! Not here: how members tell each other (`node/server/src/peer/`), downgrades that clients ask for
-//! (`router/reading.rs`).
+//! Every member must have reported and be responsive, because one that is down may return with an
+//! older release. Quorate's first releases do not report, and would exit on such an entry, so none
+//! is proposed while one of them is a member.
 
 use alloc::collections::BTreeSet;
 
@@ -21,15 +16,14 @@ use crate::store::Fact;
 use crate::types::{LogId, NodeId, Ticks};
 use crate::version::{ClusterVersion, Release, Releases, Running};
 
-/// Between two looks.
 const INTERVAL: Ticks = Ticks::from_millis(1000);
 
-/// What a member knows of versions.
+/// The cluster version, and the releases that the members reported.
 #[derive(Clone, Debug)]
 pub struct Versions {
     cluster: ClusterVersion,
     told: Releases,
-    /// The last entry about releases that this member has written as the leader.
+    /// The last version entry that this member proposed as leader.
     asked: LogId,
     next_look: Ticks,
 }
@@ -42,12 +36,12 @@ impl Default for Versions {
 }
 
 impl Versions {
-    /// A member has told which release it runs.
+    /// Records the release that `member` reported.
     pub fn note(&mut self, member: NodeId, release: Option<Release>) {
         self.told.note(member, release);
     }
 
-    /// The store has applied something.
+    /// Mirrors applied changes of the cluster version.
     pub fn learn(&mut self, facts: &[Fact]) {
         for fact in facts {
             match fact {
@@ -65,7 +59,7 @@ impl Versions {
 }
 
 impl Member {
-    /// Looks at the releases of all members, if it is time for that.
+    /// Periodically checks the members' releases, and proposes an update if needed.
     pub(super) fn look_at_releases(&mut self) {
         if self.now < self.versions.next_look {
             return;

@@ -51,13 +51,13 @@ impl Agreement {
         Self { own, peers: BTreeMap::new(), held, stalled: Ticks(0) }
     }
 
-    /// The status to send to peers (MG1).
+    /// Returns the durable status, which may be sent to peers.
     #[must_use]
     pub fn status(&self) -> &Status {
         &self.own
     }
 
-    /// The members to exchange statuses with. Their URLs are those in the most up-to-date log.
+    /// Returns the members to exchange statuses with, using the URLs in the most up-to-date log.
     #[must_use]
     pub fn peers(&self) -> BTreeMap<NodeId, &Member> {
         let mut logs: Vec<&Log> = self.all().map(|status| &status.log).collect();
@@ -73,8 +73,8 @@ impl Agreement {
         self.peers.contains_key(&peer.0)
     }
 
-    /// Takes note of the status of a peer that this member dialed (MG5). Statuses may be lost,
-    /// duplicated and reordered.
+    /// Records the status of a peer that this member dialed. Statuses may be lost, duplicated and
+    /// reordered.
     pub fn receive(&mut self, status: Status) {
         let peer = status.log.owner;
         let fits = self.peers.len() < MAX_PEERS || self.peers.contains_key(&peer);
@@ -114,7 +114,7 @@ impl Agreement {
             return persist(Status { stage: Stage::Decided.into(), choice, ..own.clone() });
         }
         if !own.has_offered() {
-            // Offering closes the way back, so it waits until a quorum has converted its logs.
+            // Offering is irreversible, so wait until a quorum has converted its logs.
             let offer = || persist(Status { stage: Stage::Offered.into(), ..own.clone() });
             return self.best_log_of_quorum(|_| true).map_or(Step::Wait, |_| offer());
         }
@@ -152,8 +152,8 @@ impl Agreement {
         self.peers.values().map(|(status, _)| status)
     }
 
-    /// The log to accept in the promised ballot. A proposer proposes by accepting, so even after a
-    /// crash a ballot has only one proposal.
+    /// Returns the log to accept in the promised ballot. A proposer proposes by accepting, so even
+    /// after a crash a ballot has only one proposal.
     fn proposal(&self) -> Option<&Log> {
         let ballot = self.own.promised;
         if ballot.proposer != self.own.log.owner {
@@ -184,7 +184,7 @@ impl Agreement {
         is_first || self.stalled.0 >= BALLOT_TIMEOUT.0 * (round.min(9) + 1)
     }
 
-    /// The most up-to-date log in a group, if the group is a quorum according to that log (MG4).
+    /// Returns the most up-to-date log in a group, if the group is a quorum according to that log.
     fn best_log_of_quorum(&self, is_in: impl Fn(&Status) -> bool) -> Option<&Log> {
         let group = self.group(is_in);
         let best = group.iter().map(|status| &status.log).max_by_key(|log| log.rank())?;

@@ -13,15 +13,15 @@
 //! [`Participant`] is one process, and its [`Agreement`] is the Paxos part.
 //!
 //! Invariants:
-//! - MG1. A member reports only a status that is durable, and offers only data that it can start from.
-//! - MG2. A member that has offered its log never runs etcd on it again.
-//! - MG3. A member accepts a log only while it durably holds that log's converted data.
-//! - MG4. A log is proposed only if it is the most up-to-date among a quorum of offers, by its own
+//! - A member reports only a durable status, and offers only data that it can start from.
+//! - A member that has offered its log never runs etcd on it again.
+//! - A member accepts a log only while it durably holds that log's converted data.
+//! - A log is proposed only if it is the most up-to-date among a quorum of offers, by its own
 //!   membership. It then has all committed entries, so its quorums include a majority of the last
 //!   committed configuration. That makes any two quorums intersect.
-//! - MG5. A status counts only as the response from its member's peer URL, and only for a process
+//! - A status is trusted only as the response from its member's peer URL, and only by a process
 //!   that a peer has dialed in turn. So a copy at another address neither votes nor joins.
-//! - MG6. A member never adopts a log that ends before an entry that it knows to be committed.
+//! - A member never adopts a log that ends before an entry that it knows to be committed.
 
 mod agreement;
 mod participant;

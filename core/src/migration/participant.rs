@@ -1,8 +1,8 @@
-//! One process in a migration: whether it converts its data, which statuses count, and whether it
-//! may give up its own log for the chosen one.
+//! One process in a migration. It decides whether to convert its data, which statuses to trust, and
+//! whether it may replace its own log with the chosen one.
 //!
 //! A copy of a data directory has the original's IDs and dials the original's peers, but no peer
-//! dials it. So the direction of a connection tells the two apart (MG5).
+//! dials it. So the direction of a connection distinguishes the two.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ pub enum Action {
     Install(Box<Status>),
     /// Exit: the conversion is blocked, and the peers are not taking over without this member.
     GiveUp,
-    /// Exit, and keep etcd's files: they have committed entries that this chosen log lacks (MG6).
+    /// Exit, and keep etcd's files: they have committed entries that this chosen log lacks.
     Diverged(Log),
 }
 
@@ -98,19 +98,20 @@ impl Participant {
         }
     }
 
-    /// The status to send to peers; `None` until the data is converted or no longer needed.
+    /// Returns the status to send to peers, or `None` until the data is converted or no longer
+    /// needed.
     #[must_use]
     pub fn status(&self) -> Option<&Status> {
         (self.phase == Phase::Reporting).then(|| self.agreement.status())
     }
 
-    /// The peers, and what is known of them.
+    /// Returns the state of the agreement.
     #[must_use]
     pub fn agreement(&self) -> &Agreement {
         &self.agreement
     }
 
-    /// The members to dial. If one is listed twice, the first has the URLs to try first.
+    /// Returns the members to dial. If one is listed twice, try the first entry's URLs first.
     pub fn contacts(&self) -> impl Iterator<Item = &Member> {
         self.agreement.peers().into_values().chain(self.introduced.values())
     }
@@ -139,13 +140,13 @@ impl Participant {
         self.is_dialed
     }
 
-    /// A running member has sent a handshake that is addressed to this member.
+    /// Records that a running member sent a handshake addressed to this member.
     pub fn on_handshake(&mut self) {
         self.is_dialed = true;
     }
 
-    /// A process has sent its status in a request. It may be a copy, so the status does not count.
-    /// Returns whether to dial the peers now, because the status is new.
+    /// Handles a status received in a request. The sender may be a copy, so the status is not
+    /// trusted. Returns whether it is new, in which case the peers should be dialed now.
     pub fn on_request(&mut self, theirs: &Status) -> bool {
         if theirs.cluster != self.agreement.status().cluster {
             return false;
@@ -157,7 +158,7 @@ impl Participant {
             && self.requests.insert(peer, theirs.clone()).as_ref() != Some(theirs)
     }
 
-    /// This member has dialed the peer URLs of `peer`, and received this status or none.
+    /// Handles the result of dialing `peer`: its status, if it returned one.
     pub fn on_response(&mut self, peer: NodeId, theirs: Option<Status>) {
         self.contacted.insert(peer);
         if let Some(theirs) =

@@ -1,4 +1,5 @@
-//! What a migrating member persists and tells its peers. The field tags are a stored format.
+//! The status that a migrating member persists and reports to its peers. The field tags are a
+//! stored format.
 
 use alloc::vec::Vec;
 
@@ -16,7 +17,7 @@ use crate::wal::Identity;
 pub enum Stage {
     /// Its log is converted, and etcd cannot start on its directory. The fence can still be lifted.
     Fenced = 0,
-    /// It has offered its log to the agreement (MG2).
+    /// It has offered its log to the agreement, and must never run etcd on it again.
     Offered = 1,
     /// It knows the chosen log.
     Decided = 2,
@@ -93,7 +94,8 @@ pub struct Status {
 }
 
 impl Log {
-    /// The position of the converted data: one entry after the log, which sets the membership.
+    /// Returns the position of the converted data: one entry after the log, which sets the
+    /// membership.
     #[must_use]
     pub fn base(&self) -> LogId {
         LogId { index: Index(self.index.saturating_add(1)), term: Term(self.term) }

@@ -1,21 +1,21 @@
-//! Answers to serializable ranges that are given again.
+//! A response cache for serializable range requests.
 //!
 //! ```text
-//!   revision 10      range a..c kept      range x kept, as of revision 4
-//!   put x -> 11      stays: the put is known, and is elsewhere
-//!   seen: 14         a..c goes: 12 and 13 may have changed it      x stays: the past is over
+//!   revision 10    range a..c is cached                  range x at revision 4 is cached
+//!   put x -> 11    stays: the put is outside the range
+//!   seen: 14       evicted: 12 and 13 may have changed it     stays: history is immutable
 //! ```
-//! A member's answers never go back, and neither do these: all that is kept about the present is as
-//! of the newest revision that any client was shown. **Departure**: etcd's proxy forgets only what was
-//! changed through itself, and may serve an old value for ever.
+//! As with a member, responses never go back in time. Responses to requests with an auth token are
+//! never cached.
+//!
+//! Difference from etcd: its proxy invalidates only on writes that pass through it, and can serve a
+//! stale value forever.
 //!
 //! Invariants:
-//! - C1. What is kept about the present is what a member would answer that has applied the log up to
-//!   exactly `newest`.
-//! - C2. Nothing is given again that was asked longer ago than the limit.
-//! - C3. No response is served whose request was sent before the last `invalidate`.
-//!
-//! Not here: who may see what. Answers to users with a token are never kept.
+//! - A cached read of the latest state equals a member's response at exactly `newest`, the highest
+//!   revision that any client has seen.
+//! - No response is served whose request was sent longer ago than the age limit.
+//! - No response is served whose request was sent before the last `invalidate`.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -26,16 +26,16 @@ use crate::api::KeyRange;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use crate::types::Ticks;
 
-/// How much is kept.
+/// The limits of the cache.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// For how long.
+    /// The maximum age of a response.
     pub age: Ticks,
-    /// Answers.
+    /// The maximum number of responses.
     pub answers: usize,
-    /// Bytes of one answer.
+    /// The maximum size of one response, in bytes.
     pub answer: usize,
-    /// Bytes of all answers.
+    /// The maximum total size, in bytes.
     pub bytes: usize,
 }
 
@@ -45,19 +45,19 @@ impl Default for Limits {
     }
 }
 
-/// The answers that are kept.
+/// A cache of range responses.
 #[derive(Debug, Default)]
 pub struct Cache {
     limits: Limits,
-    /// The last header that a member has sent. Its revision is the newest one that was seen.
+    /// The header with the highest revision seen.
     header: ResponseHeader,
     /// The newest compact revision that was seen.
     compacted: i64,
     /// When the cache was last invalidated.
     invalidated: Option<Ticks>,
-    /// By the encoded request.
+    /// Keyed by the encoded request.
     answers: BTreeMap<Vec<u8>, Answer>,
-    /// The requests in the order in which they were answered.
+    /// The cache keys in insertion order.
     order: BTreeMap<u64, Vec<u8>>,
     last: u64,
     bytes: usize,
@@ -73,40 +73,40 @@ struct Answer {
 }
 
 impl Cache {
-    /// An empty one with other limits.
+    /// Creates an empty cache.
     #[must_use]
     pub fn new(limits: Limits) -> Self {
         Self { limits, ..Self::default() }
     }
 
-    /// The encoded response to a serializable request, if it is known.
+    /// Returns the encoded response to a serializable request, if it is cached.
     pub fn answer(&mut self, request: &RangeRequest, now: Ticks) -> Option<Vec<u8>> {
         self.expire(now);
         if request.revision > 0 && request.revision < self.compacted {
-            return None; // The member says it in its own words.
+            return None; // Let the member return the error.
         }
         let answer = self.answers.get(&name(request))?;
         if now.0.saturating_sub(answer.asked.0) >= self.limits.age.0 {
-            return None; // C2: answers need not have come in the order of the questions.
+            return None; // `expire` can miss it, because responses arrive out of order.
         }
         let header = RangeResponse { header: Some(self.header), ..RangeResponse::default() };
         let mut whole = Vec::with_capacity(header.encoded_len() + answer.body.len());
         header.encode_raw(&mut whole);
-        // Fields of a message may come in pieces.
+        // Concatenating protobuf messages merges their fields.
         whole.extend_from_slice(&answer.body);
         Some(whole)
     }
 
-    /// A member has answered a request that was sent at `asked`.
+    /// Caches a member's response to a request that was sent at `asked`.
     pub fn keep(&mut self, request: &RangeRequest, response: &RangeResponse, asked: Ticks) {
         let Some(header) = response.header else { return };
         self.seen(header);
         if self.invalidated.is_some_and(|invalidated| asked <= invalidated) {
-            return; // C3
+            return;
         }
         let is_present = request.revision <= 0;
         if is_present && header.revision < self.header.revision {
-            return; // C1: it is of an older state.
+            return; // A client has already seen a newer revision.
         }
         let body = RangeResponse { header: None, ..response.clone() }.encode_to_vec();
         let name = name(request);
@@ -124,7 +124,8 @@ impl Cache {
         }
     }
 
-    /// A client was shown something with this header.
+    /// Records a header that a client received. A new revision evicts all reads of the latest
+    /// state.
     pub fn seen(&mut self, header: ResponseHeader) {
         if header.revision > self.header.revision {
             self.forget(|answer| answer.request.revision <= 0);
@@ -132,8 +133,8 @@ impl Cache {
         }
     }
 
-    /// A write through this proxy has changed keys in these ranges, and nothing else, and the
-    /// revision in the header is its own.
+    /// Records a write through this proxy that created the header's revision and changed only
+    /// `touched`.
     pub fn wrote(&mut self, header: ResponseHeader, touched: &[KeyRange<'_>]) {
         if header.revision != self.header.revision + 1 {
             return self.seen(header);
@@ -145,7 +146,7 @@ impl Cache {
         self.header = header;
     }
 
-    /// What was before this revision is compacted.
+    /// Records a compaction, and evicts reads below `revision`.
     pub fn compacted(&mut self, revision: i64) {
         self.compacted = self.compacted.max(revision);
         let compacted = self.compacted;
@@ -159,19 +160,19 @@ impl Cache {
         self.forget(|_| true);
     }
 
-    /// How many answers are kept.
+    /// Returns the number of cached responses.
     #[must_use]
     pub fn len(&self) -> usize {
         self.answers.len()
     }
 
-    /// Whether none is.
+    /// Whether the cache is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.answers.is_empty()
     }
 
-    /// The newest revision that a client was shown.
+    /// Returns the highest revision that a client has seen.
     #[must_use]
     pub fn newest(&self) -> i64 {
         self.header.revision
@@ -188,7 +189,7 @@ impl Cache {
 
     fn remove_oldest(&mut self) {
         let oldest = self.order.first_key_value().map(|(_, name)| name.clone());
-        self.remove(&oldest.expect("something is kept"));
+        self.remove(&oldest.expect("the cache is not empty"));
     }
 
     fn forget(&mut self, is_over: impl Fn(&Answer) -> bool) {
@@ -202,17 +203,17 @@ impl Cache {
             self.order.remove(&answer.number);
             self.bytes -= answer.body.len() + name.len();
         }
-        assert_eq!(self.answers.len(), self.order.len(), "each answer has its place in the order");
+        assert_eq!(self.answers.len(), self.order.len(), "`order` lists every entry");
     }
 }
 
-/// A request is known by its bytes. The same range is the same answer, whether it was serializable or
-/// not.
+/// Returns the encoded request, normalized so that linearizable and serializable reads share an
+/// entry.
 fn name(request: &RangeRequest) -> Vec<u8> {
     RangeRequest { serializable: true, ..request.clone() }.encode_to_vec()
 }
 
-/// The request in memory of its own, so that the buffer that it came in can go.
+/// Copies the request, so that it does not pin its receive buffer.
 fn copied(request: &RangeRequest) -> RangeRequest {
     let copy = |bytes: &[u8]| bytes::Bytes::copy_from_slice(bytes);
     RangeRequest { key: copy(&request.key), range_end: copy(&request.range_end), ..*request }

@@ -1,24 +1,22 @@
-//! Which endpoint is next, and when one that has failed is tried again.
+//! Endpoint selection, and retries of failed endpoints.
 //!
 //! ```text
-//!             failed                    pause over: due
-//!   working ---------> out of service ------------------> tried in the background
-//!      ^                    |                                  |
-//!      |   worked           | nobody else works: tried at once |
-//!      +--------------------+----------------------------------+
+//!             failure              retry delay elapsed
+//!   healthy ----------> failed ------------------------> probed in the background
+//!      ^                  |                                     |
+//!      |   success        | none is healthy: tried immediately  |
+//!      +------------------+-------------------------------------+
 //! ```
-//! A TCP gateway spreads its connections ([`Endpoints::next`]). A gRPC proxy stays with one member as
-//! long as that works ([`Endpoints::stay`]), so that its clients never read an older state than
-//! before.
+//! The TCP gateway balances its connections ([`Endpoints::next`]). The gRPC proxy sticks to one
+//! member while it is healthy ([`Endpoints::stay`]), so that its clients' reads do not go back in
+//! time.
 //!
-//! **Departure**: if no endpoint works, etcd's gateway refuses everybody until the next round of
-//! tries, which may be a minute later. Here each client's connection tries them once more.
+//! Difference from etcd: if no endpoint is healthy, etcd's gateway rejects all clients until its
+//! next retry, up to a minute later. Here, each new connection tries them again.
 //!
 //! Invariants:
-//! - E1. An endpoint that is out of service is chosen only if none works.
-//! - E2. Among those that work, only the ones of the best priority are chosen.
-//!
-//! Not here: how it is found out whether an endpoint works.
+//! - A failed endpoint is chosen only if none is healthy.
+//! - Among healthy endpoints, only those with the best priority are chosen.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -26,50 +24,49 @@ use alloc::vec::Vec;
 use crate::random::Random;
 use crate::types::Ticks;
 
-/// An endpoint. Priority and weight are those of a DNS record of type SRV.
+/// An endpoint, with a priority and weight as in a DNS SRV record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Endpoint {
-    /// Where it is.
+    /// The network address.
     pub address: Arc<str>,
-    /// The lowest number is the best.
+    /// Lower values are preferred.
     pub priority: u16,
-    /// Its share among those of the same priority. If none has a weight, they take turns.
+    /// The relative weight within a priority. If all are zero, selection is round-robin.
     pub weight: u16,
 }
 
-/// What went wrong with a call.
+/// How an upstream request failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trouble {
-    /// It never reached the member, or the member says that it has not looked at it.
+    /// The request never reached the member, or the member reports that it did not process it.
     Unsent,
-    /// The connection broke before the answer: the call may have been carried out.
+    /// The connection broke before the response. The request may have been executed.
     Broken,
-    /// The member answers that it cannot serve now.
+    /// The member responded that it is unavailable.
     Unserved,
 }
 
-/// All endpoints, and how each of them is.
+/// A list of endpoints and their health.
 #[derive(Clone, Debug)]
 pub struct Endpoints {
     all: Vec<Place>,
-    /// Time until a failed one is tried again.
     pause: Ticks,
     random: Random,
-    /// Where the next turn begins.
+    /// The round-robin position.
     turn: usize,
-    /// The one that calls stay with.
+    /// The sticky endpoint.
     current: Option<Arc<str>>,
 }
 
 #[derive(Clone, Debug)]
 struct Place {
     endpoint: Endpoint,
-    /// When it failed last; none if it works, as far as is known.
+    /// The time of the last failure, or `None` if the endpoint is presumed healthy.
     failed: Option<Ticks>,
 }
 
 impl Trouble {
-    /// Whether the call can be made again. `is_harmless`: it changes nothing.
+    /// Whether the request can be retried safely.
     #[must_use]
     pub const fn allows_repeat(self, is_harmless: bool) -> bool {
         matches!(self, Self::Unsent) || is_harmless
@@ -77,7 +74,7 @@ impl Trouble {
 }
 
 impl Endpoint {
-    /// One like all others.
+    /// Creates an endpoint with zero priority and weight.
     #[must_use]
     pub fn new(address: &str) -> Self {
         Self { address: Arc::from(address), priority: 0, weight: 0 }
@@ -85,7 +82,7 @@ impl Endpoint {
 }
 
 impl Endpoints {
-    /// These endpoints, all of which are supposed to work.
+    /// Creates a list in which all endpoints are presumed healthy.
     #[must_use]
     pub fn new(all: Vec<Endpoint>, pause: Ticks, seed: u64) -> Self {
         let all: Vec<Place> =
@@ -96,7 +93,7 @@ impl Endpoints {
         Self { all, pause, random, turn, current: None }
     }
 
-    /// Takes another list over. Who is in both stays as it was.
+    /// Replaces the list. Endpoints that remain keep their health.
     pub fn replace(&mut self, endpoints: Vec<Endpoint>) {
         let failed = |address: &Arc<str>| {
             let known = self.all.iter().find(|place| place.endpoint.address == *address);
@@ -109,29 +106,30 @@ impl Endpoints {
         self.all = places.collect();
     }
 
-    /// Their number.
+    /// Returns the number of endpoints.
     #[must_use]
     pub fn len(&self) -> usize {
         self.all.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no endpoints.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    /// All of them.
+    /// Iterates over all endpoints.
     pub fn iter(&self) -> impl Iterator<Item = &Endpoint> {
         self.all.iter().map(|place| &place.endpoint)
     }
 
-    /// The endpoint for a new connection that has `tried` these already; none if that were all.
+    /// Picks the endpoint for a new connection, or returns `None` if all have been `tried`.
     pub fn next(&mut self, tried: &[Arc<str>]) -> Option<Arc<str>> {
         let open = |place: &&Place| !tried.contains(&place.endpoint.address);
         let best = self.all.iter().filter(open).filter(|place| place.failed.is_none());
         let Some(best) = best.map(|place| place.endpoint.priority).min() else {
-            // E1: the one whose failure is the longest ago is the likeliest to be back.
+            // None is healthy. The one that failed longest ago is the most likely to have
+            // recovered.
             let oldest = self.all.iter().filter(open).min_by_key(|place| place.failed);
             return oldest.map(|place| Arc::clone(&place.endpoint.address));
         };
@@ -143,8 +141,8 @@ impl Endpoints {
         Some(Arc::clone(&self.all[chosen].endpoint.address))
     }
 
-    /// The endpoint for a call that has `tried` these already: the same as for the last call, if it
-    /// works.
+    /// Picks the endpoint for a request, preferring the previous one if it is healthy and not yet
+    /// `tried`.
     pub fn stay(&mut self, tried: &[Arc<str>]) -> Option<Arc<str>> {
         if let Some(current) = &self.current
             && !tried.contains(current)
@@ -157,18 +155,18 @@ impl Endpoints {
         Some(next)
     }
 
-    /// An endpoint has failed. Returns whether that is news.
+    /// Marks an endpoint as failed. Returns whether it was healthy before.
     pub fn failed(&mut self, address: &str, now: Ticks) -> bool {
         let Some(place) = self.place(address) else { return false };
         place.failed.replace(now).is_none()
     }
 
-    /// An endpoint works. Returns whether that is news.
+    /// Marks an endpoint as healthy. Returns whether it had failed.
     pub fn worked(&mut self, address: &str) -> bool {
         self.place(address).is_some_and(|place| place.failed.take().is_some())
     }
 
-    /// The failed endpoints whose pause is over. The next one begins for them.
+    /// Returns the failed endpoints that are due for a probe, and restarts their delays.
     pub fn due(&mut self, now: Ticks) -> Vec<Arc<str>> {
         let pause = self.pause;
         let is_due = |place: &&mut Place| {
@@ -185,16 +183,16 @@ impl Endpoints {
         self.all.iter_mut().find(|place| &*place.endpoint.address == address)
     }
 
-    /// One of these places, which are equally good: by weight, or in turn.
+    /// Picks one of `candidates` by weight, or round-robin if none has a weight.
     fn choose(&mut self, candidates: &[usize]) -> usize {
         let weight = |at: &usize| u64::from(self.all[*at].endpoint.weight);
         if candidates.iter().all(|at| weight(at) == 0) {
             let next = candidates.iter().find(|at| **at >= self.turn);
-            let chosen = *next.or(candidates.first()).expect("somebody was found");
+            let chosen = *next.or(candidates.first()).expect("there is a candidate");
             self.turn = chosen + 1;
             return chosen;
         }
-        // Those without a weight are to have a very small chance (RFC 2782).
+        // Endpoints with zero weight should have a very small chance (RFC 2782).
         let share = |at: &usize| 100 * weight(at) + 1;
         let mut drawn = self.random.below(candidates.iter().map(share).sum());
         for at in candidates {

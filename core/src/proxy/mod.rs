@@ -1,19 +1,17 @@
-//! What stands between clients and a cluster: the decisions of the gateway and of the gRPC proxy.
+//! The logic of the gateway and the gRPC proxy. Their I/O is in `node/proxy/`.
 //!
 //! ```text
-//!   many clients          the proxy                                     one member at a time
-//!   get --serializable -> Cache       answered here, or asked            \
-//!   watch              -> Watches     joined: one watcher for many        |-- Endpoints
-//!   keep-alive         -> Renewals    joined: one request for many        |   which one
-//!   everything else    ---------------------------------------------->   /
+//!   many clients          the proxy                                 one member at a time
+//!   serializable get   -> Cache       serves hits, forwards misses  \
+//!   watch              -> Watches     coalesces watchers             |-- Endpoints
+//!   keep-alive         -> Renewals    coalesces renewals             |   picks the member
+//!   everything else    -------------------------------------------> /
 //! ```
-//! The rule for all of them: a client gets what a member could have told it at that moment. So
-//! nothing is answered from memory that a member would answer otherwise, but for its age.
+//! A client only gets a response that a member could have sent. A cached response may be stale, but
+//! is otherwise the same as a member's.
 //!
-//! [`Namespace`] moves the keys of all requests below a prefix, and [`Registration`] makes the proxy
-//! known to the others.
-//!
-//! Not here: sockets, TLS, gRPC (`node/proxy/`).
+//! [`Namespace`] prefixes the keys of all requests, and [`Registration`] advertises the proxy to
+//! other proxies.
 
 mod cache;
 mod endpoints;

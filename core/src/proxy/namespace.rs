@@ -1,15 +1,11 @@
-//! A prefix before the keys of all clients, who do not see it (`--namespace`).
+//! Transparently prefixes the keys of all clients (`--namespace`).
 //!
 //! ```text
 //!   client: get a..c      inside ->    member: get app/a..app/c
 //!   client: a = 1         <- outside   member: app/a = 1
 //! ```
-//! A range without an end ends where the prefix does.
-//!
-//! Invariants:
-//! - N1. No request reaches a key without the prefix.
-//!
-//! Not here: permissions, which are about the keys that members see.
+//! No request can reach a key outside the prefix: an open-ended range stops at its end. Permissions
+//! apply to the prefixed keys.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -30,28 +26,28 @@ use crate::api::v3electionpb::{
 };
 use crate::api::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
-/// The prefix; an empty one changes nothing.
+/// A key prefix. An empty one has no effect.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Namespace {
     prefix: Bytes,
 }
 
-/// A message that names keys.
+/// A message that contains keys.
 pub trait Keyed {
-    /// Changes the keys to those that members know, or back.
+    /// Adds the prefix to all keys, or strips it.
     fn rename(&mut self, names: &Names<'_>);
 }
 
-/// How keys are changed.
+/// The direction in which keys are translated.
 pub enum Names<'a> {
-    /// To those that members know.
+    /// Add the prefix, for a member.
     Inside(&'a Namespace),
-    /// To those that clients know.
+    /// Strip the prefix, for a client.
     Outside(&'a Namespace),
 }
 
 impl Namespace {
-    /// Keys begin with this at the members.
+    /// Creates a namespace with this prefix.
     #[must_use]
     pub fn new(prefix: &str) -> Self {
         Self { prefix: Bytes::from(prefix.to_string()) }
@@ -63,7 +59,7 @@ impl Namespace {
         self.prefix.is_empty()
     }
 
-    /// The same message for a member.
+    /// Adds the prefix to the keys of a message for a member.
     #[must_use]
     pub fn inside<M: Keyed>(&self, mut message: M) -> M {
         if !self.is_empty() {
@@ -72,7 +68,7 @@ impl Namespace {
         message
     }
 
-    /// The same message for a client.
+    /// Strips the prefix from the keys of a message for a client.
     #[must_use]
     pub fn outside<M: Keyed>(&self, mut message: M) -> M {
         if !self.is_empty() {
@@ -81,7 +77,7 @@ impl Namespace {
         message
     }
 
-    /// The first key behind all that have the prefix; one zero byte if there is none.
+    /// Returns the range end that covers the prefix, or one zero byte if there is no upper bound.
     fn end(&self) -> Bytes {
         let kept = self.prefix.iter().rposition(|byte| *byte < 0xff);
         let Some(last) = kept else { return Bytes::from_static(&[0]) };
@@ -92,7 +88,7 @@ impl Namespace {
 }
 
 impl Names<'_> {
-    /// Changes a key. An empty one stays: members refuse it.
+    /// Translates a key. An empty key stays empty, so that the member rejects it.
     pub fn key(&self, key: &mut Bytes) {
         match self {
             Self::Inside(_) if key.is_empty() => {}
@@ -104,7 +100,7 @@ impl Names<'_> {
         }
     }
 
-    /// Changes the name of a lock or an election, which may be empty.
+    /// Translates the name of a lock or election, which may be empty.
     fn name(&self, name: &mut Bytes) {
         match self {
             Self::Inside(space) if name.is_empty() => name.clone_from(&space.prefix),
@@ -112,7 +108,7 @@ impl Names<'_> {
         }
     }
 
-    /// Changes the end of a range.
+    /// Translates a range end.
     fn end(&self, end: &mut Bytes) {
         match self {
             Self::Inside(_) if end.is_empty() => {}
@@ -213,7 +209,7 @@ impl Keyed for TxnResponse {
 impl Keyed for WatchCreateRequest {
     fn rename(&mut self, names: &Names<'_>) {
         if self.key.is_empty() {
-            // Here it stands for the smallest key.
+            // In a watch, the empty key means the smallest key.
             self.key = Bytes::from_static(&[0]);
         }
         names.key(&mut self.key);
@@ -240,7 +236,7 @@ impl Keyed for LeaseTimeToLiveResponse {
     }
 }
 
-/// Requests with the name of a lock or an election.
+/// Implements `Keyed` for requests that name a lock or election.
 macro_rules! named {
     ($($message:ident)*) => {
         $(impl Keyed for $message {
@@ -253,7 +249,7 @@ macro_rules! named {
 
 named! { LockRequest CampaignRequest LeaderRequest }
 
-/// Messages whose keys stand in these fields.
+/// Implements `Keyed` for messages whose keys are in the listed fields.
 macro_rules! keyed {
     ($($message:ident { $($field:ident),* })*) => {
         $(impl Keyed for $message {
@@ -280,7 +276,6 @@ keyed! {
     ResignResponse {}
 }
 
-/// A key alone.
 impl Keyed for Bytes {
     fn rename(&mut self, names: &Names<'_>) {
         names.key(self);

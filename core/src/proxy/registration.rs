@@ -1,16 +1,14 @@
-//! How a proxy makes itself known: a key under a lease, for as long as it lives.
+//! Advertises a running proxy, as a key attached to a lease.
 //!
 //! ```text
-//!   Grant --lease--> Put --written--> Renew every third of its TTL --+
-//!     ^               |                  ^                           |
-//!     |               | failed           +---------------------------+
-//!     +---- pause ----+--------------------- lease gone, or nobody answers for as long as it lives
+//!   Grant --lease--> Put --written--> Renew every third of the TTL
+//!     ^               |                  |
+//!     +---------------+------------------+  the lease is gone, or failures outlast its TTL
 //! ```
-//! Not here: the key and its value.
 
 use crate::types::{LeaseId, Ticks};
 
-/// What is to be done next.
+/// The next request for the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step {
     /// Get a lease.
@@ -24,41 +22,39 @@ pub enum Step {
 /// The state of a registration.
 #[derive(Clone, Copy, Debug)]
 pub struct Registration {
-    /// The TTL of the lease.
     life: Ticks,
     next: Step,
-    /// When that is to be done.
+    /// When `next` is due.
     at: Ticks,
-    /// When the lease ends if nobody renews it.
+    /// When the lease expires unless it is renewed.
     ends: Ticks,
 }
 
-/// The pause after something has failed.
 const PAUSE: Ticks = Ticks::from_millis(1000);
 
 impl Registration {
-    /// One that begins at once, with a lease of so many ticks.
+    /// Creates a registration that starts immediately, with the given lease TTL.
     #[must_use]
     pub const fn new(life: Ticks, now: Ticks) -> Self {
         Self { life, next: Step::Grant, at: now, ends: now }
     }
 
-    /// What is to be done, and when.
+    /// Returns the next step, and when it is due.
     #[must_use]
     pub const fn next(&self) -> (Step, Ticks) {
         (self.next, self.at)
     }
 
-    /// There is a lease; `asked` is when it was asked for.
+    /// Records the success of a grant that was sent at `asked`.
     pub fn granted(&mut self, lease: LeaseId, asked: Ticks) {
         self.ends = Ticks(asked.0 + self.life.0);
         (self.next, self.at) = (Step::Put(lease), asked);
     }
 
-    /// The key is written, or the lease has been renewed since `asked`.
+    /// Records the success of a put or renewal that was sent at `asked`.
     pub fn worked(&mut self, asked: Ticks) {
         let (Step::Put(lease) | Step::Renew(lease)) = self.next else {
-            panic!("nothing works without a lease");
+            panic!("no lease has been granted");
         };
         if matches!(self.next, Step::Renew(_)) {
             self.ends = Ticks(asked.0 + self.life.0);
@@ -66,12 +62,12 @@ impl Registration {
         (self.next, self.at) = (Step::Renew(lease), Ticks(asked.0 + self.life.0 / 3));
     }
 
-    /// The lease does not exist any more.
+    /// Starts over because the lease no longer exists.
     pub fn lost(&mut self, now: Ticks) {
         (self.next, self.at) = (Step::Grant, now);
     }
 
-    /// The last step has failed. It is tried again while the lease may still live.
+    /// Records that the last step failed. It is retried while the lease may still exist.
     pub fn failed(&mut self, now: Ticks) {
         if now >= self.ends {
             self.next = Step::Grant;

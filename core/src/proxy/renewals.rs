@@ -1,18 +1,13 @@
-//! Keep-alives of many clients, joined: one request to the member for all who ask about a lease.
+//! Coalesces the keep-alives of many clients into one upstream request per lease.
 //!
 //! ```text
-//!   client a: lease 7 --> asked ------> member ------> answer for a
-//!   client b: lease 7 --> later --+                      |
-//!   client c: lease 7 --> later --+--> asked <-----------+   then for b and c together
+//!   client a: lease 7 --> in flight ---> member ------> response for a
+//!   client b: lease 7 --> queued --+                      |
+//!   client c: lease 7 --> queued --+--> in flight <-------+   one request for b and c
 //! ```
-//! Whoever asks while a request is under way is answered by the next one: the answer to the first
-//! does not show that the lease was renewed after the second had come.
-//!
-//! Invariants:
-//! - R1. A client is answered by a request that was sent after its own had come.
-//! - R2. At most one request for a lease is under way.
-//!
-//! Not here: the order of answers on a client's stream (`router/keep_alive.rs`).
+//! At most one request per lease is in flight. A keep-alive that arrives meanwhile waits for the
+//! next one, because the first response does not prove that the lease was renewed after its
+//! arrival.
 
 use alloc::collections::BTreeMap;
 use alloc::vec;
@@ -20,7 +15,7 @@ use alloc::vec::Vec;
 
 use crate::types::LeaseId;
 
-/// The renewals that are under way for clients of this kind.
+/// The pending renewals, by lease.
 #[derive(Debug)]
 pub struct Renewals<Client> {
     rounds: BTreeMap<LeaseId, Round<Client>>,
@@ -28,18 +23,18 @@ pub struct Renewals<Client> {
 
 #[derive(Debug)]
 struct Round<Client> {
-    /// Who gets the answer to the request that is under way.
+    /// The clients served by the request in flight.
     asked: Vec<Client>,
-    /// Who came since it was sent.
+    /// The clients that arrived after it was sent.
     later: Vec<Client>,
 }
 
-/// What follows from an answer.
+/// The result of handling an upstream response.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Renewed<Client> {
-    /// Who gets it.
+    /// The clients that receive the response.
     pub clients: Vec<Client>,
-    /// Whether the lease is to be renewed once more, for others.
+    /// Whether to send another request, for the queued clients.
     pub again: bool,
 }
 
@@ -50,7 +45,7 @@ impl<Client> Default for Renewals<Client> {
 }
 
 impl<Client> Renewals<Client> {
-    /// A client wants a lease renewed. Returns whether a request is to be sent now.
+    /// Queues a client's keep-alive. Returns whether to send a request now.
     pub fn ask(&mut self, lease: LeaseId, client: Client) -> bool {
         if let Some(round) = self.rounds.get_mut(&lease) {
             round.later.push(client);
@@ -60,8 +55,7 @@ impl<Client> Renewals<Client> {
         true
     }
 
-    /// The member has answered the request for a lease. An answer that nobody waits for has no
-    /// clients.
+    /// Handles the member's response for `lease`. An unexpected response has no clients.
     pub fn answered(&mut self, lease: LeaseId) -> Renewed<Client> {
         let Some(round) = self.rounds.get_mut(&lease) else {
             return Renewed { clients: Vec::new(), again: false };
@@ -75,8 +69,8 @@ impl<Client> Renewals<Client> {
         Renewed { clients, again }
     }
 
-    /// The connection is a new one. Returns the leases to ask about again: everybody who waits is
-    /// answered by these requests.
+    /// Handles a reconnection. Returns the leases to renew again; these requests serve all waiting
+    /// clients.
     pub fn restart(&mut self) -> Vec<LeaseId> {
         for round in self.rounds.values_mut() {
             round.asked.append(&mut round.later);
@@ -84,13 +78,13 @@ impl<Client> Renewals<Client> {
         self.rounds.keys().copied().collect()
     }
 
-    /// Everybody who waits, when there is no hope for an answer.
+    /// Removes and returns all waiting clients, after a permanent failure.
     pub fn give_up(&mut self) -> Vec<Client> {
         let rounds = core::mem::take(&mut self.rounds).into_values();
         rounds.flat_map(|round| round.asked.into_iter().chain(round.later)).collect()
     }
 
-    /// Whether nobody waits.
+    /// Whether no client is waiting.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.rounds.is_empty()

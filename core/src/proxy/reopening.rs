@@ -1,32 +1,30 @@
-//! When a stream to a member that has ended is opened again, for the clients that share it.
+//! Decides when to reopen a shared upstream stream.
 //!
 //! ```text
-//!   lost --> at once --> 50 ms --> 100 ms --> .. --> 1 s --> 1 s --> ..      clients notice nothing
-//!              needs a leader, and members report none -----> given up
-//!   refused -----------------------------------------------> given up      clients are told why
+//!   lost --> immediately --> 50 ms --> 100 ms .. 1 s --> 1 s ..     transparent to clients
+//!              a leader is required, but there is none --> fail
+//!   rejected --------------------------------------------> fail     clients get the error
 //! ```
-//! Clients that need a leader want to be told when there is none: then they look for another cluster's
-//! end, or give up a role. An unreachable member says nothing about the leader, so, as in etcd, their
-//! streams wait for it.
-//!
-//! Not here: which member is next (`endpoints.rs`).
+//! Clients that require a leader must learn when there is none, so that they can fail over or give
+//! up a role. An unreachable member proves nothing about the leader, so, as in etcd, their streams
+//! wait for it.
 
 use crate::types::Ticks;
 
-/// How a stream has ended.
+/// The reason why an upstream stream closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StreamEnd {
-    /// The member has gone or cannot serve now. Another one may.
+    /// The member is down or unavailable. Another one may work.
     Lost,
-    /// The member does not serve these clients, and no other one will.
+    /// The member rejected these clients, as any other would.
     Refused,
 }
 
-/// The state of a stream that is opened again and again.
+/// The retry state of an upstream stream.
 #[derive(Clone, Copy, Debug)]
 pub struct Reopening {
     needs_leader: bool,
-    /// How often it has ended since it worked last.
+    /// The number of consecutive failures.
     failures: u32,
     /// How many of those failures count toward giving up.
     leaderless: u32,
@@ -34,26 +32,26 @@ pub struct Reopening {
     grace: Option<Ticks>,
 }
 
-/// The first pause, which doubles, and the longest one.
+/// The initial and maximum backoff.
 const PAUSES: (Ticks, Ticks) = (Ticks::from_millis(50), Ticks::from_millis(1000));
 
 /// How long members may report no leader after a disconnection: a restart needs an election.
 const ELECTION_GRACE: Ticks = Ticks::from_millis(3000);
 
 impl Reopening {
-    /// A stream for clients that need a leader or not.
+    /// Creates the state for a stream whose clients may require a leader.
     #[must_use]
     pub const fn new(needs_leader: bool) -> Self {
         Self { needs_leader, failures: 0, leaderless: 0, grace: None }
     }
 
-    /// A message has come over it.
+    /// Resets the backoff, after a message was received.
     pub const fn worked(&mut self) {
         *self = Self::new(self.needs_leader);
     }
 
-    /// It has ended, where there are so many members. Returns the pause until it is opened again; none
-    /// if its clients' streams are to end.
+    /// Handles a closed stream, given the number of `members`. Returns the delay before reopening
+    /// it, or `None` if the clients' streams must fail.
     pub fn ended(&mut self, end: StreamEnd, members: usize) -> Option<Ticks> {
         if end == StreamEnd::Refused || (self.needs_leader && self.leaderless as usize > members) {
             *self = Self::new(self.needs_leader);
@@ -67,7 +65,8 @@ impl Reopening {
         Some(pause)
     }
 
-    /// The member is unreachable, stopping or starting. Returns the pause until the next attempt.
+    /// Handles an unreachable, stopping or starting member. Returns the delay before the next
+    /// attempt.
     pub fn disconnected(&mut self) -> Ticks {
         self.grace.get_or_insert(ELECTION_GRACE);
         self.back_off()

@@ -1,6 +1,4 @@
-//! The keys that an answered transaction has changed.
-//!
-//! Not here: what follows from it (`cache.rs`).
+//! Determines the keys that a transaction changed, for cache invalidation.
 
 use alloc::vec::Vec;
 
@@ -9,8 +7,8 @@ use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::response_op::Response as Told;
 use crate::api::etcdserverpb::{TxnRequest, TxnResponse};
 
-/// The keys that a transaction has changed, as its response shows; if there are none, it has made no
-/// revision.
+/// Returns the ranges that a transaction changed, according to its response. If there are none, it
+/// created no revision.
 #[must_use]
 pub fn touched<'a>(request: &'a TxnRequest, response: &TxnResponse) -> Vec<KeyRange<'a>> {
     let mut ranges = Vec::new();

@@ -1,11 +1,10 @@
-//! Envelopes as bytes: where a peer's bytes become typed values or are refused.
+//! Encodes, decodes and validates peer messages.
 //!
-//! The rest of the crate relies on what is checked here: entries follow `prev` without a gap, terms
-//! do not go down inside a message or exceed the sender's, a part of a snapshot is what was sent.
-//! Decoding from a plain slice copies each command right-sized; decoding from `Bytes` would share,
-//! and so keep, the whole frame.
+//! The rest of the crate relies on these checks: entries follow `prev` without gaps, their terms
+//! neither decrease nor exceed the sender's, and snapshot chunks match their checksums.
 //!
-//! Not here: framing, and whether the sender is who it says (`node/server/src/peer/`).
+//! Decoding from a slice copies each command at its exact size. Decoding from `Bytes` would pin the
+//! whole frame.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -18,25 +17,25 @@ use crate::request::LARGEST_REQUEST_BYTES;
 use crate::snap::{Chunk, OutgoingId};
 use crate::types::{Index, LeaseId, LeaseLife, LogId, NodeId, Seconds, Term};
 
-/// Log positions and terms beyond this are refused: no cluster lives long enough to reach them.
+/// The maximum valid index or term. No cluster lives long enough to reach it.
 const MAX_COUNT: u64 = 1 << 62;
-/// The largest part of a snapshot, in bytes: an ordinary one and the largest row on top.
+/// The maximum size of a snapshot chunk: a regular chunk plus the largest row.
 pub const MAX_CHUNK_BYTES: usize = LARGEST_REQUEST_BYTES + (2 << 20);
 
-/// Why bytes are not an envelope.
+/// The reason why a peer message is invalid.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CodecError {
-    /// They are no protobuf message of the kind.
+    /// Protobuf decoding failed.
     Malformed(prost::DecodeError),
     /// The message has no content, or content that this version does not know.
     Empty,
-    /// Entries that do not follow each other.
+    /// Entries are not consecutive, or have inconsistent terms.
     Disordered(Index),
     /// An index or a term beyond `MAX_COUNT`.
     Absurd(u64),
-    /// A part of a snapshot that is empty or too large, in bytes.
+    /// A snapshot chunk is empty or too large. Holds its size.
     ChunkSize(usize),
-    /// A part of a snapshot that was changed on its way.
+    /// A snapshot chunk failed its checksum.
     Altered,
 }
 
@@ -53,7 +52,7 @@ impl Envelope {
         wire.encode_raw(out);
     }
 
-    /// Reads one envelope, which takes up all of `bytes`.
+    /// Decodes and validates one envelope that spans all of `bytes`.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         let wire = wire::Envelope::decode(bytes).map_err(CodecError::Malformed)?;
         let term = term(wire.term)?;
@@ -200,7 +199,8 @@ fn chunk_to_wire(outgoing: OutgoingId, chunk: &Chunk) -> wire::Snapshot {
     }
 }
 
-/// Refuses a snapshot without entries, or of a later term than its sender's.
+/// Validates a chunk. Its snapshot must cover at least one entry, and not have a later term than
+/// the sender.
 fn chunk_from_wire(part: wire::Snapshot, sender: Term) -> Result<Chunk, CodecError> {
     let wire::Snapshot { last_index, last_term, offset, bytes, sum, last, total, .. } = part;
     if bytes.is_empty() || bytes.len() > MAX_CHUNK_BYTES {

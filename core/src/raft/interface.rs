@@ -13,51 +13,51 @@ use crate::snap::Order;
 use crate::types::{HardState, Index, LeaseCounts, LogId, NodeId, Term, Ticks};
 use crate::wal::Write;
 
-/// The config of a node: its timing, its limits.
+/// A node's identity, timing and limits.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// This node.
     pub id: NodeId,
     /// Identifies this run of its process.
     pub boot: u64,
-    /// Between two heartbeats of a leader.
+    /// The heartbeat interval.
     pub heartbeat: Ticks,
-    /// Silence after which a follower may campaign; randomised up to twice as much.
+    /// The election timeout, randomized up to twice this value.
     pub election: Ticks,
-    /// Entries to gather before the log's head is discarded.
+    /// The number of entries to accumulate before the log is compacted.
     pub discard_batch: u64,
-    /// Applied entries that stay in the log for followers that are behind.
+    /// The number of applied entries retained for lagging followers.
     pub kept_tail: u64,
-    /// Bytes of commands under way to one peer, at most; a single append always goes.
+    /// The maximum bytes of commands in flight to one peer. A single append is always allowed.
     pub window: usize,
-    /// Bytes of the log that may stay for a peer that gets a snapshot or catches up behind one; a
-    /// larger snapshot allows as many bytes as it has.
+    /// The bytes of log retained for a peer that receives a snapshot or catches up after one. A
+    /// larger snapshot raises the limit to its own size.
     pub retention: usize,
-    /// Decides the randomised timeouts.
+    /// The seed for randomized timeouts.
     pub seed: u64,
     /// Ignored. Planted bugs are edits in `sim/bugs/`.
     pub planted: Option<Bug>,
 }
 
-/// How much is under way, or in memory, at a time.
+/// Limits on work in flight and on memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bounds {
-    /// Committed entries handed to the store and not applied yet.
+    /// The maximum number of entries passed to the store but not yet applied.
     pub applying: u64,
-    /// Bytes of committed commands that wait for the store, above which no more are taken.
+    /// The bytes of committed but unapplied commands above which no more are accepted.
     pub unapplied: u64,
-    /// Appends to one peer.
+    /// The maximum number of appends in flight to one peer.
     pub in_flight: usize,
-    /// Parts of a snapshot to one peer.
+    /// The maximum number of snapshot chunks in flight to one peer.
     pub chunks: usize,
-    /// Timeouts without an answer to a part, after which its snapshot is given up.
+    /// The number of chunk timeouts after which a snapshot is abandoned.
     pub repeats: u64,
-    /// Applied entries that every peer holds, and whose commands stay in memory.
+    /// The number of applied, fully replicated entries whose commands stay in memory.
     pub loaded: u64,
 }
 
 impl Bounds {
-    /// Those of a real member.
+    /// The production limits.
     pub const REAL: Self = Self {
         applying: Limits::DEFAULT.max_applying_entries,
         unapplied: Limits::DEFAULT.max_unapplied_bytes,
@@ -68,38 +68,38 @@ impl Bounds {
     };
 }
 
-/// What a restart read back.
+/// The state recovered from disk at startup.
 #[derive(Clone, Debug)]
 pub struct Start {
     /// The hard state.
     pub hard: HardState,
-    /// The entry before the first one kept.
+    /// The entry that precedes `entries`.
     pub base: LogId,
     /// The entries.
     pub entries: Vec<Entry>,
-    /// The last entry in the store.
+    /// The last entry that the store has applied.
     pub applied: LogId,
-    /// Who counted in quorums after that entry.
+    /// The membership as of `applied`.
     pub configuration: Configuration,
-    /// The last entry that was acknowledged, if the log was damaged and lacks some up to there.
+    /// The last acknowledged entry, if WAL corruption has lost entries up to it.
     pub promised: Option<LogId>,
-    /// The other nodes, if the store is lost: one of them gives its state.
+    /// If the store was lost, the peers from which to request a snapshot.
     pub lost_store: Option<Vec<NodeId>>,
 }
 
-/// What a node asks for, in order.
+/// An action for the driver, which executes outputs in order.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Output {
-    /// Make durable, then hand back the receipt.
+    /// Persist this write, then pass in its receipt.
     Persist(Write),
-    /// Send this. It may be lost, repeated or late.
+    /// Send this message. It may be lost, duplicated or delayed.
     Send(Envelope),
     /// Committed entries for the store, in order.
     Apply(Group),
-    /// Replace the store, and its durable copy, by this received snapshot. It comes before all
-    /// entries behind it.
+    /// Replace the store and its backend with this received snapshot, before applying any later
+    /// entry.
     Install(LogId),
-    /// An order about snapshots.
+    /// A task for the snapshotter.
     Snapshot(Order),
 }
 
@@ -126,23 +126,23 @@ pub struct View {
     pub role: RoleKind,
     /// The leader of the term, if known.
     pub leader: Option<NodeId>,
-    /// Whether it decides alone what is committed: it leads, is every quorum by itself, and has
-    /// committed an entry of its term. So nothing is committed behind `commit`.
+    /// Whether this leader is the only voter and has committed an entry of its term. No entry after
+    /// `commit` can then be committed elsewhere.
     pub alone: bool,
-    /// Whether it leads, and gives way because its log or its store does not keep up.
+    /// Whether this leader is giving up leadership because its WAL or store has stalled.
     pub is_stalled: bool,
     /// The commit index.
     pub commit: Index,
-    /// The last entry that the store has applied, as far as this node was told.
+    /// The last index that the store has reported as applied.
     pub applied: Index,
-    /// The entry before the first one kept.
+    /// The entry that precedes the first retained one.
     pub base: LogId,
-    /// Where the log ends.
+    /// The last log entry.
     pub last: LogId,
     /// The last entry on disk.
     pub durable: Index,
-    /// Requests of this member's clients that wait for an answer.
+    /// The number of pending requests of local clients.
     pub pending: usize,
-    /// Leases that this member renewed and ended as their leader.
+    /// The numbers of leases that this member renewed and expired as leader.
     pub leases: LeaseCounts,
 }

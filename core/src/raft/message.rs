@@ -1,7 +1,7 @@
-//! The messages between nodes: a variant per message, each with exactly its fields.
+//! Messages between members.
 //!
-//! The wire form is `core/proto/log.proto`, translated in `raft/codec.rs`. An envelope carries the
-//! term that its sender was in; a pre-vote request and its answer are the exceptions (thesis §9.6).
+//! `core/proto/log.proto` defines the wire format, and `raft/codec.rs` converts to it. An envelope
+//! carries its sender's current term, except for pre-vote requests and responses (thesis §9.6).
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -12,14 +12,14 @@ use crate::raft::Entry;
 use crate::snap::{Chunk, OutgoingId};
 use crate::types::{Index, LeaseId, LeaseLife, LogId, NodeId, Term};
 
-/// A message on its way.
+/// A message with its sender, receiver and term.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Envelope {
     /// Sender.
     pub from: NodeId,
     /// Receiver.
     pub to: NodeId,
-    /// The sender's term; of a pre-vote request, the term that the sender would enter.
+    /// The sender's term. In a pre-vote request, the term that the sender would enter.
     pub term: Term,
     /// Its content.
     pub message: Message,
@@ -28,63 +28,64 @@ pub struct Envelope {
 /// The content of a message.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Message {
-    /// "Would you vote for me in this term?" (thesis §9.6)
+    /// Checks whether the receiver would vote for the sender (thesis §9.6).
     RequestPreVote {
-        /// Where the candidate's log ends.
+        /// The candidate's last log entry.
         last: LogId,
     },
-    /// The answer to a pre-vote request.
+    /// The response to a pre-vote request.
     PreVote {
-        /// Yes or no.
+        /// Whether the pre-vote is granted.
         granted: bool,
-        /// The term that was asked for.
+        /// The term proposed in the request.
         term: Term,
     },
-    /// "Vote for me." (paper §5.2)
+    /// RequestVote (paper §5.2).
     RequestVote {
-        /// Where the candidate's log ends.
+        /// The candidate's last log entry.
         last: LogId,
     },
-    /// The answer to a vote request.
+    /// The response to RequestVote.
     Vote {
-        /// Yes or no.
+        /// Whether the vote is granted.
         granted: bool,
     },
-    /// Entries to be put behind `prev` (paper §5.3).
+    /// AppendEntries (paper §5.3).
     Append {
         /// The entry before the first one.
         prev: LogId,
-        /// The entries; none if the peer is only asked, or only the commit index is new.
+        /// The entries. Empty in a probe or a commit index update.
         entries: Vec<Entry>,
         /// The leader's commit index.
         commit: Index,
-        /// The follower is known to hold `prev`, and only the commit index is new: no answer is
-        /// needed.
+        /// Whether this only updates the commit index of a follower known to have `prev`, and so
+        /// needs no response.
         quiet: bool,
     },
-    /// The follower's log equals the leader's up to here, durably.
+    /// The follower has durably matched the leader's log up to `matched`.
     AppendAccepted {
-        /// Last index known to be equal.
+        /// The last index known to match.
         matched: Index,
     },
     /// The follower has no such `prev`.
     AppendRejected {
-        /// The `prev` index that was refused.
+        /// The rejected `prev` index.
         prev: Index,
-        /// The newest of the follower's entries that could match: at most `prev`, and of a term
-        /// at most the refused one (paper §5.3, "the protocol can be optimized").
+        /// The follower's last entry that could match: neither its index nor its term exceeds that
+        /// of the rejected entry (paper §5.3, "the protocol can be optimized").
         hint: LogId,
     },
-    /// "I lead." Also confirms reads (thesis §6.4).
+    /// Asserts leadership, and confirms reads (thesis §6.4).
     Heartbeat {
         /// The commit index, but at most what the follower is known to hold.
         commit: Index,
         /// The leader's read round, to be echoed.
         round: u64,
-        /// Every voter holds the log up to here: it may be discarded once the store has it durably.
+        /// Every voter has the log up to this index, so it can be compacted once the backend has
+        /// persisted it.
         settled: Index,
     },
-    /// The answer to a heartbeat.
+    /// The response to a heartbeat.
     HeartbeatEcho {
         /// The round of the heartbeat.
         round: u64,
@@ -94,111 +95,111 @@ pub enum Message {
         /// The encoded command.
         command: Bytes,
     },
-    /// "This command is not in the log of that term and never will be: forward it to the next
-    /// leader."
+    /// Returns a forwarded command that can never enter the log in `term`, so that its origin can
+    /// retry with the next leader.
     Returned {
         /// The term of the leader that it was forwarded to.
         term: Term,
         /// The encoded command, as it was forwarded.
         command: Bytes,
     },
-    /// "Which index must I have applied to read what is committed now?" (thesis §6.4)
+    /// Requests a read index from the leader (thesis §6.4).
     AskReadIndex {
-        /// The run of the asking member, so that an answer to an earlier one is void.
+        /// The requester's boot ID, which distinguishes responses to its earlier processes.
         boot: u64,
-        /// The asking member's own count of questions.
+        /// The requester's ReadIndex round.
         round: u64,
     },
-    /// The answer.
+    /// The response to `AskReadIndex`.
     ReadIndex {
-        /// As asked.
+        /// The boot ID of the request.
         boot: u64,
-        /// As asked.
+        /// The round of the request.
         round: u64,
-        /// Apply this far, then read.
+        /// The index to apply before serving the reads.
         index: Index,
     },
-    /// Clients' questions about leases, for the leader of exactly the envelope's term.
+    /// Lease requests for the leader of exactly the envelope's term.
     AskLeases {
-        /// The run of the asking member, so that an answer to an earlier one is void.
+        /// The requester's boot ID, which distinguishes responses to its earlier processes.
         boot: u64,
-        /// Some of its clients' calls.
+        /// A batch of client requests.
         questions: Vec<LeaseQuestion>,
     },
-    /// The answers to some of them.
+    /// Responses to lease requests.
     TellLeases {
-        /// As asked.
+        /// The boot ID of the requests.
         boot: u64,
-        /// The leader had applied this far.
+        /// The leader's applied index.
         index: Index,
-        /// One per question, in no order.
+        /// One response per request, in any order.
         answers: Vec<LeaseAnswer>,
     },
-    /// A part of the leader's state, for a follower whose next entry is gone from its log (paper
-    /// §7, figure 13).
+    /// InstallSnapshot: a chunk for a follower whose next entry has been compacted (paper §7,
+    /// Figure 13).
     Snapshot {
-        /// The leader's count of outgoing snapshots, so that two states are never mixed.
+        /// Identifies the transfer, so that chunks of different snapshots are never mixed.
         outgoing: OutgoingId,
-        /// The part.
+        /// The chunk.
         chunk: Chunk,
     },
-    /// How much of a snapshot the follower has; 0 if it lacks the beginning.
+    /// Acknowledges snapshot chunks.
     SnapshotKept {
-        /// As it was sent.
+        /// Identifies the transfer.
         outgoing: OutgoingId,
-        /// In bytes.
+        /// The number of bytes stored, or 0 if the beginning is missing.
         end: u64,
     },
-    /// The follower refuses a snapshot: its bytes are damaged, or it has no room for it.
+    /// The follower rejects a snapshot that is corrupt or does not fit on its disk.
     SnapshotRefused {
-        /// As it was sent.
+        /// Identifies the transfer.
         outgoing: OutgoingId,
     },
-    /// "My store is lost. Send me a state that holds this entry."
+    /// Requests a recovery snapshot, because the sender has lost its store.
     AskState {
-        /// The entry behind which the log of the sender begins.
+        /// The base of the sender's log, which the snapshot must cover.
         from: Index,
     },
-    /// A part of the state that a node has asked for. It comes from any other node, in whatever term.
+    /// A chunk of a recovery snapshot. Any peer can send it, in any term.
     State {
-        /// The sender's count of outgoing snapshots.
+        /// Identifies the transfer.
         outgoing: OutgoingId,
-        /// The part.
+        /// The chunk.
         chunk: Chunk,
     },
-    /// How much of that state has arrived; 0 if its beginning is missing.
+    /// Acknowledges chunks of a recovery snapshot.
     StateKept {
-        /// As it was sent.
+        /// Identifies the transfer.
         outgoing: OutgoingId,
-        /// In bytes.
+        /// The number of bytes stored, or 0 if the beginning is missing.
         end: u64,
     },
-    /// "Campaign at once: you are to lead." (thesis §3.10)
+    /// Makes the target of a leadership transfer campaign immediately (thesis §3.10).
     TimeoutNow,
 }
 
-/// A client's call about a lease.
+/// A KeepAlive or TimeToLive request, forwarded to the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaseQuestion {
-    /// The asking member's number for it.
+    /// The request number on the forwarding member.
     pub n: u64,
     /// Which lease.
     pub lease: LeaseId,
-    /// Whether it is to be renewed.
+    /// True for KeepAlive.
     pub renew: bool,
 }
 
-/// The leader's answer to a question.
+/// The leader's response to a lease request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaseAnswer {
-    /// The asking member's number for the question.
+    /// The request number on the forwarding member.
     pub n: u64,
-    /// None if there is no such lease.
+    /// The granted and remaining TTL, or `None` if the lease does not exist.
     pub life: Option<LeaseLife>,
 }
 
 impl Message {
-    /// A name per kind, for traces and for the identity of a simulated message.
+    /// Returns the name of the message type, for traces and to identify simulated messages.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {

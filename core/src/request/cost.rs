@@ -1,7 +1,7 @@
-//! How much room a command may take in the store, as etcd estimates it (MA-2).
+//! Estimates a command's cost against the storage quota, as etcd does (MA-2).
 //!
-//! **Departure**: a put with `ignore_value` stores the present value once more, which etcd does not count. Only the store
-//! knows its size.
+//! Difference from etcd: a put with `ignore_value` is charged for the value that it stores again.
+//! Only the store knows that size.
 
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
@@ -9,12 +9,10 @@ use crate::api::wire::V2Change;
 use crate::api::wire::command::Action;
 use crate::api::wire::v2_change::Change;
 
-/// What a pair takes besides key and value.
 const PAIR: u64 = 256;
-/// What a lease takes.
 const LEASE: u64 = 64;
 
-/// Bytes that a command may add to the store, without [`kept_bytes`]; 0 if it adds nothing.
+/// Returns the bytes that a command may add to the store, excluding [`kept_bytes`].
 #[must_use]
 pub fn cost(action: &Action) -> u64 {
     match action {
@@ -39,7 +37,8 @@ pub fn cost(action: &Action) -> u64 {
     }
 }
 
-/// Bytes of the values that a command may store once more. `value_len` tells them for a key.
+/// Returns the bytes of existing values that puts with `ignore_value` may store again. `value_len`
+/// returns the length of a key's value.
 pub fn kept_bytes(action: &Action, value_len: impl Fn(&[u8]) -> u64) -> u64 {
     let kept = |put: &PutRequest| if put.ignore_value { value_len(&put.key) } else { 0 };
     if let Action::Put(put) = action {
@@ -55,7 +54,7 @@ fn of_put(put: &PutRequest) -> u64 {
     PAIR + (put.key.len() + put.value.len()) as u64
 }
 
-/// The value is stored twice: in its key, and in the event. Each directory above may be new.
+/// The value is stored twice: in its key and in the event. Every parent directory may be new.
 fn of_v2(change: &V2Change) -> u64 {
     match &change.change {
         Some(Change::Put(put) | Change::Append(put)) => {
@@ -67,7 +66,7 @@ fn of_v2(change: &V2Change) -> u64 {
     }
 }
 
-/// Only one of the two lists is executed.
+/// Returns the cost of the more expensive branch, because only one is executed.
 fn of_txn(txn: &TxnRequest, of_put: &impl Fn(&PutRequest) -> u64) -> u64 {
     let sum = |list: &[RequestOp]| -> u64 { list.iter().map(|it| of_operation(it, of_put)).sum() };
     sum(&txn.success).max(sum(&txn.failure))

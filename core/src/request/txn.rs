@@ -1,20 +1,19 @@
-//! The checks of a transaction before it is proposed, and which transactions need no proposal.
+//! Validates transactions, and identifies those that need no proposal.
+//!
+//! The compares and each branch are limited in length. A nested transaction may use what its parent
+//! leaves of the limit.
+//!
+//! No two operations of a branch may change the same key, whichever nested branches run (TX-8).
+//! Only deletes may overlap each other.
 //!
 //! ```text
-//!   compares, success, failure        at most so many each; a nested one may use what its parent left
-//!   within one list                   no key may change twice, whichever nested lists are executed
-//!
-//!     [ put a ]  [ delete b..d ]  [ txn: success [ put e ]          failure [ put e, delete f ] ]
-//!     |<-   1  ->|<---  2   --->|<- 3: only one of its two lists is executed, they may overlap ->|
+//!   [ put a ]  [ delete b..d ]  [ txn: success [ put e ]   failure [ put e, delete f ] ]
+//!   |<- 1 -->| |<---- 2 ----->| |<-- 3: only one branch runs, so the two may overlap ->|
 //! ```
-//! No two operations of a list may change the same key, whether by a put or by a delete (TX-8).
-//! Only two deletes may overlap: the second one finds nothing.
 //!
 //! etcd does not check a put against an open-ended delete, or a nested put against the deletes of
 //! later nested transactions. [`FeatureLevel::REPEATED_KEYS`] has the same two exceptions (TX-17).
 //! A put that keeps the value or lease still cannot follow a delete of its key, which crashes etcd.
-//!
-//! Not here: what depends on the store (`store/txn.rs`).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::ops::Bound;
@@ -27,9 +26,10 @@ use crate::feature::FeatureLevel;
 
 /// etcd's default for `max-txn-ops`.
 pub const MAX_TXN_OPS: usize = 128;
-/// How deep transactions may nest. **Departure**: etcd has no such limit besides `max-txn-ops`. The
-/// protobuf decoder accepts at most 100 levels of nested messages, and a nested transaction takes
-/// two.
+/// The maximum nesting depth. The protobuf decoder accepts 100 levels of nested messages, and each
+/// nested transaction takes two.
+///
+/// Difference from etcd: it has no limit besides `max-txn-ops`.
 pub const MAX_TXN_DEPTH: usize = 45;
 
 /// How a transaction is executed (KV-23).
@@ -43,7 +43,7 @@ pub enum TxnKind {
     SerializableRead,
 }
 
-/// How a transaction is to be executed. One without operations counts as a serializable read.
+/// Classifies a transaction. One without operations is a serializable read.
 #[must_use]
 pub fn txn_kind(txn: &TxnRequest) -> TxnKind {
     let mut kind = TxnKind::SerializableRead;
@@ -56,9 +56,8 @@ pub fn txn_kind(txn: &TxnRequest) -> TxnKind {
     kind
 }
 
-/// Checks a transaction at the border, where `most` compares are allowed, and so many operations in
-/// one list. What depends on the store is checked when it is applied. Every release can apply a
-/// transaction that passes.
+/// Validates a transaction, allowing `most` compares and as many operations per branch. Checks that
+/// depend on the store happen at apply time. Every release can apply a transaction that passes.
 pub fn check_txn(txn: &TxnRequest, most: usize) -> Result<(), Refusal> {
     check_txn_at(txn, most, FeatureLevel::BASE)
 }
@@ -112,7 +111,7 @@ fn check_operation(operation: &RequestOp, most: usize, depth: usize) -> Result<(
             let depth = depth.checked_sub(1).ok_or(Refusal::TooManyOps)?;
             check_parts(nested, most, depth)
         }
-        None => Err(Refusal::KeyNotFound), // etcd's answer to an operation that is not set.
+        None => Err(Refusal::KeyNotFound), // etcd's error for an unset operation.
     }
 }
 
@@ -128,7 +127,8 @@ struct Touched<'a> {
 }
 
 impl<'a> Touched<'a> {
-    /// Of a whole list, whose operations must not conflict. `repeats` enables TX-17.
+    /// Collects the keys of a branch, and fails if its operations conflict. `repeats` enables
+    /// TX-17.
     fn by_list(list: &'a [RequestOp], repeats: bool) -> Result<Self, Refusal> {
         let (mut all, mut direct_puts) = (Self::default(), BTreeSet::new());
         for operation in list {
@@ -185,14 +185,13 @@ impl<'a> Touched<'a> {
     }
 }
 
-/// A set of keys as spans that do not overlap: the first key of each, and its end.
+/// A set of keys, as disjoint spans indexed by their first key.
 #[derive(Default)]
 struct Spans<'a>(BTreeMap<&'a [u8], End<'a>>);
 
-/// Where a span ends. The order is that of the ends.
+/// The upper bound of a span, ordered by position.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum End<'a> {
-    /// At this key, which belongs to the span or not.
     At(&'a [u8], With),
     Never,
 }

@@ -1,22 +1,20 @@
-//! Checks the caller of one call, at each of its looks at the store.
+//! Authorizes a call each time that it accesses the store.
 //!
 //! ```text
-//!   look --> permitted ----------------------------------------> go on
-//!        \-> refused --> ask for a read index --> look again --> refused: that is the answer
+//!   check --> permitted --> continue
+//!         \-> denied --> wait for a read index --> check again --> denied: return the error
 //! ```
-//! This member may not know yet what gives the right: a log-in, or a change on another member. So
-//! it refuses only by a state that is not older than the call (Q4).
-//!
-//! Not here: who has which right (`store/auth/permit.rs`).
+//! This member may not yet have applied the login or grant that permits the call. It therefore
+//! denies a call only based on state at least as recent as the call.
 
 use super::Caller;
 use crate::api::{Credentials, Login, Method, Refusal, Subject, TokenId};
 use crate::store::{Store, Target};
 
-/// The rights of one caller.
+/// The authorization state of one call.
 #[derive(Debug)]
 pub struct Access {
-    /// None for the member itself, which may do everything.
+    /// `None` for the member itself, which has all permissions.
     credentials: Option<Credentials>,
     subject: Subject,
     state: State,
@@ -27,22 +25,22 @@ pub struct Access {
 enum State {
     /// It may be older than the call.
     Local,
-    /// A refusal waits for a read index.
+    /// A check failed, and will be repeated after a read index.
     Doubted,
     /// It is not older than the call.
     Confirmed,
 }
 
 impl Access {
-    /// Before the first look.
+    /// Creates the state for a new call.
     pub fn new(caller: Caller) -> Self {
         let credentials = match caller {
             Caller::System | Caller::Health => None,
             Caller::Client { credentials, .. } => Some(credentials),
         };
         let subject = match &credentials {
-            // It needs no look at anything, and goes into the log even while nobody is checked: on
-            // another member that may have changed.
+            // This needs no lookup. The user is logged even while auth is disabled here, because it
+            // may already be enabled on another member.
             Some(Credentials::Certificate(name)) => {
                 Subject::User(Login { user: name.clone(), revision: None })
             }
@@ -61,28 +59,28 @@ impl Access {
         self.credentials.is_none()
     }
 
-    /// Whether the client has shown a token, which must be looked up.
+    /// Whether the client presented a simple token, which must be looked up.
     pub fn has_token(&self) -> bool {
         matches!(self.credentials, Some(Credentials::Token(_)))
     }
 
-    /// Whether a read index is needed before the caller may be refused.
+    /// Whether a read index is needed before the call may be denied.
     pub fn is_doubted(&self) -> bool {
         self.state == State::Doubted
     }
 
-    /// The store has applied the index of a round that began after the call arrived.
+    /// Records that the store has applied a read index requested after the call arrived.
     pub fn confirm(&mut self) {
         self.state = State::Confirmed;
     }
 
-    /// The caller, as far as it is known.
+    /// Returns the caller's identity, as far as it has been resolved.
     pub fn subject(&self) -> &Subject {
         &self.subject
     }
 
-    /// Returns whether the call may go on. If not, a read index is to be asked for. `find` looks a
-    /// token up.
+    /// Checks the caller's permission. `Ok(false)` means that the check must be repeated after a
+    /// read index.
     pub fn permits(
         &mut self,
         store: &Store,
@@ -100,7 +98,7 @@ impl Access {
         }
     }
 
-    /// Finds out who the caller is, unless that is known.
+    /// Resolves the caller's token, unless that is already done.
     fn identify(&mut self, find: impl FnOnce(&TokenId) -> Option<Login>) {
         match &self.credentials {
             Some(Credentials::Token(token)) if self.subject.login().is_none() => {

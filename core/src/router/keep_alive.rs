@@ -1,96 +1,90 @@
-//! A client's stream of keep-alives: the questions to the leader that wait, and the order of the
-//! answers.
+//! One client's keep-alive stream: coalesces its requests into renewals, and orders the responses.
 //!
 //! ```text
-//!   requests --read at once--> waiting --> asked: so many at a time --> answers --> the client,
-//!      |                      one place                                            at its pace
-//!      |                      for a lease                                              |
-//!      +-- of a lease that has a place: counted there; one more question for all of them --+
+//!   requests --> waiting --> in flight (limited) --> responses --> client, at its own pace
+//!      |                                                              |
+//!      +-- lease already has a slot: counted, and renewed once more --+
 //! ```
-//! A client repeats its requests while it gets no answers: without a leader, it sends one for each
-//! lease every half second. So a lease has one place, from its first request until the answer is
-//! read, and repeated requests only add to a count. Each request still gets its answer, and the
-//! memory of a stream is bounded by the number of its leases.
+//! A client repeats its requests while it gets no responses: without a leader, one per lease every
+//! half second. Each lease therefore has a single slot, from its first request until the response
+//! is read, and repeats only increment a counter. A stream's memory is thus bounded by its number
+//! of leases.
 //!
 //! Invariants:
-//! - S1. A request is answered with the result of a question that was sent after the request
-//!   arrived: only that shows that the lease was renewed since then.
-//! - S2. Each request gets one answer, in the order of the questions.
-//! - S3. A lease has one place. The number of places is limited: while all are taken, no request is read.
-//!
-//! Not here: how the leader answers a question (`member/lease.rs`); sockets.
+//! - A response comes from a renewal that was sent after its request arrived. Only that proves that
+//!   the lease was renewed since then.
+//! - Each request gets one response, in the order of the renewals.
+//! - Each lease has one slot. While all slots are in use, no request is read.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
 use crate::planted::Bug;
 use crate::types::{LeaseId, LeaseLife};
 
-/// Of the room that a member has left for calls, a stream takes one of so many parts.
+/// A stream may use the member's remaining request capacity divided by this.
 const PARTS: usize = 128;
 
 /// The limits of a stream of keep-alives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeepAliveLimits {
-    /// Questions that are under way at a time: many leases of a client share one round trip to the
-    /// leader.
+    /// The maximum number of renewals in flight, which can share one round trip to the leader.
     pub asked: usize,
-    /// Leases that have a place.
+    /// The maximum number of leases with pending requests.
     pub leases: usize,
 }
 
 impl KeepAliveLimits {
-    /// Those of a real member.
+    /// The production limits.
     pub const REAL: Self = Self { asked: 256, leases: 65_536 };
 }
 
-/// One stream.
+/// The state of one keep-alive stream.
 #[derive(Debug)]
 pub struct KeepAlives {
     limits: KeepAliveLimits,
     places: BTreeMap<LeaseId, Place>,
-    /// Leases to ask about, in order.
+    /// Leases to renew, in order.
     waiting: VecDeque<LeaseId>,
-    /// Questions that were sent, in order.
+    /// Renewals that were sent, in order.
     asked: VecDeque<Question>,
-    /// Answers to be read, in order.
+    /// Responses that the client has yet to read, in order.
     answers: VecDeque<KeptAlive>,
 }
 
-/// An answer to a client.
+/// A keep-alive response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeptAlive {
-    /// Of which lease.
+    /// The lease.
     pub lease: LeaseId,
-    /// Its TTL and what is left of it; none if it is gone.
+    /// The granted and remaining TTL, or `None` if the lease does not exist.
     pub life: Option<LeaseLife>,
-    /// The store's revision when the question was sent: if the answer says that the lease exists,
-    /// it did at that revision.
+    /// The store's revision when the renewal was sent. If the lease exists, it also did at that
+    /// revision.
     pub revision: i64,
 }
 
-/// A question that was sent.
+/// A renewal in flight.
 #[derive(Debug)]
 struct Question {
     lease: LeaseId,
-    /// The store's revision at that moment.
+    /// The store's revision when it was sent.
     revision: i64,
-    /// The answer, if it came before that to an older question.
+    /// The result, held until all earlier renewals have completed.
     life: Option<Option<LeaseLife>>,
 }
 
-/// The requests for a lease that wait.
+/// The pending requests for one lease.
 #[derive(Debug, Default)]
 struct Place {
-    /// Requests that are answered by the question that waits or is under way.
+    /// The number of requests that the current renewal serves.
     covered: u64,
-    /// Requests that arrived after it was sent: they need another one (S1).
+    /// The number of requests that arrived after it was sent, and need another renewal.
     later: u64,
-    /// Whether the question was sent.
     is_asked: bool,
 }
 
 impl KeepAlives {
-    /// A stream without requests.
+    /// Creates an idle stream.
     #[must_use]
     pub fn new(limits: KeepAliveLimits, _: Option<Bug>) -> Self {
         let (waiting, asked, answers) = (VecDeque::new(), VecDeque::new(), VecDeque::new());
@@ -103,9 +97,9 @@ impl KeepAlives {
         self.places.len() < self.limits.leases
     }
 
-    /// The client asks to renew a lease.
+    /// Queues a client's request to renew `lease`.
     pub fn request(&mut self, lease: LeaseId) {
-        assert!(self.has_room(), "S3: a request was read without a place for it");
+        assert!(self.has_room(), "a request was read without a free slot");
         if let Some(place) = self.places.get_mut(&lease) {
             if place.is_asked {
                 place.later += 1;
@@ -118,9 +112,11 @@ impl KeepAlives {
         self.waiting.push_back(lease);
     }
 
-    /// The next question to send, while the store is at `revision`, and so many more calls may wait at the member as
-    /// `room` tells. Beyond its first question a stream takes a small part of that: so streams leave room for each
-    /// other, and for other calls.
+    /// Returns the next lease to renew, if one may be sent.
+    ///
+    /// The callbacks return the store's revision and the member's remaining request capacity.
+    /// Beyond its first renewal, a stream uses only a small fraction of that capacity, so that it
+    /// cannot starve other requests.
     pub fn question(
         &mut self,
         revision: impl FnOnce() -> i64,
@@ -134,23 +130,23 @@ impl KeepAlives {
         Some(lease)
     }
 
-    /// The answer to the question about a lease.
+    /// Records the result of renewing `lease`.
     pub fn answered(&mut self, lease: LeaseId, life: Option<LeaseLife>) {
         let question = self.asked.iter_mut().find(|question| question.lease == lease);
-        question.expect("an answer has its question").life = Some(life);
+        question.expect("the renewal is in flight").life = Some(life);
         while let Some(Question { lease, revision, life: Some(life) }) = self.asked.front() {
             self.answers.push_back(KeptAlive { lease: *lease, life: *life, revision: *revision });
             self.asked.pop_front();
         }
     }
 
-    /// Whether there is an answer for the client.
+    /// Whether a response is ready for the client.
     #[must_use]
     pub fn has_answer(&self) -> bool {
         !self.answers.is_empty()
     }
 
-    /// The next answer for the client, whose stream has room for it.
+    /// Takes the next response. Call it when the client's stream can accept one.
     pub fn answer(&mut self) -> Option<KeptAlive> {
         let answer = *self.answers.front()?;
         let place = self.place(answer.lease);
@@ -167,33 +163,33 @@ impl KeepAlives {
         Some(answer)
     }
 
-    /// Whether every request was answered.
+    /// Whether every request has had its response.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.places.is_empty()
     }
 
-    /// Whether an answer about this lease is still to come.
+    /// Whether a response for `lease` is pending.
     #[must_use]
     pub fn has(&self, lease: LeaseId) -> bool {
         self.places.contains_key(&lease)
     }
 
-    /// Leases that have a place. The stream's memory grows with them.
+    /// Returns the number of leases with pending requests, which determines the stream's memory
+    /// use.
     #[must_use]
     pub fn leases(&self) -> usize {
         let held = self.waiting.len() + self.asked.len() + self.answers.len();
-        assert_eq!(held, self.places.len(), "S3: a lease is in one place");
+        assert_eq!(held, self.places.len(), "each lease is in exactly one queue");
         held
     }
 
     fn place(&mut self, lease: LeaseId) -> &mut Place {
-        self.places.get_mut(&lease).expect("S3: a lease that waits has a place")
+        self.places.get_mut(&lease).expect("a queued lease has a slot")
     }
 }
 
-/// The question of a place is answered: requests that arrived later are next. Returns whether there
-/// are none.
+/// Assigns a slot's later requests to its next renewal. Returns whether there are none.
 fn restart_place(place: &mut Place) -> bool {
     *place = Place { covered: place.later, ..Place::default() };
     place.covered == 0

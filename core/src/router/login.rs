@@ -12,11 +12,11 @@ use crate::api::wire::command::Action;
 use crate::api::wire::{self, AuthCommand};
 use crate::api::{Login, TokenId};
 
-/// A log-in.
+/// An Authenticate request in progress.
 #[derive(Clone, Debug)]
 pub(super) struct LogIn {
     pub user: String,
-    /// The hash of the simple token that the client will get; none for a signed one.
+    /// The hash of the simple token that the client will get, or `None` for a JWT.
     pub token: Option<TokenId>,
     /// The auth revision at which the hash of the password was read.
     pub revision: u64,
@@ -24,7 +24,7 @@ pub(super) struct LogIn {
 }
 
 impl LogIn {
-    /// The log-in that a command completes.
+    /// Extracts the login from a command, if it is one.
     pub fn of(action: &Action) -> Option<Self> {
         let Action::Auth(AuthCommand { change: Some(Change::LogIn(log_in)) }) = action else {
             return None;
@@ -33,7 +33,7 @@ impl LogIn {
         Some(Self { user: log_in.user.clone(), token, revision: log_in.revision, header: None })
     }
 
-    /// The stage after the password was found to be right. A signed token needs no entry.
+    /// Returns the stage that follows a correct password. A JWT needs no log entry.
     pub fn go_on(self) -> Stage {
         let Self { user, token, revision, header } = self;
         let Some(TokenId(token)) = token else {

@@ -1,6 +1,4 @@
-//! The reads of the store, in pages, and what each of them shows.
-//!
-//! Not here: when a read may begin (`route.rs`).
+//! Executes read requests against the store, one page at a time.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -37,32 +35,32 @@ pub(super) enum Reading {
     Txn(TxnRequest, Option<TxnCursor>),
     Hash(Option<HashCursor>),
     HashKv(i64, Option<HashCursor>),
-    /// The revision that a renewal shows.
+    /// Reads the revision for a keep-alive's header.
     Renewal(LeaseId),
     TimeToLive(LeaseTimeToLiveRequest, Option<LeaseLife>),
     Leases,
     Members,
     Status,
     Alarms(i32),
-    /// Whether a downgrade may begin, or is under way.
+    /// Validates a downgrade request.
     Downgrade(DowngradeRequest),
-    /// The hash of a password, for a log-in.
+    /// Reads the password hash for a login.
     Password(LogIn),
     AuthStatus,
     Users,
     User(String),
     Roles,
     Role(String),
-    /// Who opens a stream.
+    /// Identifies the caller that opens a stream.
     Caller,
-    /// Nothing but whether this call is permitted.
+    /// Only checks the permission for this method.
     Permit(Method),
     V2Key(V2Get),
     V2Event(V2Wait),
 }
 
 impl Reading {
-    /// Which call it belongs to, and what that is about.
+    /// Returns the method and target to authorize.
     pub fn target(&self) -> (Method, Target<'_>) {
         match self {
             Self::Range(range, _) => (Method::Range, Target::Range(range)),
@@ -139,7 +137,7 @@ impl Reading {
         }
     }
 
-    /// Reads a page. Returns the next stage; none if another page follows.
+    /// Reads one page. Returns the next stage, or `None` if another page follows.
     pub fn go_on(
         &mut self,
         store: &Store,
@@ -151,7 +149,7 @@ impl Reading {
         let is_begun = matches!(self, Self::Range(_, Some(_)) | Self::Stream(_, Some(_)))
             && self.can_restart();
         match self.read(store, subject, view, page, values) {
-            // A snapshot has replaced the store. Nothing is sent yet, so it begins anew (KV-10).
+            // A snapshot has replaced the store. Nothing has been sent yet, so start over (KV-10).
             Err(Refusal::Compacted) if is_begun => Ok(None),
             read => read,
         }
@@ -191,7 +189,8 @@ impl Reading {
                 HashStep::More(next) => return Ok(keep(cursor, next)),
             },
             Self::HashKv(revision, cursor) => {
-                // The corruption check must read the current data, or it would miss later damage.
+                // The corruption check must read the current data, or it would miss later
+                // corruption.
                 let is_client = !matches!(subject, Subject::System);
                 let step = match store.compaction_hash(*revision).filter(|_| is_client) {
                     Some(hash) => HashStep::Done(hash),
@@ -255,8 +254,8 @@ fn keep<T>(cursor: &mut Option<T>, next: T) -> Option<Stage> {
     None
 }
 
-/// What the log must say for a call about downgrades; nothing if it only asks, or if there is nothing to
-/// cancel (MA-10).
+/// Validates a downgrade request, and returns the command to propose. There is none if the request
+/// only validates, or has nothing to cancel (MA-10).
 fn downgrade(store: &Store, ask: &DowngradeRequest) -> Result<Option<wire::Downgrade>, Refusal> {
     let action = DowngradeAction::try_from(ask.action).map_err(|_| Refusal::UnknownMethod)?;
     if action == DowngradeAction::Cancel {
@@ -271,7 +270,7 @@ fn downgrade(store: &Store, ask: &DowngradeRequest) -> Result<Option<wire::Downg
 fn status(store: &Store, view: &View) -> StatusResponse {
     let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let errors = view.leader.is_none().then(|| Unavailable::NoLeader.to_string());
-    // As etcd shows them, with a blank at the end.
+    // etcd's format, including the trailing space.
     let alarms = store.alarms(0).into_iter();
     let alarms = alarms
         .map(|alarm| format!("memberID:{} alarm:{} ", alarm.member_id, alarm_name(alarm.alarm)));

@@ -1,6 +1,4 @@
 //! The successful results of calls.
-//!
-//! Not here: failures (`api/refusal.rs`).
 
 use alloc::boxed::Box;
 
@@ -18,9 +16,9 @@ use crate::store::{Found, FoundTxn};
 pub enum Response {
     /// The result of its applied command.
     Applied(Applied),
-    /// What a range found.
+    /// The result of a range read.
     Range(Found),
-    /// What a transaction that only reads found.
+    /// The result of a read-only transaction.
     Txn(FoundTxn),
     /// A lease was renewed, or does not exist.
     KeepAlive(LeaseKeepAliveResponse),
@@ -34,7 +32,7 @@ pub enum Response {
     Status(StatusResponse),
     /// A hash of all stored records.
     Hash(HashResponse),
-    /// A hash of the key space.
+    /// A hash of the keyspace.
     HashKv(HashKvResponse),
     /// All alarms.
     Alarms(AlarmResponse),
@@ -42,11 +40,11 @@ pub enum Response {
     Moved,
     /// The caller may make this call.
     Permitted,
-    /// A stream may be opened, by this client.
+    /// This caller may open a stream.
     Stream(Subject),
-    /// The password was right, and no simple token is needed.
+    /// The password was correct, and the driver can issue a JWT.
     LoggedIn(Option<ResponseHeader>, Login),
-    /// Whether users are checked.
+    /// Whether auth is enabled.
     AuthStatus(AuthStatusResponse),
     /// All users.
     Users(AuthUserListResponse),
@@ -56,7 +54,7 @@ pub enum Response {
     Roles(AuthRoleListResponse),
     /// The permissions of a role.
     Role(AuthRoleGetResponse),
-    /// What is known of a key of API version 2.
+    /// The result of a v2 read or watch poll.
     V2(Box<V2Answer>),
 }
 

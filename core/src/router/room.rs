@@ -1,20 +1,17 @@
-//! The quota: whether a member has room for what a client writes (MA-2).
+//! The storage quota and disk space limits for client writes (MA-2).
 //!
 //! ```text
-//!   a command that may add to the store --fits?--> yes: it is proposed
-//!                                            \--> no: the member raises NOSPACE, if it has not yet;
-//!                                                 then the client is refused
+//!   a command that may grow the store --fits?--> yes: propose it
+//!                                          \---> no: raise NOSPACE if necessary, and reject it
 //! ```
-//! Each member compares with its own store, before it proposes. So what is under way at that moment may
-//! exceed the quota. From the alarm on all members refuse, at the same position of the log.
+//! Each member checks its own store before it proposes, so writes in flight can exceed the quota.
+//! Once the alarm is applied, all members reject writes from the same log index.
 //!
-//! Records count, and not the files that hold them: these may have removed history for a while, whose pages etcd
-//! would use again (`maintenance/auto_defrag.rs`).
+//! The quota applies to live records, not file sizes. Files can temporarily hold compacted history,
+//! whose pages etcd would reuse (`maintenance/auto_defrag.rs`).
 //!
-//! If the cluster depends on this member (`member/disks`), a nearly full disk is like a reached quota: a
-//! member that cannot write its WAL exits, and so does one whose storage engine cannot finish a merge.
-//!
-//! Not here: what an alarm forbids (`store/alarms.rs`).
+//! If the cluster depends on this member (`member/disks`), a nearly full disk is treated like an
+//! exhausted quota, because a member exits if it cannot write its WAL or finish a merge.
 
 use crate::store::Store;
 use crate::types::NodeId;
@@ -22,72 +19,73 @@ use crate::types::NodeId;
 /// etcd's default: 2 GiB.
 pub const USUAL_QUOTA: u64 = 2 << 30;
 
-/// The part of a disk that is kept free, so that a member can write down that it has no room, and can
-/// compact and defragment: an eighth, but at least and at most so much.
+/// An eighth of the disk, clamped to these bounds, is kept free so that a member can persist its
+/// alarm, compact and defragment.
 const RESERVE: (u64, u64) = (64 << 20, 256 << 20);
 
-/// What the storage engine writes in a merge that it begins by itself, at most: the new tables (`maintenance/write_stall.rs`),
-/// and the first level of older ones.
+/// The maximum output of an automatic merge: the new tables (`maintenance/write_stall.rs`) and the
+/// first level of older ones.
 const LARGEST_MERGE: u64 = 3 << 30;
 
-/// The file system that a member writes to, in bytes.
+/// The space on a file system that a member writes to, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskRoom {
-    /// All of it.
+    /// The total size.
     pub size: u64,
-    /// What is free.
+    /// The free space.
     pub free: u64,
-    /// What a merge of tables takes while it runs.
+    /// The space that a running merge occupies.
     pub merging: u64,
 }
 
 impl DiskRoom {
-    /// The bytes that clients cannot fill.
+    /// Returns the bytes that clients cannot fill.
     #[must_use]
     pub fn reserve(self) -> u64 {
         (self.size / 8).clamp(RESERVE.0, RESERVE.1)
     }
 
-    /// What is free beyond the reserve.
+    /// Returns the free space beyond the reserve.
     #[must_use]
     pub fn usable(self) -> u64 {
         self.free.saturating_sub(self.reserve())
     }
 
-    /// The free bytes that a store of `in_use` bytes needs: a merge must be able to rewrite it.
+    /// Returns the free space that a store of `in_use` bytes needs, so that a merge can rewrite it.
     #[must_use]
     pub fn needed(self, in_use: u64) -> u64 {
         self.reserve() + in_use.min(LARGEST_MERGE).saturating_sub(self.merging)
     }
 
-    /// What clients may add to a store of so many bytes.
+    /// Returns the bytes that clients may add to a store of `in_use` bytes.
     #[must_use]
     pub fn left(self, in_use: u64) -> u64 {
         self.free.saturating_sub(self.needed(in_use))
     }
 }
 
-/// The room that a member has for what clients write.
+/// A member's remaining capacity for client writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Room {
     /// Bytes that may be added.
     left: u64,
-    /// Whether the member need not raise its alarm, or cannot.
+    /// Whether the NOSPACE alarm is already active, or must not be raised.
     is_told: bool,
 }
 
 impl Room {
-    /// That of a member without a quota.
+    /// Unlimited capacity.
     pub const ENDLESS: Self = Self { left: u64::MAX, is_told: false };
 
-    /// That of `member`.
+    /// Returns the capacity of `member` under `quota`.
     #[must_use]
     pub fn new(quota: Option<u64>, store: &Store, member: NodeId) -> Self {
         let left = quota.map_or(u64::MAX, |quota| quota.saturating_sub(store.size_in_use()));
         Self { left, is_told: store.is_without_room(member) }
     }
 
-    /// The capacity of `member`: the tightest limit of its quota, its data disk and its WAL disk.
+    /// Returns the capacity of `member`: the tightest limit of its quota, its data disk and its WAL
+    /// disk.
     #[must_use]
     pub fn with_disks(
         quota: Option<u64>,
@@ -99,25 +97,24 @@ impl Room {
         Self::new(quota, store, member).on_disk(data, store.size_in_use()).on_disk(wal, 0)
     }
 
-    /// The same for a store of so many bytes on a disk.
+    /// Limits the capacity to what `disk` allows for a store of `in_use` bytes.
     #[must_use]
     pub fn on_disk(self, disk: DiskRoom, in_use: u64) -> Self {
         Self { left: self.left.min(disk.left(in_use)), ..self }
     }
 
-    /// The same if `outdated`, some member runs the first release: it does not know alarms, and none
-    /// may be raised.
+    /// Suppresses the alarm if `outdated`, meaning that a member runs release 0.1.0, which does not
+    /// support alarms.
     #[must_use]
     pub const fn among_old_members(self, outdated: bool) -> Self {
         Self { is_told: self.is_told || outdated, ..self }
     }
 
-    /// The same, but no write fits.
+    /// Sets the capacity to zero.
     pub(crate) const fn exhausted(self) -> Self {
         Self { left: 0, ..self }
     }
 
-    /// Whether so many bytes may be added.
     pub(super) fn fits(self, cost: u64) -> bool {
         cost <= self.left
     }
@@ -127,25 +124,28 @@ impl Room {
     }
 }
 
-/// What a start knows of a store's quota so far.
+/// Whether a store was subject to a quota before this start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Past {
-    /// It has had none here: it is new, of release 0.1.0, or from a backup.
+    /// There is no record: the store is new, from release 0.1.0, or restored from a backup.
     Unknown {
-        /// Its bytes.
+        /// The store's size in bytes.
         in_use: u64,
-        /// An alarm says that there was a quota where it comes from.
+        /// Whether it has an alarm, which shows that it had a quota before.
         has_alarm: bool,
     },
     /// It was exempt at the last start.
     Exempt,
-    /// It was not.
+    /// It was not exempt at the last start.
     Bound,
 }
 
 impl Past {
-    /// Whether it goes on without a quota: it has begun above the usual one, and none was `given` since. Its size at a
-    /// later start does not tell: writes under way may exceed a quota, and a key space may be compacted or lost.
+    /// Whether the store is exempt from the default quota: it exceeded it at its first start, and
+    /// none has been configured since.
+    ///
+    /// Its size at a later start proves nothing, because writes in flight can exceed a quota, and
+    /// the keyspace can be compacted or lost.
     #[must_use]
     pub const fn exempts(self, given: Option<i64>) -> bool {
         given.is_none()
@@ -157,8 +157,8 @@ impl Past {
     }
 }
 
-/// The quota in bytes; none: the store may grow without limit. `given` is what the member was told: 0
-/// stands for the usual one, and a negative number for none.
+/// Returns the quota in bytes, or `None` if it is unlimited. A configured value of 0 selects the
+/// default, and a negative one disables the quota.
 #[must_use]
 pub fn quota(given: Option<i64>, past: Past) -> Option<u64> {
     match given {

@@ -1,28 +1,25 @@
-//! The stages of one call, and what it needs next.
+//! The state machine of one call.
 //!
 //! ```text
 //!   Put, DeleteRange, Txn, Compact,   Propose ----- applied -----------------------> Done
-//!     LeaseGrant, LeaseRevoke, Auth, Alarm,
-//!     ChangeMembers
-//!   Range, Txn that only reads,       Confirm ----- readable ----> Read, Read, ... --> Done
-//!     Members, Users, Roles, Alarms      \__________ serializable __________/
-//!   RangeStream                       Confirm ----- readable ----> Read --> Send --> Read ... Done
+//!     LeaseGrant, LeaseRevoke, Auth,
+//!     Alarm, ChangeMembers
+//!   Range, read-only Txn,             ReadIndex --- readable --> Read, Read, ... --> Done
+//!     Members, Users, Roles, Alarms      \_______ serializable ___/
+//!   RangeStream                       ReadIndex --> Read --> Send --> Read ... ----> Done
 //!   KeepAlive                         Read (header) --> Renew --- lease -----------> Done
-//!   TimeToLive                        Inquire ----- lease -------> Read ------------> Done
-//!   Leases, Status, Hash                                           Read, ... -------> Done
-//!   Downgrade      Confirm --> Read (checks) --> Propose, if it changes anything ---> Done
-//!   MoveLeader, Resign                Move -------- moved --------------------------> Done
-//!   LogIn   Confirm --> Read (hash) --> Verify --> Propose -- applied --------------> Done
-//!              ^                                      | another password since
-//!              +--------------------------------------+
+//!   TimeToLive                        TimeToLive -- lease -----> Read -------------> Done
+//!   Leases, Status, Hash                                         Read, ... --------> Done
+//!   Downgrade     ReadIndex --> Read (checks) --> Propose, if anything changes ----> Done
+//!   MoveLeader, Resign                Transfer ---- moved -------------------------> Done
+//!   LogIn         ReadIndex --> Read (hash) --> Verify --> Propose -- applied -----> Done
+//!                    ^                                        | the password has changed
+//!                    +----------------------------------------+
 //! ```
-//! While users are checked, a look at the store comes before `Propose` and `Move`, too: what a
-//! client may not do does not get into the log. So it does for a put that keeps its value, to learn how
-//! large that is. Instead of a command for which there is no room, an alarm is proposed, and then the
-//! client is refused.
-//!
-//! Not here: what the store finds (`reading.rs`, `store/`), what consensus does with a request
-//! (`member.rs`).
+//! With auth enabled, a permission check against the store precedes proposals and transfers, so
+//! that denied commands never enter the log. A put with `ignore_value` also reads the store first,
+//! for the size of the value. If a command exceeds the quota, a NOSPACE alarm is proposed instead,
+//! and the call then fails.
 
 use core::mem;
 
@@ -47,21 +44,23 @@ use crate::store::{Found, PasswordHash, Store, Values};
 use crate::types::{LeaseId, LeaseLife, NodeId, RequestId};
 
 /// The limit on the values that one command stores again with `ignore_value`. They stay in memory
-/// until the backend has them. It is less than what may wait at a member, so any call can run.
+/// until the backend has them. It is below the member's limit on pending bytes, so any call can
+/// run.
 const MAX_KEPT: u64 = WaitLimits::REAL.bytes as u64 / 2;
 
-/// What a call needs next.
+/// The next action for the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Next {
-    /// A request to consensus under a fresh id: [`Route::ask`], then [`Route::answered`].
+    /// Send [`Route::ask`] to consensus under a fresh ID, and pass the result to
+    /// [`Route::answered`].
     Ask,
-    /// A read of the store: [`Route::look`].
+    /// Call [`Route::look`] with the store.
     Look,
-    /// The check of a password: [`Route::password`], then [`Route::verified`].
+    /// Check the password against [`Route::password`], and pass the result to [`Route::verified`].
     Verify,
-    /// The client is to take a page: [`Route::page`]. What follows may wait as long as it does.
+    /// Send [`Route::page`] to the client. The next step may wait until the client has accepted it.
     Send,
-    /// Nothing: [`Route::finish`].
+    /// Take the response with [`Route::finish`].
     Done,
 }
 
@@ -70,11 +69,12 @@ pub enum Next {
 pub struct Route {
     stage: Stage,
     access: Access,
-    /// Whether its caller may ask for what the stage asks for.
+    /// Whether the permission check has passed, or is unnecessary.
     permitted: bool,
-    /// Whether a read may find out by itself that the store is recent enough.
+    /// Whether to try serving a linearizable read without a read index, as a sole voter can.
     glances: bool,
-    /// Bytes of the values that its command stores once more; none until the store has told.
+    /// The bytes that the command stores again with `ignore_value`, or `None` until read from the
+    /// store.
     kept: Option<u64>,
     /// The feature level at which its command is validated.
     level: FeatureLevel,
@@ -84,9 +84,10 @@ pub struct Route {
 }
 
 impl Route {
-    /// The first stage of an admitted call. Reads are checked here, commands in [`Route::ask`].
-    /// `guarded` says whether this member knows that users are checked. If it is behind, commands
-    /// are refused when they are applied.
+    /// Starts an admitted call. Reads are validated here, and commands in [`Route::ask`].
+    ///
+    /// `guarded` is this member's view of whether auth is enabled. If that is stale, commands are
+    /// rejected at apply time.
     pub fn new(call: Call, guarded: bool, limits: &Limits) -> Result<Self, Refusal> {
         let own = matches!(call.caller, Caller::System | Caller::Health);
         let access = Access::new(call.caller);
@@ -97,7 +98,7 @@ impl Route {
         Ok(Self { stage, access, permitted, glances: false, kept, level, values, reservation })
     }
 
-    /// The values that the call reads from the backend. A driver that sets them to
+    /// Returns the values that the call reads from the backend. A driver that sets them to
     /// [`Values::deferred`] loads them before each [`Route::look`].
     pub fn values(&mut self) -> &mut Values {
         &mut self.values
@@ -108,9 +109,9 @@ impl Route {
         if let Stage::Read(reading) = &self.stage { reading.memory() } else { 0 }
     }
 
-    /// Tells whether the member seems to decide alone what is committed ([`View::alone`]). If so, a
-    /// client's linearizable read first looks whether the store has all of that, and mostly need not
-    /// wait. A health check still finds out whether consensus answers.
+    /// Sets whether the member appears to be the sole voter ([`View::alone`]). If so, a client's
+    /// linearizable read skips ReadIndex when the store has applied the commit index. A health
+    /// check still goes through consensus.
     #[must_use]
     pub fn at_lone_member(self, alone: bool) -> Self {
         Self { glances: alone && !self.access.is_own(), ..self }
@@ -140,7 +141,7 @@ impl Route {
         Ok(())
     }
 
-    /// What the call needs next.
+    /// Returns the next action for the driver.
     #[must_use]
     pub fn next(&self) -> Next {
         match self.stage {
@@ -162,7 +163,8 @@ impl Route {
         }
     }
 
-    /// About how many bytes the call's command takes until it is answered, with the values that it keeps.
+    /// Estimates the memory that the command holds until it completes, including values kept by
+    /// `ignore_value`.
     #[must_use]
     pub fn weight(&self) -> usize {
         let kept = self.kept.unwrap_or(0).min(MAX_KEPT) as usize;
@@ -184,7 +186,7 @@ impl Route {
         }
     }
 
-    /// The request to consensus under this id. Called once for each [`Next::Ask`].
+    /// Builds the request to consensus with this ID. Call it once for each [`Next::Ask`].
     pub fn ask(&mut self, id: RequestId, room: Room, limits: &Limits) -> Result<Question, Refusal> {
         if self.access.is_doubted() {
             return Ok(Question::Read);
@@ -205,7 +207,7 @@ impl Route {
             Stage::Propose(action) => {
                 let proposed = Stage::Proposed(LogIn::of(action));
                 let Stage::Propose(action) = mem::replace(&mut self.stage, proposed) else {
-                    unreachable!("it was one just now")
+                    unreachable!("the stage was just matched")
                 };
                 let caller = self.access.subject().caller();
                 let origin = Origin { id, caller };
@@ -224,13 +226,12 @@ impl Route {
             | Stage::Send(..)
             | Stage::Verify(..)
             | Stage::Done(_)) => {
-                panic!("{id} has nothing to ask: {stage:?}")
+                panic!("{id} has no consensus request: {stage:?}")
             }
         })
     }
 
-    /// Takes the answer of consensus. Each kind of request has one kind of answer: any other is a
-    /// bug.
+    /// Handles the result from consensus. Panics if its kind does not match the request.
     pub fn answered(&mut self, answer: Answer) -> Result<(), Failure> {
         if matches!(self.stage, Stage::Refused) {
             return Err(Refusal::NoSpace.into()); // Whether or not the alarm is raised.
@@ -261,7 +262,8 @@ impl Route {
                 Stage::Done(Response::KeepAlive(renewed(lease, revision, life)))
             }
             (Stage::Inquire(ask), Answer::Lease(life)) => {
-                // The leader's round began after the call arrived, and the store has its index (lease N2).
+                // The leader's round started after the call arrived, and the store has applied its
+                // index.
                 self.access.confirm();
                 Stage::Read(Reading::TimeToLive(ask, life))
             }
@@ -271,9 +273,10 @@ impl Route {
         Ok(())
     }
 
-    /// Reads the store, one page at most, or checks a command before it is proposed. `find` looks a token up.
-    /// `view` is asked while the store does not change: what the store has applied is committed in any
-    /// later view.
+    /// Reads at most one page from the store, or checks a command before it is proposed.
+    ///
+    /// `view` is called while the store cannot change, so everything that the store has applied is
+    /// committed in that view.
     pub fn look(
         &mut self,
         store: &Store,
@@ -319,7 +322,7 @@ impl Route {
         Ok(())
     }
 
-    /// Checks the caller. Returns whether the call may go on; if not, it asks for a read index.
+    /// Checks the caller's permission. `Ok(false)` means that a read index is needed first.
     fn permits(
         &mut self,
         store: &Store,
@@ -327,7 +330,7 @@ impl Route {
     ) -> Result<bool, Refusal> {
         let Some(target) = self.stage.target() else { panic!("{:?} reads nothing", self.stage) };
         let goes_on = self.access.permits(store, find, target);
-        // A watcher is refused by itself, and its stream goes on (WA-4).
+        // Watchers are denied individually, and their stream stays open (WA-4).
         if matches!(self.stage, Stage::Read(Reading::Caller)) {
             goes_on.or(Ok(true))
         } else {
@@ -335,20 +338,20 @@ impl Route {
         }
     }
 
-    /// Returns whether the call may look at the store now. A read that finds it too old asks for a read
-    /// index.
+    /// Tries the sole voter's shortcut, once. Returns false if the read needs a read index after
+    /// all.
     fn glance(&mut self, store: &Store, view: impl Fn() -> View) -> bool {
         if !mem::take(&mut self.glances) || !matches!(self.stage, Stage::Confirm(_)) {
             return true;
         }
         let View { alone, commit, .. } = view();
         let is_recent = alone && store.applied().index >= commit;
-        // It is what a confirmed read index tells.
+        // This is the same guarantee that a read index gives.
         is_recent && self.answered(Answer::Readable).is_ok()
     }
 
-    /// The next page for the client. When it has taken that, the call goes on with what
-    /// [`Route::next`] says.
+    /// Takes the next page for the client. Once the client has accepted it, continue with
+    /// [`Route::next`].
     #[must_use]
     pub fn page(&mut self) -> Found {
         match mem::replace(&mut self.stage, Stage::Proposed(None)) {
@@ -360,8 +363,8 @@ impl Route {
         }
     }
 
-    /// The hash against which the password of a log-in is checked; none: there is no such user, and
-    /// the answer must take as long as for any other.
+    /// Returns the hash to check the password against. `None` means that the user does not exist,
+    /// and the check must still take the usual time.
     #[must_use]
     pub fn password(&self) -> Option<&PasswordHash> {
         let Stage::Verify(_, password) = &self.stage else {
@@ -370,7 +373,7 @@ impl Route {
         password.as_ref()
     }
 
-    /// Whether the password was the right one.
+    /// Handles the result of the password check.
     pub fn verified(&mut self, right: bool) -> Result<(), Refusal> {
         match mem::replace(&mut self.stage, Stage::Proposed(None)) {
             Stage::Verify(log_in, Some(_)) if right => self.stage = log_in.go_on(),
@@ -380,7 +383,7 @@ impl Route {
         Ok(())
     }
 
-    /// The response. Called once, after [`Next::Done`].
+    /// Takes the response. Call it once, after [`Next::Done`].
     #[must_use]
     pub fn finish(&mut self) -> Response {
         match mem::replace(&mut self.stage, Stage::Proposed(None)) {

@@ -17,25 +17,24 @@ use crate::types::{LeaseId, NodeId};
 pub(super) enum Stage {
     /// This command is to be proposed.
     Propose(Action),
-    /// The command was proposed. A log-in may have to be repeated.
+    /// The command was proposed. A login is kept in case it must be retried.
     Proposed(Option<LogIn>),
-    /// There is no room for the command, and the alarm about that was proposed.
+    /// The command exceeds the capacity, and a NOSPACE alarm was proposed instead.
     Refused,
     /// The read waits for a read index.
     Confirm(Reading),
-    /// The leader is to renew a lease. The revision is the one from before the request, and becomes
-    /// that of the answer: a client may compare it with the revision in which the lease ended, and
-    /// must not find the renewal to be the later one.
+    /// The leader must renew a lease. The response carries this revision, read before the request,
+    /// so that a client never sees a renewal at a later revision than the lease's removal.
     Renew(LeaseId, i64),
-    /// The leader is to return the remaining time of a lease.
+    /// The leader must return a lease's remaining TTL.
     Inquire(LeaseTimeToLiveRequest),
-    /// Leadership is to be transferred to this member; none: to any other.
+    /// Transfer leadership to this member, or to any other if `None`.
     Move(Option<NodeId>),
     /// The store may be read.
     Read(Reading),
-    /// A page is to be sent, and then the next one is to be read.
+    /// Send this page, then read the next.
     Send(Found, RangeRequest, StreamCursor),
-    /// The password is to be checked against this hash; none: there is no such user.
+    /// Check the password against this hash, which is `None` for an unknown user.
     Verify(LogIn, Option<PasswordHash>),
     Done(Response),
 }
@@ -103,7 +102,8 @@ impl Stage {
         })
     }
 
-    /// Whether its command stores values once more. An invalid transaction does not: it must be told so, and raise no alarm.
+    /// Whether the command has a put with `ignore_value`. False for an invalid transaction, which
+    /// must fail validation instead of raising an alarm.
     pub fn keeps_values(&self, limits: RequestLimits) -> bool {
         let Self::Propose(action) = self else { return false };
         let is_invalid =
@@ -111,7 +111,8 @@ impl Stage {
         kept_bytes(action, |_| 1) > 0 && !is_invalid()
     }
 
-    /// The call, and what it is about; none if this stage does not look at the store.
+    /// Returns the method and target to authorize, or `None` if this stage does not access the
+    /// store.
     pub fn target(&self) -> Option<(Method, Target<'_>)> {
         match self {
             Self::Propose(action) => command_target(action),
@@ -129,7 +130,7 @@ impl Stage {
     }
 }
 
-/// A serializable read needs no read index (Q2).
+/// Returns the first stage of a read. A serializable read needs no read index.
 fn confirmed(reading: Reading, local: bool) -> Stage {
     if local { Stage::Read(reading) } else { Stage::Confirm(reading) }
 }

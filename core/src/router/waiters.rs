@@ -1,20 +1,17 @@
-//! The calls that wait for an answer: their limits, and the way of an answer to its call.
+//! Tracks the calls that wait for consensus, and delivers their results.
 //!
 //! ```text
-//!   before the member is ready   wait_until_ready --> Answer::Ready, all at once, in order
-//!   afterwards                   wait(id) --> settle(id, answer) --> the call that waits for it
+//!   before the member is ready   wait_until_ready --> Ready, for all waiters, in order
+//!   afterwards                   wait(id) --> settle(id, result) --> the waiting call
 //! ```
-//! An answer removes its waiter, so the first answer counts, and later ones are dropped (M2 of
-//! `member.rs`). When a client goes away, its waiter is removed; its request may still take effect,
-//! as after any timeout.
+//! A result removes its waiter, so the first one wins. When a client disconnects, its waiter is
+//! removed, but its request may still take effect, as after a timeout. Consensus enforces the
+//! timeouts.
 //!
-//! Until the member is ready, every call of a client waits here, even a serializable read, or one
-//! that requires a leader. Only the client's own deadline or a pause (MA-11) ends that wait.
+//! Until the member is ready, every client call waits here, even a serializable read or one that
+//! requires a leader. Only the client's deadline or a pause (MA-11) ends that wait.
 //!
-//! Invariants:
-//! - Q4. The number of waiting calls and the bytes of their commands are bounded.
-//!
-//! Not here: timeouts. Consensus counts the time.
+//! The number of waiting calls and the size of their commands are bounded.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -25,41 +22,41 @@ use crate::request::Answer;
 use crate::request::Request;
 use crate::types::{NodeId, RequestId};
 
-/// The limits of what may wait at a time.
+/// Limits on waiting calls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WaitLimits {
-    /// Calls.
+    /// The maximum number of calls.
     pub calls: usize,
-    /// Bytes of their commands, and of the values that these keep.
+    /// The maximum total size of their commands, including values kept by `ignore_value`.
     pub bytes: usize,
 }
 
 impl WaitLimits {
-    /// Those of a real member.
+    /// The production limits.
     pub const REAL: Self = Self { calls: 65_536, bytes: 512 << 20 };
 }
 
-/// The waiting calls of a member, from one start to its end.
+/// The waiting calls of one member process.
 #[derive(Debug)]
 pub struct Waiters<T> {
     member: NodeId,
     boot: u64,
     next: u64,
     room: WaitLimits,
-    /// Each with the bytes of its command.
+    /// The size of the command and the waiter, by request number.
     waiting: BTreeMap<u64, (usize, T)>,
     bytes: usize,
     stopped: bool,
-    /// The request whose answer says that the member is ready.
+    /// The request whose completion makes the member ready.
     catching_up: Option<RequestId>,
     ready: bool,
     is_paused: bool,
-    /// The calls that wait for nothing but that.
+    /// The calls that only wait for readiness.
     until_ready: BTreeSet<u64>,
 }
 
 impl<T> Waiters<T> {
-    /// No waiting calls.
+    /// Creates an empty set of waiters.
     #[must_use]
     pub fn new(member: NodeId, boot: u64, room: WaitLimits) -> Self {
         Self {
@@ -77,8 +74,8 @@ impl<T> Waiters<T> {
         }
     }
 
-    /// The request to consensus whose answer makes the member ready, to be made before any other;
-    /// none if it was made already.
+    /// Returns the request that makes the member ready, which must precede all others. Later calls
+    /// return `None`.
     pub fn catch_up(&mut self) -> Option<Input> {
         if self.catching_up.is_some() {
             return None;
@@ -94,23 +91,23 @@ impl<T> Waiters<T> {
         self.ready
     }
 
-    /// Whether a request came to this process.
+    /// Whether this process issued `id`.
     #[must_use]
     pub fn is_own(&self, id: RequestId) -> bool {
         (id.member, id.boot) == (self.member, self.boot)
     }
 
-    /// A fresh request id.
+    /// Allocates a request ID.
     pub fn id(&mut self) -> RequestId {
         let n = self.next;
         self.next += 1;
         RequestId { member: self.member, boot: self.boot, n }
     }
 
-    /// Adds a waiter for the answer to this request, whose command has so many bytes, if there is
-    /// room (Q4).
+    /// Registers a waiter for request `id`, whose command has size `bytes`. Fails if a limit is
+    /// reached or the member is stopping.
     pub fn wait(&mut self, id: RequestId, bytes: usize, waiter: T) -> Result<(), Unavailable> {
-        assert!(self.is_own(id), "{id} is not of this life");
+        assert!(self.is_own(id), "{id} belongs to another process");
         if self.stopped {
             return Err(Unavailable::Stopped);
         }
@@ -122,7 +119,7 @@ impl<T> Waiters<T> {
         Ok(())
     }
 
-    /// Adds a waiter for [`Answer::Ready`], if there is room.
+    /// Registers a waiter for [`Answer::Ready`], subject to the same limits.
     pub fn wait_until_ready(&mut self, waiter: T) -> Result<RequestId, Unavailable> {
         assert!(!self.ready, "the member is ready already");
         if self.is_paused {
@@ -144,8 +141,8 @@ impl<T> Waiters<T> {
         if self.is_paused { self.until_ready.iter().map(reject).collect() } else { Vec::new() }
     }
 
-    /// Hands answers to their waiters. Those without one are dropped: they are for another member's
-    /// client, or come too late.
+    /// Delivers results to their waiters. Results without one are late or belong to another
+    /// member's client, and are dropped.
     pub fn settle(
         &mut self,
         answers: impl IntoIterator<Item = (RequestId, Answer)>,
@@ -153,7 +150,7 @@ impl<T> Waiters<T> {
     ) {
         for (id, answer) in answers {
             if self.catching_up == Some(id) {
-                assert_eq!(answer, Answer::Readable, "{id} has no other answer");
+                assert_eq!(answer, Answer::Readable, "{id} cannot fail");
                 self.ready = true;
                 for n in core::mem::take(&mut self.until_ready) {
                     let id = RequestId { n, ..id };
@@ -178,7 +175,7 @@ impl<T> Waiters<T> {
         Some(waiter)
     }
 
-    /// Refuses new waiters from here on, and returns all that wait.
+    /// Rejects new waiters from now on, and returns the current ones.
     pub fn stop(&mut self) -> impl Iterator<Item = T> + use<T> {
         self.stopped = true;
         self.bytes = 0;
@@ -186,13 +183,13 @@ impl<T> Waiters<T> {
         core::mem::take(&mut self.waiting).into_values().map(|(_, waiter)| waiter)
     }
 
-    /// How many more calls may wait.
+    /// Returns how many more calls may wait.
     #[must_use]
     pub fn room(&self) -> usize {
         self.room.calls - self.waiting.len()
     }
 
-    /// How many calls wait.
+    /// Returns the number of waiting calls.
     #[must_use]
     pub fn len(&self) -> usize {
         self.waiting.len()

@@ -10,11 +10,11 @@
 //! cluster has grown. So it first listens for longer than running peers take to redial.
 //!
 //! Invariants:
-//! - AD1. The driver executes [`Admission::take_writes`] before it acts on any result.
-//! - AD2. Only recorded evidence rejects a member, and one peer's evidence does so only if it
-//!   outweighs the evidence against that peer.
-//! - AD3. A failed handshake records nothing about the peer.
-//! - AD4. The driver screens each message first, and does not pass on one that is deferred.
+//! - The driver executes [`Admission::take_writes`] before it acts on any result.
+//! - Only recorded evidence rejects a member, and one peer's evidence does so only if it outweighs
+//!   the evidence against that peer.
+//! - A failed handshake records nothing about the peer.
+//! - The driver screens each message first, and does not pass on one that is deferred.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -38,7 +38,7 @@ pub const LISTEN: Ticks = Ticks::from_millis(500);
 pub enum AdmissionState {
     /// Its directory is new, and it waits for a quorum of peers to record it.
     Joining,
-    /// It is the sole voter, and must not campaign for so many more ticks.
+    /// It is the sole voter, and must not campaign for this many more ticks.
     Listening(Ticks),
     /// It votes and acknowledges entries.
     Admitted,
@@ -81,7 +81,7 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// The admission of a member that the planner has started.
+    /// Creates the admission state of a member that the planner has started.
     #[must_use]
     pub fn new(started: &Started, _: Option<Bug>) -> Self {
         let identity = started.wal.identity;
@@ -120,19 +120,19 @@ impl Admission {
         self.state
     }
 
-    /// What the identity file holds.
+    /// Returns the contents of the identity file.
     #[must_use]
     pub fn roster(&self) -> &Roster {
         &self.roster
     }
 
-    /// The peers' responses, if this process had to ask whether it may join.
+    /// Returns the join state, if this process had to send join requests.
     #[must_use]
     pub fn newcomer(&self) -> Option<&Newcomer> {
         self.newcomer.as_ref()
     }
 
-    /// This member and its data directory.
+    /// Returns the identity of this member and its data directory.
     #[must_use]
     pub fn introduce(&self) -> Introduction {
         self.roster.introduce(self.identity.member)
@@ -145,7 +145,8 @@ impl Admission {
         !self.roster.has_joined() && self.former_voters.is_none()
     }
 
-    /// The operations in `member/` that persist all changes since the last call (AD1).
+    /// Takes the operations in `member/` that persist all changes since the last call. Execute them
+    /// before acting on any result.
     pub fn take_writes(&mut self) -> Vec<FileOp> {
         if self.saved == self.roster {
             return Vec::new();
@@ -179,7 +180,7 @@ impl Admission {
         out.into_iter().filter_map(asked).collect()
     }
 
-    /// Defers a join request that would replace the record of a running process (AD4).
+    /// Defers a join request that would replace the record of a running process.
     pub fn screen_join_request(
         &self,
         from: &Introduction,
@@ -195,7 +196,7 @@ impl Admission {
         self.screen(from, processes)
     }
 
-    /// Defers a handshake if either side may be the second process of its member (AD4).
+    /// Defers a handshake if either side may be the second process of its member.
     pub fn screen_hello(
         &mut self,
         theirs: &Hello,
@@ -218,7 +219,7 @@ impl Admission {
         outcome
     }
 
-    /// A handshake was deferred. A sole voter keeps listening, because the retry may reject it.
+    /// Handles a deferred handshake. A sole voter keeps listening, because the retry may reject it.
     pub fn on_deferred(&mut self) {
         if let AdmissionState::Listening(left) = &mut self.state {
             *left = LISTEN;
@@ -236,7 +237,7 @@ impl Admission {
         self.roster.meet(from, Status::default()).map(drop)
     }
 
-    /// This member's half of a handshake with `peer`.
+    /// Builds this member's half of a handshake with `peer`.
     #[must_use]
     pub fn hello(&self, peer: NodeId, store: &Store) -> Hello {
         let removed = store.has_removed(peer);
@@ -274,8 +275,8 @@ impl Admission {
         self.on_join_response(&theirs.from).map_err(HandshakeError::PeerStale)
     }
 
-    /// A peer of an older release has rejected this member. It sends no evidence that could be
-    /// weighed, so the member exits without recording the rejection.
+    /// Handles a rejection by a peer on an older release. It sends no evidence, so the member exits
+    /// without recording the rejection.
     pub fn on_refusal(&mut self, by: NodeId, reason: Refusal) {
         self.state = AdmissionState::Rejected(Rejection { by, reason });
     }
@@ -351,8 +352,8 @@ impl Admission {
         HandshakeError::WrongRecipient
     }
 
-    /// A leader applies a change to the member list before it changes the voters (G1). So a member
-    /// that started as the sole voter still is one while its list has no other voter.
+    /// A leader applies a change to the member list before it changes the voters. So a member that
+    /// started as the sole voter still is one while its list has no other voter.
     fn is_sole_voter(&self, store: &Store) -> bool {
         let mut peers = store.members().iter().filter(|it| it.id != self.identity.member.0);
         self.former_voters.is_some()

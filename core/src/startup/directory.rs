@@ -117,7 +117,7 @@ impl Keyspace {
 }
 
 impl BackendError {
-    /// The startup error for the backend at `path`.
+    /// Converts this into a startup error for the backend at `path`.
     #[must_use]
     pub fn in_backend(self, path: &str) -> StartError {
         match self {

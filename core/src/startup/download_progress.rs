@@ -1,37 +1,33 @@
-//! Another member's state on its way here: how much of it there is, and when the log says so.
+//! Tracks the progress of a snapshot download, and decides when to log it.
 //!
-//! Most of them are over before there is anything to say. A long one gets a line after 5 s, then after
-//! twice the time each: nobody waits for news without an end, and no log is filled.
-//!
-//! Not here: from whom it comes, and what is done with it (`snapshot/receiver.rs`; the server's
-//! `node/server/src/startup/load.rs`).
+//! Most downloads finish before the first log line, which is due after 5 s. The time then doubles,
+//! which keeps the operator informed without flooding the log.
 
 use alloc::format;
 use alloc::string::String;
 
 use crate::types::Ticks;
 
-/// When the first line is due.
 const FIRST_LINE: Ticks = Ticks::from_millis(5000);
 
-/// A state that is being received.
+/// The progress of a snapshot download.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Download {
     begin: Ticks,
-    /// The next line is due so long after the beginning.
+    /// When the next log line is due, relative to the start.
     line: Ticks,
     bytes: u64,
     total: u64,
 }
 
 impl Download {
-    /// Begins now. It will have about `total` bytes; 0 if nobody knows.
+    /// Starts a download of about `total` bytes, or 0 if the size is unknown.
     #[must_use]
     pub const fn new(now: Ticks, total: u64) -> Self {
         Self { begin: now, line: FIRST_LINE, bytes: 0, total }
     }
 
-    /// So many bytes are there now. Returns whether the log should say so.
+    /// Records the bytes received so far. Returns whether to log the progress.
     pub fn advance(&mut self, now: Ticks, bytes: u64) -> bool {
         assert!(bytes >= self.bytes, "{self:?} goes back to {bytes}");
         self.bytes = bytes;
@@ -43,20 +39,20 @@ impl Download {
         is_due
     }
 
-    /// How many bytes are there.
+    /// Returns the bytes received so far.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// How many there will be, about; none if nobody knows.
+    /// Returns the estimated total size, if known.
     #[must_use]
     pub fn total(&self) -> Option<u64> {
-        // What was only estimated may turn out larger.
+        // The download may exceed the estimate.
         (self.total > 0).then_some(self.total.max(self.bytes))
     }
 
-    /// In words, as in `12 of about 340 MiB after 7 s`.
+    /// Formats the progress, as in `12 of about 340 MiB after 7 s`.
     #[must_use]
     pub fn describe(&self, now: Ticks) -> String {
         let total = self.total().map(|total| format!(" of about {}", total.div_ceil(1 << 20)));
@@ -88,7 +84,7 @@ mod tests {
     #[test]
     fn it_says_how_much_there_is_of_how_much() {
         let mut download = Download::new(Ticks(0), 340 << 20);
-        // The lines for 5 and 10 s are this one.
+        // One line covers the reports due at 5 and 10 s.
         assert!(download.advance(Ticks(12 * SECOND), 12 << 20));
         assert!(!download.advance(Ticks(13 * SECOND), 13 << 20));
         let text = download.describe(Ticks(14 * SECOND));

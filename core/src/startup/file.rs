@@ -1,4 +1,4 @@
-//! The file in which a data directory keeps its memory: a few lines of text and their checksum.
+//! The identity file, which stores the `Roster` as checksummed text.
 //!
 //! ```text
 //!   quorate identity 1
@@ -8,10 +8,8 @@
 //!   rejected 8e9e.. copy                   by which peer and why, if this directory is stale
 //!   checksum 1b2c3d4e
 //! ```
-//! It is replaced as a whole: written beside the old one, synced, and given its name. Lines that
-//! begin with an unknown word are of a later release, and are ignored.
-//!
-//! Not here: when it is written (`roster.rs` says what must be durable before what).
+//! It is replaced atomically, by syncing and renaming a temporary file. Lines that begin with an
+//! unknown word come from a later release, and are ignored.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -26,17 +24,17 @@ use super::{Earlier, Incarnation, Known, Refusal, Rejection, Roster, Start};
 use crate::types::NodeId;
 use crate::wal::{FileOp, ReadDisk};
 
-/// Its name.
+/// The name of the identity file.
 pub const FILE: &str = "identity";
 const DRAFT: &str = "identity.draft";
 const HEAD: &str = "quorate identity 1";
 const JOINED: &str = "joined";
 const FOUNDER: &str = "founder";
 
-/// The memory is there and cannot be read: why, in words.
+/// The reason why an existing identity file cannot be read.
 pub type Unreadable = String;
 
-/// Reads the memory of a directory; none if it has none yet.
+/// Reads the identity file, if it exists.
 pub fn read<D: ReadDisk>(disk: &D) -> Result<Option<Roster>, Unreadable> {
     let names = disk.list().map_err(|error| error.to_string())?;
     if !names.iter().any(|name| name == FILE) {
@@ -47,7 +45,7 @@ pub fn read<D: ReadDisk>(disk: &D) -> Result<Option<Roster>, Unreadable> {
 }
 
 impl Roster {
-    /// The operations that make this memory the durable one.
+    /// Returns the file operations that persist this roster.
     #[must_use]
     pub fn save(&self) -> Vec<FileOp> {
         let (draft, bytes) = (DRAFT.to_string(), Bytes::from(self.text()));

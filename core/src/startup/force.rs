@@ -26,7 +26,7 @@ pub(super) fn has_data(wal: &Recovered) -> bool {
     wal.base.index > Index(0) || wal.entries.len() > 1
 }
 
-/// The members that the flag removes, or why it has no effect.
+/// Returns the members that the flag removes, or the reason why it has no effect.
 pub(super) fn decide(store: &Store, wal: &Recovered) -> Result<Vec<Member>, Notice> {
     if !has_data(wal) {
         return Err(Notice::ForceWithoutData);

@@ -72,7 +72,7 @@ pub(super) enum Weight {
 }
 
 impl Hello {
-    /// A message as it was received.
+    /// Creates a handshake message.
     #[must_use]
     pub fn new(to: Identity, from: Introduction, evidence: Evidence) -> Self {
         Self { to, from, evidence }
@@ -86,7 +86,7 @@ impl Hello {
         self
     }
 
-    /// What the sender holds against the sender of `other`, its intended recipient.
+    /// Returns the sender's objection, if any, to the sender of `other`, its intended recipient.
     pub(super) fn objection_to(&self, other: &Self) -> Option<Objection> {
         // A directory that has not joined has recorded nothing that a quorum relies on.
         if !self.from.joined {

@@ -49,8 +49,8 @@ impl Markers {
         Ok(Self { names: list(Area::Member)?, wal_owner: Owner::find(&list(Area::Wal)?) })
     }
 
-    /// The operations that mark `member/` and the WAL directory of a restored member. Both get
-    /// the same random `number`.
+    /// Returns the operations that mark `member/` and the WAL directory of a restored member. Both
+    /// get the same random `number`.
     #[must_use]
     pub fn of_restored(cluster: ClusterId, number: u64) -> Vec<FileOp> {
         create(Owner { cluster, number }.name())

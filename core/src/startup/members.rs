@@ -28,7 +28,8 @@ pub fn replayed(mut store: Store, wal: &Recovered) -> Store {
     store
 }
 
-/// The members according to backend and WAL; empty if both lack the entry that adds this member.
+/// Returns the members according to the backend and the WAL, or none if both lack the entry that
+/// adds this member.
 pub(super) fn recorded(store: &Store, wal: &Recovered) -> Result<Vec<Member>, StartError> {
     let own = wal.identity.member;
     let known = match store.members() {
@@ -57,8 +58,8 @@ pub(super) fn recorded(store: &Store, wal: &Recovered) -> Result<Vec<Member>, St
     Ok(members)
 }
 
-/// The last member list that includes `own`. A later removal may be uncommitted, in which case the
-/// peers still need this member. If it is committed, the handshake reports it.
+/// Returns the last member list that includes `own`. A later removal may be uncommitted, in which
+/// case the peers still need this member. If it is committed, the handshake reports it.
 fn last_list(mut store: Store, entries: &[Entry], own: NodeId) -> Vec<Member> {
     let mut last = Vec::new();
     for entry in unapplied(&store, entries) {
@@ -70,7 +71,7 @@ fn last_list(mut store: Store, entries: &[Entry], own: NodeId) -> Vec<Member> {
     last
 }
 
-/// The initial members, if the WAL has all entries and none of them changes the membership.
+/// Returns the initial members, if the WAL has all entries and none of them changes the membership.
 pub(super) fn unchanged(wal: &Recovered) -> Option<Vec<Member>> {
     let changes = |entry: &Entry| {
         changes_members(&entry.command) || Configuration::in_command(&entry.command).is_some()
@@ -82,7 +83,7 @@ fn initial(wal: &Recovered) -> Option<Vec<Member>> {
     configured(wal.entries.first().filter(|entry| entry.index == Index(1))?)
 }
 
-/// The members in an entry that bootstraps a cluster or forces a new one.
+/// Returns the members in an entry that bootstraps a cluster or forces a new one.
 pub(super) fn configured(entry: &Entry) -> Option<Vec<Member>> {
     Configuration::in_command(&entry.command)?; // Avoids decoding ordinary entries.
     let action = Command::decode(entry.command.clone()).ok()?.action?;

@@ -1,45 +1,39 @@
-//! How a process becomes a member. The [`Planner`] prepares the data directory, and [`Admission`]
-//! decides whether the member may take part with it, and which peers it accepts.
+//! Startup. The [`Planner`] prepares the data directory. [`Admission`] decides whether the member
+//! may participate with that directory, and which peers it accepts.
 //!
-//! Raft relies on members that remember their votes and the entries that they acknowledged. A
-//! member that lost its data directory has the same id, the same URLs and the same flags as before,
-//! but it has forgotten both, and could vote again in a term in which it has voted. So members
-//! identify each other not only by their ids but also by their data directories: each gets a random
-//! number when it is made, its [`Incarnation`].
+//! Raft requires members to remember their votes and acknowledged entries. A member that lost its
+//! data directory has the same ID, URLs and flags, but could vote twice in a term. Members
+//! therefore also identify each other by a random number assigned to each new data directory, its
+//! [`Incarnation`].
 //!
 //! ```text
-//!   data directory            start
-//!   has joined before     --> goes on, and introduces itself to the other members
-//!   a log of releases
-//!    without incarnations --> the same, if it holds more than the founding entry
-//!   new                   --> asks the other members before it votes or acknowledges anything:
+//!   data directory               at startup
+//!   has joined before        --> runs, and introduces itself to its peers
+//!   predates incarnations    --> the same, if its log has more than the bootstrap entry
+//!   new                      --> registers with its peers before it votes or acknowledges:
 //!
-//!     other members                        newcomer
-//!     "I remember you as this directory"   joins when enough of them say so     (newcomer.rs)
-//!     "I know you as another directory"    ends, with a sentence that says what to do
+//!     enough peers record this incarnation    --> joins (newcomer.rs)
+//!     a peer knows another incarnation        --> exits with instructions for the operator
 //! ```
-//! With `n` members and a quorum of `q`, a newcomer joins when it is remembered by
-//! - `q - 1` others that had not voted or acknowledged anything yet: they found the cluster
-//!   together; or
-//! - `q` others that have joined: a quorum without it.
+//! With a quorum size of `q`, an initial member with a new directory joins once it is recorded by
+//! - `q - 1` peers that had not yet voted or acknowledged anything, and so bootstrap the cluster
+//!   with it; or
+//! - `q` peers that have joined, which are a quorum without it.
 //!
-//! A member that was added to a running cluster does not count in any quorum yet. It joins when it is
-//! remembered by a quorum of the members that do.
+//! A member added to a running cluster is not a voter yet. It joins once a quorum of the voters has
+//! recorded it.
 //!
-//! So a directory that has joined is remembered by at least `q - 1` others, and any `q` others
-//! include one of these. A second directory of the same member therefore always asks a member that
-//! knows the first one.
+//! A joined directory is thus known to at least `q - 1` peers, and any `q` peers include one of
+//! them. A second directory of the same member always reaches a peer that knows the first.
 //!
 //! Invariants:
-//! - D1. What a member remembers of another one is durable before it answers that one.
-//! - D2. A member joins before its first vote or acknowledgement, durably.
-//! - D3. A member takes part in quorums with one directory only.
+//! - A member persists its record of a peer before it responds to that peer.
+//! - A member durably joins before its first vote or acknowledgment.
+//! - A member participates in quorums with only one directory.
 //!
-//! D3 has one gap, which cannot be closed by asking: if members with emptied directories reach only
-//! founders that never took part, this looks exactly like a cluster that is being founded. A sole
-//! initial member has no peer to ask, and relies on being dialed (`admission.rs`).
-//!
-//! Not here: how members ask each other (the driver), what the log holds (`wal/`).
+//! The last has a gap that no handshake can close: if members with wiped directories reach only
+//! initial members that never participated, this is indistinguishable from a bootstrap. A sole
+//! initial member has no peer to contact, and relies on being dialed (`admission.rs`).
 
 mod admission;
 mod directory;
@@ -79,7 +73,7 @@ pub use report::{ErrorKind, Notice, StartError};
 pub use roster::{Earlier, Introduction, Known, LogLost, Refusal, Rejection, Roster, Status};
 pub use search::{RunningCluster, Search, SearchStep};
 
-/// One data directory: a random number that it gets when it is made.
+/// The random ID that a data directory gets when it is created.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct Incarnation(pub u64);
 
@@ -90,12 +84,12 @@ pub struct Start {
     pub directory: Incarnation,
     /// Counts the starts on it from 1.
     pub number: u64,
-    /// A random number, which tells apart copies of one directory: their counts may be equal.
+    /// A random number that distinguishes copies of one directory, whose start counts may be equal.
     pub token: u64,
 }
 
-/// Whether a log holds more than it had at first: then its member has voted, or followed a leader. The
-/// log of a founder has the founding entry at first, that of an added member nothing.
+/// Whether the member has voted or followed a leader, judging by whether its Raft state has
+/// changed. An initial member starts with the bootstrap entry, and an added member with nothing.
 #[must_use]
 pub fn has_promised(hard: HardState, last: LogId) -> bool {
     let founding = LogId { index: Index(1), term: Term(1) };

@@ -1,17 +1,16 @@
-//! A new data directory asks the other members before it counts in any quorum.
+//! The join protocol: a new data directory registers with its peers before it participates in any
+//! quorum. See `mod.rs` for why the required counts are sufficient.
 //!
 //! ```text
-//!            ask everybody, again and again
-//!   answers: remembered, by one that had promised nothing   a founder like this one
-//!            remembered, by one that has joined             the cluster exists already
-//!            refused                                        the member has another directory
-//!            cannot tell                                    a release without this question
-//!   verdict: join | refuse | none yet
+//!   response to a join request                meaning
+//!   recorded, by a peer with no Raft state    the peer is bootstrapping too
+//!   recorded, by a peer that has joined       the cluster already exists
+//!   rejected                                  this member had another directory
+//!   unsupported                               the peer's release predates join requests
 //! ```
-//! Founders wait until each of the others has answered or could not be reached: a member that has
-//! taken part may just answer later than those that have not.
-//!
-//! Not here: why these counts are enough (`mod.rs`).
+//! Requests repeat until there is a verdict. Before bootstrapping, a member waits until every peer
+//! has responded or proved unreachable, because one that has already participated may simply be
+//! slower.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -20,92 +19,91 @@ use super::{Known, Refusal};
 use crate::quorum::majority;
 use crate::types::{NodeId, Ticks};
 
-/// Between an answer and the next question to the same member.
+/// The delay between a response and the next request to the same peer.
 const PAUSE: Ticks = Ticks(20);
-/// After this a member counts as not reached, for now.
+/// The timeout for a join request.
 const TIMEOUT: Ticks = Ticks(100);
 
-/// A member that may not vote yet.
+/// The join state of a member that may not vote yet.
 #[derive(Clone, PartialEq, Eq, Debug, Hash)]
 pub struct Newcomer {
     others: BTreeMap<NodeId, Other>,
-    /// So many others that have joined let it in.
+    /// The number of joined peers that must record this directory.
     quorum: usize,
-    /// Whether it may found the cluster together with others.
+    /// Whether this is an initial member, which may bootstrap the cluster.
     may_found: bool,
     verdict: Option<Verdict>,
 }
 
-/// One of the members that are asked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 struct Other {
-    /// The newest answer. It stays valid while the member is not reached.
+    /// The latest reply. It stays valid while the peer is unreachable.
     answer: Option<JoinReply>,
-    /// Whether it answered, or was not reached, since this start.
+    /// Whether a request to it has completed or failed since startup.
     tried: bool,
     next: Next,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 enum Next {
-    /// It is asked after this.
+    /// Send a request after this delay.
     Ask(Ticks),
-    /// It was asked, and its answer may still take so long.
+    /// A request is in flight, and times out after this long.
     JoinReply(Ticks),
 }
 
 const NOT_ASKED: Other = Other { answer: None, tried: false, next: Next::Ask(Ticks(0)) };
 
-/// Everything that can happen to a newcomer.
+/// An input to a `Newcomer`.
 #[derive(Clone, PartialEq, Eq, Debug, Hash)]
 pub enum Input {
     /// Time passes.
     Tick(Ticks),
-    /// A member that was asked has answered.
+    /// A peer responded to a join request.
     Answered(NodeId, JoinReply),
-    /// A member that was asked was not reached.
+    /// A join request did not reach this peer.
     Unreached(NodeId),
     /// These are the voters of the running cluster that this member was added to.
     Voters(BTreeSet<NodeId>),
 }
 
-/// What another member says to a newcomer.
+/// The response to a join request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum JoinReply {
-    /// It remembers this directory.
+    /// The peer has recorded this directory.
     Remembered {
-        /// It had promised nothing when it first heard of it.
+        /// Whether the peer had not yet voted or acknowledged entries when it first recorded it.
         founder: bool,
-        /// It has joined itself.
+        /// Whether the peer itself has joined.
         joined: bool,
     },
-    /// It refuses this directory.
+    /// The peer rejects this directory.
     Refused(Refusal),
-    /// It runs a release that does not know the question.
+    /// The peer's release does not support join requests.
     CannotTell,
 }
 
-/// Everything that a newcomer can ask for.
+/// An action for the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Output {
-    /// Ask this member.
+    /// Send a join request to this peer.
     Ask(NodeId),
-    /// It is decided. Nothing follows.
+    /// The verdict. This is the last output.
     Decided(Verdict),
 }
 
 /// The decision about a newcomer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Verdict {
-    /// It joins: make that durable, then vote and acknowledge.
+    /// The member joins. Persist that before it votes or acknowledges entries.
     Join,
-    /// Its member took part with another state of its data.
+    /// The member is rejected, because it has participated with other data.
     Refuse(Refusal),
 }
 
 impl JoinReply {
-    /// The answer of a member: the result of [`Roster::meet`](super::Roster::meet), and whether the
-    /// member has `joined` itself.
+    /// Builds a reply from the result of [`Roster::meet`](super::Roster::meet), and whether the
+    /// responding member has `joined`.
     #[must_use]
     pub fn new(met: Result<Known, Refusal>, joined: bool) -> Self {
         match met {
@@ -116,8 +114,8 @@ impl JoinReply {
 }
 
 impl Newcomer {
-    /// A newcomer among these other members. It asks with its first tick; without others, it has
-    /// its verdict already.
+    /// Creates the state of an initial member. The first tick sends the requests. Without peers,
+    /// the verdict is immediate.
     #[must_use]
     pub fn new(others: impl IntoIterator<Item = NodeId>) -> Self {
         let others: BTreeMap<_, _> = others.into_iter().map(|id| (id, NOT_ASKED)).collect();
@@ -127,13 +125,14 @@ impl Newcomer {
         newcomer
     }
 
-    /// A member that was added to a running cluster. It waits for [`Input::Voters`].
+    /// Creates the state of a member that was added to a running cluster. It waits for
+    /// [`Input::Voters`].
     #[must_use]
     pub fn added() -> Self {
         Self { others: BTreeMap::new(), quorum: 1, may_found: false, verdict: None }
     }
 
-    /// The decision about it, if there is one.
+    /// Returns the verdict, if one has been reached.
     #[must_use]
     pub fn verdict(&self) -> Option<Verdict> {
         self.verdict
@@ -154,18 +153,18 @@ impl Newcomer {
         out.extend(self.verdict.map(Output::Decided));
     }
 
-    /// How many others that have joined let it in.
+    /// Returns the number of joined peers that must record this directory.
     #[must_use]
     pub fn quorum(&self) -> usize {
         self.quorum
     }
 
-    /// The other members, with the newest answer of each.
+    /// Returns each peer with its latest reply.
     pub fn answers(&self) -> impl Iterator<Item = (NodeId, Option<JoinReply>)> + '_ {
         self.others.iter().map(|(id, other)| (*id, other.answer))
     }
 
-    /// The members whose answers show that the cluster exists already.
+    /// Returns the peers whose replies show that the cluster already exists.
     pub fn opponents(&self) -> impl Iterator<Item = NodeId> + '_ {
         let opposes = |answer| match answer {
             Some(JoinReply::Refused(_) | JoinReply::Remembered { founder: false, .. }) => true,
@@ -195,7 +194,7 @@ impl Newcomer {
         }
     }
 
-    /// The voters may change while this member asks them.
+    /// Updates the voters, which can change while this member is joining.
     fn renew(&mut self, voters: &BTreeSet<NodeId>) {
         self.others.retain(|id, _| voters.contains(id));
         for voter in voters {
@@ -221,7 +220,7 @@ impl Newcomer {
             return Some(Verdict::Join);
         }
         if self.opponents().next().is_some() || !self.may_found {
-            // The cluster exists, so only a quorum without this member can let it in.
+            // The cluster exists, so only a quorum without this member can admit it.
             let refusals = self.refusals().count();
             let hopeless = refusals > 0 && others - refusals < quorum;
             return hopeless.then_some(Verdict::Refuse(Refusal::Replaced));

@@ -1,48 +1,45 @@
-//! How a member that cannot serve anybody yet turns its clients away: so that each call reaches another
-//! member, if its client knows one, and else is told why.
+//! Rejects requests while a member cannot serve yet, so that clients fail over if they can, and
+//! otherwise see the reason.
 //!
 //! ```text
-//!   client --call--> not processed    libraries of gRPC ask the next member by themselves, also for a
-//!                                     write: nothing can have happened
-//!          --call--> the reason       the same call again at once: the client knows nobody else
+//!   first attempt    --> "not processed"   gRPC libraries retry on another member, even a write
+//!   immediate retry  --> the reason        the client evidently has no other endpoint
 //! ```
-//! A library does so once, and only over connections that are open already. So a client that has just
-//! connected here gets the time to connect to the others as well.
+//! Libraries retry only once, and only over connections that are already open. The response on a
+//! new connection is therefore delayed, while the client connects to the other members.
 //!
-//! With the reason at once, a client library would show its user the error of each write that happens to
-//! go here first, for it cannot know that nothing was written.
-//!
-//! Not here: what the reason is, and how HTTP/2 says `not processed` (the server's `waiting.rs`).
+//! Returning the reason immediately would fail every write that arrives here first, because the
+//! library could not know that it had no effect.
 
 use alloc::collections::BTreeMap;
 
 use crate::types::Ticks;
 
-/// How old a connection is when its client has reached the other members, too.
+/// The time that a new client gets to connect to the other members.
 const SETTLED: Ticks = Ticks::from_millis(300);
-/// A call that comes back comes back within this time.
+/// An identical request within this time is treated as a retry.
 const AT_ONCE: Ticks = Ticks::from_millis(1000);
-/// So many calls are remembered. Whoever has more under way may be asked to repeat one in vain.
+/// The maximum number of tracked requests. Retries of further ones are not recognized.
 const MOST: usize = 1024;
 
-/// The clients on one connection, which all know the same members.
+/// Detects retries on one connection, whose clients all have the same endpoints.
 #[derive(Debug, Default)]
 pub struct TurningAway {
-    /// What was not processed, by a digest of the call, and when.
+    /// When each request was rejected as not processed, by its digest.
     calls: BTreeMap<u64, Ticks>,
 }
 
-/// What to answer.
+/// How to reject a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TurnedAway {
-    /// That the call was not processed, after this time.
+    /// After this delay, signal that the request was not processed.
     Unprocessed(Ticks),
-    /// Why no call is.
+    /// Return an error that explains why the member is not ready.
     Explained,
 }
 
 impl TurningAway {
-    /// Answers a call with this digest, on a connection that is so old.
+    /// Decides how to reject the request with this `digest`, given the connection's `age`.
     pub fn call(&mut self, digest: u64, age: Ticks, now: Ticks) -> TurnedAway {
         let is_recent = |since: Ticks| now.0 - since.0 <= AT_ONCE.0;
         if self.calls.remove(&digest).is_some_and(is_recent) {
@@ -70,7 +67,7 @@ mod tests {
             (1, 0, at_once),
             (2, 0, at_once),
             (1, 1, TurnedAway::Explained),
-            // A new one, which is only alike.
+            // A new request that happens to be identical.
             (1, 2, at_once),
             (2, 101, at_once),
             (2, 201, TurnedAway::Explained),

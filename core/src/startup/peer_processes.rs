@@ -1,4 +1,4 @@
-//! Tells a restarted member from a second process with the same ID, such as a running copy.
+//! Distinguishes a restarted member from a second process with the same ID, such as a running copy.
 //!
 //! Both present a later start of the recorded data directory. They differ only in whether the
 //! earlier process still runs, so a peer finds that out before it evaluates the new one.
@@ -13,8 +13,8 @@
 //! before the member has restarted.
 //!
 //! Invariants:
-//! - PP1. All open connections to a member lead to one process.
-//! - PP2. A process is deferred for at most `TIMEOUT` after the last response of another one.
+//! - All open connections to a member lead to one process.
+//! - A process is deferred for at most `TIMEOUT` after the last response of another one.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -76,7 +76,7 @@ enum Probe {
 }
 
 impl PeerProcesses {
-    /// The state of a member that has not dialed its peers yet.
+    /// Creates the state of a member that has not dialed its peers yet.
     #[must_use]
     pub fn new(started: &Started) -> Self {
         Self {
@@ -93,8 +93,8 @@ impl PeerProcesses {
         self.peer(peer).silence += ticks.min(MAX_TICK).0;
     }
 
-    /// A handshake with `process` has succeeded. Returns the connections to its predecessor, which
-    /// the driver must close (PP1).
+    /// Records a successful handshake with `process`. Returns the connections to its predecessor,
+    /// which the driver must close.
     #[must_use]
     pub fn on_open(&mut self, peer: NodeId, id: ConnectionId, process: Start) -> Vec<ConnectionId> {
         let peer = self.peer(peer);
@@ -103,12 +103,13 @@ impl PeerProcesses {
         peer.connections.extract_if(.., |_, other| *other != process).map(|(id, _)| id).collect()
     }
 
-    /// Either side has closed a connection.
+    /// Records that either side closed a connection.
     pub fn on_close(&mut self, peer: NodeId, id: ConnectionId) {
         self.peer(peer).connections.remove(&id);
     }
 
-    /// Bytes have arrived. A probe can be queued behind a snapshot for longer than the timeout.
+    /// Treats any received bytes as a response, because a probe can be queued behind a snapshot for
+    /// longer than the timeout.
     pub fn on_received(&mut self, peer: NodeId, id: ConnectionId) {
         let peer = self.peer(peer);
         if peer.connections.contains_key(&id) {
@@ -116,7 +117,8 @@ impl PeerProcesses {
         }
     }
 
-    /// `process` has responded at a URL of `peer`, whether or not it accepted the handshake.
+    /// Records that `process` responded at a URL of `peer`, whether or not it accepted the
+    /// handshake.
     pub fn on_dial_response(&mut self, peer: NodeId, process: Start) {
         let peer = self.peer(peer);
         (peer.listener, peer.failed_dials) = (Listener::Process(process), 0);
@@ -126,7 +128,8 @@ impl PeerProcesses {
         }
     }
 
-    /// No process of `peer` was found at one of its `urls` peer URLs, or it has none.
+    /// Records that no process of `peer` was found at one of its `urls` peer URLs, or that it has
+    /// none.
     pub fn on_dial_failure(&mut self, peer: NodeId, urls: usize) {
         let peer = self.peer(peer);
         peer.failed_dials = peer.failed_dials.saturating_add(1);
@@ -135,7 +138,8 @@ impl PeerProcesses {
         }
     }
 
-    /// The connections on which the driver must now send a probe with `stamp`. Stamps increase.
+    /// Returns the connections on which the driver must now send a probe with `stamp`. Stamps
+    /// increase.
     #[must_use]
     pub fn take_probes(&mut self, peer: NodeId, stamp: u64) -> Vec<ConnectionId> {
         let peer = self.peer(peer);
@@ -146,7 +150,7 @@ impl PeerProcesses {
         peer.connections.keys().copied().filter(|_| is_due).collect()
     }
 
-    /// The peer has echoed the stamp of a probe. Returns whether that reveals a new duplicate.
+    /// Handles an echoed probe. Returns whether it reveals a new duplicate.
     pub fn on_probe_response(&mut self, peer: NodeId, echoed: u64) -> bool {
         let mut is_revealed = false;
         for probe in self.peer(peer).claims.values_mut() {
@@ -158,12 +162,12 @@ impl PeerProcesses {
         is_revealed
     }
 
-    /// The peer was removed, and is no longer dialed.
+    /// Forgets a removed peer.
     pub fn remove(&mut self, peer: NodeId) {
         self.peers.remove(&peer);
     }
 
-    /// The process of `peer` that is connected and has not timed out.
+    /// Returns the process of `peer` that is connected and has not timed out.
     #[must_use]
     pub fn connected(&self, peer: NodeId) -> Option<Start> {
         let peer = self.peers.get(&peer).filter(|peer| peer.silence < TIMEOUT.0)?;

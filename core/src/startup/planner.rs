@@ -10,8 +10,8 @@
 //! The driver calls [`Planner::step`] until it returns [`Step::Start`] or an error.
 //!
 //! Invariants:
-//! - SP1. A startup that is rejected changes no intact data.
-//! - SP2. After a crash between any two operations, the next startup succeeds.
+//! - A startup that is rejected changes no intact data.
+//! - After a crash between any two operations, the next startup succeeds.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -43,7 +43,7 @@ const FIND_WAL: &str = "set --wal-dir to the original location, or put the WAL b
 pub struct Options {
     /// The layout of the WAL.
     pub layout: Layout,
-    /// The etcd release that this binary stands in for.
+    /// The etcd release that this binary emulates.
     pub release: Release,
     /// `--initial-cluster-state=existing`.
     pub joins_existing: bool,
@@ -56,7 +56,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The options of a member that is started without flags.
+    /// Returns the options of a member that is started without flags.
     #[must_use]
     pub fn new(layout: Layout, release: Release) -> Self {
         Self {
@@ -96,7 +96,7 @@ pub struct Started {
     pub wal: Recovered,
     /// The keyspace.
     pub store: Store,
-    /// Whether `store` is an empty stand-in until a peer sends its keyspace.
+    /// Whether `store` is an empty placeholder until a peer sends its keyspace.
     pub lacks_store: bool,
     /// All members, including this one.
     pub members: Vec<Member>,
@@ -111,7 +111,7 @@ pub struct Started {
 }
 
 impl Started {
-    /// The peers to request the keyspace from, if it is missing.
+    /// Returns the peers to request the keyspace from, if it is missing.
     #[must_use]
     pub fn keyspace_sources(&self) -> Option<Vec<NodeId>> {
         let members = self.members.iter().map(|member| NodeId(member.id));
@@ -344,7 +344,7 @@ impl Planner {
         members::check(&state.members, identity.member, &dir.root(), is_advertised)?;
         let admitted = state.store.version().admit(self.options.release);
         admitted.map_err(|error| ErrorKind::Version(error).because(error.to_string()))?;
-        // SP1: nothing after this point rejects the startup.
+        // Nothing after this point rejects the startup, so it may now change data.
         if state.wal.torn > 0 {
             self.report(Notice::TornTail(state.wal.torn));
         }

@@ -10,8 +10,8 @@ use crate::store::Store;
 use crate::types::NodeId;
 use crate::wal::Recovered;
 
-/// Checks that the log and the store on a disk fit together. The error says what does not fit, and
-/// what to do.
+/// Checks that the WAL and the store are consistent. The error describes the mismatch and its
+/// remedy.
 pub fn fit(recovered: &Recovered, store: &Store) -> Result<(), String> {
     let applied = store.applied();
     let (base, last) = (recovered.base, recovered.entries.last().map_or(recovered.base, Entry::id));
@@ -38,8 +38,8 @@ pub fn fit(recovered: &Recovered, store: &Store) -> Result<(), String> {
     Ok(())
 }
 
-/// Starts a member from what its disk holds, if log and store fit together ([`fit`]). If the store is
-/// lost, `store` is an empty one, and one of the `others` gives its own.
+/// Starts a member from its recovered state, after checking it with [`fit`]. If the store was lost,
+/// `store` is empty and `others` lists the peers to fetch it from.
 pub fn start(
     config: Config,
     recovered: &mut Recovered,

@@ -53,7 +53,7 @@ impl ErrorKind {
 }
 
 impl StartError {
-    /// The error for a WAL in `path` that cannot be recovered.
+    /// Returns the error for a WAL in `path` that cannot be recovered.
     #[must_use]
     pub fn of_wal(damage: Damage, path: &str) -> Self {
         // A file that cannot be read may be intact.
@@ -104,7 +104,7 @@ pub enum Notice {
     Joining(NodeId),
     /// A corrupt WAL is repaired. Acknowledged entries up to the given one, if any, are lost.
     RepairingWal(Damage, Option<LogId>),
-    /// So many bytes of a torn write are truncated from the WAL.
+    /// A torn write of this many bytes is truncated from the WAL.
     TornTail(u64),
     /// A corrupt backend is rebuilt from the WAL.
     RebuildingBackend(String),

@@ -1,19 +1,17 @@
-//! What a data directory remembers of itself and of the other members' directories.
+//! A data directory's record of its own identity and of its peers' directories.
 //!
 //! ```text
-//!   another member introduces itself     known here        answer
-//!   directory i                          nothing           remembered from here on
-//!                                        i                 fine, unless it is an older copy of i
-//!                                        j                 refused: its votes in j are forgotten
+//!   a peer presents   recorded here   result
+//!   directory i       nothing         recorded
+//!                     i               accepted, unless it is an old copy of i
+//!                     j               rejected: it has forgotten its votes in j
 //! ```
-//! An older copy may have been started as often as the original, or more often. So an introduction
-//! also contains the tokens of earlier starts: if one of them differs from that of the start that
-//! is known here, the directory is a copy.
+//! An old copy may have been started as often as the original, or more often. An introduction
+//! therefore includes the tokens of earlier starts. If the token for the recorded start differs,
+//! the directory is a copy.
 //!
-//! A directory that asked, but never joined, is replaced by one that has joined: the other members
-//! have made sure that the former one never took part.
-//!
-//! Not here: the file (`file.rs`), who may join (`newcomer.rs`).
+//! The record of a directory that never joined is replaced by one that has, because the other
+//! members have established that the first never participated.
 
 use alloc::collections::BTreeMap;
 
@@ -21,7 +19,7 @@ use super::{Incarnation, Start};
 use crate::planted::Bug;
 use crate::types::NodeId;
 
-/// The memory of one data directory.
+/// The contents of a data directory's identity file.
 #[derive(Clone, PartialEq, Eq, Debug, Hash)]
 pub struct Roster {
     pub(super) own: Start,
@@ -43,45 +41,44 @@ pub struct Rejection {
     pub reason: Refusal,
 }
 
-/// What is remembered of another member.
+/// The record of a peer's data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub struct Known {
-    /// The newest start of it that is known.
+    /// Its latest known start.
     pub start: Start,
-    /// Whether it was known here before this directory promised anything.
+    /// Whether it was recorded before this member first voted or acknowledged an entry.
     pub founder: bool,
     /// Whether it has joined, as far as is known.
     pub joined: bool,
 }
 
-/// What a member says of itself.
+/// The identity that a member presents to its peers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub struct Introduction {
-    /// Who it is.
+    /// The member ID.
     pub member: NodeId,
-    /// Which data directory it has.
+    /// Its data directory and current start.
     pub start: Start,
-    /// The starts on it before that one.
+    /// The directory's previous starts.
     pub earlier: Earlier,
-    /// Whether that has joined.
+    /// Whether the directory has joined.
     pub joined: bool,
 }
 
-/// The tokens of the starts before one, the newest first. 0: there was none, or it was made by a
-/// release that did not keep it, or too long ago.
+/// The tokens of previous starts, newest first. A token is 0 if there was no such start, or it was
+/// not recorded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Hash)]
 pub struct Earlier(pub [u64; 32]);
 
-/// What the answering member knows from elsewhere.
+/// What the responding member knows from its Raft state and its store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Hash)]
 pub struct Status {
-    /// Whether it has promised something: it has voted, or its log holds more than the founding
-    /// entry.
+    /// Whether the responder has voted, or has entries beyond the bootstrap entry.
     pub promised: bool,
-    /// Whether its key space shows that the asking member was ready once: it took part, with some
+    /// Whether the requester has published its client URLs, and so has participated with some
     /// directory.
     pub published: bool,
-    /// Whether the asking member was removed from the cluster.
+    /// Whether the requester was removed from the cluster.
     pub removed: bool,
     /// Ignored; see [`mod@crate::planted`].
     pub planted: Option<Bug>,
@@ -90,7 +87,7 @@ pub struct Status {
 /// Why a member must not take part with a directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Refusal {
-    /// Its member asked with another directory before, and may have joined with it.
+    /// The member has sent a join request from another directory, and may have joined with it.
     Seen,
     /// Its member took part with another directory.
     Replaced,
@@ -100,12 +97,12 @@ pub enum Refusal {
     Removed,
 }
 
-/// A directory that has joined, and has no log: what it promised is lost.
+/// A directory that has joined has no WAL, so its votes and acknowledged entries are lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogLost;
 
 impl Roster {
-    /// The memory of a new directory.
+    /// Creates the roster of a new directory.
     #[must_use]
     pub fn new(directory: Incarnation) -> Self {
         let own = Start { directory, number: 0, token: 0 };
@@ -118,9 +115,12 @@ impl Roster {
         }
     }
 
-    /// A process starts on a directory. `promised`: whether its log holds promises; none if there
-    /// is no log. A log with promises has joined, whatever is remembered: releases without a memory
-    /// wrote into it. A directory without a memory is `fresh`; `token` is a random number.
+    /// Records a process start, identified by the random `token`. A directory without a saved
+    /// roster gets the incarnation `fresh`.
+    ///
+    /// `promised` is whether the WAL has votes or acknowledged entries, or `None` without a WAL. If
+    /// it has, the directory is treated as joined, because a release without identity files may
+    /// have written them.
     pub fn start(
         remembered: Option<Self>,
         promised: Option<bool>,
@@ -137,12 +137,12 @@ impl Roster {
         Ok(roster)
     }
 
-    /// This member may vote and acknowledge from here on (D2).
+    /// Marks the directory as joined. This must be durable before the member votes or acknowledges.
     pub fn join(&mut self) {
         self.joined = true;
     }
 
-    /// Whether it may.
+    /// Whether the member may vote and acknowledge entries.
     #[must_use]
     pub fn has_joined(&self) -> bool {
         self.joined
@@ -154,14 +154,15 @@ impl Roster {
         !self.others.is_empty()
     }
 
-    /// What `member`, which this directory belongs to, says to others.
+    /// Returns the introduction of `member`, the owner of this directory.
     #[must_use]
     pub fn introduce(&self, member: NodeId) -> Introduction {
         let Self { own, earlier, joined, .. } = *self;
         Introduction { member, start: own, earlier, joined }
     }
 
-    /// Another member introduces itself. What changes must be durable before it is answered (D1).
+    /// Checks and records a peer's introduction. Any change must be durable before the response is
+    /// sent.
     pub fn meet(&mut self, said: &Introduction, status: Status) -> Result<Known, Refusal> {
         let known = self.others.get(&said.member).copied();
         said.check(known, status)?;
@@ -201,8 +202,8 @@ impl Introduction {
         known.start.directory == self.start.directory
     }
 
-    /// Whether this start came after one on the same directory, or is that one. Of two starts with
-    /// the same number, only the first that introduced itself is accepted.
+    /// Whether this start is `known` or a successor of it. Of two starts with the same number, only
+    /// the first to introduce itself is accepted.
     fn goes_on_from(&self, known: Start) -> bool {
         let Some(since) = self.start.number.checked_sub(known.number) else { return false };
         let then = match usize::try_from(since) {
@@ -215,19 +216,19 @@ impl Introduction {
 }
 
 impl Earlier {
-    /// The token of the start so many before, if it is known.
+    /// Returns the token from `before` starts ago, if it is known.
     fn token(&self, before: usize) -> Option<u64> {
         self.0.get(before - 1).copied().filter(|token| *token != 0)
     }
 
-    /// All up to the oldest one that is known.
+    /// Returns the tokens up to the oldest known one.
     #[must_use]
     pub fn known(&self) -> &[u64] {
         let oldest = self.0.iter().rposition(|token| *token != 0);
         &self.0[..oldest.map_or(0, |oldest| oldest + 1)]
     }
 
-    /// Adds the token of the start before.
+    /// Adds the token of the previous start.
     fn add(&mut self, token: u64) {
         self.0.rotate_right(1);
         self.0[0] = token;
@@ -235,7 +236,7 @@ impl Earlier {
 }
 
 impl Refusal {
-    /// Its name in the identity file and in the handshake.
+    /// Returns the name used in the identity file and in the handshake.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -253,7 +254,7 @@ impl Refusal {
         all.into_iter().find(|reason| reason.name() == name)
     }
 
-    /// Whether the refused member certainly took part with another state of its data.
+    /// Whether the rejection is conclusive without a quorum's confirmation.
     #[must_use]
     pub fn is_certain(self) -> bool {
         match self {

@@ -1,15 +1,13 @@
-//! Whom a member asks that does not know its cluster, and when it gives up.
+//! Searches the known peer addresses for a running cluster that lists this member.
 //!
 //! ```text
-//!   ask each known place in turn --lists this member--> found
+//!   query each address in turn --lists this member--> found
 //!          ^          |
 //!          |          | none does
-//!          +- pause --+-- somebody has answered in five rounds, and never with this member --> it is none
+//!          +- pause --+-- five rounds had responses without this member --> give up
 //! ```
-//! A member that answers may be behind, and not have heard of this one yet: so one answer proves nothing.
-//! Nobody may answer for days, for all machines may be down: that is no reason to give up.
-//!
-//! Not here: the questions (the server's `existing.rs`).
+//! One response proves nothing, because a lagging member may not know this one yet. Rounds without
+//! any response are not counted, because all machines may be down for days.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -19,9 +17,9 @@ use crate::store::Store;
 use crate::types::{ClusterId, Index, NodeId, Ticks};
 use crate::wal::Identity;
 
-/// Between two rounds of questions.
+/// The delay between rounds.
 const PAUSE: Ticks = Ticks::from_millis(1000);
-/// After so many rounds with an answer, this member is known to be none.
+/// The number of rounds with a response after which the search fails.
 const ROUNDS: u32 = 5;
 
 /// A running cluster, as one of its members reports it.
@@ -32,18 +30,18 @@ pub struct RunningCluster {
     pub id: ClusterId,
     /// All members.
     pub members: Vec<Member>,
-    /// The members that count toward quorums.
+    /// The voters.
     pub voters: BTreeSet<NodeId>,
 }
 
 impl RunningCluster {
-    /// A report as it was received.
+    /// Creates a report from its parts.
     #[must_use]
     pub fn new(id: ClusterId, members: Vec<Member>, voters: BTreeSet<NodeId>) -> Self {
         Self { id, members, voters }
     }
 
-    /// What a member with this keyspace reports; `None` until it has applied an entry.
+    /// Returns the report of a member with this store, or `None` until it has applied an entry.
     #[must_use]
     pub fn of(id: ClusterId, store: &Store) -> Option<Self> {
         (store.applied().index > Index(0))
@@ -69,30 +67,31 @@ impl RunningCluster {
 pub struct Search {
     places: usize,
     next: usize,
-    /// Whether somebody has answered in this round, and in how many rounds before.
+    /// Whether any member has responded in this round.
     is_answered: bool,
+    /// The number of earlier rounds with a response.
     rounds: u32,
 }
 
 /// What to do next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SearchStep {
-    /// Ask whoever is at this place, counted from 0.
+    /// Query the address with this index.
     Ask(usize),
-    /// Nobody lists this member yet: wait, and go on.
+    /// Wait for this long before the next round.
     Pause(Ticks),
-    /// It is no member.
+    /// This process is not a member of the cluster.
     GiveUp,
 }
 
 impl Search {
-    /// Among so many places.
+    /// Creates a search over the given number of addresses.
     #[must_use]
     pub fn new(places: usize) -> Self {
         Self { places, next: 0, is_answered: false, rounds: 0 }
     }
 
-    /// The next step. The answer to a question, if there is one, comes before.
+    /// Returns the next step. Report the response to the previous query first.
     pub fn step(&mut self) -> SearchStep {
         if self.next < self.places {
             self.next += 1;
@@ -103,7 +102,7 @@ impl Search {
         if self.rounds < ROUNDS { SearchStep::Pause(PAUSE) } else { SearchStep::GiveUp }
     }
 
-    /// Somebody has answered, and does not list this member.
+    /// Records a response that does not list this member.
     pub fn not_listed(&mut self) {
         self.is_answered = true;
     }
@@ -118,7 +117,7 @@ mod tests {
         let mut search = Search::new(2);
         let round = [SearchStep::Ask(0), SearchStep::Ask(1), SearchStep::Pause(PAUSE)];
         for _ in 0..1000 {
-            assert_eq!([search.step(), search.step(), search.step()], round, "nobody answers");
+            assert_eq!([search.step(), search.step(), search.step()], round, "no responses");
         }
         for answers in 1..ROUNDS {
             search.step();
@@ -127,7 +126,7 @@ mod tests {
             search.not_listed();
             assert_eq!(search.step(), SearchStep::Pause(PAUSE), "{answers} rounds");
         }
-        assert_eq!([search.step(), search.step(), search.step()], round, "nobody again");
+        assert_eq!([search.step(), search.step(), search.step()], round, "no responses");
         search.step();
         search.step();
         search.not_listed();

@@ -1,17 +1,14 @@
-//! Alarms: while one is raised, clients cannot write until somebody has seen to it (MA-1 to MA-3).
+//! Alarms, which block writes until a client disarms them (MA-1 to MA-3).
 //!
 //! ```text
-//!   raised by any member    has no effect on any member
-//!   NOSPACE                 what may add to the store: puts, also in transactions, and new leases
-//!   CORRUPT                 whatever a client does to keys, leases or history
+//!   raised by any member    rejected on all members
+//!   NOSPACE                 commands that may grow the store: puts (also in a txn), lease grants
+//!   CORRUPT                 all client changes to keys, leases or history
 //! ```
-//! Each command is judged by the alarms at its position of the log, so members agree. An alarm stays
-//! until a client disarms it.
+//! Each command is checked against the alarms at its log position, so all members agree.
 //!
-//! **Departure**: leases still expire while data counts as corrupt. In etcd they live on, and so do
-//! the locks that hang on them. Keys of API version 2 expire, too.
-//!
-//! Not here: who raises an alarm (`router/room.rs`).
+//! Difference from etcd: leases and v2 keys still expire during a CORRUPT alarm. In etcd, leases do
+//! not, so their locks stay held.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -33,17 +30,17 @@ use crate::types::NodeId;
 pub struct Alarm {
     /// The member that it is about.
     pub member: NodeId,
-    /// The number of its kind, which need not be a known one.
+    /// The `AlarmType` value, which may be unknown.
     pub kind: i32,
 }
 
-/// The name of a kind of alarm.
+/// Returns the name of an alarm type.
 #[must_use]
 pub fn alarm_name(kind: i32) -> &'static str {
     AlarmType::try_from(kind).map_or("UNKNOWN", |kind| kind.as_str_name())
 }
 
-/// The alarms that are raised.
+/// The active alarms.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Alarms(BTreeSet<Alarm>);
 
@@ -58,12 +55,12 @@ impl Alarm {
 }
 
 impl Alarms {
-    /// Takes the next row of the table.
+    /// Adds an alarm loaded from the backend.
     pub fn load(&mut self, alarm: Alarm) {
         self.0.insert(alarm);
     }
 
-    /// All rows.
+    /// Returns the backend rows of all alarms.
     pub fn rows(&self) -> impl Iterator<Item = Row> {
         self.0.iter().map(|alarm| alarm.row())
     }
@@ -78,7 +75,7 @@ impl Alarms {
         alarms.map(|alarm| alarm.message()).collect()
     }
 
-    /// Why a command has no effect while these alarms are raised.
+    /// Returns the error for a command that an active alarm blocks.
     pub fn refusal(&self, action: &Action) -> Option<Refusal> {
         let is_raised = |kind: AlarmType| self.0.iter().any(|alarm| alarm.kind == kind as i32);
         if self.0.is_empty() {
@@ -90,7 +87,8 @@ impl Alarms {
         }
     }
 
-    /// As in etcd, an answer names the alarm if it is raised now, or was until now.
+    /// Applies a client's alarm request. As in etcd, the response lists the alarm if it is now
+    /// active or was just disarmed.
     pub(super) fn change_alarm(
         &mut self,
         request: &AlarmRequest,
@@ -109,7 +107,7 @@ impl Alarms {
         Ok(Response::Alarm(AlarmResponse { header: out.header(), alarms }))
     }
 
-    /// A member says so of itself.
+    /// Applies an alarm that a member raised.
     pub(super) fn raise_alarm(&mut self, raised: &AlarmMember, out: &mut Recorder<'_>) -> Response {
         self.raise(Alarm { member: NodeId(raised.member_id), kind: raised.alarm }, out);
         Response::Done

@@ -8,16 +8,13 @@
 //!                              new state + rows + events + facts + answer --> Effects
 //!                                           \---> rolling hash
 //! ```
-//! A refusal is an outcome like any other: it changes nothing but the position. What was checked
-//! before the proposal is asserted here, not refused: an entry that violates it is a bug, and would
-//! be one on every member.
+//! A rejection is a normal outcome, which changes only the applied position. Conditions that were
+//! validated before the proposal (`request.rs`) are asserted here: an entry that violates them is a
+//! bug on every member.
 //!
 //! Invariants:
-//! - A1. Entries are applied one by one, in log order, each once.
-//! - A2. The outcome depends only on the state and the entry.
-//!
-//! Not here: the checks before a proposal (`request.rs`); puts and deletes (`write.rs`),
-//! transactions (`txn.rs`), compaction (`compact.rs`), and the division into steps (`steps.rs`).
+//! - Entries are applied one at a time, in log order, exactly once.
+//! - The outcome depends only on the state and the entry.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -78,8 +75,8 @@ impl Started {
 }
 
 impl Store {
-    /// Applies committed entries. The caller releases the store before it hands out the answers,
-    /// and hands the facts to consensus last.
+    /// Applies committed entries. The caller must release the store before it delivers the results,
+    /// and pass the facts to consensus last.
     pub fn apply(&mut self, entries: &[Entry]) -> Effects {
         self.apply_each(entries, |_| true, |_, _| {})
     }
@@ -91,8 +88,9 @@ impl Store {
         applier.step(self, core::slice::from_ref(entry), |_| false, |_, _| {}).effects
     }
 
-    /// Applies entries, and tells the caller of each, with what it was and whether it was done: he may
-    /// measure how long that took. Unless a request `is_awaited`, the ranges in its answer are empty.
+    /// Applies entries, and calls `applied` after each with its operation and whether it succeeded,
+    /// so that the caller can time it. Unless a request `is_awaited`, the ranges in its response
+    /// are empty.
     pub fn apply_each(
         &mut self,
         entries: &[Entry],
@@ -132,9 +130,14 @@ impl Store {
         limits: &Applier,
         effects: &mut Effects,
     ) -> Started {
-        assert_eq!(entry.index, self.applied.index.next(), "A1: {entry} after {}", self.applied);
-        assert!(entry.term >= self.applied.term, "A1: {entry} after {}", self.applied);
-        assert_eq!(self.space.head(), self.revision(), "A1: {entry} is already in progress");
+        assert_eq!(
+            entry.index,
+            self.applied.index.next(),
+            "out of order: {entry} after {}",
+            self.applied
+        );
+        assert!(entry.term >= self.applied.term, "out of order: {entry} after {}", self.applied);
+        assert_eq!(self.space.head(), self.revision(), "{entry} is already in progress");
         let command = decode(entry);
         let (request, is_physical) = (requester(&command), is_physical(&command));
         let Command { caller, action, .. } = command;
@@ -209,7 +212,7 @@ impl Store {
         started.operation.map(|operation| (operation, done))
     }
 
-    /// What users may do is decided here, at this position of the log (AU-7).
+    /// Checks permissions against the auth state at this log position (AU-7).
     fn permit_command(&self, caller: Option<&Caller>, action: &Action) -> Result<(), Refusal> {
         if !self.auth.is_enabled() {
             return Ok(());
@@ -218,7 +221,7 @@ impl Store {
         self.permit(&Subject::of_command(caller), method, target)
     }
 
-    /// Why a command has no effect: an alarm is raised.
+    /// Fails if an active alarm blocks the command.
     fn check_alarms(&self, action: &Action) -> Result<(), Refusal> {
         self.alarms.refusal(action).map_or(Ok(()), Err)
     }
@@ -286,12 +289,12 @@ fn decode(entry: &Entry) -> Command {
     }
 }
 
-/// Whether the answer waits until the compacted history is removed.
+/// Whether the response waits until the compacted history is removed.
 fn is_physical(command: &Command) -> bool {
     matches!(&command.action, Some(Action::Compact(compaction)) if compaction.physical)
 }
 
-/// A number for the kind of an outcome. It must never change: it goes into the rolling hash.
+/// Returns the code of an outcome for the rolling hash. The codes must never change.
 fn code(outcome: &Outcome) -> u64 {
     match outcome {
         Ok(Response::Done) => 1,

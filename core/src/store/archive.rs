@@ -17,13 +17,13 @@ use super::Store;
 use super::mvcc::{Archive, Kind, Recent, Record, Revision, Stored, Values};
 use super::rows::{RowKey, hash_of};
 
-/// The key of a pair's row in the durable copy.
+/// Returns the backend key of the put at revision `at`.
 #[must_use]
 pub fn pair_key(at: Revision) -> Bytes {
     RowKey::Record(at, Kind::Put).encode()
 }
 
-/// The revision of a pair, by the key of its row; none if this is another row.
+/// Returns the revision in a put's backend key, or `None` for any other row.
 #[must_use]
 pub fn pair_at(key: &[u8]) -> Option<Revision> {
     match RowKey::parse(key) {
@@ -33,12 +33,13 @@ pub fn pair_at(key: &[u8]) -> Option<Revision> {
 }
 
 impl Store {
-    /// From now on, replaced pairs may be archived in this durable copy, but for recent ones.
+    /// Sets the backend from which evicted values are read. Superseded values may then be evicted,
+    /// except for `recent` ones.
     pub fn archive_in(&mut self, archive: Arc<dyn Archive>, recent: Recent) {
         self.space.archive_in(archive, recent);
     }
 
-    /// Also archives current values, as far as all values in memory exceed `bytes`.
+    /// Also evicts current values while the values in memory exceed `bytes`.
     pub fn limit_cache(&mut self, bytes: u64) {
         self.space.limit_cache(bytes);
     }
@@ -91,7 +92,7 @@ impl Store {
     }
 }
 
-/// The hash of a pair's row.
+/// Returns the hash of a put's row.
 pub(super) fn hash_of_pair(at: Revision, record: &[u8]) -> u64 {
     hash_of(&pair_key(at), record)
 }

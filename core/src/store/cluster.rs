@@ -1,22 +1,20 @@
-//! The members of the cluster, as of the last applied entry (CL-5 to CL-8).
+//! The member list, as of the last applied entry (CL-5 to CL-8).
 //!
 //! ```text
-//!   added ----> listed, gets the log ----caught up----> counts ----removed----> leaving ----> gone
-//!                   |        ^                                                 (still counts)   ^
-//!   added as        |        | promoted                                                         |
-//!   a learner ----> learner -+---------------------------- removed --------------------------- +
+//!   added ------> replicating --caught up--> voter --removed--> leaving ------> gone
+//!                      ^                                      (still a voter)    ^
+//!   added as           | promoted                                                |
+//!   a learner ----> learner ---------------------- removed ----------------------+
 //! ```
-//! The list is what clients see and change. Who counts in quorums follows it, step by step, by entries
-//! of the leader (`member/membership.rs`). So a removal is answered when the cluster can do without
-//! that member, and its client may then switch it off.
+//! Clients read and change the list. The leader then updates the Raft voters to match
+//! (`member/membership.rs`). A removal gets its response only once the cluster no longer depends on
+//! the member, so the client can then shut it down.
 //!
-//! The table is small and changes rarely, so it is one row, which a change replaces as a whole.
+//! The list is small and rarely changes, so it is stored as a single row.
 //!
 //! Invariants:
-//! - B1. Members are sorted by id, each id once.
-//! - B2. Whoever counts is a member, and the id of a removed member never comes back.
-//!
-//! Not here: which changes are refused (`members.rs`).
+//! - Members are sorted by ID, without duplicates.
+//! - Every voter is a member, and a removed member's ID is never reused.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -30,43 +28,42 @@ use crate::api::wire::{self, Publish};
 use crate::quorum::Configuration;
 use crate::types::{NodeId, RequestId};
 
-/// The members, sorted by id.
+/// The replicated membership state.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Cluster {
     members: Vec<Member>,
-    /// Who counts in quorums.
     voters: Configuration,
-    /// Voters that are to go, each with the request that is answered then.
+    /// Voters that are being removed, each with the request that awaits the removal.
     leaving: Vec<(NodeId, RequestId)>,
     removed: BTreeSet<NodeId>,
 }
 
-/// How a member stands in the list.
+/// A member's role in the member list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Standing {
-    /// It does not count, and is not to.
+    /// A non-voting member.
     Learner,
-    /// It counts, or is to as soon as it has caught up.
+    /// A voter, or a member that becomes one once it has caught up.
     Voter {
-        /// Whether it has ever been ready: then it has a name.
+        /// Whether it has ever been ready, and so has published a name.
         started: bool,
     },
-    /// It is to be removed, and counts until then.
+    /// A member that is being removed, and remains a voter until then.
     Leaving,
 }
 
 impl Cluster {
-    /// The members, sorted by id.
+    /// Returns the members, sorted by ID.
     pub fn members(&self) -> &[Member] {
         &self.members
     }
 
-    /// A member; none if there is no such one.
+    /// Returns the member with this ID, if any.
     pub fn member(&self, id: NodeId) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id.0)
     }
 
-    /// Who counts in quorums.
+    /// Returns the applied Raft configuration.
     pub fn voters(&self) -> &Configuration {
         &self.voters
     }
@@ -76,42 +73,42 @@ impl Cluster {
         self.removed.contains(&id)
     }
 
-    /// Whether a member is to be removed.
+    /// Whether a member is being removed.
     pub fn is_leaving(&self, id: NodeId) -> bool {
         self.leaving.iter().any(|(leaving, _)| *leaving == id)
     }
 
-    /// Whether a request waits until its member counts no longer.
+    /// Whether `request` waits for its member to stop being a voter.
     pub fn awaits_removal(&self, request: RequestId) -> bool {
         self.leaving.iter().any(|(_, waiting)| *waiting == request)
     }
 
-    /// Replaces all of them: the cluster is founded, or one member goes on alone.
+    /// Replaces all members, at bootstrap or for `--force-new-cluster`.
     pub fn configure(&mut self, mut members: Vec<Member>) {
         assert!(!members.is_empty(), "a configuration without members");
         members.sort_by_key(|member| member.id);
-        assert!(is_sorted(&members), "B1: a configuration names a member twice");
+        assert!(is_sorted(&members), "a configuration names a member twice");
         let mut removed = core::mem::take(&mut self.removed);
         removed.extend(self.members.iter().map(|member| NodeId(member.id)));
         removed.retain(|gone| members.iter().all(|member| member.id != gone.0));
         *self = Self { voters: all_vote(&members), members, leaving: Vec::new(), removed };
     }
 
-    /// Adds a member, which does not count yet.
+    /// Adds a member, which is not a voter yet.
     pub fn add(&mut self, member: Member) {
         let at = self.members.partition_point(|each| each.id < member.id);
         self.members.insert(at, member);
-        assert!(is_sorted(&self.members), "B1: a member is added twice");
+        assert!(is_sorted(&self.members), "a member is added twice");
     }
 
-    /// Changes a member, if there is such a one.
+    /// Updates a member, and returns it if it exists.
     pub fn change(&mut self, id: NodeId, change: impl FnOnce(&mut Member)) -> Option<Member> {
         let member = self.members.iter_mut().find(|member| member.id == id.0)?;
         change(member);
         Some(member.clone())
     }
 
-    /// Removes a member. If it counts, that waits until it does not.
+    /// Removes a member. A voter is only marked as leaving until the configuration drops it.
     pub fn remove(&mut self, id: NodeId, request: RequestId) {
         if self.voters.counts(id) {
             self.leaving.push((id, request));
@@ -120,8 +117,8 @@ impl Cluster {
         }
     }
 
-    /// The leader has changed who counts. Returns the removals that are completed with that: the
-    /// requests that have waited, and the members.
+    /// Applies a new Raft configuration. Returns the removals that it completes, with their
+    /// requests.
     pub fn settle(&mut self, voters: Configuration) -> Vec<(NodeId, RequestId)> {
         self.voters = voters;
         let voters = &self.voters;
@@ -129,7 +126,12 @@ impl Cluster {
             self.leaving.extract_if(.., |(id, _)| !voters.counts(*id)).collect();
         gone.iter().for_each(|(id, _)| self.drop_member(*id));
         let is_member = |id: NodeId| self.member(id).is_some();
-        assert!(self.voters.all().all(is_member), "B2: {} in {:?}", self.voters, self.members);
+        assert!(
+            self.voters.all().all(is_member),
+            "{} are not all in {:?}",
+            self.voters,
+            self.members
+        );
         gone
     }
 
@@ -138,7 +140,7 @@ impl Cluster {
         self.removed.insert(id);
     }
 
-    /// Notes the name and client URLs that a member announced (CL-7). Returns whether it is a
+    /// Records the name and client URLs that a member published (CL-7). Returns whether it is a
     /// member.
     pub fn publish(&mut self, publish: Publish) -> bool {
         let note = |member: &mut Member| {
@@ -148,7 +150,7 @@ impl Cluster {
         self.change(NodeId(publish.id), note).is_some()
     }
 
-    /// What consensus must know of all members, and of those that were removed.
+    /// Returns the facts for consensus about all current and removed members.
     pub fn facts(&self) -> impl Iterator<Item = Fact> + '_ {
         let listed = self.members.iter().map(|member| {
             let id = NodeId(member.id);
@@ -167,7 +169,7 @@ impl Cluster {
         }
     }
 
-    /// The row of the table; none while it is empty, as before the first entry.
+    /// Returns the backend row, or `None` before the first entry.
     pub fn row(&self) -> Option<Row> {
         let Self { members, voters, leaving, removed } = self;
         let leaving = leaving.iter().map(|(id, request)| wire::Leaving {
@@ -178,7 +180,7 @@ impl Cluster {
         });
         let table = wire::Configuration {
             members: members.clone(),
-            // Clusters that were never changed have the row that the first release knows.
+            // Omitting this keeps the row of an unchanged cluster readable by release 0.1.0.
             voters: (*voters != all_vote(members)).then(|| voters.into()),
             leaving: leaving.collect(),
             removed: removed.iter().map(|id| id.0).collect(),
@@ -188,7 +190,7 @@ impl Cluster {
         (!members.is_empty()).then(row)
     }
 
-    /// Reads the row of the table.
+    /// Decodes the backend row.
     pub fn parse(key: &[u8], value: &[u8]) -> Result<Self, Damage> {
         let table = wire::Configuration::decode(value)
             .map_err(|_| Damage::row(key, "is not an encoded list of members"))?;

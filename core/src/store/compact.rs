@@ -1,23 +1,20 @@
-//! Compaction, which is an entry of the log, and removal, which each member does by itself.
+//! Compaction, which is a log entry, and the physical removal of history, which is local.
 //!
 //! ```text
-//!   entry --> new compact revision, answer   the same on all members, in one step
-//!   sweep, sweep, sweep --> rows to drop     each member at its own pace
+//!   entry --> new compact revision, response   the same on all members, in one step
+//!   sweep, sweep, sweep --> rows to delete     each member at its own pace
 //!                              \--> Image --> batch with `removed` --> synced
 //!                                                                        |
-//!   answer to a physical compaction <-- held.rs <------------------------+
+//!   response to a physical compaction <-- held.rs <----------------------+
 //! ```
-//! Removal is not an effect of an entry: neither the rolling hash nor the full one depends on it.
-//! Clients see it only in the sizes that a member reports, and in the time that a physical
-//! compaction takes (KV-26).
+//! Removal affects neither the rolling hash nor the full one. Clients see it only in a member's
+//! reported sizes, and in the duration of a physical compaction (KV-26).
 //!
 //! Invariants:
-//! - Y1. Rows leave the table in the order of removal, in the batches of [`Image`](super::Image):
-//!   at every batch boundary the table is the one after some step.
-//! - Y2. A physical compaction is answered when a synced batch says that removal has reached its
-//!   compact revision, and before that only if readers block removal.
-//!
-//! Not here: which records a compaction keeps (`mvcc/compact.rs`).
+//! - Rows are deleted in removal order, in the batches of [`Image`](super::Image). At every batch
+//!   boundary, the backend holds the state after some step.
+//! - A physical compaction gets its response once a synced batch shows that removal has reached its
+//!   revision, or earlier only if readers block removal.
 
 use alloc::vec::Vec;
 
@@ -31,7 +28,7 @@ use crate::api::{Refusal, Response};
 /// The result of a step of removal.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Swept {
-    /// For the durable copy: the rows to delete.
+    /// The rows to delete from the backend.
     pub rows: Vec<Row>,
     /// Whether there is more to do.
     pub left: Left,
@@ -43,8 +40,9 @@ impl Store {
         Ok(Response::Compact(CompactionResponse { header: self.header() }))
     }
 
-    /// The compact revision up to which removal must be durable before a physical compaction may be
-    /// answered (KV-26): the new one, or, if it was refused as compacted already, the present one.
+    /// Returns the revision up to which removal must be durable before a physical compaction
+    /// responds (KV-26): the new compact revision, or the current one if the request failed as
+    /// already compacted.
     pub(super) fn awaits(&self, outcome: &Outcome) -> Option<i64> {
         let waits = *outcome != Err(Refusal::FutureRevision);
         self.space.removal().compacted().filter(|_| waits)
@@ -82,8 +80,8 @@ impl Store {
         Swept { rows, left }
     }
 
-    /// The newest compact revision up to which removal is finished, though perhaps not durable yet;
-    /// none before the first.
+    /// Returns the latest compact revision whose removal has finished, if any. It may not be
+    /// durable yet.
     #[must_use]
     pub fn removed(&self) -> Option<i64> {
         self.space.removal().finished()

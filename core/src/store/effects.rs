@@ -14,65 +14,66 @@ use crate::request::Answer;
 use crate::types::{LeaseId, NodeId, RequestId, Seconds};
 use crate::version::ClusterVersion;
 
-/// What applied entries lead to. Each list is in the order of the entries.
+/// The effects of applied entries. Each list is in log order.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// For the waiting calls. Those of other members' clients are dropped.
+    /// Results for waiting calls. Those for other members' clients are dropped.
     pub answers: Vec<(RequestId, Answer)>,
-    /// Answers that wait until removal is durable.
+    /// Results of physical compactions, held until the removal is durable.
     pub held: Held,
-    /// For the durable copy.
+    /// Rows to write to the backend.
     pub rows: Vec<Row>,
-    /// For the watchers: a whole number of transactions.
+    /// Events for watchers, always of whole transactions.
     pub events: Vec<Written>,
-    /// For consensus.
+    /// Changes to report to consensus.
     pub facts: Vec<Fact>,
-    /// For each lease that ended with keys, how many were deleted.
+    /// The number of deleted keys, for each removed lease that had any.
     pub released: Vec<usize>,
-    /// The simple tokens that were given out, and to whom.
+    /// The simple tokens that were issued, with their users.
     pub log_ins: Vec<(TokenId, Login)>,
-    /// Whether users, roles, or the check of them changed.
+    /// Whether users or roles changed, or auth was enabled or disabled.
     pub auth: bool,
     /// Whether an alarm was raised or disarmed.
     pub alarms: bool,
-    /// Whether the members changed, or who counts among them.
+    /// Whether the members or the voters changed.
     pub members: bool,
-    /// The learners that were to be promoted, and why some were not.
+    /// The results of learner promotions.
     pub promotions: Vec<Result<(), Refusal>>,
     /// Whether the version of the cluster changed, or a downgrade began or ended.
     pub version: bool,
-    /// What was done to keys of API version 2, and whether it had an effect.
+    /// Each v2 operation, and whether it succeeded.
     pub v2: Vec<(V2Action, bool)>,
     /// Bytes of the keys and values that were put.
     pub put_bytes: usize,
 }
 
-/// A change by an entry that consensus must know of: it keeps the time of leases.
+/// An applied change that consensus tracks: leases, members and the cluster version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fact {
-    /// The store was replaced: earlier facts do not count any more, and all that do follow.
+    /// The store was replaced. Earlier facts are void, and the following ones describe the new
+    /// state.
     Restored,
     /// A lease was granted.
     LeaseGranted(LeaseId, Span),
     /// A client revoked a lease.
     LeaseRevoked(LeaseId),
-    /// A lease ended because its time was up.
+    /// A lease expired.
     LeaseExpired(LeaseId),
-    /// The remaining time from which the next leader counts; none after a renewal (LE-14).
+    /// The checkpointed TTL that the next leader uses, or `None` after a renewal (LE-14).
     LeaseRemaining(LeaseId, Option<Seconds>),
-    /// A member is listed, and stands like this.
+    /// A member is in the member list, with this role.
     MemberListed(NodeId, Standing),
-    /// A member was removed, for ever.
+    /// A member was permanently removed.
     MemberRemoved(NodeId),
-    /// The version of the cluster.
+    /// Returns the cluster version.
     Version(ClusterVersion),
 }
 
-/// The result of a command: an answer or a refusal.
+/// The result of a command.
 pub(super) type Outcome = Result<Response, Refusal>;
 
 impl Effects {
-    /// Adds an answer. It is held until all up to the revision that it awaits is removed.
+    /// Adds a result. If it awaits a revision, it is held until history is removed up to there.
     pub(super) fn answer(&mut self, id: RequestId, answer: Answer, awaits: Option<i64>) {
         match awaits {
             None => self.answers.push((id, answer)),
@@ -86,7 +87,7 @@ impl Effects {
         self.events.reserve(keys);
     }
 
-    /// Adds a change of a key, for the durable copy and for the watchers.
+    /// Records a key change for the backend and for watchers.
     pub(super) fn write(&mut self, written: Written) {
         self.rows.push(Row::record(written.at, &written.record));
         self.events.push(written);
@@ -103,7 +104,7 @@ pub(super) struct Recorder<'a> {
 }
 
 impl Recorder<'_> {
-    /// Replaces a row of the table, adds it, or removes it.
+    /// Replaces, adds or deletes a backend row.
     pub fn replace(&mut self, before: Option<Row>, after: Option<Row>) {
         if let Some(row) = &before {
             self.tally.remove_row(row);

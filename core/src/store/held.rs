@@ -12,7 +12,7 @@ use crate::types::RequestId;
 /// How long readers may delay a response. Most reads finish sooner.
 const MAX_BLOCKED: Duration = Duration::from_secs(1);
 
-/// The answers that wait (Y2 in `compact.rs`).
+/// The held responses of physical compactions.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Held {
     durable: Option<i64>,
@@ -22,17 +22,17 @@ pub struct Held {
 }
 
 impl Held {
-    /// Holds an answer until removal up to the compact revision `revision` is durable.
+    /// Holds a response until removal up to the compact revision `revision` is durable.
     pub fn hold(&mut self, revision: i64, id: RequestId, answer: Answer) {
         self.waiting.push((revision, id, answer));
     }
 
-    /// Adds the answers that another one holds.
+    /// Takes over the responses that `other` holds.
     pub fn append(&mut self, mut other: Self) {
         self.waiting.append(&mut other.waiting);
     }
 
-    /// Notes the `removed` of a batch that was synced, or of the table at start.
+    /// Records the `removed` revision of a synced batch, or of the backend at startup.
     pub fn synced(&mut self, removed: Option<i64>) {
         self.durable = self.durable.max(removed);
     }
@@ -49,7 +49,7 @@ impl Held {
         self.blocked.is_some()
     }
 
-    /// Returns the answers that need not wait any more.
+    /// Takes the responses that no longer need to wait.
     pub fn release(&mut self) -> Vec<(RequestId, Answer)> {
         let is_overdue = self.blocked.is_some_and(|(since, now)| now >= since + MAX_BLOCKED);
         let is_due =
@@ -58,7 +58,7 @@ impl Held {
         due.map(|(_, id, answer)| (id, answer)).collect()
     }
 
-    /// Whether some answer could be released if a batch with this `removed` were synced.
+    /// Whether syncing a batch with this `removed` would release a response.
     #[must_use]
     pub fn would_release(&self, removed: Option<i64>) -> bool {
         self.waiting.iter().any(|(revision, ..)| Some(*revision) <= removed)
@@ -70,7 +70,7 @@ impl Held {
         removed <= self.durable
     }
 
-    /// Whether no answer waits.
+    /// Whether no response is held.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()

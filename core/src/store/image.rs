@@ -1,17 +1,14 @@
-//! Applied rows on their way to the disk: they are collected, and written in atomic batches.
+//! Buffers applied rows, and groups them into atomic backend batches.
 //!
 //! ```text
 //!  apply --rows--> Image --take--> Batch { rows ..., position } --> one atomic write
 //!                    ^ at the latest when it is full
 //! ```
-//! A crash loses the batches that were not written, never a part of one. The log is replayed from
-//! the position of the last whole batch (KV-31).
+//! A crash loses only whole batches. The WAL is replayed from the position in the last written one
+//! (KV-31).
 //!
-//! Invariants:
-//! - I1. A batch holds every row of the entries up to its position that no earlier batch holds, and
-//!   the position itself. So at each batch boundary the table is the state after some entry.
-//!
-//! Not here: when a batch is taken, and its writing (the driver).
+//! A batch contains its position row and all rows since the previous batch. At every batch
+//! boundary, the backend therefore holds the state after some entry.
 
 use alloc::vec::Vec;
 
@@ -21,48 +18,49 @@ use crate::entry::Entry;
 use crate::planted::Bug;
 use crate::types::LogId;
 
-/// Rows that fill a batch, at least. Small ones take more memory than their bytes.
+/// The lower bound on the row count of a full batch. Rows are limited as well as bytes, because
+/// small ones take more memory than their size.
 const FEWEST_ROWS: usize = 10_000;
-/// The same at most.
+/// The upper bound on the row count of a full batch.
 const MOST_ROWS: usize = 25_000;
-/// Between these, it is so many times fewer than the store has. What a batch replaces stays in memory until it is
-/// written, which shows beside a small store. Merging batches into the table takes the longer, the larger that is.
+/// Within those bounds, a batch holds the store's row count divided by this. Small stores need
+/// small batches, because replaced values stay in memory until written. Large stores need large
+/// ones, because merging a batch takes longer there.
 const BATCHES: u64 = 16;
-/// Bytes that fill one. The log may keep their commands in memory until they are written.
+/// The size of a full batch. The Raft log may keep its commands in memory until it is written.
 const FULL_BYTES: usize = 32 << 20;
 
-/// Rows that are applied and not yet handed to the disk.
+/// A write buffer of applied rows that have not been passed to the backend yet.
 #[derive(Debug)]
 pub struct Image {
     rows: Vec<Row>,
     bytes: usize,
-    /// Bytes of the commands that were applied since the last batch. They may have changed nothing, and so have
-    /// no rows, but the log keeps them until then.
+    /// The size of the commands applied since the last batch. Even those that produced no rows stay
+    /// in the log until the next one.
     commands: usize,
-    /// Rows that fill the next batch.
+    /// The row count at which the next batch is full.
     full_rows: usize,
-    /// The position of the last batch (I1).
+    /// The position of the last batch.
     last: Option<Position>,
 }
 
-/// Rows to be written all or not at all, in order.
+/// Rows to write atomically, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Batch {
     /// The rows; a later one replaces an earlier one with the same key.
     pub rows: Vec<Row>,
-    /// The last applied entry when this is written.
+    /// The last applied entry as of this batch.
     pub applied: LogId,
-    /// The current revision when this is written.
+    /// The revision as of this batch.
     pub revision: i64,
-    /// The compact revision up to which removal is finished when this is written; none before the
-    /// first.
+    /// The latest compact revision whose removal is finished as of this batch, if any.
     pub removed: Option<i64>,
     /// Whether it is large enough for a table of its own.
     pub large: bool,
 }
 
 impl Image {
-    /// No rows.
+    /// Creates an empty buffer.
     #[must_use]
     pub fn new(_: Option<Bug>) -> Self {
         Self { rows: Vec::new(), bytes: 0, commands: 0, full_rows: FEWEST_ROWS, last: None }
@@ -82,7 +80,7 @@ impl Image {
         self.rows.reserve(1);
     }
 
-    /// Notes entries that were applied.
+    /// Accounts for the commands of applied entries.
     pub fn note(&mut self, entries: &[Entry]) {
         self.commands += entries.iter().map(|entry| entry.command.len()).sum::<usize>();
     }
@@ -93,7 +91,7 @@ impl Image {
         self.bytes = 0;
     }
 
-    /// How many bytes wait.
+    /// Returns the size of the buffered rows.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
@@ -109,11 +107,12 @@ impl Image {
         self.bytes >= FULL_BYTES || self.rows.len() >= self.full_rows
     }
 
-    /// Takes all waiting rows as one batch (I1). All rows of `store` must have been pushed.
+    /// Takes all buffered rows as one batch. All rows of `store` must have been pushed.
     pub fn take(&mut self, store: &Store) -> Vec<Batch> {
         let (position, large) = (store.position(), self.is_large());
         self.full_rows = store.batch_rows();
-        // A large batch is mostly followed by another one. Growing to that would leave as much memory behind.
+        // A large batch is usually followed by another. Preallocate, because growing would waste as
+        // much memory again.
         let expected = if large { self.rows.len().min(self.full_rows) } else { 0 };
         let mut rows =
             core::mem::replace(&mut self.rows, Vec::with_capacity(expected + expected / 8));
@@ -123,7 +122,7 @@ impl Image {
         let last = self.last.replace(position);
         assert!(
             last.is_none_or(|last| last.applied.index <= position.applied.index),
-            "I1: the store is behind the last batch",
+            "the store is behind the last batch",
         );
         alloc::vec![Batch { rows, applied, revision, removed, large }]
     }

@@ -1,9 +1,7 @@
-//! Which committed entries take less time to apply than it takes to wake a thread for them.
+//! Identifies committed entries that are cheaper to apply than to hand to the apply thread.
 //!
-//! Whoever commits such entries may apply them at once. Consensus stands still meanwhile, so their work must be
-//! bounded by their size: no range of keys, no history, no lease that ends.
-//!
-//! Not here: who stands in for whom (`node/server/src/member/queues/inbox.rs`).
+//! The thread that commits them may apply them inline. That blocks consensus, so their work must be
+//! bounded by their size: no key ranges, historical reads or lease revocations.
 
 use prost::Message;
 
@@ -13,11 +11,10 @@ use crate::api::wire::Command;
 use crate::api::wire::command::Action;
 use crate::entry::Entry;
 
-/// The most entries, and the most bytes of all their commands.
 const ENTRIES: usize = 8;
 const BYTES: usize = 16 << 10;
 
-/// Whether these entries are applied in some microseconds.
+/// Whether these entries can be applied within a few microseconds.
 #[must_use]
 pub fn are_brief(entries: &[Entry]) -> bool {
     entries.len() <= ENTRIES
@@ -28,7 +25,7 @@ pub fn are_brief(entries: &[Entry]) -> bool {
 fn is_brief(entry: &Entry) -> bool {
     let action = Command::decode(entry.command.clone()).ok().and_then(|command| command.action);
     let Some(action) = action else { return false };
-    // The value that a put keeps is copied, and may be large.
+    // `ignore_value` copies the existing value, which may be large.
     matches!(&action, Action::Put(put) if !put.ignore_value)
         || matches!(&action, Action::LeaseGrant(_))
         || matches!(&action, Action::DeleteRange(delete) if delete.range_end.is_empty())

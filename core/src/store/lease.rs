@@ -19,8 +19,8 @@
 //! its ID *and* the index of its grant, so that they cannot affect its successor.
 //!
 //! Invariants:
-//! - T1. Every lease that a key refers to exists, and its set contains exactly those keys.
-//! - T2. The remaining TTL is between one second and the granted TTL.
+//! - Every lease that a key refers to exists, and its set contains exactly those keys.
+//! - The remaining TTL is between one second and the granted TTL.
 
 mod apply;
 
@@ -118,7 +118,7 @@ impl Leases {
     /// Removes a lease whose keys have been deleted.
     pub fn revoke(&mut self, id: LeaseId) {
         let lease = self.table.remove(&id);
-        assert!(lease.is_some_and(|lease| lease.keys.is_empty()), "T1: lease {id} has keys");
+        assert!(lease.is_some_and(|lease| lease.keys.is_empty()), "lease {id} has keys");
     }
 
     /// Records a checkpoint, or resets it with `None`.
@@ -126,16 +126,16 @@ impl Leases {
         let lease = self.table.get_mut(&id).expect("the lease was looked up");
         assert!(
             remaining.is_none_or(|left| is_valid_remaining(lease.span.ttl, left)),
-            "T2: lease {id}"
+            "invalid remaining TTL for lease {id}"
         );
         lease.span.remaining = remaining;
     }
 
-    /// Updates the key sets after a write (T1). Call it for every change. The new record's lease
-    /// must exist.
+    /// Updates the key sets after a write. Call it for every change. The new record's lease must
+    /// exist.
     pub fn follow(&mut self, written: &Written) {
         if self.table.is_empty() {
-            return; // No lease exists, so no key is attached (T1).
+            return; // No lease exists, so no key is attached.
         }
         let before = written.previous.as_ref().and_then(lease_of);
         let after = lease_of(&written.record);
@@ -145,7 +145,7 @@ impl Leases {
         let key = written.record.key();
         if let Some(id) = before {
             let detached = self.attaching.remove(key).is_some() || self.detach(id, key);
-            assert!(detached, "T1: {} was not attached to {id}", written.at);
+            assert!(detached, "{} was not attached to {id}", written.at);
         }
         if let Some(id) = after {
             self.attaching.insert(key.into(), id);
@@ -161,12 +161,12 @@ impl Leases {
     /// dropped after the store is released.
     pub fn commit(&mut self) -> Option<Detached> {
         while let Some((key, id)) = self.attaching.pop_first() {
-            self.table.get_mut(&id).expect("T1: a put names a lease that exists").keys.insert(key);
+            self.table.get_mut(&id).expect("a put names a lease that exists").keys.insert(key);
         }
         (!self.detached.is_empty()).then(|| mem::take(&mut self.detached))
     }
 
-    /// Attaches a key to a lease (T1). Returns whether the lease exists.
+    /// Attaches a key to a lease. Returns whether the lease exists.
     pub fn attach(&mut self, id: LeaseId, key: &[u8]) -> bool {
         let lease = self.table.get_mut(&id);
         lease.map(|lease| lease.keys.insert(key.into())).is_some()
@@ -183,7 +183,6 @@ fn lease_of(record: &Record) -> Option<LeaseId> {
     (lease != 0).then_some(LeaseId(lease))
 }
 
-/// Checks T2.
 fn is_valid_remaining(ttl: Seconds, left: Seconds) -> bool {
     (Seconds(1)..=ttl).contains(&left)
 }

@@ -1,23 +1,20 @@
-//! Builds a store from its rows at start, and checks every one of them.
+//! Builds a store from its rows, and validates each of them.
 //!
 //! ```text
-//!  rows in key order:   a (position)   k 2.0   k 3.0   k 3.1t  ...   m (members)   n (alarms)   r  s  u (auth)   v   w  x (v2)
-//!                           |             |
-//!                    what to expect    each must follow from those before it
+//!   in key order:  a (position)   k 2.0  k 3.0  k 3.1t ..   l  m  n  r  s  u  v  w  x
+//!                       |             |
+//!                what to expect    each must be consistent with those before it
 //! ```
-//! All invariants of a store are checked on its rows. So a damaged table is found and reported at
-//! start, instead of leading to wrong answers later. Nothing here panics.
+//! All store invariants are checked on the rows, so that corruption is reported at startup instead
+//! of causing wrong responses later. Nothing here panics.
 //!
-//! Invariants:
-//! - L1. Rows come in strictly rising key order, the position first.
-//! - L2. Above the compact revision, no revision is missing, and each record follows from the one
-//!   before it of the same key (KV-4, KV-5). At or below it, records may have been removed.
-//! - L3. Every pair that exists and names a lease is attached to it, and the lease exists.
-//! - L4. Up to the compact revision to which removal is finished, nothing is left that it should
-//!   have removed.
-//! - L5. The sums over all rows are those in the position row.
-//!
-//! Not here: what follows from damage: the member does not start.
+//! The checks:
+//! - Keys strictly increase, and the position row comes first.
+//! - Above the compact revision, no revision is missing, and each record is a valid successor of
+//!   its key's previous record (KV-4, KV-5). At or below it, records may have been removed.
+//! - The lease of every live key exists.
+//! - No record remains that a finished removal should have deleted.
+//! - The sums over all rows match the position row.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -42,19 +39,19 @@ use crate::types::LeaseId;
 pub struct Loader {
     table: Option<Table>,
     last_key: Vec<u8>,
-    /// How much replaced history stays in memory; none: all.
+    /// How much superseded history stays in memory, or `None` for all of it.
     recent: Option<Recent>,
     /// The limit on all values in memory.
     cache: Option<u64>,
 }
 
-/// The rows behind the position, as far as they are read.
+/// The state built from the rows read so far.
 #[derive(Debug)]
 struct Table {
     position: Position,
     space: KeySpace,
     leases: Leases,
-    /// The keys whose pairs name a lease. They wait here, because pairs come before leases.
+    /// The keys that have a lease. They are attached at the end, because records precede leases.
     attached: BTreeMap<Box<[u8]>, LeaseId>,
     cluster: Cluster,
     auth: Auth,
@@ -63,19 +60,20 @@ struct Table {
     v2: V2Keys,
     tally: Tally,
     newest: Option<Revision>,
-    /// Whether the position holds the sums of the rows (L5).
+    /// Whether the position has sums to verify the rows against.
     is_summed: bool,
 }
 
 impl Loader {
-    /// Before the first row.
+    /// Creates a loader that keeps all values in memory.
     #[must_use]
     pub fn new() -> Self {
         Self { table: None, last_key: Vec::new(), recent: None, cache: None }
     }
 
-    /// Has it keep only recent replaced pairs in memory, so that a start takes no more than the member did before. The
-    /// store must not be asked for its past before [`Store::archive_in`] gives it the durable copy with these rows.
+    /// Keeps only `recent` superseded values in memory, so that startup needs no more memory than
+    /// the running member. History must not be read until [`Store::archive_in`] attaches the
+    /// backend with these rows.
     #[must_use]
     pub fn keeping(self, recent: Option<Recent>) -> Self {
         Self { recent, ..self }
@@ -88,8 +86,8 @@ impl Loader {
         Self { recent: Some(recent), cache: Some(bytes), ..self }
     }
 
-    /// For rows that no store has written, so that nobody knows their sums yet. `position` tells all
-    /// else that they must fit.
+    /// Prepares for rows that no store has written, such as a backup's. They are validated against
+    /// `position`, except for its sums.
     pub(super) fn behind(self, position: Position) -> Self {
         Self { table: Some(Table { is_summed: false, ..self.table_at(position) }), ..self }
     }
@@ -105,7 +103,7 @@ impl Loader {
         table
     }
 
-    /// Takes the next row.
+    /// Validates and loads the next row.
     pub fn row(&mut self, key: &[u8], value: &[u8]) -> Result<(), Damage> {
         if key <= self.last_key.as_slice() {
             return Err(Damage::row(key, "is out of order"));
@@ -212,7 +210,7 @@ impl Table {
         Ok(())
     }
 
-    /// Notes the lease of a key: its newest record decides.
+    /// Tracks a key's lease, which its newest record determines.
     fn note_lease(&mut self, view: &View<'_>) {
         if view.lease != 0 {
             self.attached.insert(view.key.into(), LeaseId(view.lease));
@@ -231,7 +229,7 @@ impl Table {
         Ok(())
     }
 
-    /// Attaches every key to the lease that its pair names (L3).
+    /// Attaches every key to its lease, which must exist.
     fn attach(&mut self) -> Result<(), Damage> {
         for (key, id) in core::mem::take(&mut self.attached) {
             if !self.leases.attach(id, &key) {
@@ -249,9 +247,8 @@ impl Table {
         Ok(())
     }
 
-    /// Whether removal should have removed this record (L4): up to the compact revision to which it
-    /// is finished, only the newest record of each key is left, and no tombstone from before that
-    /// revision. All records at that revision are left.
+    /// Whether a finished removal should have deleted this record. Below its revision, only the
+    /// newest record of each key remains, and no tombstone. All records at that revision remain.
     fn should_be_removed(&self, at: Revision, view: &View<'_>) -> bool {
         let removed = self.position.removed.filter(|removed| at.main <= *removed);
         removed.is_some_and(|removed| {
@@ -260,9 +257,9 @@ impl Table {
         })
     }
 
-    /// Whether no revision is missing before this one (L2): above the compact revision, every main
-    /// revision is there, and in it every sub revision from 0. No revision comes twice: a pair and a
-    /// tombstone have different keys.
+    /// Whether `at` follows the previous record without a gap. Above the compact revision, every
+    /// main revision must be present, with consecutive sub revisions from 0. Duplicates must be
+    /// checked too, because a put and a tombstone have different row keys.
     fn is_next(&self, at: Revision) -> bool {
         let compacted = self.compacted();
         if self.newest.is_some_and(|newest| newest >= at) {
@@ -274,7 +271,7 @@ impl Table {
         next || (1 < at.main && at.main <= compacted)
     }
 
-    /// Whether a record can follow the one before it of the same key (L2).
+    /// Whether a record is a valid successor of its key's previous record.
     fn follows(&self, at: Revision, view: &View<'_>) -> bool {
         let last = self.space.last(view.key);
         let may_repeat = self.position.feature_level >= FeatureLevel::REPEATED_KEYS;
@@ -286,8 +283,8 @@ impl Table {
             return false; // KV-6
         }
         let alive = last.map(|(_, record)| record.view()).filter(|before| !before.is_tombstone());
-        // Removal takes the oldest records first, so the first one left may be any one of a
-        // generation.
+        // Removal deletes the oldest records first, so the first remaining one may have any
+        // version.
         let cut = last.is_none() && at.main <= self.compacted();
         if view.is_tombstone() {
             return alive.is_some() || cut;

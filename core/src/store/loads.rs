@@ -10,8 +10,8 @@
 //! does not hold up other clients. A failed read is not retried: it stops the member.
 //!
 //! Invariants:
-//! - LQ1. Loads start in the order of their arrival.
-//! - LQ2. While a load is queued, at least one thread runs. The maximum is never exceeded.
+//! - Loads start in arrival order.
+//! - While a load is queued, at least one thread runs. The maximum is never exceeded.
 
 use alloc::collections::VecDeque;
 use core::num::NonZeroUsize;

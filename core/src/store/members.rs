@@ -1,12 +1,11 @@
-//! Applies changes of the members, and refuses those that etcd refuses (CL-5 to CL-11).
+//! Validates and applies membership changes, with etcd's rules and errors (CL-5 to CL-11).
 //!
-//! The texts of the refusals are etcd's. What a store cannot know, the leader has added to the command:
-//! whom it hears, and which learners are in step with it. So all members come to the same result.
+//! The leader adds to the command what a store cannot know: which members are active, and which
+//! learners have caught up. All members therefore reach the same result.
 //!
-//! **Departure**: etcd counts an added voter at once, even if it never starts. Here it counts when it
-//! has caught up. The checks of `strict` are made all the same, since scripts rely on them.
-//!
-//! Not here: the list (`cluster.rs`), who counts in quorums (`member/membership.rs`).
+//! Difference from etcd: there, an added member is a voter immediately, even if it never starts.
+//! Here it becomes one once it has caught up. The `strict` checks still apply, because scripts rely
+//! on them.
 
 use alloc::vec::Vec;
 
@@ -43,7 +42,8 @@ impl Cluster {
         Response::Done
     }
 
-    /// A client changes the members. If it removes one that still counts, the answer comes later.
+    /// Applies a client's membership change. The response to a voter's removal is deferred until it
+    /// leaves the configuration.
     pub(super) fn change_members(
         &mut self,
         change: &MemberChange,
@@ -78,7 +78,7 @@ impl Cluster {
         Ok(self.members_changed(member))
     }
 
-    /// The leader has changed who counts in quorums.
+    /// Applies a new Raft configuration, and responds to the removals that it completes.
     pub(super) fn settle_voters(&mut self, voters: &Voters, out: &mut Recorder<'_>) -> Response {
         let before = self.row();
         let gone = self.settle(Configuration::from(voters));
@@ -90,7 +90,7 @@ impl Cluster {
         Response::Done
     }
 
-    /// Tells consensus of all members, and the driver that they have changed.
+    /// Reports the member list to consensus, and the change to the driver.
     fn tell_members(&self, out: &mut Recorder<'_>) {
         out.effects.facts.extend(self.facts());
         out.effects.members = true;
@@ -118,7 +118,7 @@ impl Cluster {
         self.member(id).ok_or(Refusal::MemberNotFound)
     }
 
-    /// No two members have a peer URL in common.
+    /// Rejects peer URLs that another member uses.
     fn check_urls(&self, member: &Member) -> Result<(), Refusal> {
         let others = self.members().iter().filter(|other| other.id != member.id);
         let taken = others.flat_map(|other| &other.peer_ur_ls);
@@ -128,7 +128,7 @@ impl Cluster {
 
     fn check_added(&self, change: &MemberChange, member: &Member) -> Result<(), Refusal> {
         let counted = self.counted();
-        // With the new one, which has not started.
+        // The quorum includes the new member, which has not started.
         let quorum = majority(counted.len() + 1);
         let started = counted.iter().filter(|member| is_started(member)).count();
         // A cluster of one may grow.
@@ -165,7 +165,7 @@ impl Cluster {
         if rest.is_empty() || (change.strict && started < majority(rest.len())) {
             return Err(Refusal::NotEnoughStarted);
         }
-        // One that is down is missed by nobody.
+        // Removing a member that is down cannot cost the quorum.
         let is_up = change.heard.contains(&id.0) && rest.len() < before;
         if change.strict && is_up && heard(change, &rest) < majority(rest.len()) {
             return Err(Refusal::Unhealthy);
@@ -188,7 +188,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The members that count, or are to. Those that are about to leave are not among them.
+    /// Returns the current and prospective voters, excluding those being removed.
     fn counted(&self) -> Vec<&Member> {
         let stays = |member: &&Member| !self.is_leaving(NodeId(member.id));
         self.members().iter().filter(|member| !member.is_learner).filter(stays).collect()
@@ -199,7 +199,7 @@ fn is_started(member: &Member) -> bool {
     !member.name.is_empty()
 }
 
-/// How many of them the leader hears.
+/// Returns how many of `members` were active according to the leader.
 fn heard(change: &MemberChange, members: &[&Member]) -> usize {
     members.iter().filter(|member| change.heard.contains(&member.id)).count()
 }

@@ -1,4 +1,4 @@
-//! The replicated state as a value: the key space, the members, and how far the log is applied.
+//! The replicated state machine: the keyspace, leases, users and members, and the applied index.
 //!
 //! ```text
 //!   committed entries, in order                       reads, at any time
@@ -15,20 +15,16 @@
 //!        v
 //!      Effects { answers, rows } --rows--> Image --batches--> disk --rows--> Loader --> Store
 //! ```
-//! Only the apply thread changes the store. Equal logs make equal stores: nothing here depends on
-//! the member, on time or on chance, and a rolling hash over all effects lets members compare.
+//! Only the apply thread changes the store. Nothing here depends on the member, on time or on
+//! randomness, and a rolling hash of all effects lets members compare their stores.
 //!
 //! Memory: each cached key-value is one allocation, its encoded record (`mvcc/record.rs`), and the
 //! others are stubs (`archive.rs`). The index and the list of revisions are packed pages.
 //!
 //! Invariants:
-//! - S1. Stores that applied the same entries are equal, whether or not they were loaded from rows
-//!   in between. Only history below the compact revision may differ, as far as it is not removed
-//!   yet.
-//! - S2. The rows of all applied entries, and the position, contain the whole store.
-//!
-//! Not here: watchers (`watch/`); when a lease expires (`member/lease.rs`); the calls that wait for
-//! an answer (`router/waiters.rs`).
+//! - Stores that applied the same entries are equal, even if they were reloaded from rows in
+//!   between. Only compacted history that awaits removal may differ.
+//! - The rows of all applied entries, plus the position row, contain the whole store.
 
 mod alarms;
 mod apply;
@@ -132,7 +128,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// The state before the first entry: no keys, revision 1.
+    /// Creates an empty store at revision 1.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -151,39 +147,39 @@ impl Store {
         }
     }
 
-    /// The last entry that is applied; 0@0 before the first one.
+    /// Returns the last applied entry, or 0@0 before the first.
     #[must_use]
     pub fn applied(&self) -> LogId {
         self.applied
     }
 
-    /// The current revision.
+    /// Returns the current revision.
     #[must_use]
     pub fn revision(&self) -> i64 {
         self.space.revision()
     }
 
-    /// The oldest revision that may be read; 0 if nothing was ever compacted.
+    /// Returns the oldest readable revision, or 0 if there has been no compaction.
     #[must_use]
     pub fn compact_revision(&self) -> i64 {
         self.space.compacted()
     }
 
-    /// The level that a member must support to read this store and the log before it.
+    /// Returns the level that a member must support to read this store and the log before it.
     #[must_use]
     pub fn feature_level(&self) -> FeatureLevel {
         self.feature_level
     }
 
-    /// The rolling hash of all effects so far: equal on all members at an equal applied index.
+    /// Returns the rolling hash of all effects, which is equal on all members at the same applied
+    /// index.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
         self.state_hash
     }
 
-    /// A hash of the whole state, computed anew: it differs from that of other members if something
-    /// was changed without an entry. History below the compact revision does not count, whether it
-    /// is removed or not.
+    /// Hashes the whole state from scratch, which detects changes that no entry caused. History
+    /// below the compact revision is excluded.
     #[must_use]
     pub fn full_hash(&self) -> u64 {
         let mut tally = Tally::default();
@@ -202,19 +198,19 @@ impl Store {
         digest.finish()
     }
 
-    /// The members of the cluster, sorted by id.
+    /// Returns the cluster's members, sorted by ID.
     #[must_use]
     pub fn members(&self) -> &[Member] {
         self.cluster.members()
     }
 
-    /// Who counts in quorums, as of the last applied entry.
+    /// Returns the voters as of the last applied entry.
     #[must_use]
     pub fn configuration(&self) -> &Configuration {
         self.cluster.voters()
     }
 
-    /// Whether a member was removed. Its id never comes back.
+    /// Whether a member was removed. Its ID is never reused.
     #[must_use]
     pub fn has_removed(&self, member: NodeId) -> bool {
         self.cluster.has_removed(member)
@@ -241,19 +237,19 @@ impl Store {
         members.any(|each| each.id == member.0 && !each.client_ur_ls.is_empty())
     }
 
-    /// The lease with this ID, if it exists.
+    /// Returns the lease with this ID, if it exists.
     #[must_use]
     pub fn lease(&self, id: LeaseId) -> Option<Span> {
         self.leases.span(id)
     }
 
-    /// All leases, by id.
+    /// Returns all leases, ordered by ID.
     pub fn leases(&self) -> impl Iterator<Item = (LeaseId, Span)> {
         self.leases.spans()
     }
 
-    /// What consensus must know of a store that was loaded, or received from another member,
-    /// instead of being built from the entries that it handed over.
+    /// Returns the facts that initialize consensus for a store that was loaded from disk or from a
+    /// snapshot.
     #[must_use]
     pub fn facts(&self) -> Vec<Fact> {
         let leases = self.leases().map(|(id, span)| Fact::LeaseGranted(id, span));
@@ -265,30 +261,30 @@ impl Store {
             .collect()
     }
 
-    /// The keys that are attached to a lease, in order.
+    /// Returns the keys attached to a lease, in order.
     pub fn keys_of(&self, lease: LeaseId) -> impl Iterator<Item = &[u8]> {
         self.leases.keys(lease)
     }
 
-    /// The alarms of a kind that are raised; 0: all.
+    /// Returns the active alarms of type `kind`, or all if it is 0.
     #[must_use]
     pub fn alarms(&self, kind: i32) -> Vec<AlarmMember> {
         self.alarms.list(kind)
     }
 
-    /// Whether a member has said that it has no room.
+    /// Whether `member` has an active NOSPACE alarm.
     #[must_use]
     pub fn is_without_room(&self, member: NodeId) -> bool {
         self.alarms.contains(Alarm { member, kind: AlarmType::Nospace.into() })
     }
 
-    /// Users and roles, as of the last applied entry.
+    /// Returns the auth state as of the last applied entry.
     #[must_use]
     pub fn auth(&self) -> &Arc<Auth> {
         &self.auth
     }
 
-    /// Whether `subject` may make a call now.
+    /// Checks whether `subject` may call `method` on `target`.
     pub fn permit(
         &self,
         subject: &Subject,
@@ -298,20 +294,20 @@ impl Store {
         Authorizer { auth: &self.auth, leases: &self.leases }.permit(subject, method, target)
     }
 
-    /// The version of the cluster.
+    /// Returns the cluster version.
     #[must_use]
     pub fn version(&self) -> ClusterVersion {
         self.version.current()
     }
 
-    /// Whether only members that know of versions can read the log and the store.
+    /// Whether reading the log and the store requires support for cluster versions.
     #[must_use]
     pub fn needs_versions(&self) -> bool {
         self.version.is_set()
     }
 
-    /// Whether an entry may be proposed that only members can read who know of versions. After the first one,
-    /// all others are turned away: so nobody is asked, and members may be down.
+    /// Checks whether an entry that requires cluster version support may be proposed. After the
+    /// first one, older members are locked out anyway, so this passes even if members are down.
     pub fn may_require_versions(&self, known: &Releases) -> Result<(), Unavailable> {
         if self.needs_versions() {
             return Ok(());
@@ -319,78 +315,78 @@ impl Store {
         known.can_read_versions(self.members().iter().map(|member| NodeId(member.id)))
     }
 
-    /// The index of the last change of such a key.
+    /// Returns the index of the last v2 change.
     #[must_use]
     pub fn v2_index(&self) -> u64 {
         self.v2.index()
     }
 
-    /// Lets the store keep other events than those of a real member.
+    /// Overrides the limits of the v2 event history.
     pub fn keep_v2_events(&mut self, limits: V2Limits) {
         self.v2.set_limits(limits);
     }
 
-    /// Which events it keeps.
+    /// Returns the limits of the v2 event history.
     #[must_use]
     pub fn v2_limits(&self) -> V2Limits {
         self.v2.limits()
     }
 
-    /// When the next of these keys is to end, in milliseconds of Unix time.
+    /// Returns the earliest expiration time of a v2 key, in Unix milliseconds.
     #[must_use]
     pub fn v2_next_end(&self) -> Option<i64> {
         self.v2.next_expiry()
     }
 
-    /// Bytes of all stored rows but the position.
+    /// Returns the size of all rows except the position row.
     #[must_use]
     pub fn size_in_use(&self) -> u64 {
         self.tally.bytes
     }
 
-    /// Bytes of a key's present value; 0 if there is none.
+    /// Returns the length of a key's current value, or 0 if the key does not exist.
     pub(crate) fn value_len(&self, key: &[u8]) -> u64 {
         self.space.get(key).map_or(0, |(_, stored)| stored.value_len() as u64)
     }
 
-    /// The maximum that [`Store::size_in_use`] ever was.
+    /// Returns the high-water mark of [`Store::size_in_use`].
     #[must_use]
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// How many keys exist.
+    /// Returns the number of live keys.
     #[must_use]
     pub fn keys(&self) -> usize {
         self.space.keys()
     }
 
-    /// How many reads and copies are under way that take several steps.
+    /// Returns the number of multi-step reads and copies in progress.
     #[must_use]
     pub fn readers(&self) -> usize {
         self.space.readers()
     }
 
-    /// Keeps every record from being removed until the freeze is dropped, even those below the
-    /// compact revision. For copying all of them.
+    /// Prevents the removal of any record, even a compacted one, until the guard is dropped. Used
+    /// to copy the whole store.
     #[must_use]
     pub fn freeze(&self) -> Freeze {
         self.space.freeze()
     }
 
-    /// Captures the present state. Until the capture is dropped, no record is removed physically.
+    /// Captures the current state. No record is physically removed until the capture is dropped.
     #[must_use]
     pub fn capture(&self, cluster: ClusterId) -> Capture {
         Capture::new(self, cluster)
     }
 
-    /// Begins a backup of the present state. Until it is dropped, no record is removed physically.
+    /// Starts a backup of the current state. No record is physically removed until it is dropped.
     #[must_use]
     pub fn back_up(&self) -> Backup {
         Backup::new(self)
     }
 
-    /// How many of its rows fill a batch.
+    /// Returns the row count of a full batch for a store of this size.
     #[must_use]
     pub fn batch_rows(&self) -> usize {
         Image::batch_rows(self.tally.rows)
@@ -400,14 +396,14 @@ impl Store {
         short_header(self.revision())
     }
 
-    /// The row that names the last applied entry. It is written in one batch with the last of the
-    /// other rows.
+    /// Returns the row that records the last applied entry. It is written in one batch with the
+    /// last of the other rows.
     #[must_use]
     pub fn position_row(&self) -> Row {
         self.position().encode()
     }
 
-    /// Every row but the records, in the order of their keys: the small tables, and the position.
+    /// Returns all rows except MVCC records, sorted by key.
     fn other_rows(&self) -> Vec<Row> {
         let mut rows = vec![self.position_row()];
         rows.extend(self.leases.rows().chain(self.cluster.row()).chain(self.alarms.rows()));

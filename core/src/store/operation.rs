@@ -1,6 +1,4 @@
-//! What an entry of the log asked for, in the words of etcd's metrics.
-//!
-//! Not here: what it does (`apply.rs`).
+//! Classifies applied entries by the operation names in etcd's metrics.
 
 use crate::api::wire::auth_command::Change;
 use crate::api::wire::command::Action;
@@ -35,7 +33,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// All of them, in their order.
+    /// All operations, in declaration order.
     pub const ALL: [Self; 23] = [
         Self::Put,
         Self::DeleteRange,
@@ -62,8 +60,8 @@ impl Operation {
         Self::DowngradeInfoSet,
     ];
 
-    /// What an action is; none for the members of the cluster and the keys of
-    /// API version 2, whose changes etcd does not time.
+    /// Classifies an action. Returns `None` for membership and v2 changes, which etcd does not
+    /// time.
     pub(super) fn of(action: &Action) -> Option<Self> {
         Some(match action {
             Action::Put(_) => Self::Put,
@@ -103,7 +101,7 @@ impl Operation {
     }
 }
 
-/// The table is in the order of the enum, so that a number names an operation.
+/// Checks that `ALL` can be indexed by the enum's discriminant.
 const _: () = {
     let mut at = 0;
     while at < Operation::ALL.len() {

@@ -38,8 +38,8 @@ impl Store {
         self.space.find(request, cursor, budget, &mut Values::default())
     }
 
-    /// Reads the first page of a streamed range, or the one at `cursor`, and visits at most `budget`
-    /// keys. All pages show one revision, and the read ends if that is compacted meanwhile.
+    /// Reads the first page of a streamed range, or the one at `cursor`, visiting at most `budget`
+    /// keys. All pages are at one revision, and the read fails if that is compacted meanwhile.
     pub fn stream(
         &self,
         request: &RangeRequest,
@@ -82,13 +82,12 @@ impl Store {
         self.space.hash_stored(cursor, budget, &mut Values::default())
     }
 
-    /// All changes of the main revisions in `from..=to`, in order, each with the pair as of the
-    /// revision before it; none for a creation, and none if that revision is compacted (WA-9).
-    /// Never returns a part of a main revision: it ends with the one in which it reaches `budget`
-    /// changes.
+    /// Returns the changes of the main revisions `from..=to`, in order. Each has its previous
+    /// key-value, unless it is a creation or the previous revision is compacted (WA-9). It stops
+    /// after the main revision in which it reaches `budget` changes, and never splits one.
     ///
-    /// `needs` is asked about the revision and the key of each change, and only what it names is read. Changes that are
-    /// left out count for the budget.
+    /// `needs` gets the revision and key of each change, and selects what to read. Skipped changes
+    /// also use up the budget.
     pub fn events(
         &self,
         from: i64,
@@ -101,13 +100,14 @@ impl Store {
         Ok(blocking(|values| selection.read(values)))
     }
 
-    /// The keyspace, for reads that defer their loads. The methods above block on the backend.
+    /// Returns the keyspace, for reads that defer their loads. The methods above block on the
+    /// backend.
     pub(crate) fn keyspace(&self) -> &KeySpace {
         &self.space
     }
 
-    /// The answer to a question about a lease (LE-11). `life` is what the leader said. The lease
-    /// may have ended since: then it does not exist.
+    /// Builds a TimeToLive response from the leader's result, `life` (LE-11). A lease that has been
+    /// removed since then is reported as not found.
     #[must_use]
     pub fn time_to_live(
         &self,
@@ -126,42 +126,42 @@ impl Store {
         }
     }
 
-    /// Whether users are checked, and the auth revision.
+    /// Returns whether auth is enabled, and the auth revision.
     #[must_use]
     pub fn auth_status(&self) -> AuthStatusResponse {
         let (enabled, revision) = (self.auth.is_enabled(), self.auth.revision());
         AuthStatusResponse { header: self.header(), enabled, auth_revision: revision }
     }
 
-    /// All users, by name.
+    /// Lists all user names.
     #[must_use]
     pub fn users(&self) -> AuthUserListResponse {
         AuthUserListResponse { header: self.header(), users: self.auth.user_names() }
     }
 
-    /// The roles of a user.
+    /// Returns a user's roles.
     pub fn user(&self, name: &str) -> Result<AuthUserGetResponse, Refusal> {
         Ok(AuthUserGetResponse { header: self.header(), roles: self.auth.user_roles(name)? })
     }
 
-    /// All roles, by name.
+    /// Lists all role names.
     #[must_use]
     pub fn roles(&self) -> AuthRoleListResponse {
         AuthRoleListResponse { header: self.header(), roles: self.auth.role_names() }
     }
 
-    /// The permissions of a role.
+    /// Returns a role's permissions.
     pub fn role(&self, name: &str) -> Result<AuthRoleGetResponse, Refusal> {
         Ok(AuthRoleGetResponse { header: self.header(), perm: self.auth.role_response(name)? })
     }
 
-    /// The answer to a call about a downgrade. Its version has two numbers.
+    /// Builds a Downgrade response, whose version has the form `major.minor`.
     #[must_use]
     pub fn downgrade_response(&self) -> DowngradeResponse {
         self.version.downgrade_response(self.header())
     }
 
-    /// The downgrade that is under way.
+    /// Returns the status of the current downgrade, if any.
     #[must_use]
     pub fn downgrade_info(&self) -> DowngradeInfo {
         let target = self.version().target;
@@ -169,14 +169,14 @@ impl Store {
         DowngradeInfo { enabled: target.is_some(), target_version }
     }
 
-    /// Reads a key, or a directory with its keys, or with everything in it.
+    /// Reads a key, or a directory with its children or, if `recursive`, all its descendants.
     #[must_use]
     pub fn v2_get(&self, path: &str, recursive: bool) -> V2Answer {
         self.v2.get(path, recursive)
     }
 
-    /// The first event from the index `since` on that is about a key or, if `recursive`, about anything
-    /// in a directory; none if there was none yet. 0 stands for the next change.
+    /// Returns the first event at or after index `since` for `path` or, if `recursive`, its
+    /// descendants. A `since` of 0 means the next change.
     #[must_use]
     pub fn v2_event(&self, path: &str, recursive: bool, since: u64) -> V2Answer {
         self.v2.event(path, recursive, since)

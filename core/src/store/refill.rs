@@ -1,17 +1,15 @@
-//! Replaces the durable copy by a snapshot, in steps. A crash may come between any two of them.
+//! Replaces the backend's contents with a snapshot, in crash-safe steps.
 //!
 //! ```text
 //!   Write(no position)  Sync  Clear  Write(rows) Write(rows) ..  Write(position)  Sync
-//!   +-- from here on the table counts as empty -------------------+  and from here as the snapshot
+//!   +------------- the backend is treated as empty --------------+
 //! ```
-//! A table without a position row was being replaced: the next start finds the snapshot's file and
-//! begins again (`snap.rs`). The position is written last, when all other rows are there. A crash
-//! loses only the newest batches, so it never leaves a position without those rows.
+//! If startup finds no position row, it installs the snapshot file again (`snap.rs`). The position
+//! is written last, and a crash loses only the newest batches, so a position never exists without
+//! its rows.
 //!
-//! Clearing is not atomic: after a crash, some or all of the rows may be back. So the removal of
-//! the position is synced before it.
-//!
-//! Not here: the execution of the steps (the driver).
+//! Clearing is not atomic: after a crash, any of the rows may reappear. The position's deletion is
+//! therefore synced first.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -27,7 +25,7 @@ use crate::types::{ClusterId, LogId};
 pub enum RefillStep {
     /// Write these rows atomically.
     Write(Vec<Row>),
-    /// Delete all rows of the table.
+    /// Delete all rows of the backend.
     Clear,
     /// Make everything durable.
     Sync,
@@ -49,13 +47,13 @@ impl Refill {
         (Self { blocks: Blocks::new(cluster), position: None }, steps)
     }
 
-    /// The decoder of the parts, which knows the length of the next one.
+    /// Returns the decoder, which knows the length of the next chunk.
     #[must_use]
     pub fn blocks(&self) -> &Blocks {
         &self.blocks
     }
 
-    /// Turns the next part of the snapshot into a step.
+    /// Converts the snapshot's next chunk into a step.
     pub fn part(&mut self, bytes: &[u8]) -> Result<RefillStep, Damage> {
         let mut rows = Vec::new();
         let position = RowKey::Position.encode();
@@ -73,7 +71,7 @@ impl Refill {
         Ok(RefillStep::Write(rows))
     }
 
-    /// The last steps, after the last part.
+    /// Returns the final steps, after the last chunk.
     pub fn end(self) -> Result<Vec<RefillStep>, Damage> {
         let position = self.position.filter(|_| self.blocks.is_done());
         let position = position.ok_or_else(|| Damage::snapshot("is incomplete"))?;
@@ -81,12 +79,12 @@ impl Refill {
     }
 }
 
-/// The last applied entry of a table, from the value of its position row.
+/// Returns the last applied entry in the value of a position row.
 pub fn position_of(value: &[u8]) -> Result<LogId, Damage> {
     Position::parse(value).map(|position| position.applied)
 }
 
-/// The key of the position row.
+/// Returns the key of the position row.
 #[must_use]
 pub fn position_key() -> Bytes {
     RowKey::Position.encode()

@@ -1,4 +1,4 @@
-//! The durable form of the store: rows, each a key and a value, in one ordered table.
+//! The backend format: key-value rows in one ordered table.
 //!
 //! ```text
 //!  kind   rest of the key                            value
@@ -18,15 +18,12 @@
 //!             8 bytes each, big-endian; behind them, their CRC-32C in 4 bytes
 //!  format:    feature level | layout, 4 bytes each; so older releases reject a raised level
 //! ```
-//! Numbers are big-endian, so records are in revision order and a new one goes to the end. The
-//! position is written in the same batch as the rows that it covers (KV-31). It comes first in the
-//! table, so that a loader knows what to expect.
+//! Integers are big-endian, so records sort by revision and new ones are appended. The position is
+//! written in the same batch as the rows that it covers (KV-31). It sorts first, so that the loader
+//! knows what to expect.
 //!
-//! Invariants:
-//! - W1. `sum` is the sum of the hashes of all other rows, and `size` is at least their bytes. So a
-//!   row that is lost, added or changed is noticed.
-//!
-//! Not here: batches (`image.rs`), how rows become a store again (`load.rs`).
+//! `sum` is the sum of the hashes of all other rows, and `size` is at least their size. This
+//! detects any lost, added or changed row.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -43,7 +40,7 @@ use crate::types::{Index, LeaseId, LogId, NodeId, Term};
 /// The layout that this version writes, and the only one that it reads.
 const LAYOUT: u32 = 2;
 const WORDS: usize = 9;
-/// Stored for a compact revision that does not exist; those that do are at least 0.
+/// The encoding of an absent compact revision. Valid ones are at least 0.
 pub const NO_REVISION: i64 = -1;
 
 const POSITION: u8 = b'a';
@@ -58,22 +55,22 @@ const VERSION: u8 = b'v';
 const V2_NODE: u8 = b'w';
 const V2_EVENT: u8 = b'x';
 const TOMBSTONE: u8 = b't';
-/// The length of the most frequent key, that of a pair.
+/// The length of a put record's key, which is the most common kind.
 const PAIR_KEY_LEN: usize = 17;
 
 /// The smallest key that a record could have. Only keys of records begin with it.
 pub const FIRST_RECORD: [u8; 1] = [RECORD];
 
-/// A key and its value in the durable table. A later row with the same key replaces it.
+/// A key and its value in the backend. A later row with the same key replaces it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Row {
     /// One byte for the kind of row, then what identifies the row among them.
     pub key: Bytes,
-    /// The stored value; none deletes the row.
+    /// The value, or `None` to delete the row.
     pub value: Option<Bytes>,
 }
 
-/// What is wrong with stored rows: one is missing, or is not as a store wrote it.
+/// Corruption in the backend, a snapshot or a backup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
     what: String,
@@ -90,23 +87,23 @@ pub enum RowKey<'a> {
     Lease(LeaseId),
     /// The members of the cluster.
     Members,
-    /// An alarm that is raised.
+    /// An active alarm.
     Alarm(Alarm),
     /// One role.
     Role(&'a str),
-    /// Whether users are checked, and since when.
+    /// Whether auth is enabled, and the auth revision.
     Auth,
     /// One user.
     User(&'a str),
     /// The version of the cluster.
     Version,
-    /// A key of API version 2.
+    /// A v2 key.
     V2Node(&'a str),
-    /// An event of such a key.
+    /// A v2 event.
     V2Event(u64),
 }
 
-/// The last entry whose effects are in a table, and what the table must hold.
+/// The backend's metadata row: the applied index, and the sums that the other rows must match.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Position {
     /// The level that a member must support to read the table.
@@ -115,22 +112,22 @@ pub struct Position {
     pub applied: LogId,
     /// The current revision.
     pub revision: i64,
-    /// The compact revision; none if nothing was ever compacted.
+    /// The compact revision, if there has been a compaction.
     pub compacted: Option<i64>,
-    /// The compact revision up to which removal is finished (KV-28); none before the first.
+    /// The latest compact revision whose removal has finished, if any (KV-28).
     pub removed: Option<i64>,
     /// The rolling hash of all applied entries.
     pub state_hash: u64,
     /// The sum of the hashes of all other rows.
     pub sum: u64,
-    /// The maximum that their bytes ever were.
+    /// The high-water mark of their size.
     pub size: u64,
 }
 
 /// Sums over the rows of a table. They do not depend on the order of changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Tally {
-    /// How many there are.
+    /// The number of rows.
     pub rows: u64,
     /// Bytes of keys and values.
     pub bytes: u64,
@@ -139,13 +136,13 @@ pub struct Tally {
 }
 
 impl Row {
-    /// Bytes of key and value.
+    /// Returns the size of the key and value.
     #[must_use]
     pub fn weight(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
     }
 
-    /// The row of a record.
+    /// Creates the row for an MVCC record.
     pub fn record(at: Revision, record: &Record) -> Self {
         Self { key: RowKey::Record(at, record.kind()).encode(), value: Some(record.bytes()) }
     }
@@ -160,7 +157,7 @@ pub const fn record_key_len(kind: Kind) -> usize {
 }
 
 impl<'a> RowKey<'a> {
-    /// Encodes it for the table.
+    /// Encodes the row key.
     pub fn encode(self) -> Bytes {
         // A full vector becomes `Bytes` without a second allocation.
         let mut key = Vec::with_capacity(PAIR_KEY_LEN);
@@ -210,7 +207,7 @@ impl<'a> RowKey<'a> {
         Bytes::from(key)
     }
 
-    /// Decodes it.
+    /// Decodes a row key.
     pub fn parse(key: &'a [u8]) -> Result<Self, Damage> {
         let name = |rest: &'a [u8]| {
             let name = str::from_utf8(rest).ok().filter(|name| !name.is_empty());
@@ -268,7 +265,7 @@ impl<'a> RowKey<'a> {
 }
 
 impl Position {
-    /// Encodes it for the table.
+    /// Encodes the position row.
     pub fn encode(&self) -> Row {
         let words: [u64; WORDS] = [
             (u64::from(self.feature_level.0) << 32) | u64::from(LAYOUT),
@@ -286,7 +283,7 @@ impl Position {
         Row { key: RowKey::Position.encode(), value: Some(Bytes::from(value)) }
     }
 
-    /// Decodes it.
+    /// Decodes and validates the value of a position row.
     pub fn parse(value: &[u8]) -> Result<Self, Damage> {
         let damage = |what: &str| Damage::row(&[POSITION], what);
         let short = || damage("is not a position of 76 bytes");
@@ -327,7 +324,7 @@ impl Position {
 }
 
 impl Tally {
-    /// Adds a new row; one without a value, which deletes a row, does not count. Returns its hash.
+    /// Adds a row, unless it is a deletion. Returns its hash.
     pub fn add_row(&mut self, row: &Row) -> u64 {
         match &row.value {
             Some(value) => self.add(&row.key, value),
@@ -363,7 +360,7 @@ impl Tally {
         self.remove_hashed(weight(key, value), hash_of(key, value));
     }
 
-    /// Subtracts a row with this hash, and so many bytes.
+    /// Subtracts a row by its size and hash.
     pub fn remove_hashed(&mut self, bytes: u64, hash: u64) {
         self.rows -= 1;
         self.bytes -= bytes;
@@ -375,7 +372,7 @@ fn weight(key: &[u8], value: &[u8]) -> u64 {
     (key.len() + value.len()) as u64
 }
 
-/// The hash of a row.
+/// Returns the hash of a row.
 pub fn hash_of(key: &[u8], value: &[u8]) -> u64 {
     let mut digest = Digest::new(0);
     digest.bytes(key);
@@ -384,17 +381,17 @@ pub fn hash_of(key: &[u8], value: &[u8]) -> u64 {
 }
 
 impl Damage {
-    /// The damage of one row.
+    /// Creates an error about the row with this key.
     pub fn row(key: &[u8], what: &str) -> Self {
         Self { what: alloc::format!("row \"{}\" {what}", key.escape_ascii()) }
     }
 
-    /// The damage of a snapshot.
+    /// Creates an error about a received snapshot.
     pub fn snapshot(what: &str) -> Self {
         Self { what: alloc::format!("a received snapshot {what}") }
     }
 
-    /// Damage of the table as a whole.
+    /// Creates an error about the data as a whole.
     pub fn table(what: String) -> Self {
         Self { what }
     }

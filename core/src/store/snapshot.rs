@@ -1,4 +1,4 @@
-//! Snapshots: the whole state at one applied index, encoded and decoded in parts.
+//! The snapshot format: the whole state at one applied index, encoded and decoded in chunks.
 //!
 //! ```text
 //!   header    magic | version | sum | cluster | index | term | revision | compact revision
@@ -7,26 +7,20 @@
 //!             4     4        4       4
 //!   row       key length (4) | key | value length (4) | value
 //! ```
-//! Numbers are big-endian. The rows are those of the durable table, all of them, in key order. The
-//! first part is the header with the first block, each later one is a block; the last block has bit
-//! 0 of its flags set. A block's sum is the CRC-32C of the rest of the block, continued from the
-//! sum of the block before it (for the first one, from the header's). So blocks that are lost,
-//! repeated or reordered are noticed.
+//! Integers are big-endian. A snapshot contains all backend rows, in key order. The first chunk is
+//! the header and the first block, and each later chunk is one block. The last block has bit 0 of
+//! its flags set. A block's sum is the CRC-32C of the rest of the block, continued from the
+//! previous sum, which detects lost, duplicated and reordered blocks.
 //!
 //! ```text
 //!   capture         copies the position, and every row but the records    (small)
 //!   next, next ..   read the records up to the captured revision from the present store
 //! ```
-//! So the cost of a capture does not depend on the number of keys, and entries can be applied
-//! between two parts. A record never changes, and while a capture exists none is removed
-//! physically.
+//! The cost of starting a capture is thus independent of the number of keys, and entries can be
+//! applied between chunks. All chunks still reflect one applied index, because records are
+//! immutable and none is removed while a capture exists.
 //!
-//! Invariants:
-//! - Y1. All parts are of one applied index.
-//! - Y2. A reader refuses parts whose checksum does not match, and rows that are not those of a
-//!   store.
-//!
-//! Not here: files (`snap.rs`), the transfer between members (`snapshot/sender.rs`).
+//! A reader rejects chunks with a wrong checksum, and rows that do not form a valid store.
 
 use alloc::vec::Vec;
 use core::mem::take;
@@ -47,18 +41,17 @@ const VERSION: u32 = 1;
 pub(super) const HEADER: usize = 56;
 pub(super) const BLOCK: usize = 16;
 pub(super) const LAST: u32 = 1;
-/// Bytes of a row beside its key and value.
 const ROW: usize = 8;
 
-/// A captured state, which is encoded part by part.
+/// A captured state, which is encoded chunk by chunk.
 #[derive(Debug)]
 pub struct Capture {
     cluster: ClusterId,
     position: Position,
-    /// The rows before the records, and those behind them.
+    /// The rows that sort before and after the records.
     before: Vec<Row>,
     behind: Vec<Row>,
-    /// The next record to encode; none after the last.
+    /// The next record to encode, or `None` after the last.
     next: Option<Revision>,
     offset: u64,
     total: u64,
@@ -66,7 +59,7 @@ pub struct Capture {
     freeze: Freeze,
 }
 
-/// Decodes the parts: checks their checksums and finds the rows.
+/// Verifies snapshot chunks, and decodes their rows.
 #[derive(Debug)]
 pub struct Blocks {
     cluster: ClusterId,
@@ -75,7 +68,7 @@ pub struct Blocks {
     done: bool,
 }
 
-/// Builds a store from the parts.
+/// Builds a store from snapshot chunks.
 #[derive(Debug)]
 pub struct Reader {
     blocks: Blocks,
@@ -96,31 +89,31 @@ impl Capture {
         let behind = before.split_off(behind);
         let next = Some(Revision { main: 0, sub: 0 });
         let (position, freeze) = (store.position(), store.freeze());
-        // The heads of the blocks are left out: they are few.
+        // The estimate omits the block headers, which are few.
         let total = HEADER as u64 + store.tally.bytes + store.tally.rows * ROW as u64;
         Self { cluster, position, before, behind, next, offset: 0, total, sum: 0, freeze }
     }
 
-    /// The last applied entry of the state.
+    /// Returns the last applied entry of the captured state.
     #[must_use]
     pub fn id(&self) -> LogId {
         self.position.applied
     }
 
-    /// Whether a store still has what was captured. It has not when another state was installed.
+    /// Whether `store` is still the captured store, and has not been replaced by a snapshot.
     #[must_use]
     pub fn is_of(&self, store: &Store) -> bool {
         store.space.is_kept_by(&self.freeze)
     }
 
-    /// How many bytes the parts so far have.
+    /// Returns the number of bytes encoded so far.
     #[must_use]
     pub fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// The next part, with at most `budget` bytes of rows, but at least one row. `store` is the
-    /// captured one, in its present state.
+    /// Encodes the next chunk, with at most `budget` bytes of rows, but at least one row. `store`
+    /// is the current state of the captured store.
     pub fn next(&mut self, store: &Store, budget: usize) -> Chunk {
         blocking(|values| self.next_with(store, budget, values))
     }
@@ -132,7 +125,7 @@ impl Capture {
         budget: usize,
         values: &mut Values,
     ) -> Poll<Chunk> {
-        assert!(store.applied.index >= self.id().index, "Y1: the store went back");
+        assert!(store.applied.index >= self.id().index, "the store is older than its capture");
         if let Some(from) = self.next {
             ready!(store.space.fetch_from(from, budget, Stored::len, values));
         }
@@ -184,7 +177,7 @@ impl Capture {
 }
 
 impl Block {
-    /// Adds a row, if there is room. There always is for the first one.
+    /// Adds a row if it fits, and returns whether it did. The first row always fits.
     fn push(&mut self, row: &Row, budget: usize) -> bool {
         let value = row.value.as_deref().unwrap_or_default();
         let fits = self.rows == 0 || self.body.len() + row.weight() + ROW <= budget;
@@ -199,7 +192,7 @@ impl Block {
         fits
     }
 
-    /// Moves rows from the front of `rows` while there is room.
+    /// Moves rows from the front of `rows` while they fit.
     fn move_in(&mut self, rows: &mut Vec<Row>, budget: usize) {
         let taken = rows.iter().take_while(|row| self.push(row, budget)).count();
         rows.drain(..taken);
@@ -236,19 +229,19 @@ fn header(cluster: ClusterId, position: &Position, out: &mut Vec<u8>) -> u32 {
 }
 
 impl Blocks {
-    /// Before the first part of a snapshot of this cluster.
+    /// Creates a decoder for a snapshot of `cluster`.
     #[must_use]
     pub fn new(cluster: ClusterId) -> Self {
         Self { cluster, snapshot: None, sum: 0, done: false }
     }
 
-    /// How many bytes of the next part [`Blocks::part_len`] needs.
+    /// Returns how many bytes of the next chunk [`Blocks::part_len`] needs.
     #[must_use]
     pub fn head_len(&self) -> usize {
         if self.snapshot.is_none() { HEADER + BLOCK } else { BLOCK }
     }
 
-    /// The length in bytes of the part that begins with `head`.
+    /// Returns the length of the chunk that begins with `head`.
     #[must_use]
     pub fn part_len(&self, head: &[u8]) -> Option<usize> {
         let block = head.get(self.head_len() - BLOCK..)?;
@@ -256,13 +249,13 @@ impl Blocks {
         self.head_len().checked_add(usize::try_from(len).ok()?)
     }
 
-    /// Whether the last part was taken.
+    /// Whether the last chunk has been decoded.
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.done
     }
 
-    /// Decodes the next part, which must be complete, and passes each of its rows to `row`.
+    /// Decodes the next chunk, which must be complete, and passes each of its rows to `row`.
     pub fn part(
         &mut self,
         bytes: &[u8],
@@ -320,25 +313,25 @@ impl Blocks {
 }
 
 impl Reader {
-    /// Before the first part of a snapshot of this cluster. `loader` has no row yet.
+    /// Creates a reader for a snapshot of `cluster`. `loader` must be empty.
     #[must_use]
     pub fn new(cluster: ClusterId, loader: Loader) -> Self {
         Self { blocks: Blocks::new(cluster), loader }
     }
 
-    /// The decoder of the parts, which knows the length of the next one.
+    /// Returns the decoder, which knows the length of the next chunk.
     #[must_use]
     pub fn blocks(&self) -> &Blocks {
         &self.blocks
     }
 
-    /// Reads the next part, which must be complete.
+    /// Reads the next chunk, which must be complete.
     pub fn part(&mut self, bytes: &[u8]) -> Result<(), Damage> {
         let Self { blocks, loader } = self;
         blocks.part(bytes, |key, value| loader.row(key, value))
     }
 
-    /// Returns the store after the last part. It must be the announced snapshot.
+    /// Returns the store after the last chunk. Fails unless it is the `announced` snapshot.
     pub fn finish(&mut self, announced: LogId) -> Result<Store, Damage> {
         if !self.blocks.done {
             return Err(damage("is incomplete"));

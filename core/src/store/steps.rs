@@ -9,8 +9,8 @@
 //! here. Its last step makes all of them visible at once.
 //!
 //! Invariants:
-//! - U1. Between steps, reads, snapshots and backend batches see the state after a whole entry.
-//! - U2. The resulting state depends neither on the limits nor on which values are cached.
+//! - Between steps, reads, snapshots and backend batches see the state after a whole entry.
+//! - The resulting state depends neither on the limits nor on which values are cached.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -68,7 +68,7 @@ impl Applier {
         Self { budget, response_bytes, event_bytes, inline_bytes: None, values, suspended: None }
     }
 
-    /// The values to [load](Values::load) before the next step.
+    /// Returns the values to [load](Values::load) before the next step.
     pub fn values(&mut self) -> &mut Values {
         &mut self.values
     }
@@ -93,7 +93,7 @@ impl Applier {
         if let Some(suspended) = self.suspended.take() {
             // Later entries get their own step, since growing large lists would copy them.
             let (started, effects) = *suspended;
-            assert_eq!(started.entry, entries[0].id(), "A1: another entry is unfinished");
+            assert_eq!(started.entry, entries[0].id(), "another entry is unfinished");
             step.effects = effects;
             self.advance(store, started, (0, 0), &mut step, |done| applied(&entries[0], done));
             return step;

@@ -1,28 +1,23 @@
-//! Transactions that write: atomic, in one main revision (TX).
+//! Applies write transactions atomically (TX).
 //!
 //! ```text
-//!   state before ---> compares of all levels ---> which lists are executed  (TX-2)
-//!                \--> checks of all their operations ---> a refusal, or none (TX-11)
+//!   prior state ---> compares at all levels ---> the branches to execute  (TX-2)
+//!               \--> validation of their operations ---> an error, or none (TX-11)
 //!   then, in order:   range  put  delete  [ range  put ]  range
-//!   main revision     7      8    8         8      8      8                 (TX-12)
+//!   main revision     7      8    8         8      8      8               (TX-12)
 //! ```
-//! Nothing is written before everything is checked, so a refused transaction changes nothing. A
-//! range sees what the transaction has written before it (TX-13). If it names a revision, that is
-//! checked against the compact revision, which is equal on all members, unlike the progress of
-//! removal (TX-14).
+//! Everything is validated before anything is written, so a rejected transaction changes no key. A
+//! transaction takes one main revision if it changes anything, and none otherwise.
+//!
+//! A range sees the transaction's earlier writes (TX-13). Its revision is checked against the
+//! compact revision, which, unlike the progress of removal, is equal on all members (TX-14).
 //!
 //! Compares, ranges and writes all run in bounded steps (`steps.rs`). Later entries wait meanwhile,
 //! but readers do not.
 //!
-//! Ranges change nothing, so only the process whose client waits reads them, and only up to a bound. A small
-//! request can ask for more than any memory holds, and must not end all members, and each start after that.
-//!
-//! Invariants:
-//! - X1. A refused transaction changes no key.
-//! - X2. A transaction takes one main revision if it changes something, and none otherwise.
-//!
-//! Not here: the checks before a proposal (`request/txn.rs`), compares (`mvcc/compare.rs`),
-//! transactions that only read (`mvcc/read_txn.rs`).
+//! Ranges have no effects, so only the member whose client is waiting reads them, up to a size
+//! limit. Otherwise a small request could exhaust the memory of all members, and again after every
+//! restart.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -149,7 +144,7 @@ impl Writer<'_> {
         Poll::Ready(true)
     }
 
-    /// Validates the chosen operations in order, and returns the first error (X1).
+    /// Validates the chosen operations in order, and returns the first error.
     fn check(&self, branch: &Branch) -> Result<(), Refusal> {
         branch.operations.iter().try_for_each(|operation| self.check_operation(operation))
     }
@@ -224,7 +219,7 @@ impl Writer<'_> {
                     *cursor = Some(next);
                     return Poll::Pending;
                 }
-                Err(refusal) => panic!("X1: a validated range is rejected: {refusal}"),
+                Err(refusal) => panic!("a validated range is rejected: {refusal}"),
             }
         }
         let Some(found) = found else { return Poll::Ready(RangeResponse::default()) };

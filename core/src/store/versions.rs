@@ -1,10 +1,7 @@
-//! The version of the cluster, as of the last applied entry.
+//! The replicated cluster version.
 //!
-//! The row is there from the first entry on that is about versions. Until then any release can read
-//! the log and the store; from then on only those that know of versions may take part.
-//!
-//! Not here: what follows from an entry (`version.rs`), when the leader writes one
-//! (`member/versions.rs`).
+//! Its row is created by the first version entry. Until then, any release can read the log and the
+//! store. Afterwards, only releases that support cluster versions may participate.
 
 use alloc::string::ToString;
 
@@ -16,12 +13,12 @@ use crate::api::etcdserverpb::{DowngradeResponse, ResponseHeader};
 use crate::api::{Response, wire};
 use crate::version::{ClusterVersion, Release, Running};
 
-/// The version; none if no entry was ever about versions.
+/// The cluster version, or `None` before the first version entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Version(Option<ClusterVersion>);
 
 impl Version {
-    /// Its row, if there is one.
+    /// Returns the backend row, if there is one.
     pub fn row(self) -> Option<Row> {
         let ClusterVersion { release, target } = self.0?;
         let value =
@@ -29,7 +26,7 @@ impl Version {
         Some(Row { key: RowKey::Version.encode(), value: Some(value.encode_to_vec().into()) })
     }
 
-    /// Reads its row.
+    /// Decodes the backend row.
     pub fn parse(key: &[u8], value: &[u8]) -> Result<Self, Damage> {
         let damage = || Damage::row(key, "is not a valid version");
         let row = wire::ClusterVersion::decode(value).map_err(|_| damage())?;
@@ -52,7 +49,7 @@ impl Version {
         DowngradeResponse { header, version: self.current().release.to_string() }
     }
 
-    /// A client begins a downgrade, or cancels the one that is under way.
+    /// Applies a client's request to enable or cancel a downgrade.
     pub(super) fn downgrade(&mut self, ask: &wire::Downgrade, out: &mut Recorder<'_>) -> Outcome {
         let target = ask.target.map(Release::from);
         let version = self.current();
@@ -63,7 +60,7 @@ impl Version {
         Ok(Response::Downgrade(self.downgrade_response(out.header())))
     }
 
-    /// The leader has seen which releases the members run.
+    /// Updates the cluster version from the releases that the leader observed.
     pub(super) fn follow_releases(
         &mut self,
         running: wire::Running,
@@ -74,8 +71,8 @@ impl Version {
         Response::Done
     }
 
-    /// From now on, only members that know of versions may take part: an entry that the first release
-    /// does not know makes it stop for ever.
+    /// Locks out releases without cluster version support, which could never get past an unknown
+    /// entry.
     pub(super) fn require_versions(&mut self, out: &mut Recorder<'_>) {
         if !self.is_set() {
             self.set_version(self.current(), out);

@@ -19,7 +19,7 @@ pub(super) struct DurableState {
 
 impl DurableState {
     /// Whether `next` may follow this state: the term never decreases, and a vote is final within
-    /// its term (W3).
+    /// its term.
     pub(super) fn allows(&self, next: &HardState) -> bool {
         let before = self.hard;
         next.term > before.term
@@ -59,7 +59,10 @@ impl<const N: usize> Encoder<N> {
 
     pub(super) fn durable(self, durable: &DurableState) -> Self {
         let HardState { term, vote } = durable.hard;
-        assert!(vote != Some(NodeId(0)), "node 0 means nobody on disk and cannot be voted for");
+        assert!(
+            vote != Some(NodeId(0)),
+            "node 0 encodes the absence of a vote and cannot be voted for"
+        );
         self.u64(term.0).u64(vote.map_or(0, |node| node.0)).id(durable.last)
     }
 

@@ -27,16 +27,16 @@
 //! - Backups of a corrupt WAL: `extract.rs`.
 //!
 //! Invariants, asserted when writing and checked during recovery:
-//! - W1. A receipt exists only after every operation that it covers has succeeded.
-//! - W2. Batch `n+1` is written after batch `n` is synced, so only the last batch can be torn.
-//! - W3. The term never decreases, and a vote is final within its term.
-//! - W4. No sector of a batch is blank (all zeros), so a blank sector was never written.
-//! - W5. A segment gets its final name only after its header and first batch are durable.
-//! - W6. The log has no gaps, its terms never decrease, and nothing up to the base ever changes.
-//! - W7. Segments are removed oldest first, and only once a durable mark covers them.
-//! - W8. Acknowledged data is never dropped silently: recovery returns the log or [`Damage`].
-//! - W9. The writer and the preallocator never use the same file concurrently.
-//! - W10. A batch overwrites only durable zeros.
+//! - A receipt exists only after every operation that it covers has succeeded.
+//! - Batch `n+1` is written after batch `n` is synced, so only the last batch can be torn.
+//! - The term never decreases, and a vote is final within its term.
+//! - No sector of a batch is blank (all zeros), so a blank sector was never written.
+//! - A segment gets its final name only after its header and first batch are durable.
+//! - The log has no gaps, its terms never decrease, and nothing up to the base ever changes.
+//! - Segments are removed oldest first, and only once a durable mark covers them.
+//! - Acknowledged data is never dropped silently: recovery returns the log or [`Damage`].
+//! - The writer and the preallocator never use the same file concurrently.
+//! - A batch overwrites only durable zeros.
 
 mod corruption;
 mod extract;
@@ -217,7 +217,7 @@ impl Recovered {
 }
 
 impl Write {
-    /// The last entry of this write, if it has any.
+    /// Returns the last entry of this write, if it has any.
     #[must_use]
     pub fn last(&self) -> Option<LogId> {
         self.entries.last().map(Entry::id)

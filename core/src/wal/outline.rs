@@ -11,9 +11,8 @@
 //! After old segments are removed, recovery may not see the first entries after the base. They are
 //! *unknown*, and exempt from checks, until a discard mark covers them.
 //!
-//! Invariants:
-//! - W6. The log has no gaps, its terms never decrease, and nothing up to the base ever changes
-//!   (Raft §5.3, §7).
+//! Invariant: the log has no gaps, its terms never decrease, and nothing up to the base ever
+//! changes (Raft §5.3, §7).
 
 use alloc::vec::Vec;
 
@@ -43,7 +42,8 @@ impl Outline {
         self.last
     }
 
-    /// Whether writing `id` at its index would preserve W6.
+    /// Whether `id` can be written at its index without leaving a gap, lowering the term or
+    /// replacing a discarded entry.
     pub(super) fn accepts(&self, id: LogId) -> bool {
         id.index > self.base.index
             && id.index.prev() <= self.last.index
@@ -55,7 +55,7 @@ impl Outline {
     pub(super) fn push(&mut self, id: LogId) {
         assert!(
             self.accepts(id),
-            "W6: {id} does not fit into a log {} to {}",
+            "cannot append {id} to the log from {} to {}",
             self.base,
             self.last
         );
@@ -76,7 +76,7 @@ impl Outline {
 
     /// Discards the entries up to `mark`, which the log must contain.
     pub(super) fn discard(&mut self, mark: LogId) {
-        assert!(self.holds(mark), "W6: {mark} is no entry of a log {} to {}", self.base, self.last);
+        assert!(self.holds(mark), "{mark} is not in the log from {} to {}", self.base, self.last);
         self.base = mark;
         // Keep the mark's term, which may continue after it.
         let covering = self.terms.iter().rposition(|start| start.index <= mark.index);
@@ -85,11 +85,11 @@ impl Outline {
 
     /// Discards the entire log and restarts it after `mark` (Raft §7).
     pub(super) fn restart(&mut self, mark: LogId) {
-        assert!(self.base.index < mark.index, "W6: a log cannot restart at {mark}");
+        assert!(self.base.index < mark.index, "the log cannot restart at {mark}");
         *self = Self::new(mark, mark);
     }
 
-    /// The term of the entry at an index, if there is one and it is known.
+    /// Returns the term of the entry at `index`, if it exists and is known.
     fn term_at(&self, index: Index) -> Option<Term> {
         if index == self.base.index {
             return Some(self.base.term);

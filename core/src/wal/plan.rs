@@ -8,12 +8,13 @@
 //! ```
 //!
 //! After a restart, writing continues in the newest segment, where recovery has zeroed any torn
-//! batch (W10).
+//! batch.
 //!
-//! The planner asserts W1 to W6 (`mod.rs`) and maintains:
-//! - W7. A segment is removed once a durable mark reaches the log's last index at the time that the
-//!   segment was closed. Removal goes oldest first, and each is durable before the next, so a crash
-//!   never leaves a gap.
+//! A segment is removed once a durable discard mark reaches the log's last index at the time that
+//! the segment was closed. Removal goes oldest first, and each is durable before the next, so a
+//! crash never leaves a gap.
+//!
+//! The planner asserts the invariants in `mod.rs`.
 
 use alloc::collections::VecDeque;
 use alloc::vec;
@@ -51,7 +52,7 @@ pub struct Wal {
     closed: VecDeque<Closed>,
     /// The number of the last write planned by this process.
     planned: u64,
-    /// The entry recorded in `promised.wal`, while that file exists (M3).
+    /// The entry recorded in the repair marker `promised.wal`, while that file exists.
     promised: Option<LogId>,
 }
 
@@ -97,7 +98,7 @@ impl Wal {
     /// none. A crash leaves either no WAL or a complete one.
     pub fn create(identity: Identity, layout: Layout, founding: Entry, out: &mut Vec<FileOp>) {
         let first = LogId { index: Index(1), term: Term(1) };
-        assert!(founding.id() == first, "a log is founded by entry {first}, not {founding}");
+        assert!(founding.id() == first, "the bootstrap entry must be {first}, not {founding}");
         let hard = HardState { term: first.term, vote: None };
         let write = Write { number: 1, hard, entries: vec![founding], discard: None };
         Self::begin(identity, layout, 0, write, out);
@@ -164,7 +165,7 @@ impl Wal {
     /// Returns a job for the preallocator, if one is due. The receipt proves that the newest
     /// segment has its final name.
     pub fn preallocate(&mut self, newest: &Receipt) -> Option<Preallocation> {
-        assert!(newest.number == self.planned, "W9: write {} is under way", self.planned);
+        assert!(newest.number == self.planned, "write {} is still in flight", self.planned);
         let used = self.log_end.offset;
         let due = self.open.is_some_and(|open| preallocate::is_due(used, open.size));
         if self.next != Next::Absent || !due {
@@ -177,7 +178,7 @@ impl Wal {
     /// Records the preallocator's result.
     pub fn preallocated(&mut self, result: &Preallocated) {
         let expected = self.next == Next::Filling && result.sequence == self.sequence + 1;
-        assert!(expected, "W9: the log does not wait for the file of segment {}", result.sequence);
+        assert!(expected, "no preallocation is pending for segment {}", result.sequence);
         self.next = if result.created { Next::Ready } else { Next::Failed };
     }
 
@@ -194,7 +195,7 @@ impl Wal {
     /// Plans `writes` as one batch and appends its operations to `out`, which must be empty. The
     /// receipt covers all the writes.
     pub fn plan(&mut self, writes: &[Write], out: &mut Vec<FileOp>) -> Unsynced {
-        assert!(!writes.is_empty(), "a plan of nothing has no receipt");
+        assert!(!writes.is_empty(), "a batch needs at least one write");
         let before = (self.outline.base(), self.durable());
         let mut pending = Pending::default();
         for write in writes {
@@ -233,19 +234,25 @@ impl Wal {
     }
 
     fn merge<'a>(&mut self, write: &'a Write, pending: &mut Pending<'a>) {
-        assert!(write.number > self.planned, "W1: write {} after {}", write.number, self.planned);
-        assert!(self.durable().allows(&write.hard), "W3: {} after {}", write.hard, self.hard);
+        assert!(
+            write.number > self.planned,
+            "out of order: write {} after {}",
+            write.number,
+            self.planned
+        );
+        assert!(
+            self.durable().allows(&write.hard),
+            "hard state regressed: {} after {}",
+            write.hard,
+            self.hard
+        );
         self.planned = write.number;
         self.hard = write.hard;
         if let Some(mark) = write.discard {
             self.discard(mark, pending);
         }
         for entry in &write.entries {
-            assert!(
-                entry.term <= self.hard.term,
-                "W3: {entry} is of a later term than {}",
-                self.hard
-            );
+            assert!(entry.term <= self.hard.term, "{entry} has a later term than {}", self.hard);
             self.outline.push(entry.id());
         }
         if let Some(first) = write.entries.first() {
@@ -259,7 +266,7 @@ impl Wal {
         if mark.index <= self.outline.base().index {
             return; // Already discarded.
         }
-        assert!(mark.term <= self.hard.term, "W3: {mark} is of a later term than {}", self.hard);
+        assert!(mark.term <= self.hard.term, "{mark} has a later term than {}", self.hard);
         if self.outline.holds(mark) {
             self.outline.discard(mark);
         } else {
@@ -283,7 +290,7 @@ impl Wal {
     }
 
     /// Starts a segment with this batch. The header and batch are synced before the rename, so a
-    /// segment's first batch is never torn (W5).
+    /// segment's first batch is never torn.
     fn begin_segment(
         &mut self,
         (base, durable): (LogId, DurableState),
@@ -327,7 +334,7 @@ impl Wal {
     /// Resets the preallocation state, and returns whether the file is ready.
     fn take_next(&mut self) -> bool {
         let next = core::mem::take(&mut self.next);
-        assert!(next != Next::Filling, "W9: segment {} is still being filled", self.sequence);
+        assert!(next != Next::Filling, "segment {} is still being filled", self.sequence);
         next == Next::Ready
     }
 
@@ -351,7 +358,7 @@ impl Wal {
         Bytes::from(bytes)
     }
 
-    /// Removes `promised.wal` once the log has durably caught up with it (M3).
+    /// Removes `promised.wal` once the log has durably caught up with it.
     fn remove_fulfilled(&mut self, out: &mut Vec<FileOp>) {
         let last = self.outline.last();
         if self.promised.take_if(|promised| last.is_as_recent_as(*promised)).is_some() {

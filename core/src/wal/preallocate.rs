@@ -16,10 +16,9 @@
 //! Zero-filling writes every byte twice, which is cheap compared with many small batches. For large
 //! batches the space is only reserved, and each fsync also records the extents used.
 //!
-//! Invariants:
-//! - W9. The writer and the preallocator never use the same file concurrently. The writer takes the
-//!   file only after the job has succeeded or failed, and a job starts only after the newest
-//!   segment has its final name.
+//! Invariant: the writer and the preallocator never use the same file concurrently. The writer
+//! takes the file only after the job has succeeded or failed, and a job starts only after the
+//! newest segment has its final name.
 
 use alloc::vec;
 use alloc::vec::Vec;

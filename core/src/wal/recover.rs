@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Every segment except the newest must be complete up to the offset in its successor's header. The
-//! newest segment's last batch may be torn, unless it is also the first (W5).
+//! newest segment's last batch may be torn, unless it is also the first, which is synced before the
+//! segment gets its final name.
 //!
 //! Recovered data may exist only in the page cache, if the process died before an fsync or because
 //! one failed. Before anything relies on it, recovery rewrites the last batch and syncs the file
@@ -20,9 +21,9 @@
 //! finds it zeroes the whole rest of the segment. The marker needs no fsync: only a power failure
 //! can lose it, and that also empties the page cache.
 //!
-//! Recovery checks W1 to W7 (`mod.rs`) and maintains:
-//! - W8. Acknowledged data is never dropped silently: the result is the log or [`Damage`].
-//! - W10. Everything after the last batch is durably zero before the next batch is written.
+//! Recovery checks the invariants in `mod.rs`, and guarantees:
+//! - Acknowledged data is never dropped silently: the result is the log or [`Damage`].
+//! - Everything after the last batch is durably zero before the next batch is written.
 
 use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
@@ -129,7 +130,7 @@ impl Files {
     }
 
     /// Whether any segment of the repaired WAL exists. The first may have been discarded since. If
-    /// none exists, a crash interrupted the repair and the corrupt WAL is unchanged (M2).
+    /// none exists, a crash interrupted the repair and the corrupt WAL is unchanged.
     fn is_repaired(&self) -> bool {
         let newest = self.segments.last().copied();
         self.promised.is_some_and(|promised| newest >= Some(promised.first))
@@ -155,7 +156,7 @@ impl Files {
         out.extend(temps.map(|temp| FileOp::Remove { name: segment::temp_name(*temp) }));
     }
 
-    /// Rejects gaps, which no crash can cause (W7), and temporary files beyond the next segment.
+    /// Rejects gaps, which no crash can cause, and temporary files beyond the next segment.
     fn check_gaps(&self) -> Result<(), Damage> {
         let gap = self.segments.windows(2).find(|pair| pair[0] + 1 != pair[1]);
         if let Some(pair) = gap {
@@ -345,7 +346,7 @@ impl Replay {
         let last = self.outline.last();
         assert!(
             self.entries.len() as u64 == last.index.0 - base.index.0,
-            "W6: {} entries in a log {base} to {last}",
+            "{} entries do not match the log from {base} to {last}",
             self.entries.len()
         );
         let promised = files.promised.filter(|promised| !last.is_as_recent_as(promised.last));

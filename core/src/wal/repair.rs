@@ -13,10 +13,10 @@
 //! the member until it has caught up.
 //!
 //! Invariants:
-//! - M1. The WAL is repaired only if the latest durable state is known.
-//! - M2. Repair is crash-atomic. The new WAL takes effect once `promised.wal` names its first
-//!   segment and that segment has its final name. All earlier segments are then obsolete.
-//! - M3. `promised.wal` stays until the log is at least as up-to-date as the corrupt one was.
+//! - The WAL is repaired only if the latest durable state is known.
+//! - Repair is crash-atomic. The new WAL takes effect once `promised.wal` names its first segment
+//!   and that segment has its final name. All earlier segments are then obsolete.
+//! - `promised.wal` stays until the log is at least as up-to-date as the corrupt one was.
 
 use alloc::vec::Vec;
 
@@ -44,7 +44,7 @@ pub struct Mending {
 }
 
 /// Plans a repair after [`super::recover()`] reported `damage`. `stored` is the last entry in the
-/// store, or 0@0 if the store is lost too. Fails if repair would be unsafe (M1).
+/// store, or 0@0 if the store is lost too. Fails unless the latest durable state is known.
 pub fn mend<D: ReadDisk>(
     disk: &D,
     layout: Layout,

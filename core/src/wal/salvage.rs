@@ -211,7 +211,7 @@ impl Segment {
     }
 
     /// Whether everything from `at` on could be a torn, and therefore unacknowledged, write. A
-    /// segment's first batch cannot be torn (W5).
+    /// segment's first batch cannot be torn.
     fn is_torn(&self, at: usize, number: u64) -> bool {
         at > 1
             && !self.is_truncated()

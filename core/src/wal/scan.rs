@@ -1,7 +1,7 @@
 //! Distinguishes a torn write from corruption.
 //!
-//! At most one batch is in flight (W2), so after a crash only sectors of batch `n+1` can follow
-//! batch `n`. Disks reorder writes, so any subset of them may be present:
+//! At most one batch is in flight, so after a crash only sectors of batch `n+1` can follow batch
+//! `n`. Disks reorder writes, so any subset of them may be present:
 //!
 //! ```text
 //!   n  | n  | .  | .  | .  | .      nothing was written               end
@@ -20,8 +20,8 @@
 //! if it has applied entries that the WAL lacks.
 //!
 //! Invariants:
-//! - W2. Batch `n+1` is written after batch `n` is synced.
-//! - W4. No sector of a batch is blank, so a blank sector was never written.
+//! - Batch `n+1` is written after batch `n` is synced.
+//! - No sector of a batch is blank, so a blank sector was never written.
 
 use super::corruption::{Damage, Flaw};
 use super::sector::{self, Location, Part, SECTOR, State};
@@ -72,7 +72,7 @@ impl Segment {
         sector::classify(self.sectors(at, 1), location)
     }
 
-    /// The number of sectors of batch `number`, if it is at `at` and complete.
+    /// Returns the number of sectors in batch `number`, if it starts at `at` and is complete.
     pub(super) fn complete_batch(&self, at: usize, number: u64) -> Option<usize> {
         let mut left = self.part(at, number)?;
         let count = left;

@@ -16,8 +16,7 @@
 //!   number batches of this log, counted from 1: never 0
 //! ```
 //!
-//! Invariants:
-//! - W4. No sector of a batch is blank, because `left` and `number` are never 0.
+//! No sector of a batch is blank, because `left` and `number` are never 0.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -39,7 +38,6 @@ pub(super) enum State {
     Blank,
     /// A valid part of a batch.
     Part(Part),
-    /// Corrupt.
     Broken,
 }
 
@@ -90,7 +88,10 @@ pub(super) struct Framer {
 impl Framer {
     /// Allocates `count` sectors after `prefix`, which is copied unframed.
     pub(super) fn new(prefix: &[u8], count: usize) -> Self {
-        assert!(prefix.len().is_multiple_of(SECTOR) && count > 0, "sectors are whole");
+        assert!(
+            prefix.len().is_multiple_of(SECTOR) && count > 0,
+            "a batch consists of whole sectors"
+        );
         let mut bytes = vec![0; prefix.len() + count * SECTOR];
         bytes[..prefix.len()].copy_from_slice(prefix);
         Self { bytes, start: prefix.len(), at: prefix.len() + FRAME }
@@ -120,7 +121,7 @@ impl Framer {
 
     /// Fills in the frames for batch `number`, which will be written at `location`.
     pub(super) fn seal(mut self, number: u64, mut location: Location) -> Vec<u8> {
-        assert!(number > 0, "W4: batches count from 1");
+        assert!(number > 0, "batch numbers start at 1");
         let sectors = &mut self.bytes[self.start..];
         let count = sectors.len() / SECTOR;
         for (i, sector) in sectors.chunks_exact_mut(SECTOR).enumerate() {

@@ -99,12 +99,12 @@ pub(super) struct Segment {
     pub(super) bytes: Bytes,
 }
 
-/// The final name of a segment.
+/// Returns the final name of a segment.
 pub(super) fn name(sequence: u64) -> String {
     name_with(sequence, ".wal")
 }
 
-/// The name of a segment until it is durable.
+/// Returns the name that a segment has until it is durable.
 pub(super) fn temp_name(sequence: u64) -> String {
     name_with(sequence, ".tmp")
 }

@@ -51,7 +51,7 @@ impl StoreAccess for Store {
     }
 }
 
-/// The watchers of one member, as an actor.
+/// The actor that drives a member's watch hub.
 #[derive(Debug)]
 pub struct Watching {
     hub: Hub,
@@ -164,7 +164,7 @@ impl Watching {
         self.step(past, dispatch);
     }
 
-    /// The hub, for metrics and invariants.
+    /// Returns the hub, for metrics and invariant checks.
     #[must_use]
     pub fn hub(&self) -> &Hub {
         &self.hub
@@ -178,10 +178,7 @@ impl Watching {
                 WatchOutput::End(stream, reason) => dispatch.endings.push((stream, reason)),
                 WatchOutput::Fetch(fetch) => {
                     let before = self.wanted.replace(fetch);
-                    assert!(
-                        before.is_none(),
-                        "watch C1: a second fetch before the first is served"
-                    );
+                    assert!(before.is_none(), "a second fetch before the first is served");
                 }
             }
         }

@@ -8,9 +8,8 @@
 //! Most watchers cover a small part of the keyspace. Each previous key-value costs a separate read,
 //! so they are loaded only for keys on which a recipient requested `prev_kv`.
 //!
-//! Invariants:
-//! - C4. A chunk contains every change that its recipients need, provided that the hub takes no
-//!   step between computing the audience and receiving the chunk.
+//! A chunk contains every change that its recipients need, provided that the hub takes no step
+//! between computing the audience and receiving the chunk.
 
 use alloc::vec::Vec;
 
@@ -33,7 +32,7 @@ pub struct Audience<'a> {
 }
 
 impl Hub {
-    /// Returns the recipients of the pending fetch, whose result must be the next input (C4).
+    /// Returns the recipients of the pending fetch, whose result must be the next input.
     #[must_use]
     pub fn audience(&self, fetch: Fetch) -> Audience<'_> {
         let (mut unsynced, mut unsynced_with_previous) = (Index::default(), Index::default());

@@ -11,10 +11,10 @@
 //! (`catchup.rs`).
 //!
 //! Invariants:
-//! - B1. Changes are queued only while fewer than `limit` bytes are waiting, so the queue exceeds
-//!   the limit by at most one apply batch.
-//! - B2. The backlog opens only when it is empty and the store is borrowed. The hub therefore gets
-//!   each revision once and in order, or learns of the gap.
+//! - Changes are queued only while fewer than `limit` bytes are waiting, so the queue exceeds the
+//!   limit by at most one apply batch.
+//! - The backlog opens only when it is empty and the store is borrowed. The hub therefore gets each
+//!   revision once and in order, or learns of the gap.
 
 use alloc::vec::Vec;
 
@@ -51,7 +51,7 @@ impl Backlog {
             return None;
         }
         if self.waiting.bytes >= self.limit {
-            self.open = false; // B1
+            self.open = false;
             return None;
         }
         self.mark = mark;

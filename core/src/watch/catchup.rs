@@ -22,9 +22,9 @@
 //! compacted is canceled (WA-7).
 //!
 //! Invariants:
-//! - C1. At most one fetch is in progress.
-//! - C2. A fetch covers only published revisions, since unsynced watchers need no others (T1).
-//! - C3. While any watcher is swept, a fetch either starts at the front or ends before it.
+//! - At most one fetch is in progress.
+//! - A fetch covers only published revisions, since unsynced watchers need no others.
+//! - While any watcher is swept, a fetch either starts at the front or ends before it.
 
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_set::Range;
@@ -48,7 +48,6 @@ pub struct Sweep {
     front: i64,
     /// The last revision of the sweep.
     ceiling: i64,
-    /// Whether a fetch is in progress (C1).
     fetching: bool,
 }
 
@@ -94,9 +93,9 @@ impl Hub {
         let (Past { from, changes, to }, next) = (past, past.to + 1);
         assert!(
             self.sweep.fetching && self.sweep.at.0 == *from,
-            "C1: a history from {from} was not requested"
+            "history from {from} was not requested"
         );
-        assert!(*to <= self.published, "C2: {to} is not published");
+        assert!(*to <= self.published, "revision {to} is not published");
         self.sweep.fetching = false;
         let mut batch = Batch::new(changes, core::mem::take(&mut self.fetched_omitted));
         let needs = self.next_unsynced(*to);
@@ -105,7 +104,7 @@ impl Hub {
             self.deliver_history(&mut batch, hits, |_| *from);
             self.sweep.front = next;
         }
-        assert!(next <= self.sweep.front, "C3: {from}..={to} passes the front");
+        assert!(next <= self.sweep.front, "chunk {from}..={to} passes the front");
         let mut index = Index::default();
         needs.keys().for_each(|id| _ = index.insert(&self.watchers[id].keys, *id));
         self.deliver_history(&mut batch, index.hits(keys(changes)), |id| needs[&id]);
@@ -164,10 +163,10 @@ impl Hub {
 
     /// Handles a fetch that failed because its start was compacted.
     pub(super) fn on_compacted(&mut self, compacted: i64) {
-        assert!(self.sweep.fetching, "C1: no history was requested");
+        assert!(self.sweep.fetching, "no history was requested");
         assert!(
             compacted > self.sweep.at.0,
-            "a history up to {compacted} does not stop this fetch"
+            "a compaction at {compacted} cannot have failed this fetch"
         );
         self.sweep.fetching = false;
         self.compact(compacted);
@@ -210,7 +209,7 @@ impl Hub {
     /// Handles a jump to a newer store. Synced watchers catch up from the first revision that was
     /// never published (WA-21).
     pub(super) fn install(&mut self, revision: i64, compacted: i64) {
-        assert!(revision >= self.published, "V1: the store went back to {revision}");
+        assert!(revision >= self.published, "the store went back to {revision}");
         let next = self.published + 1;
         self.published = revision;
         let synced = |(id, watcher): (&WatcherId, &super::Watcher)| {

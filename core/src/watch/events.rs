@@ -11,8 +11,8 @@
 //! without, and then shared. Watchers with the same keys and filters share whole event lists.
 //!
 //! Invariants:
-//! - E1. All events of a revision are in one chunk, in order (WA-12).
-//! - E2. A chunk is never empty (WA-10).
+//! - All events of a revision are in one chunk, in order (WA-12).
+//! - A chunk is never empty (WA-10).
 
 use alloc::vec;
 use alloc::vec::Vec;

@@ -29,7 +29,7 @@ impl Fetch {
         match self.read_with(|| store, audience, usize::MAX, &mut Values::default()) {
             Fetched::Ready(input) => input,
             Fetched::Omitting(..) | Fetched::Waiting | Fetched::Oversized(..) => {
-                unreachable!("it blocks and has no limit")
+                unreachable!("a blocking read without limits is always ready")
             }
         }
     }

@@ -8,7 +8,7 @@
 //!
 //! Unless a watcher has joined a sweep, its next revision and its stream determine its group. All
 //! transitions go through this file, which keeps the hub's sets and indexes consistent with the
-//! streams' counters (T1).
+//! streams' counters.
 
 use super::index::InterestId;
 use super::request::{CreateRequest, Filter, Keys};
@@ -73,7 +73,7 @@ impl Watcher {
     }
 
     pub fn group(&self) -> Group {
-        self.group.expect("T1: a watcher is in a group")
+        self.group.expect("a watcher is in a group")
     }
 }
 
@@ -131,7 +131,7 @@ impl Hub {
     fn enter(&mut self, id: WatcherId, group: Group) {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
         let before = watcher.group.replace(group);
-        assert!(before.is_none(), "T1: {id:?} is in {before:?} already");
+        assert!(before.is_none(), "{id:?} is in {before:?} already");
         let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
         stream.behind += usize::from(!matches!(group, Group::Synced(_)));
         if let Group::Lagging(next) = group {
@@ -141,7 +141,7 @@ impl Hub {
 
     fn leave(&mut self, id: WatcherId) {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
-        let group = watcher.group.take().expect("T1: a watcher is in a group");
+        let group = watcher.group.take().expect("a watcher is in a group");
         let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
         let removed = match group {
             Group::Synced(interest) => self.synced.remove(interest, id),
@@ -157,7 +157,7 @@ impl Hub {
                 self.lagging.remove(&(next, id)) && stream.lagging.remove(&(next, id))
             }
         };
-        assert!(removed, "T1: {id:?} is not in {group:?}");
+        assert!(removed, "{id:?} is not in {group:?}");
         stream.behind -= usize::from(!matches!(group, Group::Synced(_)));
     }
 }

@@ -9,9 +9,9 @@
 //! Only the lowest and highest server-canceled IDs are stored, because their number is unbounded.
 //!
 //! Invariants:
-//! - Q1. An ID identifies one watcher on the stream, and is never allocated twice.
-//! - Q2. The ID of a server-canceled watcher is not allocated either, because the client's own
-//!   cancel request may still be in flight.
+//! - An ID identifies one watcher on the stream, and is never allocated twice.
+//! - The ID of a server-canceled watcher is not allocated either, because the client's own cancel
+//!   request may still be in flight.
 
 use super::{Refused, WatchId};
 
@@ -23,7 +23,7 @@ const MAX_SKIPPED_ID: i64 = i64::MAX / 2;
 pub struct Ids {
     /// The lowest ID that may be free.
     next: i64,
-    /// The inclusive range of server-canceled IDs that is still to be skipped (Q2).
+    /// The inclusive range of server-canceled IDs that is still to be skipped.
     ended: Option<(i64, i64)>,
 }
 

@@ -8,8 +8,7 @@
 //! All watchers of the same key or range form one *interest*, and share one lookup and the encoded
 //! events. A lookup costs O(log n) per matching interest.
 //!
-//! Invariants:
-//! - X1. Every interest has a watcher, and no two interests have the same keys.
+//! Every interest has a watcher, and no two interests have the same keys.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -50,9 +49,9 @@ pub struct Hit {
 impl Index {
     pub fn insert(&mut self, keys: &Keys, watcher: WatcherId) -> InterestId {
         let id = self.interest(keys).unwrap_or_else(|| self.add_interest(keys));
-        let interest = self.interests.get_mut(&id).expect("X1: the interest is known");
+        let interest = self.interests.get_mut(&id).expect("the interest is known");
         let fresh = interest.members.insert(watcher);
-        assert!(fresh, "X1: {watcher:?} is there already");
+        assert!(fresh, "{watcher:?} is already indexed");
         self.watchers += 1;
         id
     }
@@ -66,7 +65,7 @@ impl Index {
 
     /// Removes a watcher. Returns whether it was there.
     pub fn remove(&mut self, id: InterestId, watcher: WatcherId) -> bool {
-        let interest = self.interests.get_mut(&id).expect("X1: the interest is known");
+        let interest = self.interests.get_mut(&id).expect("the interest is known");
         let removed = interest.members.remove(&watcher);
         self.watchers -= usize::from(removed);
         if !interest.members.is_empty() {
@@ -77,7 +76,7 @@ impl Index {
             Keys::Interval(interval) => self.intervals.remove(interval),
         }
         self.interests.remove(&id);
-        assert!(self.interests.len() <= self.watchers, "X1: an interest without a watcher");
+        assert!(self.interests.len() <= self.watchers, "an interest without a watcher");
         removed
     }
 

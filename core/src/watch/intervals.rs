@@ -13,8 +13,8 @@
 //! The tree is balanced as a treap: nodes form a max-heap on pseudo-random priorities.
 //!
 //! Invariants:
-//! - V1. An in-order traversal yields strictly increasing intervals.
-//! - V2. `max_end` is the largest end in the subtree.
+//! - An in-order traversal yields strictly increasing intervals.
+//! - `max_end` is the largest end in the subtree.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -119,7 +119,7 @@ impl End {
 }
 
 impl Node {
-    /// Restores V2 after a child has changed.
+    /// Recomputes `max_end` after a child has changed.
     fn update_max_end(&mut self) {
         let below = [&self.left, &self.right];
         let max_ends = below.into_iter().flatten().map(|node| &node.max_end);
@@ -141,7 +141,7 @@ fn visit(link: Option<&Node>, key: &[u8], each: &mut impl FnMut(InterestId)) {
 
 fn insert(link: Link, mut node: Box<Node>) -> Box<Node> {
     let Some(mut here) = link else { return node };
-    assert!(node.interval != here.interval, "V1: an interval is there already");
+    assert!(node.interval != here.interval, "duplicate interval");
     if node.priority > here.priority {
         (node.left, node.right) = split(Some(here), &node.interval);
         node.update_max_end();
@@ -154,7 +154,7 @@ fn insert(link: Link, mut node: Box<Node>) -> Box<Node> {
 }
 
 fn remove(link: Link, interval: &Interval) -> Link {
-    let mut here = link.expect("V1: a removed interval is in the tree");
+    let mut here = link.expect("a removed interval is in the tree");
     if *interval == here.interval {
         return merge(here.left, here.right);
     }

@@ -8,8 +8,7 @@
 //! If all watchers of a large stream resumed at once, most would find it full again after every
 //! drain, and the work of reading and encoding their events would be wasted.
 //!
-//! Invariants:
-//! - L1. A stream with lagging watchers is queued to resume, or has unread messages.
+//! Invariant: a stream with lagging watchers is queued to resume, or has unread messages.
 
 use alloc::vec::Vec;
 

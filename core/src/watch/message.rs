@@ -93,14 +93,12 @@ impl EncodedEvent {
 }
 
 impl Message {
-    /// A message without events.
     pub(super) fn bare(head: WatchResponse) -> Self {
         Self { head, events: None }
     }
 
-    /// A message with events.
     pub(super) fn with(head: WatchResponse, events: Events) -> Self {
-        assert!(head.events.is_empty(), "the events stand behind the head");
+        assert!(head.events.is_empty(), "the head must not contain events");
         Self { head, events: Some(events) }
     }
 
@@ -118,7 +116,7 @@ impl Message {
         }
     }
 
-    /// The fields before the events.
+    /// Returns all fields except the events.
     #[must_use]
     pub fn head(&self) -> &WatchResponse {
         &self.head
@@ -173,12 +171,13 @@ impl Message {
         message
     }
 
-    /// The whole message, decoded. For traces and the simulator; the server sends the bytes.
+    /// Returns the decoded message, for traces and the simulator. The server sends the encoded
+    /// bytes.
     #[must_use]
     pub fn response(&self) -> WatchResponse {
         let mut bytes = Vec::with_capacity(self.encoded_len());
         self.encode(&mut bytes);
-        WatchResponse::decode(&bytes[..]).expect("what was encoded here decodes")
+        WatchResponse::decode(&bytes[..]).expect("a message that was just encoded is valid")
     }
 }
 

@@ -21,19 +21,18 @@
 //! next revision is compacted is canceled.
 //!
 //! Invariants:
-//! - T1. A watcher is in exactly one group. If it is synced, all its events up to `published` have
-//!   been queued on its stream.
-//! - T2. A watcher receives every event from its start revision on exactly once and in order, with
-//!   the events of a revision together.
-//! - T3. A progress notification for revision R follows all events up to R of the watchers that it
+//! - A watcher is in exactly one group. If it is synced, all its events up to `published` have been
+//!   queued on its stream.
+//! - A watcher receives every event from its start revision on exactly once and in order, with the
+//!   events of a revision together.
+//! - A progress notification for revision R follows all events up to R of the watchers that it
 //!   covers.
-//! - T4. Events are queued only on a stream that is below its limit. A client that never reads
-//!   costs at most the limit, one message, and a revision per watcher. It gets a bounded number of
-//!   further responses, and then its stream is closed.
-//! - T5. A step handles at most one batch or one bounded chunk of history, and visits only the
-//!   watchers with events in it. Only a snapshot installation or the end of a sweep visits a whole
-//!   group.
-//! - T6. A watcher receives no change applied after its client lost permission to read its keys.
+//! - Events are queued only on a stream that is below its limit. A client that never reads costs at
+//!   most the limit, one message, and a revision per watcher. It gets a bounded number of further
+//!   responses, and then its stream is closed.
+//! - A step handles at most one batch or one bounded chunk of history, and visits only the watchers
+//!   with events in it. Only a snapshot installation or the end of a sweep visits a whole group.
+//! - A watcher receives no change applied after its client lost permission to read its keys.
 
 mod actor;
 mod audience;
@@ -83,9 +82,9 @@ use crate::types::{ClusterId, NodeId, Term, Ticks};
 /// The configuration of a hub.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// The cluster, for headers.
+    /// The cluster ID in response headers.
     pub cluster: ClusterId,
-    /// The member, for headers.
+    /// The member ID in response headers.
     pub member: NodeId,
     /// The queue size in bytes at which a stream is full and its watchers lag. `all_queues` lowers
     /// it when there are many streams.
@@ -158,7 +157,7 @@ pub struct Hub {
     sweep: Sweep,
     /// When each stream's next progress notifications are due.
     rounds: BTreeSet<(Ticks, StreamId)>,
-    /// The previous values that the changes omit which are about to be published, in order.
+    /// The previous values omitted from each batch that is about to be published, in order.
     omitted: VecDeque<OmittedPrevious>,
     /// The same for the next chunk of history.
     fetched_omitted: OmittedPrevious,
@@ -254,7 +253,7 @@ impl Hub {
         WatchCounts { streams: self.streams.len(), watchers: self.watchers.len(), slow }
     }
 
-    /// The newest revision that was published.
+    /// Returns the latest published revision.
     #[must_use]
     pub fn published(&self) -> i64 {
         self.published
@@ -388,13 +387,13 @@ impl Hub {
     fn check_invariants(&self) {
         let waiting = self.future.len() + self.unsynced.len() + self.lagging.len();
         let grouped = self.synced.len() + self.swept.len() + waiting;
-        assert_eq!(grouped, self.watchers.len(), "T1: each in one group");
-        assert!(self.front() <= Some(self.published), "T1: the sweep is ahead of the history");
+        assert_eq!(grouped, self.watchers.len(), "each watcher is in exactly one group");
+        assert!(self.front() <= Some(self.published), "the sweep is ahead of the history");
         let soonest = self.future.first().map_or(i64::MAX, |(next, _)| *next);
-        assert!(soonest > self.published + 1, "T1: revision {soonest} is not ahead");
+        assert!(soonest > self.published + 1, "revision {soonest} is not in the future");
         for behind in [&self.unsynced, &self.lagging] {
             let newest = behind.last().map_or(0, |(next, _)| *next);
-            assert!(newest <= self.published, "T1: revision {newest} is no history yet");
+            assert!(newest <= self.published, "revision {newest} is not published yet");
         }
     }
 }

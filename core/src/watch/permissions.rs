@@ -16,8 +16,8 @@ use crate::api::etcdserverpb::WatchResponse;
 use crate::store::Auth;
 
 impl Hub {
-    /// Adopts a newer auth state and cancels the watchers that it denies (T6). An update can be
-    /// stale, because creating a watcher reads the auth state directly from the store.
+    /// Adopts a newer auth state and cancels the watchers that it denies. An update can be stale,
+    /// because creating a watcher reads the auth state directly from the store.
     pub(super) fn update_auth(&mut self, auth: Arc<Auth>) {
         if self.auth.as_ref().is_some_and(|known| !auth.is_newer_than(known)) {
             return;

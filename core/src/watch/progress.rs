@@ -6,7 +6,7 @@
 //! full stream gets neither.
 //!
 //! Notifications report the published revision, because the store's latest events may not have
-//! reached the hub. They share the queue with events, so they cannot overtake any (T3).
+//! reached the hub. They share the queue with events, so they cannot overtake any.
 //!
 //! This file also closes streams that require a leader after a prolonged loss of the leader (NL-2).
 
@@ -76,7 +76,8 @@ impl Hub {
             self.send_round(id);
             let due = self.next_round();
             self.rounds.insert((due, id));
-            self.streams.get_mut(&id).expect("a round is of an open stream").due = Some(due);
+            self.streams.get_mut(&id).expect("only open streams have a progress timer").due =
+                Some(due);
         }
         self.end_leaderless();
     }

@@ -113,7 +113,7 @@ impl Keys {
 }
 
 impl Refused {
-    /// The `cancel_reason` for the client.
+    /// Returns the `cancel_reason` for the client.
     #[must_use]
     pub const fn reason(self) -> &'static str {
         match self {

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Only watchers with matching events are visited. The others stay synced implicitly, because their
-//! position is defined by `published` (T1).
+//! position is defined by `published`.
 
 use super::events::{Batch, Lists};
 use super::group::Watcher;
@@ -55,7 +55,7 @@ impl Hub {
             return lists.first(batch, from, filter);
         };
         for chunk in chunks {
-            let watcher = self.watchers.get_mut(&id).expect("T1: a watcher of an interest exists");
+            let watcher = self.watchers.get_mut(&id).expect("an indexed watcher exists");
             let stream = &self.streams[&watcher.stream];
             if stream.is_full(limit) {
                 return Some(chunk.first);
@@ -113,7 +113,10 @@ pub fn check_batch(
 ) {
     let mains = || changes.clone().map(|at| at.main);
     let (begin, end) = (mains().next().unwrap_or(first), mains().next_back().unwrap_or(first - 1));
-    assert!(begin == first && end == last, "T2: {begin}..={end} instead of {first}..={last}");
+    assert!(
+        begin == first && end == last,
+        "got revisions {begin}..={end} instead of {first}..={last}"
+    );
     let gap = changes.clone().zip(changes.skip(1)).find(|(a, b)| !a.precedes(*b));
-    assert!(gap.is_none(), "T2: a gap in a batch: {gap:?}");
+    assert!(gap.is_none(), "a gap in a batch: {gap:?}");
 }

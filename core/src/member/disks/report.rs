@@ -1,4 +1,4 @@
-//! What a member tells a peer about its disks.
+//! Disk reports, which members exchange.
 
 use crate::types::{Index, Ticks};
 

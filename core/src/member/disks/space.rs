@@ -1,4 +1,4 @@
-//! What follows from a member's disk space for its clients' writes and for snapshots.
+//! How a member's disk space limits client writes and snapshots.
 
 use crate::router::{DiskRoom, Room};
 
@@ -27,7 +27,8 @@ impl SpaceState {
         matches!(self, Self::Undecided | Self::Paused)
     }
 
-    /// The capacity for clients' writes, given that of the quota alone and that with the disks.
+    /// Returns the capacity for client writes, given the capacity under the quota alone and with
+    /// the disks included.
     #[must_use]
     pub fn capacity(self, of_quota: Room, with_disks: Room) -> Room {
         match self {

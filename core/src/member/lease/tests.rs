@@ -48,7 +48,7 @@ fn a_lease_is_found_to_be_over_within_half_a_second_and_never_before() {
         let deadline = ttl.unsigned_abs() * SECOND;
         assert!((deadline + 1..=deadline + 50).contains(&found[0].0), "{ttl}: {found:?}");
         assert_eq!(found[0].1.expired, [LeaseId(7)]);
-        assert_eq!(found.len(), 1, "once, however long its end takes: {found:?}");
+        assert_eq!(found.len(), 1, "an expiry is reported once: {found:?}");
     }
 }
 
@@ -117,15 +117,15 @@ fn a_renewal_waits_for_every_entry_about_what_is_left() {
     assert_eq!(
         timers.renew(LeaseId(7), now),
         Renewal::Checkpointed(None),
-        "it is under way already"
+        "the reset is already in flight"
     );
     timers.learn(&Fact::LeaseRemaining(LeaseId(7), Some(Seconds(700))), now);
-    assert_eq!(timers.renew(LeaseId(7), now), Renewal::Checkpointed(None), "the other one is");
+    assert_eq!(timers.renew(LeaseId(7), now), Renewal::Checkpointed(None), "the reset is pending");
     timers.learn(&Fact::LeaseRemaining(LeaseId(7), None), now);
     assert!(matches!(timers.renew(LeaseId(7), now), Renewal::Renewed(_)));
 }
 
-/// C4, for an abandoned renewal.
+/// Checkpoints resume even if the renewal that caused the reset was abandoned.
 #[test]
 fn the_next_checkpoint_comes_an_interval_after_the_last_one_is_void() {
     let mut timers = timers(&[granted(7, 2000, Some(1900))]);

@@ -15,12 +15,12 @@
 //! before it is acknowledged ([`Timers::renew`]).
 //!
 //! Invariants:
-//! - C1. On the primary, every lease has a timer, one item in `ends` until its expiry is detected,
-//!   and at most one in `checkpoints`. An inherited lease gets them when the [`Promotion`] reaches
-//!   it or when it is first used.
-//! - C2. A deadline moves earlier only when a renewal removes the delay added by spreading (LE-7).
-//! - C3. A lease is never renewed past its deadline.
-//! - C4. No checkpoint is proposed while a reset is in flight, or for one interval afterwards.
+//! - On the primary, every lease has a timer, one item in `ends` until its expiry is detected, and
+//!   at most one in `checkpoints`. An inherited lease gets them when the [`Promotion`] reaches it
+//!   or when it is first used.
+//! - A deadline moves earlier only when a renewal removes the delay added by spreading (LE-7).
+//! - A lease is never renewed past its deadline.
+//! - No checkpoint is proposed while a reset is in flight, or for one interval afterwards.
 //!   Otherwise the renewal waiting for the reset would have to start over.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -214,7 +214,7 @@ impl Timers {
         while due.checkpoints.len() < CHECKPOINTS_PER_ENTRY
             && let Some((_, id)) = primary.checkpoints.first().copied().filter(|(at, _)| *at <= now)
         {
-            let span = self.spans.get(&id).expect("C1: a clock without a lease");
+            let span = self.spans.get(&id).expect("every timer has a lease");
             let left = primary.checkpoint(id, span.ttl, now);
             let next = next_checkpoint(primary.timer(id).deadline, now, self.interval);
             primary.schedule_checkpoint(id, next);
@@ -226,7 +226,7 @@ impl Timers {
 
     /// Marks a lease as expired without waiting for a check to reach it.
     pub fn expire_now(&mut self, id: LeaseId) {
-        let primary = self.primary.as_mut().expect("N1: an end by a member that is not primary");
+        let primary = self.primary.as_mut().expect("only the primary expires leases");
         let deadline = primary.timer(id).deadline;
         if primary.ends.remove(&(deadline, id)) {
             primary.timer(id).stage = Stage::Expired;
@@ -247,7 +247,7 @@ impl Timers {
     pub fn renew(&mut self, id: LeaseId, now: Ticks) -> Renewal {
         self.ensure_timer(id);
         let Some(span) = self.spans.get(&id) else { return Renewal::NotFound };
-        let primary = self.primary.as_mut().expect("N1: a renewal by a member that is not primary");
+        let primary = self.primary.as_mut().expect("only the primary renews leases");
         let timer = primary.timer(id);
         if has_passed(timer.deadline, now) {
             return Renewal::Expired;
@@ -256,7 +256,7 @@ impl Timers {
             let reset = LeaseRemaining { id: id.0, since: span.since.0, remaining: None };
             let needed = core::mem::take(&mut timer.checkpointed);
             timer.in_flight += u32::from(needed);
-            primary.schedule_checkpoint(id, None); // C4
+            primary.schedule_checkpoint(id, None); // Suspended until the reset is applied.
             return Renewal::Checkpointed(needed.then_some(reset));
         }
         let deadline = after(now.max(primary.start), span.ttl);
@@ -276,8 +276,8 @@ impl Timers {
     pub fn life(&mut self, id: LeaseId, now: Ticks) -> Option<LeaseLife> {
         self.ensure_timer(id);
         let span = self.spans.get(&id)?;
-        let primary = self.primary.as_ref().expect("N1: deadlines on a member that is not primary");
-        let timer = primary.timers.get(&id).expect("C1: a lease without a clock");
+        let primary = self.primary.as_ref().expect("only the primary has deadlines");
+        let timer = primary.timers.get(&id).expect("every lease has a timer");
         let left = Seconds((ticks_left(timer.deadline, now) / PER_SECOND).cast_signed());
         Some(LeaseLife { granted: span.ttl, left: left.min(span.ttl) })
     }
@@ -313,29 +313,33 @@ impl Primary {
         self.ends.insert((timer.deadline, id));
         self.checkpoints.extend(timer.checkpoint.map(|at| (at, id)));
         let before = self.timers.insert(id, timer);
-        assert!(before.is_none(), "C1: lease {id} has two clocks");
+        assert!(before.is_none(), "lease {id} has two timers");
     }
 
     fn stop(&mut self, id: LeaseId) {
-        let timer = self.timers.remove(&id).expect("C1: a lease without a clock");
+        let timer = self.timers.remove(&id).expect("every lease has a timer");
         let queued = self.ends.remove(&(timer.deadline, id));
-        assert_eq!(queued, timer.stage == Stage::Running, "C1: lease {id} and `ends`");
+        assert_eq!(
+            queued,
+            timer.stage == Stage::Running,
+            "lease {id} is queued only while running"
+        );
         if let Some(at) = timer.checkpoint {
             self.checkpoints.remove(&(at, id));
         }
     }
 
     fn timer(&mut self, id: LeaseId) -> &mut Timer {
-        self.timers.get_mut(&id).expect("C1: a lease without a clock")
+        self.timers.get_mut(&id).expect("every lease has a timer")
     }
 
     fn move_deadline(&mut self, id: LeaseId, deadline: Ticks) {
         let timer = self.timer(id);
         let before = core::mem::replace(&mut timer.deadline, deadline);
         let was_spread = core::mem::take(&mut timer.is_spread);
-        assert!(deadline >= before || was_spread, "C2: lease {id} ends earlier by a renewal");
+        assert!(deadline >= before || was_spread, "a renewal shortened lease {id}");
         let queued = self.ends.remove(&(before, id));
-        assert!(queued, "C1: lease {id} is not in `ends`");
+        assert!(queued, "lease {id} is not in the expiry queue");
         self.ends.insert((deadline, id));
     }
 

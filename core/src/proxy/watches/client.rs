@@ -1,6 +1,4 @@
-//! One client's stream: its watches, and its requests in order.
-//!
-//! Not here: what is asked of the member (`mod.rs`).
+//! The proxy's state for one client stream: its watches and pending requests.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,31 +10,31 @@ use crate::watch::{Ids, Refused, WatchId};
 /// One stream.
 #[derive(Debug, Default)]
 pub struct Client {
-    /// The watches, by the ids that the client knows.
+    /// The watches, by client-side ID.
     pub watches: BTreeMap<WatchId, Watch>,
-    /// Its requests, from the first one on that the member has not answered yet.
+    /// Pending requests, starting with the first that awaits the member.
     pub waiting: VecDeque<Waiting>,
-    /// The watches that wait until it has read, by the first revision that they need.
+    /// Watches suspended until the client reads, ordered by the next revision that they need.
     lagging: BTreeSet<(i64, WatchId)>,
-    /// Which ids may still be chosen.
+    /// Allocates client-side watch IDs.
     ids: Ids,
-    /// Bytes that it was told and has not read.
+    /// Bytes sent to the client that it has not read.
     queued: usize,
-    /// Requests since it does not read.
+    /// The number of requests received since its queue became full.
     requests: usize,
 }
 
 /// One watch of a client.
 #[derive(Debug)]
 pub struct Watch {
-    /// What it is for.
+    /// The watched range and options.
     pub wish: Wish,
-    /// The watcher that it gets its events from; none while its client has to read first.
+    /// The watcher that feeds it, or `None` while it is suspended.
     pub share: Option<WatchId>,
-    /// The first revision that it still needs, if that is not behind what the watcher has delivered.
+    /// The first revision that it needs, unless its watcher is already past that.
     pub from: i64,
-    /// The revision of the last answer to its client's request for progress. Only a compaction makes it go on from
-    /// there: etcd before 3.5.8 gives that answer ahead of events.
+    /// The revision of the last requested progress notification. The watch resumes from there only
+    /// after a compaction, because etcd before 3.5.8 can send it ahead of events.
     pub told: i64,
     /// Whether it gets progress messages.
     pub progress: bool,
@@ -44,28 +42,25 @@ pub struct Watch {
     pub fragment: bool,
 }
 
-/// A request that is not answered yet.
+/// A pending client request.
 #[derive(Clone, Debug)]
 pub enum Waiting {
-    /// A new watch, for which the member is asked to make a watcher.
+    /// A create request, which awaits its upstream watcher.
     Create {
-        /// The watcher.
         share: WatchId,
-        /// The id that the client wants; none: any.
+        /// The ID that the client requested, if any.
         name: Option<WatchId>,
         /// See [`Watch`].
         progress: bool,
         /// See [`Watch`].
         fragment: bool,
     },
-    /// The end of a watch.
     Cancel(WatchId),
-    /// A progress message.
     Progress,
 }
 
 impl Waiting {
-    /// A request to create a watch.
+    /// Converts a create request that the given watcher will serve.
     pub fn create(share: WatchId, request: &WatchCreateRequest) -> Self {
         let name = Some(WatchId(request.watch_id)).filter(|name| name.0 != 0);
         let WatchCreateRequest { progress_notify: progress, fragment, .. } = *request;
@@ -74,17 +69,17 @@ impl Waiting {
 }
 
 impl Client {
-    /// The id for a new watch, as a member gives it.
+    /// Assigns the ID of a new watch, by the same rules as a member.
     pub fn name(&mut self, wanted: Option<WatchId>) -> Result<WatchId, Refused> {
         self.ids.name(wanted, |name| self.watches.contains_key(&name))
     }
 
-    /// Removes a watch that it has canceled.
+    /// Removes a watch that the client canceled.
     pub fn cancel(&mut self, name: WatchId) -> Option<Watch> {
         self.watches.remove(&name).inspect(|watch| _ = self.lagging.remove(&(watch.from, name)))
     }
 
-    /// Has a watch wait with the events from a revision on. Returns the watcher that it had.
+    /// Suspends a watch at revision `from`. Returns its former watcher.
     pub fn lag(&mut self, name: WatchId, from: i64) -> Option<WatchId> {
         self.lagging.insert((from, name));
         let watch =
@@ -93,35 +88,35 @@ impl Client {
         watch.share.take()
     }
 
-    /// Takes the waiting watch that is furthest behind, if at most so many bytes are not read.
+    /// Takes the suspended watch that lags most, if at most `unread` bytes are queued.
     pub fn next_lagging(&mut self, unread: usize) -> Option<WatchId> {
         (self.queued <= unread).then(|| self.lagging.pop_first()).flatten().map(|(_, name)| name)
     }
 
-    /// Removes a watch that the member has ended.
+    /// Removes a watch that the member canceled.
     pub fn end(&mut self, name: WatchId) {
         self.watches.remove(&name);
         self.ids.note_ended(name);
     }
 
-    /// Notes a request. Returns whether the client sends too many without reading the answers.
+    /// Counts a request. Returns whether the client has too many unread or pending ones.
     pub fn has_too_many_requests(&mut self, limits: Limits) -> bool {
         self.requests = if self.is_full(limits.queue) { self.requests + 1 } else { 0 };
         self.requests > limits.unread_requests || self.waiting.len() >= limits.waiting
     }
 
-    /// Notes that it was told so many bytes.
+    /// Records bytes sent to the client.
     pub fn told(&mut self, bytes: usize) {
         self.queued += bytes;
     }
 
-    /// Notes that it has read so many.
+    /// Records bytes that the client has read.
     pub fn read(&mut self, bytes: usize) {
         let left = self.queued.checked_sub(bytes);
-        self.queued = left.expect("a client reads no more than it was told");
+        self.queued = left.expect("a client reads no more than was sent");
     }
 
-    /// Whether it gets no more events (P4).
+    /// Whether the queue is too full for more events.
     pub fn is_full(&self, limit: usize) -> bool {
         self.queued >= limit
     }

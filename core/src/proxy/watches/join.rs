@@ -1,18 +1,17 @@
-//! The watchers at the member, and which watches share one.
+//! Upstream watchers, and how watches are coalesced onto them.
 //!
 //! ```text
-//!   wish: keys a..c, with previous pairs
-//!     watcher 3   next 51     synced: knows of nothing that it has not delivered       <-- all go here
-//!     watcher 8   next 1001   synced, just created for a new watch                     --> moves at once
-//!     watcher 9   next 20     catches up from the history                              --> moves at 51
+//!   keys a..c, with prev_kv
+//!     watcher 3   next 51     synced: has no undelivered events     <-- all watches move here
+//!     watcher 8   next 1001   synced, just created for a new watch  --> moves immediately
+//!     watcher 9   next 20     catching up on history                --> moves at 51
 //! ```
-//! The synced watcher with the lowest `next` takes the watches of all others, each as soon as it
-//! needs nothing before that `next` (P2). What a moved watch has had already is left out for it.
+//! The synced watcher with the lowest `next` takes over each watch as soon as that needs nothing
+//! before `next`. Events that a moved watch has already received are filtered out.
 //!
-//! A watcher that began in the past may have caught up without an event to show it. Then a progress
-//! message does. That is only believed for this choice: members before etcd 3.5.8 send one too early.
-//!
-//! Not here: what is delivered (`tell.rs`).
+//! A historical watcher can catch up without any event to show it, in which case a progress
+//! notification does. It is trusted only for this choice, because etcd before 3.5.8 sends it too
+//! early.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -23,10 +22,10 @@ use super::Watches;
 use crate::api::etcdserverpb::WatchCreateRequest;
 use crate::watch::{StreamId, WatchId};
 
-/// A watch by its client and the client's id for it.
+/// Identifies a watch by its stream and client-side ID.
 pub type WatchKey = (StreamId, WatchId);
 
-/// What a watcher is to deliver. Only watches with the same wishes share one.
+/// The range and options of a watch. Only watches with equal specs share a watcher.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Wish {
     key: Bytes,
@@ -40,29 +39,29 @@ pub struct Wish {
 pub struct Share {
     /// What it delivers.
     pub wish: Wish,
-    /// The first revision that it may still deliver; none before the member has chosen it. Below 0:
-    /// the client's own, which the member will refuse.
+    /// The next revision that it may deliver, or `None` until the member has chosen it. A negative
+    /// value comes from the client, and the member will reject it.
     pub next: Option<i64>,
-    /// Whether the member has answered.
+    /// Whether the member has confirmed its creation.
     pub is_answered: bool,
-    /// Whether it has delivered all there was. Wrong only in that it may be true too early.
+    /// Whether it has caught up. This may become true too early.
     pub is_synced: bool,
-    /// Whether none of its watches needs the revision at which it was to begin.
+    /// Whether it starts before the first revision that any of its watches needs.
     pub is_early: bool,
-    /// The member's revision when it was made: it is synced when it has delivered this.
+    /// The member's revision at creation. The watcher is synced once it has delivered this.
     pub goal: i64,
-    /// Whose new watch it is made for, until the member has answered.
+    /// The client whose create request awaits this watcher.
     pub creator: Option<StreamId>,
-    /// Whose watches get its events.
+    /// The watches that receive its events.
     pub watches: BTreeSet<WatchKey>,
 }
 
-/// The watchers with one wish.
+/// The watchers that have the same spec.
 #[derive(Debug, Default)]
 pub struct Alike {
-    /// All of them.
+    /// All watchers in the group, including `main`.
     pub all: BTreeSet<WatchId>,
-    /// The one that takes the watches of the others: the only one that is synced.
+    /// The only synced watcher, which takes over the others' watches.
     main: Option<WatchId>,
 }
 
@@ -74,7 +73,7 @@ impl Alike {
 }
 
 impl Wish {
-    /// In memory of its own, so that the buffer of the request can go.
+    /// Copies the spec from a request, so that it does not pin the receive buffer.
     pub fn of(create: &WatchCreateRequest) -> Self {
         let mut filters = create.filters.clone();
         filters.sort_unstable();
@@ -89,7 +88,7 @@ impl Wish {
 }
 
 impl Share {
-    /// One that is to begin at a revision; 0: at the next one.
+    /// Creates a watcher that starts at revision `start`, or at the next one if that is 0.
     pub fn new(wish: Wish, start: i64) -> Self {
         let next = Some(start).filter(|start| *start != 0);
         let (is_answered, is_synced, creator) = (false, false, None);
@@ -97,13 +96,14 @@ impl Share {
         Self { wish, next, is_answered, is_synced, is_early: false, goal: 0, creator, watches }
     }
 
-    /// What the member is asked for.
+    /// Builds the upstream create request.
     pub fn request(&self, id: WatchId) -> WatchCreateRequest {
         WatchCreateRequest {
             key: self.wish.key.clone(),
             range_end: self.wish.range_end.clone(),
             start_revision: self.next.unwrap_or(0),
-            // Progress keeps `next` young, so that it is not compacted while there are no events.
+            // Progress notifications advance `next`, so that an idle watcher's position is not
+            // compacted.
             progress_notify: true,
             filters: self.wish.filters.clone(),
             prev_kv: self.wish.previous,
@@ -112,7 +112,7 @@ impl Share {
         }
     }
 
-    /// Everything before this revision was delivered.
+    /// Records that everything before `next` was delivered.
     pub fn advance(&mut self, next: i64) {
         self.next = self.next.max(Some(next));
         self.is_synced |= self.is_answered && next > self.goal;
@@ -128,7 +128,7 @@ impl Watches {
         id
     }
 
-    /// Forgets a watcher. The member may still speak of it.
+    /// Forgets a watcher. Responses for it may still arrive.
     pub(super) fn remove_share(&mut self, id: WatchId) -> Option<Share> {
         let share = self.shares.remove(&id)?;
         if let Some(alike) = self.alike.get_mut(&share.wish) {
@@ -147,7 +147,7 @@ impl Watches {
         }
     }
 
-    /// A watch does not need its watcher any more.
+    /// Detaches a watch from its watcher, and cancels the watcher if it has no others.
     pub(super) fn leave(&mut self, share: Option<WatchId>, watch: WatchKey) {
         let Some(id) = share else { return };
         let share = self.shares.get_mut(&id).expect("a watch has its watcher");
@@ -157,7 +157,7 @@ impl Watches {
         }
     }
 
-    /// Gives a watch without a watcher one of its own, from the revision on that it needs.
+    /// Gives a detached watch its own watcher, starting at the revision that it needs.
     pub(super) fn resume(&mut self, (stream, name): WatchKey) {
         let watch = self.clients.get(&stream).and_then(|client| client.watches.get(&name));
         let watch = watch.expect("it was not canceled");
@@ -167,8 +167,8 @@ impl Watches {
         self.watch_mut((stream, name)).share = Some(id);
     }
 
-    /// Replaces a watcher that begins in the future by one that begins at this revision. Until it had begun, the
-    /// member would answer no request for progress on the stream, whichever client has made it (WA-16).
+    /// Replaces a watcher with a future start revision by one that starts at `revision`. Otherwise
+    /// the member would ignore all clients' progress requests on the stream until then (WA-16).
     pub(super) fn begin_earlier(&mut self, id: WatchId, revision: i64) {
         let Some(Share { wish, next, watches, .. }) = self.remove_share(id) else { return };
         self.cancel_at_member(id);
@@ -181,10 +181,11 @@ impl Watches {
         }
     }
 
-    /// A watcher has come further: moves its watches to the one that all can share, or those of all others to it.
+    /// Moves the watches of a watcher that has advanced to its group's main watcher, or makes it
+    /// the main one.
     pub(super) fn join(&mut self, id: WatchId) {
         let Some(share) = self.shares.get(&id).filter(|share| share.is_answered) else { return };
-        let alike = self.alike.get_mut(&share.wish).expect("an answered one is known by its wish");
+        let alike = self.alike.get_mut(&share.wish).expect("a created watcher has a group");
         if alike.is_settled() {
             return;
         }
@@ -197,12 +198,13 @@ impl Watches {
             self.move_watches(id, main);
         }
         if self.alike[&wish].all.len() > 1 {
-            // Perhaps one has caught up, and nobody has noticed.
+            // Another watcher may have caught up without an event.
             self.ask_progress_once();
         }
     }
 
-    /// All watchers are synced. Those furthest behind come first, so that no watch is moved twice.
+    /// Coalesces all watchers once they are synced. The lowest `next` goes first, so that no watch
+    /// moves twice.
     pub(super) fn join_all(&mut self) {
         let all = self.alike.values().filter(|it| !it.is_settled()).flat_map(|alike| &alike.all);
         let mut all: Vec<_> = all.map(|id| (self.shares[id].next, *id)).collect();
@@ -210,11 +212,11 @@ impl Watches {
         all.into_iter().for_each(|(_, id)| self.join(id));
     }
 
-    /// Moves those that need nothing before the next revision of the other watcher.
+    /// Moves the watches of `from` that need nothing before the next revision of `to`.
     fn move_watches(&mut self, from: WatchId, to: WatchId) {
         let share = &self.shares[&from];
         let [delivered, next] =
-            [share, &self.shares[&to]].map(|it| it.next.expect("it is answered"));
+            [share, &self.shares[&to]].map(|it| it.next.expect("it was created"));
         let watches: Vec<WatchKey> = share.watches.iter().copied().collect();
         for key in watches {
             let watch = self.watch_mut(key);
@@ -223,7 +225,7 @@ impl Watches {
                 continue;
             }
             (watch.from, watch.share) = (needs, Some(to));
-            self.shares.get_mut(&to).expect("it takes them").watches.insert(key);
+            self.shares.get_mut(&to).expect("the target exists").watches.insert(key);
             self.leave(Some(from), key);
         }
     }

@@ -1,30 +1,29 @@
-//! Watches of many clients over one stream to a member, joined as soon as possible.
+//! Multiplexes the watches of many clients onto one upstream stream, and coalesces them.
 //!
 //! ```text
 //!   client a: watch k ---- created --+
-//!   client b: watch k ---- created --+--> one watcher at the member --> events to a, b and c
+//!   client b: watch k ---- created --+--> one upstream watcher --> events to a, b and c
 //!   client c: watch k from 7 ........+
-//!                 has one of its own, until it has caught up
+//!                 has its own watcher until it has caught up
 //! ```
-//! Each request of a client becomes a watcher of its own first. So it is the member that accepts or
-//! refuses it, and says from which revision on it counts. Then it is moved to the watcher that others
-//! with the same wishes share ([`join`](self)), and its own one is canceled.
+//! A *watch* belongs to a client, and a *watcher* exists on the member. Each watch first gets its
+//! own watcher, so that the member accepts or rejects it and sets its start revision. It then moves
+//! to the watcher shared by identical watches (`join.rs`), and its own is canceled. All clients of
+//! one instance must have the same permissions.
 //!
-//! A client that does not read keeps no events, only the revision that it needs next. When it has
-//! read, its watches get watchers of their own again, and catch up: one for each message that it reads, and one more
-//! whenever the member makes one while the client has nothing to read. If all went on at once, the member would
-//! send most of their events in vain. After a lost connection everybody catches up.
-//! If the revision is compacted by then, the member says so, and the client is told.
+//! For a client that stops reading, the proxy keeps only the next revision of each watch. These
+//! watches later catch up on new watchers, one at a time: one per message that the client reads,
+//! and another whenever a watcher is created while the client's queue is empty. If all resumed at
+//! once, most of their events would be dropped again. After a reconnection, all watchers catch up.
+//! If a revision has been compacted meanwhile, the client gets the member's error.
 //!
 //! Invariants:
-//! - P1. A client gets the events of its watch from its first revision on: each once, in order.
-//! - P2. A watcher at the member delivers nothing that a watch needs before its `next` revision: a
-//!   watch is moved only to one that is not ahead of it.
-//! - P3. Requests of a client are answered in order.
-//! - P4. Events go only to a client whose queue is below its limit.
-//! - P5. While watches of a client wait, it has something to read, or the member has to answer for one of its watches.
-//!
-//! Not here: connections. One machine serves clients with the same rights only.
+//! - A client receives each event of its watch exactly once, in order, from the start revision.
+//! - A watch moves only to a watcher whose `next` revision is not ahead of it.
+//! - A client's requests get their responses in order.
+//! - Events go only to a client whose queue is below its limit.
+//! - A client with suspended watches has unread messages or a pending upstream create request,
+//!   either of which resumes one.
 
 mod client;
 mod join;
@@ -44,13 +43,14 @@ use crate::watch::{Ending, StreamId, WatchId};
 /// The limits of the clients' streams.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Bytes that wait for a client from which on it gets no more events.
+    /// The queued bytes at which a client stops receiving events.
     pub queue: usize,
-    /// Requests that are answered while it does not read. Then its stream ends.
+    /// The number of requests that a client may send while its queue is full, before its stream is
+    /// closed.
     pub unread_requests: usize,
-    /// Requests that may wait for the member.
+    /// The maximum number of a client's requests that wait for the member.
     pub waiting: usize,
-    /// Bytes from which on a message is split for watches that want fragments.
+    /// The size above which responses are fragmented, for watches that allow it.
     pub fragment: usize,
 }
 
@@ -60,37 +60,37 @@ impl Default for Limits {
     }
 }
 
-/// Everything that can happen.
+/// An input to `Watches`.
 #[derive(Clone, PartialEq, Debug)]
 pub enum WatchInput {
     /// A client has opened a stream.
     Open(StreamId),
-    /// A client's stream is over.
+    /// A client's stream has closed.
     Close(StreamId),
-    /// A client requests something.
+    /// A client sent a request.
     Request(StreamId, RequestUnion),
-    /// A client has read a message of so many bytes, as `encoded_len` counts them.
+    /// A client has read a message with this `encoded_len`.
     Read(StreamId, usize),
     /// There is a new stream to a member.
     Connected,
     /// The stream to the member is lost.
     Lost,
-    /// The member says something.
+    /// The member sent a response.
     Told(WatchResponse),
 }
 
-/// Everything that can be asked for.
+/// An action for the driver.
 #[derive(Clone, PartialEq, Debug)]
 pub enum WatchOutput {
-    /// Request this from the member.
+    /// Send this request to the member.
     Ask(WatchRequest),
-    /// Tell a client this.
+    /// Send this response to a client.
     Tell(StreamId, WatchResponse),
-    /// End a client's stream.
+    /// Close a client's stream.
     End(StreamId, Ending),
 }
 
-/// How many there are, for metrics.
+/// Watch counts, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counts {
     /// Watches of clients.
@@ -104,28 +104,28 @@ pub struct Counts {
 pub struct Watches {
     limits: Limits,
     clients: BTreeMap<StreamId, Client>,
-    /// How many watches they have.
+    /// The total number of client watches.
     watches: usize,
-    /// The watchers at the member, by the ids that they have there.
+    /// The upstream watchers, by upstream ID.
     shares: BTreeMap<WatchId, Share>,
-    /// Those that the member has answered for, by what they watch.
+    /// The watchers that the member has created, grouped by what they watch.
     alike: BTreeMap<Wish, Alike>,
-    /// The last id that was given. The member would choose one itself for 0.
+    /// The last assigned upstream ID. 0 is not used, because it lets the member choose.
     last: i64,
     is_connected: bool,
-    /// Watchers that the member has not answered for yet, in the order in which it was asked.
+    /// Watchers that await their create response, in request order.
     asked: VecDeque<WatchId>,
-    /// Who waits for a progress message, and the revision that it must have reached.
+    /// The clients that await a progress notification, each with the minimum revision for it.
     progress: BTreeMap<StreamId, i64>,
-    /// The header with the newest revision that a member has shown.
+    /// The header with the highest revision seen.
     header: ResponseHeader,
-    /// Whether a progress message was asked for only to see who has caught up.
+    /// Whether a progress request is in flight to detect watchers that have caught up.
     is_progress_asked: bool,
     out: Vec<WatchOutput>,
 }
 
 impl Watches {
-    /// Without clients.
+    /// Creates a multiplexer without clients.
     #[must_use]
     pub fn new(limits: Limits) -> Self {
         Self { limits, ..Self::default() }
@@ -152,18 +152,18 @@ impl Watches {
         out.append(&mut self.out);
     }
 
-    /// Whether nobody is there.
+    /// Whether there are no clients.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.clients.is_empty()
     }
 
-    /// The clients.
+    /// Returns the open client streams.
     pub fn clients(&self) -> impl Iterator<Item = StreamId> {
         self.clients.keys().copied()
     }
 
-    /// How many watches and watchers there are.
+    /// Returns the numbers of watches and watchers.
     #[must_use]
     pub fn counts(&self) -> Counts {
         Counts { watches: self.watches, watchers: self.shares.len() }
@@ -205,7 +205,7 @@ impl Watches {
         self.go_on(stream);
     }
 
-    /// Handles a client's requests up to the first one that the member has to answer (P3).
+    /// Handles a client's requests in order, up to the first that awaits the member's response.
     fn go_on(&mut self, stream: StreamId) {
         while let Some(client) = self.clients.get_mut(&stream)
             && let Some(waiting) = client.waiting.front()
@@ -238,7 +238,7 @@ impl Watches {
     fn connect(&mut self) {
         self.is_connected = true;
         self.alike.clear();
-        // In the order of the ids, which is that of the clients' requests (P3).
+        // ID order preserves the order of each client's requests.
         let all: Vec<WatchId> = self.shares.keys().copied().collect();
         all.into_iter().for_each(|share| self.ask(share));
         if !self.progress.is_empty() {
@@ -246,7 +246,7 @@ impl Watches {
         }
     }
 
-    /// Asks the member for a watcher.
+    /// Sends the create request for a watcher, if connected.
     fn ask(&mut self, id: WatchId) {
         let share = self.shares.get_mut(&id).expect("it was added");
         share.is_answered = false;
@@ -264,7 +264,8 @@ impl Watches {
         }
     }
 
-    /// A client's watches have changed. Perhaps only that has kept it from a progress message.
+    /// Repeats a client's pending progress request, which a change of its watches may have
+    /// unblocked.
     fn ask_progress_again(&mut self, stream: StreamId) {
         if self.progress.contains_key(&stream) {
             self.ask_progress();
@@ -281,7 +282,8 @@ impl Watches {
         self.out.push(WatchOutput::Ask(WatchRequest { request_union: Some(request) }));
     }
 
-    /// Asks for a progress message, unless one is on its way that was asked for with the same aim.
+    /// Requests progress to detect watchers that have caught up, unless such a request is in
+    /// flight.
     fn ask_progress_once(&mut self) {
         if !core::mem::replace(&mut self.is_progress_asked, true) {
             self.ask_progress();

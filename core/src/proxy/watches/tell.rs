@@ -1,10 +1,10 @@
-//! What the member says, and who is told.
+//! Handles upstream watch responses, and fans them out to clients.
 //!
 //! ```text
-//!   created   for the oldest watcher that was asked for: the client's watch begins, or is refused
-//!   events    to all watches that share the watcher, without what they have had
-//!   canceled  to all; but after a compaction, those that need nothing from before it go on
-//!   progress  to those that want it; with id -1: to those that have asked, if nothing is on its way
+//!   created   completes the oldest pending create request, or rejects it
+//!   events    to all watches of the watcher, minus what they have already received
+//!   canceled  to all of them, except that watches unaffected by a compaction resume
+//!   progress  to watches that want it; with ID -1, to up-to-date clients that requested it
 //! ```
 
 use alloc::collections::BTreeSet;
@@ -21,7 +21,7 @@ use crate::api::etcdserverpb::{ResponseHeader, WatchResponse};
 use crate::api::mvccpb::Event;
 use crate::watch::{Ending, Refused, StreamId, WatchId};
 
-/// The id in messages that are about no single watch.
+/// The watch ID of responses that concern no particular watch.
 const NO_WATCH: i64 = -1;
 
 impl Watches {
@@ -44,7 +44,7 @@ impl Watches {
         }
     }
 
-    /// The answer for the oldest watcher that was asked for.
+    /// Handles the response to the oldest pending create request.
     fn created(&mut self, response: &WatchResponse, revision: i64) {
         let Some(id) = self.asked.pop_front() else { return };
         let Some(share) = self.shares.get_mut(&id) else { return };
@@ -61,7 +61,7 @@ impl Watches {
         if let Some(creator) = share.creator.take() {
             self.begin((creator, id), next, response);
         }
-        // What was asked before this watcher was there says nothing about it.
+        // Earlier progress requests did not cover this watcher.
         for stream in owners {
             self.ask_progress_again(stream);
             self.resume_lagging(stream, 0);
@@ -72,17 +72,17 @@ impl Watches {
         }
     }
 
-    /// A client's new watch begins.
+    /// Starts a client's watch once its watcher exists.
     fn begin(&mut self, (stream, id): (StreamId, WatchId), from: i64, response: &WatchResponse) {
-        let client = self.clients.get_mut(&stream).expect("watchers of those who left are gone");
+        let client = self.clients.get_mut(&stream).expect("a closed stream has no watchers");
         let Some(Waiting::Create { share, name, progress, fragment }) = client.waiting.pop_front()
         else {
-            unreachable!("P3: a client's oldest request is the one that the member has to answer");
+            unreachable!("a client's oldest pending request is a create request");
         };
-        assert_eq!(share, id, "P3: the member answers in order");
+        assert_eq!(share, id, "the member responds in order");
         match client.name(name) {
             Ok(name) => {
-                let share = self.shares.get_mut(&id).expect("it was answered");
+                let share = self.shares.get_mut(&id).expect("it was created");
                 share.watches.insert((stream, name));
                 let (wish, share) = (share.wish.clone(), Some(id));
                 client
@@ -109,16 +109,17 @@ impl Watches {
         self.tell(stream, response);
     }
 
-    /// The member does not make a watcher.
+    /// Handles the member's rejection of a create request.
     fn refused(&mut self, id: WatchId, response: &WatchResponse) {
         if let Some(stream) = self.shares[&id].creator {
             self.remove_share(id);
             let client = self.clients.get_mut(&stream);
-            client.expect("watchers of those who left are gone").waiting.pop_front();
+            client.expect("a closed stream has no watchers").waiting.pop_front();
             self.tell(stream, WatchResponse { watch_id: NO_WATCH, ..response.clone() });
             return self.go_on(stream);
         }
-        // The clients know their watches already. Their libraries log in again only for a new stream.
+        // These watches were already established. Client libraries reauthenticate only on a new
+        // stream.
         let lost =
             [Refusal::InvalidToken, Refusal::OldToken].map(|why| Refused::Denied(why).reason());
         if lost.contains(&response.cancel_reason.as_str()) {
@@ -173,7 +174,7 @@ impl Watches {
         let limit = self.limits.queue;
         let client = self.clients.get_mut(&key.0).expect("it has the watch");
         if client.is_full(limit) {
-            // P4: it goes on from here when the client has read.
+            // The watch resumes from here once the client reads.
             let share = client.lag(key.1, first);
             return self.leave(share, key);
         }
@@ -212,7 +213,7 @@ impl Watches {
         self.join(id);
     }
 
-    /// All that the member has been asked to watch is told up to this revision.
+    /// Handles a progress notification that covers all watchers on the stream.
     fn progress_of_all(&mut self, header: ResponseHeader) {
         self.is_progress_asked = false;
         for share in self.shares.values_mut().filter(|share| share.is_answered) {
@@ -239,8 +240,7 @@ impl Watches {
         }
     }
 
-    /// Whether all watches of a client have a watcher that the member has answered for, and have come
-    /// no further than this revision.
+    /// Whether each of a client's watches has a created watcher, and is not ahead of `revision`.
     fn is_up_to_date(&self, stream: StreamId, revision: i64) -> bool {
         self.clients[&stream].watches.values().all(|watch| {
             watch.from <= revision + 1
@@ -248,14 +248,14 @@ impl Watches {
         })
     }
 
-    /// A client has read a message.
+    /// Records that a client has read a message.
     pub(super) fn read(&mut self, stream: StreamId, bytes: usize) {
         let Some(client) = self.clients.get_mut(&stream) else { return };
         client.read(bytes);
         self.resume_lagging(stream, self.limits.queue / 2);
     }
 
-    /// Lets one more watch of a client go on, unless it has more than so many bytes to read (P5).
+    /// Resumes one suspended watch, unless the client has more than `unread` bytes queued.
     fn resume_lagging(&mut self, stream: StreamId, unread: usize) {
         if let Some(name) = self.clients.get_mut(&stream).and_then(|it| it.next_lagging(unread)) {
             self.resume((stream, name));
@@ -267,7 +267,7 @@ impl Watches {
     }
 
     pub(super) fn tell(&mut self, stream: StreamId, response: WatchResponse) {
-        let client = self.clients.get_mut(&stream).expect("only open streams are told");
+        let client = self.clients.get_mut(&stream).expect("the stream is open");
         client.told(response.encoded_len());
         self.out.push(WatchOutput::Tell(stream, response));
     }
@@ -277,7 +277,7 @@ fn revision_of(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |pair| pair.mod_revision)
 }
 
-/// Splits events into messages of about this size.
+/// Splits events into messages of about `limit` bytes.
 fn pieces(events: Vec<Event>, limit: usize) -> Vec<Vec<Event>> {
     let (mut pieces, mut size) = (Vec::new(), usize::MAX);
     for event in events {

@@ -1,9 +1,6 @@
-//! Applies changes of users and roles, and log-ins (AU-2 to AU-4, AU-17, AU-18).
+//! Applies logins, and changes to users and roles (AU-2 to AU-4, AU-17, AU-18).
 //!
-//! A change without an effect, such as a role that is granted again, succeeds and is not counted in
-//! the auth revision.
-//!
-//! Not here: who may change anything (`permit.rs`).
+//! A no-op, such as granting a role twice, succeeds without incrementing the auth revision.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -23,23 +20,24 @@ use crate::store::effects::{Outcome, Recorder};
 use crate::store::rows::Row;
 use crate::types::Index;
 
-/// The longest name of a user or a role. It is the key of a row, and etcd's files, which backups are, take no longer one.
+/// The maximum length of a user or role name. Names are keys in backups, and bbolt allows no longer
+/// ones.
 const NAME_BYTES: usize = 32 << 10;
-/// The most that the permissions of a role may take, and the roles of a user. Each is a row, which must fit into a part
-/// of a snapshot, a user's beside the hash of a password.
+/// The maximum sizes of a role's permissions and of a user's roles. Each is stored in one row (for
+/// a user, with the password hash), which must fit in a snapshot chunk.
 const PERMISSIONS_BYTES: usize = 8 << 20;
 const ROLES_BYTES: usize = 1 << 20;
-/// What an item of these lists takes besides its text, at most.
+/// The maximum encoding overhead of one item in those lists.
 const ITEM_BYTES: usize = 20;
 
-/// A row as it was, and as it is.
+/// A row before and after a change.
 type Replaced = (Option<Row>, Option<Row>);
 
-/// The rows that a change replaces, besides that of the state.
+/// The rows that a change replaces, other than the state row.
 type Changed = Result<Vec<Replaced>, Refusal>;
 
 impl Auth {
-    /// `at` is the index of the entry.
+    /// Applies the auth command of the entry with the given index.
     pub(in crate::store) fn change_auth(
         self: &mut Arc<Self>,
         command: &AuthCommand,
@@ -64,14 +62,14 @@ impl Auth {
         Ok(Response::Auth(out.header()))
     }
 
-    /// Whether a log-in counts whose password was checked some time ago.
+    /// Completes a login, unless the password has changed since it was verified.
     fn log_in(&self, log_in: &LogIn) -> Result<(TokenId, Login), Refusal> {
         if !self.enabled {
             return Err(Refusal::AuthNotEnabled);
         }
         let user = self.users.get(log_in.user.as_str()).ok_or(Refusal::AuthFailed)?;
         if log_in.revision < user.since {
-            return Err(Refusal::OldToken); // The router has the password checked again.
+            return Err(Refusal::OldToken); // The router verifies the password again.
         }
         let token = <[u8; 32]>::try_from(&log_in.token[..]).expect("checked before the proposal");
         let login = Login { user: Arc::from(log_in.user.as_str()), revision: Some(self.revision) };
@@ -189,7 +187,7 @@ impl Auth {
         Ok(vec![self.put_role(name, Some(Permissions::new()))])
     }
 
-    /// Takes the role from all users, too (AU-18).
+    /// Deletes a role, and revokes it from all users (AU-18).
     fn delete_role(&mut self, name: &str) -> Changed {
         if self.enabled && name == ROOT {
             return Err(Refusal::InvalidAuthManagement);
@@ -227,7 +225,7 @@ impl Auth {
         Ok(self.change_role(name, role))
     }
 
-    /// Replaces the permissions of a role, and the rights of all who have it (U2).
+    /// Replaces a role's permissions, and updates all users that have it.
     fn change_role(&mut self, name: &str, role: Permissions) -> Vec<Replaced> {
         self.revision += 1;
         let replaced = self.put_role(name, Some(role));
@@ -268,7 +266,7 @@ impl Auth {
     }
 }
 
-/// AU-22.
+/// Enforces a size limit (AU-22).
 fn check_size(bytes: usize, most: usize) -> Result<(), Refusal> {
     if bytes > most { Err(Refusal::TooLarge) } else { Ok(()) }
 }

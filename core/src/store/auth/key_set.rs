@@ -1,13 +1,11 @@
-//! A set of keys as intervals that neither overlap nor touch.
+//! A set of keys, as intervals that neither overlap nor touch.
 //!
 //! ```text
 //!   insert  [a, c)  [c, e)  "k"       intervals   [a, e)  ["k", "k\0")
-//!   covers  [b, d)  yes               [d, k]  no: nobody has given the keys between e and k
+//!   covers  [b, d)  yes               [d, k]  no: the keys between e and k are missing
 //! ```
-//! A single key is the interval up to the next possible key, which has one zero byte more. So
-//! permissions for neighbouring ranges count as one for both (AU-5).
-//!
-//! Not here: who has which (`mod.rs`).
+//! A single key is the interval up to its successor, the key followed by a zero byte. Permissions
+//! for adjacent ranges thus combine (AU-5).
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +14,7 @@ use alloc::vec::Vec;
 
 use crate::api::KeyRange;
 
-/// An end of an interval: before this key, or none.
+/// The exclusive end of an interval, or `None` if it is unbounded.
 type End = Option<Vec<u8>>;
 
 /// A set of keys.
@@ -27,7 +25,7 @@ pub struct KeySet {
 }
 
 impl KeySet {
-    /// The union of ranges.
+    /// Creates the union of `ranges`.
     pub fn new<'a>(ranges: impl Iterator<Item = KeyRange<'a>>) -> Self {
         let mut all: Vec<(Vec<u8>, End)> =
             ranges.filter(|range| !range.is_empty()).map(interval).collect();
@@ -42,7 +40,8 @@ impl KeySet {
         Self { intervals }
     }
 
-    /// Whether every key of a range is in the set. Of an empty range, its first key must be.
+    /// Whether the set contains every key of `range`. For an empty range, it must contain the start
+    /// key.
     pub fn covers(&self, range: KeyRange<'_>) -> bool {
         let range = match range {
             KeyRange::Span(first, _) if range.is_empty() => KeyRange::One(first),
@@ -59,8 +58,8 @@ impl KeySet {
         }
     }
 
-    /// Whether all keys of a sorted collection are in the set. `first_from` finds the first of them that is not
-    /// before a key. It is asked once for each interval that they are in, however many they are.
+    /// Whether the set contains all keys of a sorted collection. `first_from` returns its first key
+    /// at or after the argument, and is called once per interval rather than once per key.
     pub fn covers_all<'a>(&self, mut first_from: impl FnMut(&[u8]) -> Option<&'a [u8]>) -> bool {
         let mut from: &[u8] = &[];
         while let Some(key) = first_from(from) {
@@ -73,7 +72,7 @@ impl KeySet {
         true
     }
 
-    /// The end of the interval that a key is in, if there is one.
+    /// Returns the end of the interval that contains `key`, if any.
     fn end_around(&self, key: &[u8]) -> Option<&End> {
         let behind = self.intervals.partition_point(|(first, _)| first.as_slice() <= key);
         let (_, end) = &self.intervals[behind.checked_sub(1)?];

@@ -1,24 +1,22 @@
-//! Users, their roles, and what these permit: replicated state like any other (AU).
+//! The replicated auth state: users, roles and permissions (AU).
 //!
 //! ```text
 //!   user ann   roles [dev, ops]           role dev   read  [a, c)     write "x"
 //!      |                                  role ops   read  [c, e)
 //!      +--> rights: read [a, e), write "x"                  merged (`rights.rs`)
 //! ```
-//! While users are checked (`enabled`), a command is applied only if its caller may have that
-//! effect *at that position of the log*, on every member alike. Reads are checked in the same
-//! borrow of the store in which they look at it.
+//! With auth enabled, a command is applied only if its caller has the permission *at that log
+//! position*, so all members agree. A read is checked within the same borrow of the store that
+//! serves it.
 //!
-//! The auth revision counts the changes. A log-in remembers the one at which its password was
-//! checked, and a user the one of its last password: an older log-in does not count. So nothing has
-//! to end log-ins when a password changes, or when a user is deleted and another one gets the name.
+//! The auth revision counts changes. A login records the revision at which its password was
+//! verified, and a user the revision of its last password change. Older logins are invalid, so
+//! tokens need not be revoked when a password changes or a user name is reused.
 //!
 //! Invariants:
-//! - U1. Every role that a user has exists; only `root` need not, for it has all rights anyway.
-//! - U2. The rights of a user are the union of those of its roles.
-//! - U3. No entry and no row holds a password, only hashes.
-//!
-//! Not here: tokens and when they expire (`tokens.rs`), passwords and signatures (the driver).
+//! - Every role of a user exists, except possibly `root`, which implies all permissions.
+//! - A user's permissions are the union of those of its roles.
+//! - Log entries and rows contain only password hashes.
 
 mod change;
 mod key_set;
@@ -50,33 +48,32 @@ const ROOT: &str = "root";
 pub struct Auth {
     enabled: bool,
     revision: u64,
-    /// Log-ins before this auth revision do not count: users were not checked in between.
+    /// Logins before this auth revision, at which auth was last disabled, are invalid.
     since: u64,
     users: BTreeMap<Arc<str>, Arc<User>>,
     roles: BTreeMap<Arc<str>, Arc<Permissions>>,
     rights: SharedRights,
 }
 
-/// A user.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct User {
-    /// None if the user logs in with certificates only.
+    /// `None` if the user authenticates only with certificates.
     password: Option<PasswordHash>,
     roles: Arc<Roles>,
-    /// Log-ins before this auth revision do not count: the user is newer, or the password.
+    /// Logins before this auth revision, at which the user or its password was set, are invalid.
     since: u64,
     rights: Arc<Rights>,
 }
 
-/// The permissions of a role: the kind of each, by key and range end.
+/// A role's permission types, by key and range end.
 type Permissions = BTreeMap<(Bytes, Bytes), i32>;
 
-/// The hash of a password, by the driver's function. It is never shown.
+/// A password hash, computed by the driver. `Debug` does not print it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PasswordHash(pub Bytes);
 
 impl Auth {
-    /// No users, and nobody is checked.
+    /// Creates the initial state, with no users and auth disabled.
     pub(super) fn new() -> Self {
         Self {
             enabled: false,
@@ -88,13 +85,13 @@ impl Auth {
         }
     }
 
-    /// Whether users are checked.
+    /// Whether auth is enabled.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.enabled
     }
 
-    /// The number of changes, from 1 on (AU-2).
+    /// Returns the auth revision, which starts at 1 (AU-2).
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.revision
@@ -103,11 +100,11 @@ impl Auth {
     /// Whether this state is newer than another one of the same cluster.
     #[must_use]
     pub fn is_newer_than(&self, other: &Self) -> bool {
-        // Enabling is the one change that the revision does not count.
+        // Enabling auth is the only change that does not increment the revision.
         (self.revision, self.enabled) > (other.revision, other.enabled)
     }
 
-    /// The hash of the password with which a user logs in; none if there is no such user.
+    /// Returns a user's password hash, or `None` if the user does not exist.
     pub fn password(&self, user: &str) -> Result<Option<&PasswordHash>, Refusal> {
         if !self.enabled {
             return Err(Refusal::AuthNotEnabled);

@@ -1,17 +1,15 @@
-//! Whether a caller may do what it asks for (AU-6 to AU-9, LE-15, TX-15).
+//! Permission checks (AU-6 to AU-9, LE-15, TX-15).
 //!
 //! ```text
 //!   Method --METHODS--> Right --+
-//!   Target: keys, lease ..      +--> permit(Subject) --> Ok, or the refusal
-//!   users and roles now --------+
+//!   Target: keys, lease ..      +--> permit(Subject) --> Ok, or an error
+//!   current users and roles ----+
 //! ```
-//! The same check is made at three places: before a command is proposed, so that strangers cannot
-//! fill the log; when it is applied, which decides; and at each look of a read at the store.
+//! The same check runs before a command is proposed, so that unauthorized clients cannot fill the
+//! log; when it is applied, which is authoritative; and at every step of a read.
 //!
-//! A put that names a lease needs the right to write all keys that the lease has already: else its
-//! caller could end them with the lease, or keep them alive.
-//!
-//! Not here: which call needs which right (`api/method.rs`).
+//! A put with a lease needs write permission for all keys already attached to it. Otherwise the
+//! caller could use the lease to delete them or keep them alive.
 
 use alloc::sync::Arc;
 
@@ -28,10 +26,10 @@ use crate::api::{KeyRange, Login, Method, Refusal, Right, Subject};
 use crate::store::lease::Leases;
 use crate::types::LeaseId;
 
-/// What a call is about, as far as its right depends on that.
+/// The resource that a request accesses, as far as permissions depend on it.
 #[derive(Clone, Copy, Debug)]
 pub enum Target<'a> {
-    /// Its right depends on nothing else.
+    /// Only the method matters.
     Nothing,
     /// Reads these keys.
     Range(&'a RangeRequest),
@@ -39,22 +37,21 @@ pub enum Target<'a> {
     Put(&'a PutRequest),
     /// Deletes keys.
     Delete(&'a DeleteRangeRequest),
-    /// All that is in a transaction, whether it will be executed or not.
+    /// Every operation of a transaction, whether or not its branch runs.
     Txn(&'a TxnRequest),
-    /// Ends or renews a lease, and so its keys.
+    /// Revokes or renews a lease, which affects its keys.
     Lease(LeaseId),
-    /// Shows the keys of a lease.
+    /// Lists the keys of a lease.
     KeysOfLease(LeaseId),
-    /// Shows all leases.
+    /// Lists all leases.
     Leases,
-    /// Shows this user.
+    /// Reads this user.
     User(&'a str),
-    /// Shows this role.
+    /// Reads this role.
     Role(&'a str),
 }
 
-/// The call that a command of a client comes from, and what it is about; none for the cluster's own
-/// commands.
+/// Returns the method and target of a client's command, or `None` for an internal command.
 #[must_use]
 pub fn command_target(action: &Action) -> Option<(Method, Target<'_>)> {
     Some(match action {
@@ -139,14 +136,15 @@ impl Authorizer<'_> {
         if permitted { Ok(()) } else { Err(Refusal::PermissionDenied) }
     }
 
-    /// Whether it is a keep-alive that no right to a key is looked up for (AU-14).
+    /// Whether this is a keep-alive that needs no key permission: the user is root, or the lease
+    /// has no keys (AU-14).
     fn renews_freely(&self, subject: &Subject, method: Method, target: Target<'_>) -> bool {
         let (Method::LeaseKeepAlive, Target::Lease(lease)) = (method, target) else { return false };
         let user = self.auth.find(subject).ok().and_then(|(_, user)| user);
         user.is_some_and(|user| user.rights.all) || self.leases.first_key_from(lease, &[]).is_none()
     }
 
-    /// Whether a user with these rights may do something with keys.
+    /// Whether `rights` cover the keys of `target`.
     fn permits(&self, rights: &Rights, target: Target<'_>) -> bool {
         match target {
             Target::Range(range) => rights.read(&range.key, &range.range_end),
@@ -163,7 +161,7 @@ impl Authorizer<'_> {
         }
     }
 
-    /// Whether all keys of a lease are among these.
+    /// Whether `keys` contains all keys attached to `lease`.
     fn is_within(&self, lease: LeaseId, keys: &KeySet) -> bool {
         keys.covers_all(|from| self.leases.first_key_from(lease, from))
     }
@@ -196,8 +194,8 @@ impl Authorizer<'_> {
 }
 
 impl Auth {
-    /// The user behind a subject, if what the client has shown still counts. Somebody with a
-    /// certificate may be no user at all.
+    /// Resolves a subject to its user, and fails if its credentials are no longer valid. A
+    /// certificate may name a user that does not exist.
     fn find<'a>(&self, subject: &'a Subject) -> Result<(&'a Login, Option<&User>), Refusal> {
         let login = match subject {
             Subject::User(login) | Subject::Signed(login) => login,
@@ -210,7 +208,7 @@ impl Auth {
         if revision < since { Err(Refusal::InvalidToken) } else { Ok((login, user)) }
     }
 
-    /// Whether a signed token is older than the last change (AU-14).
+    /// Whether a JWT predates the current auth revision (AU-14).
     fn is_outdated(&self, subject: &Subject) -> bool {
         match subject {
             Subject::Signed(login) => login.revision.is_some_and(|it| it < self.revision),
@@ -218,7 +216,7 @@ impl Auth {
         }
     }
 
-    /// Whether a new watcher may see these keys.
+    /// Checks whether `subject` may start watching `keys`.
     pub fn permit_watch(&self, subject: &Subject, keys: KeyRange<'_>) -> Result<(), Refusal> {
         if !self.enabled || *subject == Subject::System {
             return Ok(());
@@ -230,7 +228,7 @@ impl Auth {
         self.permit_watcher(subject, keys)
     }
 
-    /// Whether a subject surely may still watch all that it could in an earlier state.
+    /// Whether `subject` is certain to have kept all watch permissions that it had in `earlier`.
     #[must_use]
     pub fn keeps_rights(&self, earlier: &Self, subject: &Subject) -> bool {
         let rights = |auth: &Self| {
@@ -240,8 +238,8 @@ impl Auth {
         !self.enabled || rights(self).is_some_and(|now| rights(earlier) == Some(now))
     }
 
-    /// Whether a watcher may go on. An expired token or another password does not end it, but the
-    /// loss of the right does.
+    /// Checks whether an existing watcher may continue. It survives token expiry and password
+    /// changes, but not the loss of its permission.
     pub fn permit_watcher(&self, subject: &Subject, keys: KeyRange<'_>) -> Result<(), Refusal> {
         if !self.enabled || *subject == Subject::System {
             return Ok(());

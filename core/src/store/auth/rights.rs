@@ -1,13 +1,12 @@
-//! What a set of roles permits: merged once, and shared by all users who have exactly these roles.
+//! Effective permissions, merged once per set of roles and shared by all users with that set.
 //!
 //! ```text
 //!   ann  [dev, ops] --+
 //!   bob  [dev, ops] --+--> read [a, e), write "x"
 //!   eve  [dev]      -----> read [a, c), write "x"
 //! ```
-//! So a check is one search, however many roles a user has. A change of a role merges once for each set that has it.
-//!
-//! Not here: which call needs which right (`permit.rs`).
+//! A check is thus one search, however many roles a user has. Changing a role repeats the merge for
+//! each set that includes it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -20,10 +19,10 @@ use crate::api::authpb::permission::Type;
 /// The roles of a user, by name.
 pub type Roles = BTreeSet<Arc<str>>;
 
-/// The rights of each set of roles that a user has, and the number of such users.
+/// The permissions of each set of roles in use, and its number of users.
 pub type SharedRights = BTreeMap<Arc<Roles>, (Arc<Rights>, usize)>;
 
-/// Which keys a user may read and write.
+/// The keys that a user may read and write.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Rights {
     /// Whether the user has the role `root`.
@@ -33,7 +32,7 @@ pub struct Rights {
 }
 
 impl Auth {
-    /// Adds a user with the rights of these roles (U2), or replaces one.
+    /// Adds or replaces a user, giving it the merged permissions of `roles`.
     pub(super) fn insert_user(
         &mut self,
         name: &str,
@@ -48,17 +47,18 @@ impl Auth {
         self.users.insert(Arc::from(name), Arc::new(User { password, roles, since, rights }));
     }
 
-    /// Removes a user, if there is one, and its rights if nobody shares them.
+    /// Removes a user if it exists, and drops its permissions unless they are shared.
     pub(super) fn remove_user(&mut self, name: &str) {
         let Some(user) = self.users.remove(name) else { return };
-        let (_, users) = self.rights.get_mut(&user.roles).expect("U2: a user has rights");
+        let (_, users) =
+            self.rights.get_mut(&user.roles).expect("every user has merged permissions");
         *users -= 1;
         if *users == 0 {
             self.rights.remove(&user.roles);
         }
     }
 
-    /// The permissions of a role have changed: so do the rights of all who have it (U2).
+    /// Recomputes the permissions of all users that have `role`.
     pub(super) fn renew_rights(&mut self, role: &str) {
         let mut shared = core::mem::take(&mut self.rights);
         for (roles, (rights, _)) in shared.iter_mut().filter(|(roles, _)| roles.contains(role)) {

@@ -1,6 +1,4 @@
-//! Users and roles as rows of the durable table, and back.
-//!
-//! Not here: the table (`store/rows.rs`), the order of rows (`store/load.rs`).
+//! Converts the auth state to and from backend rows.
 
 use alloc::string::ToString;
 use alloc::sync::Arc;
@@ -15,14 +13,14 @@ use crate::api::wire;
 use crate::store::rows::{Damage, Row, RowKey};
 
 impl Auth {
-    /// All rows. There are none before the first change.
+    /// Returns all auth rows. There are none before the first change.
     pub(in crate::store) fn rows(&self) -> impl Iterator<Item = Row> {
         let state = self.state_row().into_iter();
         let roles = self.roles.iter().map(|(name, role)| role_row(name, role));
         state.chain(roles).chain(self.users.iter().map(|(name, user)| user_row(name, user)))
     }
 
-    /// The row of whatever is neither a user nor a role.
+    /// Returns the row with the enabled flag and the auth revision.
     pub(super) fn state_row(&self) -> Option<Row> {
         let Self { enabled, revision, since, .. } = *self;
         let row = wire::AuthState { enabled, revision, since };
@@ -38,7 +36,7 @@ impl Auth {
         self.roles.get(name).map(|role| role_row(name, role))
     }
 
-    /// Takes the next row. Roles come before users.
+    /// Loads one row. Roles must come before users.
     pub(in crate::store) fn load(
         &mut self,
         row: RowKey<'_>,
@@ -92,7 +90,7 @@ impl Auth {
     }
 }
 
-/// The permissions of a role, as messages.
+/// Converts a role's permissions to API messages.
 pub(super) fn permissions(role: &Permissions) -> Vec<Permission> {
     let message = |((key, range_end), kind): (&(Bytes, Bytes), &i32)| Permission {
         perm_type: *kind,

@@ -1,19 +1,15 @@
-//! Reads a file of bbolt, etcd's database, whoever wrote it.
+//! Reads a bbolt file, etcd's database format.
 //!
 //! ```text
-//!   page 0, 1   the one with the larger number counts:  root, size of a page, number of pages
-//!   root        "key": page 97    "lease": page 12    "meta": its few pairs themselves    ..
-//!   page 97     branch: a first key and a page for each child   ..   leaf: keys and values
+//!   page 0, 1   meta; the higher transaction ID wins:  root, page size, page count
+//!   root        "key": page 97    "lease": page 12    "meta": inline    ..
+//!   page 97     branch: each child's first key and page   ..   leaf: keys and values
 //! ```
-//! Only the pages from the root down to the present leaf are in memory, however large the file is.
+//! Only the pages from the root to the current leaf are in memory.
 //!
-//! Nothing in it is trusted. Whatever is impossible is an error that names the page.
-//!
-//! Invariants:
-//! - O1. Keys come in strictly rising order, and no more pages than the file has. So a walk ends,
-//!   even if pages name each other in a circle.
-//!
-//! Not here: what the pairs mean (`restore.rs`), writing (`pages.rs`).
+//! The file is untrusted, and any inconsistency is an error that names the page. Keys must strictly
+//! increase, and a traversal reads no more pages than the file has, so it terminates even if pages
+//! form a cycle.
 
 use alloc::format;
 use alloc::string::String;
@@ -24,18 +20,18 @@ use bytes::Bytes;
 use super::pages::{BRANCH, BUCKET, ELEMENT, HEAD, IS_BUCKET, LEAF, MAGIC, META, VERSION, fnv1a};
 use crate::store::Damage;
 
-/// What a page with the root has behind its head: 56 bytes and their checksum.
+/// The size of a meta page's body, which is followed by its checksum.
 const META_BODY: usize = 56;
 /// Page sizes that a system may have.
 const PAGE_SIZES: [u64; 8] = [4096, 16_384, 65_536, 8192, 32_768, 512, 1024, 2048];
-/// No tree of a possible file is as high.
+/// No valid tree is this deep.
 const HEIGHT: usize = 32;
 
-/// A file that can be read at any place.
+/// A file that supports random access.
 pub trait ReadAt {
-    /// Its length in bytes.
+    /// Returns the file's length in bytes.
     fn size(&self) -> u64;
-    /// So many bytes from this place on, all of which are there.
+    /// Reads exactly `length` bytes at `offset`.
     fn read_at(&self, offset: u64, length: usize) -> Result<Bytes, String>;
 }
 
@@ -52,7 +48,7 @@ impl ReadAt for Bytes {
     }
 }
 
-/// A database.
+/// An open bbolt file.
 #[derive(Debug)]
 pub struct Database<F> {
     file: F,
@@ -61,7 +57,7 @@ pub struct Database<F> {
     root: u64,
 }
 
-/// A key and its value; or the name of a bucket, and where its pairs are.
+/// A key and its value, or a bucket's name and header.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pair {
     /// The key.
@@ -71,18 +67,17 @@ pub struct Pair {
     is_bucket: bool,
 }
 
-/// The pairs of a bucket in the order of their keys.
+/// A cursor over a bucket's key-values, in key order.
 #[derive(Debug)]
 pub struct Pairs<'a, F> {
     database: &'a Database<F>,
-    /// The pages from the top down to the present leaf, each with its next element.
+    /// The pages from the root to the current leaf, each with the index of its next element.
     path: Vec<(Page, usize)>,
     last: Option<Bytes>,
-    /// How many pages were read.
     read: u64,
 }
 
-/// One of the first two pages.
+/// A meta page.
 struct Meta {
     page: u64,
     root: u64,
@@ -105,7 +100,7 @@ enum Element {
 }
 
 impl<F: ReadAt> Database<F> {
-    /// Finds the root of the newest whole state in a file.
+    /// Opens a database at its newest valid meta page.
     pub fn open(file: F) -> Result<Self, Damage> {
         let first = Meta::read(&file, 0)?;
         let second = match &first {
@@ -129,12 +124,12 @@ impl<F: ReadAt> Database<F> {
         Ok(Self { file, page, pages, root })
     }
 
-    /// The bytes of all its pages. A checksum may follow them in the file.
+    /// Returns the size of all pages. A checksum may follow them in the file.
     pub fn size(&self) -> u64 {
         self.pages * self.page
     }
 
-    /// The buckets, by name.
+    /// Returns the buckets, ordered by name.
     pub fn buckets(&self) -> Result<Vec<Pair>, Damage> {
         let (mut all, mut pairs) = (Vec::new(), self.walk(self.read(self.root)?));
         while let Some(pair) = pairs.next_pair()? {
@@ -146,20 +141,20 @@ impl<F: ReadAt> Database<F> {
         Ok(all)
     }
 
-    /// The pairs in the bucket of this name; none if there is no such bucket.
+    /// Opens the bucket with this name, if it exists.
     pub fn bucket(&self, name: &str) -> Result<Option<Pairs<'_, F>>, Damage> {
         let bucket = self.buckets()?.into_iter().find(|bucket| bucket.key == name.as_bytes());
         bucket.map(|bucket| self.pairs(&bucket)).transpose()
     }
 
-    /// The pairs in a bucket.
+    /// Returns a cursor over `bucket`.
     pub fn pairs(&self, bucket: &Pair) -> Result<Pairs<'_, F>, Damage> {
         let name = bucket.key.escape_ascii();
         let Some(root) = bucket.value.first_chunk().filter(|_| bucket.value.len() >= BUCKET) else {
             return Err(damage(format!("bucket \"{name}\" has no root")));
         };
         match u64::from_le_bytes(*root) {
-            // A small bucket is itself a page, in the place of its root.
+            // A small bucket is stored inline, after its header.
             0 => Ok(self.walk(Page::parse(bucket.value.slice(BUCKET..), 0)?)),
             id => Ok(self.walk(self.read(id)?)),
         }
@@ -193,7 +188,7 @@ impl<F: ReadAt> Database<F> {
 }
 
 impl<F: ReadAt> Pairs<'_, F> {
-    /// The next pair; none behind the last one.
+    /// Returns the next key-value, or `None` at the end.
     pub fn next_pair(&mut self) -> Result<Option<Pair>, Damage> {
         while let Some((page, next)) = self.path.last_mut() {
             if *next == page.count {
@@ -216,7 +211,7 @@ impl<F: ReadAt> Pairs<'_, F> {
         Ok(None)
     }
 
-    /// The last pair of all, without a walk through the others.
+    /// Returns the last key-value, without visiting the others.
     pub fn last(mut self) -> Result<Option<Pair>, Damage> {
         while let Some((page, _)) = self.path.last() {
             let Some(last) = page.count.checked_sub(1) else { return Ok(None) };
@@ -243,7 +238,7 @@ impl<F: ReadAt> Pairs<'_, F> {
     fn descend(&mut self, from: u64, child: u64) -> Result<(), Damage> {
         self.read += 1;
         if self.path.len() == HEIGHT || self.read > self.database.pages {
-            return Err(damage(format!("page {from} of the database is a child of itself"))); // O1
+            return Err(damage(format!("page {from} of the database is a child of itself")));
         }
         self.path.push((self.database.read(child)?, 0));
         Ok(())
@@ -251,7 +246,7 @@ impl<F: ReadAt> Pairs<'_, F> {
 }
 
 impl Meta {
-    /// Reads one of the two; none if there is no valid one in this place.
+    /// Reads the meta page at `offset`, if there is a valid one.
     fn read(file: &impl ReadAt, offset: u64) -> Result<Option<Self>, Damage> {
         let length = HEAD + META_BODY + 8;
         if file.size() < offset.saturating_add(length as u64) {
@@ -303,7 +298,7 @@ impl Page {
         if !self.is_leaf {
             return Ok(Element::Child(number(&self.bytes, at + 8).unwrap_or(0)));
         }
-        // Positions count from the element itself.
+        // Offsets are relative to the element.
         let (from, length) = (at + word(4), word(8));
         let key = slice(from, length)?;
         let value = slice(from + length, word(12))?;
@@ -312,7 +307,7 @@ impl Page {
     }
 }
 
-/// A number of 4 bytes; 0 behind the end.
+/// Reads a little-endian `u32`, or 0 if it is out of bounds.
 fn short(bytes: &[u8], at: usize) -> u32 {
     let word = bytes.get(at..).and_then(|rest| rest.first_chunk());
     word.map_or(0, |word| u32::from_le_bytes(*word))

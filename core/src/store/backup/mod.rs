@@ -1,21 +1,16 @@
-//! Backups: the whole state at one applied index as a file of etcd's database.
+//! Backups: the whole state at one applied index, as an etcd (bbolt) database file.
 //!
 //! ```text
-//!   capture    copies the small tables, and keeps records from being removed
-//!   step ..    counts the pages of the file from the lengths of all records
-//!   step ..    reads the records, and returns the file part by part
+//!   start         copies the small tables, and blocks the removal of records
+//!   first pass    counts the file's pages from the record lengths
+//!   second pass   reads the records, and returns the file in chunks
 //! ```
-//! Entries can be applied between two steps: a record never changes. So a backup costs no more memory
-//! than one of its parts, whatever it holds, and nobody waits for it.
+//! Records are immutable, so entries can be applied between steps, and both passes see the same
+//! records: those up to the captured revision. A backup needs memory for only one chunk, and does
+//! not block writes.
 //!
-//! etcd keeps the revisions of keys in the very form in which the store has them, so they are written as
-//! they are. Whoever restores the file has the same keys, revisions and hashes.
-//!
-//! Invariants:
-//! - R1. Both readings see the same records: those up to the captured revision.
-//!
-//! Not here: the checksum behind the file, and who gets it (the server). The way back is in
-//! `database.rs` (any file of etcd) and `restore.rs` (a store from it).
+//! etcd encodes key-values exactly as the store does, so they are copied verbatim. A restore yields
+//! the same keys, revisions and hashes. The server appends the file's checksum.
 
 mod database;
 mod pages;
@@ -39,12 +34,12 @@ use super::{Freeze, Kind, Revision, Store, Values};
 
 /// The bucket with all revisions of all keys.
 const KEYS: &str = "key";
-/// The length of a record's key; that of a tombstone has one byte more.
+/// The length of a record's key. A tombstone's key is one byte longer.
 const KEY: usize = 17;
-/// What a record counts in a step besides its bytes.
+/// The fixed cost of a record against a step's budget.
 const RECORD: usize = 256;
 
-/// A backup that is being made.
+/// A backup in progress.
 #[derive(Debug)]
 pub struct Backup {
     revision: i64,
@@ -60,7 +55,7 @@ pub struct Backup {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     Counts,
-    /// The file will have so many bytes.
+    /// Holds the total size of the file.
     Writes(u64),
     Done,
 }
@@ -70,11 +65,11 @@ enum Stage {
 pub enum BackupStep {
     /// There is nothing to send yet.
     Counting,
-    /// The next bytes of the file, and how many there will be in all.
+    /// The next bytes of the file, and its total size.
     Part(Vec<u8>, u64),
-    /// The file has ended.
+    /// The file is complete.
     Done,
-    /// The member has replaced its store by a snapshot of another one: this backup cannot go on.
+    /// The backup failed, because a snapshot has replaced the store.
     Replaced,
 }
 
@@ -91,14 +86,14 @@ impl Backup {
         }
     }
 
-    /// Whether pages are only counted yet, which takes much less time than writing them.
+    /// Whether the backup is in its counting pass, which is much faster than writing.
     #[must_use]
     pub fn is_counting(&self) -> bool {
         self.stage == Stage::Counts
     }
 
-    /// Goes on, and reads records of about `budget` bytes. `store` is the one that is backed up, in its
-    /// present state.
+    /// Processes about `budget` bytes of records. `store` is the current state of the store being
+    /// backed up.
     pub fn step(&mut self, store: &Store, budget: usize) -> BackupStep {
         blocking(|values| self.step_with(store, budget, values))
     }
@@ -142,7 +137,8 @@ impl Backup {
         })
     }
 
-    /// Adds records to their tree. Returns whether there are no more (R1).
+    /// Adds records to their tree. Returns whether all records up to the captured revision are
+    /// done.
     fn read(&mut self, store: &Store, budget: usize, values: &Values) -> bool {
         let (mut read, mut blank) = (0, Vec::new());
         for (at, stored) in store.space.records_from(self.next) {
@@ -167,7 +163,7 @@ impl Backup {
         true
     }
 
-    /// Ends the tree of the records, and adds those of the tables and the root.
+    /// Finishes the records' tree, and adds the other buckets and the root.
     fn add_tables(&mut self) {
         let records = core::mem::replace(&mut self.records, Tree::new());
         let mut roots = alloc::vec![(KEYS, records.finish(&mut self.pages))];
@@ -191,7 +187,8 @@ fn cost(stored: &Stored) -> usize {
     stored.len() + RECORD
 }
 
-/// The key of a record in etcd's database. The last byte marks a tombstone, and others do without it.
+/// Returns a record's key in etcd's database. The last byte marks a tombstone, and must be dropped
+/// for a put.
 fn record_key(main: i64, sub: u32) -> [u8; KEY + 1] {
     let mut key = [b't'; KEY + 1];
     key[..8].copy_from_slice(&main.to_be_bytes());

@@ -1,21 +1,19 @@
-//! Writes a file of bbolt, etcd's database, from its beginning to its end.
+//! Writes a bbolt file, etcd's database format, sequentially.
 //!
 //! ```text
-//!   page 0, 1   meta    where the root is, how many pages there are, a checksum
-//!   page 2      the list of free pages, which is empty
-//!   page 3 ..   trees: each leaf as soon as it is full, each branch behind its children
-//!   last page   the root: the name of each bucket, and the page at which its tree begins
+//!   page 0, 1   meta: the root page, the page count, a checksum
+//!   page 2      the freelist, which is empty
+//!   page 3 ..   trees: each leaf as soon as it is full, each branch after its children
+//!   last page   the root: each bucket's name and root page
 //!
-//!   page        id (8) flags (2) count (2) overflow (4) | elements, 16 bytes each | their keys and values
+//!   page        id (8) flags (2) count (2) overflow (4) | 16-byte elements | keys and values
 //! ```
-//! Numbers are little-endian, as on the machines that etcd runs on. A page that is larger than the
-//! others overflows into the ids behind it; only a single large pair makes one, or two long keys in a
+//! Integers are little-endian, as on the machines that etcd runs on. An oversized page overflows
+//! into the following IDs. That happens only for a single large key-value, or for long keys in a
 //! branch.
 //!
-//! The first pages name the last one. So the same trees are built twice: first to count their pages,
+//! The meta pages refer to the last page, so the trees are built twice: first to count their pages,
 //! then to write them.
-//!
-//! Not here: what is in the buckets (`tables.rs`).
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -25,7 +23,7 @@ use core::mem::{replace, take};
 pub const PAGE: usize = 4096;
 pub const HEAD: usize = 16;
 pub const ELEMENT: usize = 16;
-/// What a bucket has in the place of a value: its root, and a number that etcd does not use.
+/// The size of a bucket's header: its root page, and a sequence number that etcd does not use.
 pub const BUCKET: usize = 16;
 
 pub const BRANCH: u16 = 0x01;
@@ -37,33 +35,33 @@ pub const IS_BUCKET: u32 = 0x01;
 
 pub const MAGIC: u32 = 0xed0c_daed;
 pub const VERSION: u32 = 2;
-/// The page with the list of free ones.
+/// The page ID of the freelist.
 const FREE_LIST: u64 = 2;
 
-/// The pages of a file, in order: counted, or also written.
+/// A sink that counts a file's pages, and optionally encodes them.
 #[derive(Debug)]
 pub struct Pages {
     next: u64,
-    /// What was written and not taken yet; none if pages are only counted.
+    /// The output that has not been taken yet, or `None` when only counting.
     out: Option<Vec<u8>>,
 }
 
-/// A tree of pages that is built from its smallest key to its largest. The leaves are level 0.
+/// A B+ tree that is built in ascending key order. The leaves are level 0.
 #[derive(Debug)]
 pub struct Tree(Vec<Node>);
 
-/// A page to be. Its buffers serve for all pages of its level, one after the other.
+/// A page under construction. Its buffers are reused for all pages of its level.
 #[derive(Debug, Default)]
 struct Node {
     first: Vec<u8>,
     items: Vec<Item>,
     /// Keys and values; empty if pages are only counted.
     data: Vec<u8>,
-    /// Bytes of all that, with an element for each item.
+    /// The total size of the elements, keys and values.
     size: usize,
 }
 
-/// The lengths of a key and its value, and what they are.
+/// The header of an element.
 #[derive(Debug)]
 struct Item {
     key: u32,
@@ -81,12 +79,12 @@ enum Kind {
 }
 
 impl Pages {
-    /// Counts pages.
+    /// Creates a sink that only counts pages.
     pub fn counting() -> Self {
         Self { next: FREE_LIST + 1, out: None }
     }
 
-    /// Writes a file that will have so many pages. The last one is its root.
+    /// Creates a sink for a file of `total` pages, of which the last is the root.
     pub fn writing(total: u64) -> Self {
         let mut out = Vec::new();
         meta(&mut out, 0, total);
@@ -96,19 +94,19 @@ impl Pages {
         Self { next: FREE_LIST + 1, out: Some(out) }
     }
 
-    /// Whether they are only counted.
+    /// Whether pages are only counted.
     pub fn are_counted(&self) -> bool {
         self.out.is_none()
     }
 
-    /// How many there are.
+    /// Returns the number of pages so far.
     pub fn count(&self) -> u64 {
         self.next
     }
 
-    /// What was written since the last call.
+    /// Takes the bytes written since the last call.
     pub fn take(&mut self) -> Vec<u8> {
-        // What comes next is about as long.
+        // The next chunk will be about as large.
         let next = |out: &mut Vec<u8>| replace(out, Vec::with_capacity(out.len()));
         self.out.as_mut().map(next).unwrap_or_default()
     }
@@ -128,27 +126,28 @@ impl Pages {
 }
 
 impl Tree {
-    /// No pairs: a single leaf.
+    /// Creates a tree with one empty leaf.
     pub fn new() -> Self {
         Self(vec![Node::default()])
     }
 
-    /// Adds a pair. Its key is above all others.
+    /// Appends a key-value. Keys must be added in ascending order.
     pub fn add(&mut self, pages: &mut Pages, key: &[u8], value: &[u8]) {
         self.push(pages, 0, key, value, Kind::Pair);
     }
 
-    /// The same with a bucket whose tree begins at this page.
+    /// Appends a bucket with the given root page.
     pub fn add_bucket(&mut self, pages: &mut Pages, name: &str, root: u64) {
         let value = [root, 0].map(u64::to_le_bytes);
         self.push(pages, 0, name.as_bytes(), value.as_flattened(), Kind::Bucket);
     }
 
-    /// Adds the pages that are not full; returns the one at which the tree begins.
+    /// Writes the partly filled pages, and returns the root's ID.
     pub fn finish(mut self, pages: &mut Pages) -> u64 {
         let mut level = 0;
         while level + 1 < self.0.len() {
-            // Whether it fits or not: alone in a new branch, it would make etcd panic when it deletes there.
+            // Add the child even if it overflows. etcd panics when it deletes under a branch with a
+            // single child.
             let node = take(&mut self.0[level]);
             let child = Kind::Child(pages.add(level, &node));
             level += 1;
@@ -179,7 +178,8 @@ impl Tree {
 }
 
 impl Node {
-    /// A branch takes two children, however long their keys are: with one, the tree would never get a root.
+    /// Whether an element of `size` bytes fits. A branch always takes two children, or the tree
+    /// would never converge to a root.
     fn has_room(&self, level: usize, size: usize) -> bool {
         let least = if level == 0 { 1 } else { 2 };
         self.items.len() < least || HEAD + self.size + size <= PAGE
@@ -204,14 +204,14 @@ impl Node {
         self.size = 0;
     }
 
-    /// Appends elements, keys and values to the head of the page.
+    /// Appends the elements, keys and values that follow the page header.
     fn encode(&self, out: &mut Vec<u8>) {
         assert_eq!(
             ELEMENT * self.items.len() + self.data.len(),
             self.size,
             "a page is written of which only the size is known"
         );
-        // Counted from the element itself.
+        // Offsets are relative to each element.
         let mut position = short(ELEMENT * self.items.len());
         for Item { key, value, kind } in &self.items {
             let words = match kind {
@@ -227,15 +227,14 @@ impl Node {
     }
 }
 
-/// Appends the head of a page.
 fn head(out: &mut Vec<u8>, id: u64, kind: u16, count: usize, overflow: usize) {
-    let count = u16::try_from(count).expect("a page has room for few elements");
+    let count = u16::try_from(count).expect("a page has few elements");
     out.extend(id.to_le_bytes());
     out.extend_from_slice([kind, count].map(u16::to_le_bytes).as_flattened());
     out.extend(short(overflow).to_le_bytes());
 }
 
-/// Appends one of the two pages at the beginning. etcd reads the one with the larger number.
+/// Appends a meta page. etcd uses the one with the higher number.
 fn meta(out: &mut Vec<u8>, number: u64, total: u64) {
     let end = out.len() + PAGE;
     head(out, number, META, 0, 0);

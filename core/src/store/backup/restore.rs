@@ -1,17 +1,15 @@
-//! Makes a store from the database in a backup, whether etcd wrote it or this program.
+//! Builds a store from a backup written by etcd or Quorate.
 //!
 //! ```text
 //!   bucket    key      lease    alarm   authRoles   auth   authUsers      members  cluster  meta
 //!               |        |        |         |         |        |             |        |       |
 //!   rows      k ..     l ..     n ..      r ..       s       u ..         of the new cluster  compacted
 //! ```
-//! The rows go through the [`Loader`], which checks them like those of a member that starts. So a
-//! store that comes out is one that could have been built entry by entry.
+//! The rows go through the [`Loader`], which validates them as at startup. The result is thus a
+//! store that applying entries could have produced.
 //!
-//! The store stands at the founding entry of a new cluster. Its log begins behind that entry, so a
-//! member without this store cannot take it for one that it could build itself.
-//!
-//! Not here: the file (`database.rs`), the data directory (the driver).
+//! Its applied index is that of a new cluster's bootstrap entry. The log begins after that entry,
+//! so a member without this store cannot try to rebuild it from the log.
 
 use alloc::format;
 use alloc::string::String;
@@ -38,27 +36,27 @@ use crate::store::rows::{Position, Row, RowKey};
 use crate::store::{Damage, Loader, Recent, Span, Store};
 use crate::types::{Index, LeaseId, LogId, NodeId, Seconds, Term};
 
-/// The highest revision at which a store may begin. Those behind it last for thousands of years.
+/// The highest revision that can be restored. The remaining revisions last for thousands of years.
 const HIGHEST: i64 = 9_100_000_000_000_000_000;
-/// The highest to which a store is raised: so its own backups can be restored for as long.
+/// The highest revision after a bump. The margin keeps the new cluster's own backups restorable.
 const HIGHEST_RAISED: i64 = 9_000_000_000_000_000_000;
 
-/// Bytes of a pair that still fit into a part of a snapshot. etcd has no bound.
+/// The largest key-value that fits in a snapshot chunk. etcd has no such limit.
 const LARGEST_RECORD: usize = LARGEST_REQUEST_BYTES + (512 << 10);
 
 /// What [`Store::open_backup`] keeps in memory.
 pub(super) const RECENT: Recent = Recent { changes: 1000, bytes: 1 << 20 };
 
-/// The entry at which a restored store stands, and behind which its log begins.
+/// The last applied entry of a restored store. Its log begins after this entry.
 pub const RESTORED: LogId = LogId { index: Index(1), term: Term(1) };
 
-/// What is changed while a database becomes a store.
+/// Options for restoring a backup.
 #[derive(Clone, Debug, Default)]
 pub struct Restoration {
     /// The members of the new cluster.
     pub members: Vec<Member>,
-    /// If any: the revision grows by so much, and all history up to there counts as compacted. So
-    /// clients that have seen more than the backup holds notice that.
+    /// Raises the revision by this much and marks all history as compacted, so that clients that
+    /// have seen later revisions notice the restore.
     pub bump: Option<i64>,
 }
 
@@ -130,7 +128,7 @@ impl Store {
     }
 }
 
-/// A number that tells stores from different backups apart.
+/// Returns an initial state hash that distinguishes stores restored from different backups.
 fn lineage(position: Position) -> u64 {
     let mut digest = Digest::new(0);
     digest.bytes(&position.encode().value.unwrap_or_default());
@@ -146,7 +144,7 @@ pub(super) fn required<'a, F: ReadAt>(
     database.bucket(name)?.ok_or_else(missing)
 }
 
-/// All pairs of a small bucket; none if it does not exist.
+/// Reads all key-values of a small bucket. A missing bucket is treated as empty.
 fn pairs<F: ReadAt>(database: &Database<F>, name: &str) -> Result<Vec<Pair>, Damage> {
     let (mut all, bucket) = (Vec::new(), database.bucket(name)?);
     if let Some(mut bucket) = bucket {
@@ -171,7 +169,7 @@ fn position<F: ReadAt>(database: &Database<F>, bump: Option<i64>) -> Result<Posi
         let what = format!("a revision above {highest} is too high to allow further writes");
         return Err(damage(what));
     }
-    // Removal begins anew: how far another program has come with it does not matter.
+    // Physical removal starts over, regardless of its progress in the source.
     Ok(Position {
         feature_level: FeatureLevel::BASE, // The loader raises it if the records need more.
         applied: RESTORED,
@@ -184,19 +182,19 @@ fn position<F: ReadAt>(database: &Database<F>, bump: Option<i64>) -> Result<Posi
     })
 }
 
-/// The main revision that a key of a record, or the mark of a compaction, begins with.
+/// Parses the main revision at the start of a record's key or a compaction marker.
 fn main_of(revision: &[u8]) -> Option<i64> {
     revision.first_chunk().copied().map(i64::from_be_bytes)
 }
 
-/// The key of a row from that of a record, which differs in two letters.
+/// Converts an etcd record key to a row key, by adding the prefix and dropping the separator.
 pub(super) fn record_key(key: &[u8]) -> Vec<u8> {
     let (main, rest) = key.split_at(key.len().min(8));
     let sub = rest.strip_prefix(b"_").unwrap_or_default();
     [&crate::store::rows::FIRST_RECORD, main, sub].concat()
 }
 
-/// The rows behind the records, in order.
+/// Returns the rows that follow the records, in key order.
 fn other_rows<F: ReadAt>(database: &Database<F>, members: Vec<Member>) -> Result<Vec<Row>, Damage> {
     let mut rows = Vec::new();
     for pair in pairs(database, "lease")? {
@@ -253,7 +251,7 @@ fn user(User { name, password, mut roles, options }: User) -> Result<Row, Damage
     Ok(row(RowKey::User(text(&name)?), &wire::User { password, no_password, roles, since: 0 }))
 }
 
-/// Whether users are checked. Nobody stays logged in.
+/// Converts the auth state. Logins from earlier auth revisions become invalid.
 fn auth(pairs: &[Pair]) -> Option<Row> {
     let value = |name: &str| pairs.iter().find(|pair| pair.key == name).map(|pair| &pair.value);
     let enabled = value("authEnabled").is_some_and(|flag| flag[..] == [1]);

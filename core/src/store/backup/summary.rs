@@ -1,6 +1,6 @@
-//! What `snapshot status` tells of a database, with the very hash that etcd shows.
+//! Computes the output of `snapshot status`, with the same hash as etcd.
 //!
-//! Reading it visits each page, so a damaged file is noticed.
+//! It visits every page, so it also detects a corrupt file.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -12,20 +12,20 @@ use super::database::{Database, ReadAt};
 use crate::store::Damage;
 use crate::store::mvcc::View;
 
-/// What is in a database.
+/// A summary of a backup's database.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Summary {
     /// CRC-32C over the names of the buckets, and all keys and values.
     pub hash: u32,
     /// The newest revision of a key.
     pub revision: i64,
-    /// How many keys exist.
+    /// The number of live keys.
     pub keys: usize,
-    /// Bytes of the database.
+    /// The database size in bytes.
     pub size: u64,
-    /// The version of its schema; empty if it was written by etcd 3.4 or earlier.
+    /// The schema version, which is empty for etcd 3.4 and earlier.
     ///
-    /// **Departure**: etcdutl leaves it empty for 3.5, too, which has no field for it.
+    /// Difference from etcd: etcdutl also leaves it empty for 3.5, which has no field for it.
     pub version: String,
 }
 
@@ -45,7 +45,7 @@ impl Summary {
                 } else if bucket.key == "meta" && pair.key == "storageVersion" {
                     version = String::from_utf8_lossy(&pair.value).into_owned();
                 } else if bucket.key == "meta" && pair.key == "term" && version.is_empty() {
-                    // By this etcd itself tells such a database from older ones.
+                    // etcd also uses this key to distinguish 3.5 from older databases.
                     version = "3.5.0".into();
                 }
             }
@@ -54,7 +54,7 @@ impl Summary {
     }
 }
 
-/// Notes that a key exists from this record on, or does not any more.
+/// Updates the set of live keys with a record.
 fn note(at: &[u8], record: &[u8], keys: &mut BTreeSet<Box<[u8]>>) -> Result<(), Damage> {
     if record.is_empty() {
         return Ok(()); // It only raises the revision.

@@ -1,4 +1,4 @@
-//! The small tables of a store as etcd keeps them: everything but the keys and their history.
+//! Encodes everything except the keys and their history as etcd's buckets.
 //!
 //! ```text
 //!   alarm      an AlarmMember: nothing            lease      id: a Lease
@@ -6,9 +6,9 @@
 //!   authRoles  name: a Role                       meta       consistent_index, term, compact revisions
 //!   authUsers  name: a User                       cluster, members_removed   empty
 //! ```
-//! The version of the cluster is left out: who restores the file begins a new cluster, and decides that
-//! anew. So is that of the schema: without it any etcd from 3.4 on takes the file, and with it the later
-//! ones of 3.4 refuse to start.
+//! The cluster version is omitted, because a restore starts a new cluster that decides its own. The
+//! schema version is omitted too: without it, every etcd since 3.4 accepts the file, whereas later
+//! 3.4 releases refuse to start with it.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -29,10 +29,10 @@ use crate::types::LeaseId;
 /// Keys and values.
 type Pairs = Vec<(Bytes, Bytes)>;
 
-/// A bucket: its name, and its pairs in order.
+/// A bucket's name and sorted key-values.
 pub type Table = (&'static str, Pairs);
 
-/// etcd's form of a lease. The time that is left is 0 unless there was a checkpoint.
+/// etcd's encoding of a lease. `remaining` is 0 unless there was a checkpoint.
 #[derive(Clone, PartialEq, Message)]
 pub struct Lease {
     #[prost(int64, tag = "1")]
@@ -43,7 +43,7 @@ pub struct Lease {
     pub remaining: i64,
 }
 
-/// etcd's form of a user.
+/// etcd's encoding of a user.
 #[derive(Clone, PartialEq, Message)]
 pub struct User {
     #[prost(bytes = "bytes", tag = "1")]
@@ -56,7 +56,7 @@ pub struct User {
     pub options: Option<UserAddOptions>,
 }
 
-/// etcd's form of a role.
+/// etcd's encoding of a role.
 #[derive(Clone, PartialEq, Message)]
 pub struct Role {
     #[prost(bytes = "bytes", tag = "1")]
@@ -65,7 +65,7 @@ pub struct Role {
     pub permissions: Vec<Permission>,
 }
 
-/// All of them.
+/// Returns all buckets except `key`.
 pub fn tables(store: &Store) -> Vec<Table> {
     let auth = store.auth();
     let enabled = vec![u8::from(auth.is_enabled())];
@@ -91,7 +91,7 @@ pub fn tables(store: &Store) -> Vec<Table> {
     tables
 }
 
-/// Their rows hold the same in another form.
+/// Converts the auth rows to the `authRoles` and `authUsers` buckets.
 fn roles_and_users(store: &Store) -> (Pairs, Pairs) {
     let (mut roles, mut users) = (Vec::new(), Vec::new());
     for row in store.auth.rows() {
@@ -105,14 +105,14 @@ fn roles_and_users(store: &Store) -> (Pairs, Pairs) {
             Ok(RowKey::User(name)) => {
                 let user = wire::User::decode(value).expect("a store writes what it can read");
                 let wire::User { password, no_password, roles, .. } = user;
-                // Up to 3.5.7, etcd panics at a user without them.
+                // etcd up to 3.5.7 panics on a user without options.
                 let options = Some(UserAddOptions { no_password });
                 users.push((
                     copy(name),
                     encoded(&User { name: copy(name), password, roles, options }),
                 ));
             }
-            // What is left is in the bucket `auth`.
+            // The remaining auth state goes into the `auth` bucket.
             Ok(
                 RowKey::Auth
                 | RowKey::Position
@@ -132,7 +132,8 @@ fn roles_and_users(store: &Store) -> (Pairs, Pairs) {
 
 fn leases(store: &Store) -> Pairs {
     let lease = |(id, span): (LeaseId, Span)| {
-        // An etcd without checkpoints would never forget one, and give that much at each renewal.
+        // Omit the checkpoint. An etcd without checkpointing would never clear it, and would use it
+        // as the TTL at each renewal.
         let lease = Lease { id: id.0, ttl: span.ttl.0, remaining: 0 };
         (number(id.0.cast_unsigned()), encoded(&lease))
     };
@@ -149,8 +150,8 @@ fn member(member: &Member) -> (Bytes, Bytes) {
     (format!("{id:x}").into(), text.into())
 }
 
-/// How far the log is applied, and history compacted. A compaction that is not finished goes on when
-/// the file is opened.
+/// Returns the `meta` bucket: the applied entry and the compact revisions. An unfinished compaction
+/// resumes when the file is opened.
 fn meta(store: &Store) -> Pairs {
     let (applied, compacted) = (store.applied(), store.space.removal().compacted());
     let mut meta = vec![
@@ -183,7 +184,7 @@ fn copy(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-/// A text in JSON.
+/// Encodes a JSON string.
 fn json(text: &str) -> String {
     let escaped = text.chars().map(|c| match c {
         '"' | '\\' => format!("\\{c}"),

@@ -98,7 +98,7 @@ impl Writer<'_> {
         cx.effects.reserve(self.leases.remaining_count(id));
         while self.leases.remaining_count(id) > 0 {
             ready!(cx.has_budget());
-            let live = |key| self.space.get(key).expect("T1: an attached key exists");
+            let live = |key| self.space.get(key).expect("an attached key exists");
             let victims = Victims::of(self.leases.remaining_keys(id).map(live), false, cx);
             ready!(self.delete_all(&victims, None, cx));
         }

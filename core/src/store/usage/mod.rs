@@ -4,9 +4,9 @@
 //! the lengths that the index keeps in memory, and loads no value.
 //!
 //! Invariants:
-//! - US1. The report describes the store at the first step. Later changes are skipped, and the
-//!   removal of compacted history is suspended until the scan finishes.
-//! - US2. The scan holds two keys and two rankings, whatever the size of the keyspace.
+//! - The report describes the store at the first step. Later changes are skipped, and the removal
+//!   of compacted history is suspended until the scan finishes.
+//! - The scan holds two keys and two rankings, whatever the size of the keyspace.
 
 mod prefixes;
 mod ranking;

@@ -1,18 +1,16 @@
-//! The changes of the tree, each with its event.
+//! Applies v2 writes, and creates their events.
 //!
 //! ```text
-//!   PUT     prevExist=false     create              it must not exist
-//!           prevValue, -Index   compare and swap    it must be as the caller thinks
-//!           prevExist=true      update              it must exist
-//!           else                set                 created anew in any case
-//!   POST                        create              named by the index
+//!   PUT     prevExist=false     create              the key must not exist
+//!           prevValue, -Index   compare and swap    the key must match
+//!           prevExist=true      update              the key must exist
+//!           otherwise           set                 always creates a new node
+//!   POST                        create              named after the index
 //!   DELETE  prevValue, -Index   compare and delete
-//!           else                delete              a directory only if asked for
-//!   time                        expire
+//!           otherwise           delete              a directory needs dir or recursive
+//!   TTL                         expire
 //! ```
-//! A refused change has no index.
-//!
-//! Not here: what the parameters of a call are (`node/server/src/http/v2/`).
+//! A failed change does not advance the index.
 
 use alloc::format;
 use alloc::string::String;
@@ -25,10 +23,10 @@ use crate::api::{V2Reason, V2Refusal};
 
 const CHECKED: &str = "a change was checked before it was proposed";
 
-/// How many keys end by one entry. The leader proposes the next one if more are due.
+/// The leader proposes another entry if more keys are due.
 const ENDED_AT_ONCE: usize = 100;
 
-/// What a change asks for.
+/// Returns the v2 action that a change requests.
 pub fn action(change: &V2Change) -> V2Action {
     let compares = |value: &str, index| index > 0 || !value.is_empty();
     match change.change.as_ref().expect(CHECKED) {
@@ -47,13 +45,14 @@ pub fn action(change: &V2Change) -> V2Action {
 }
 
 impl V2Keys {
-    /// Applies a change; returns its event. Keys that end have an event each, and nobody to ask.
+    /// Applies a change, and returns its event. An expiry records one event per key, and returns
+    /// none.
     pub(super) fn change(
         &mut self,
         change: &V2Change,
         replaced: &mut Replaced,
     ) -> Result<Option<V2Event>, V2Refusal> {
-        // At first: the events of this change have no rows yet that could be taken away.
+        // Trim first, because this change's events have no rows yet that could be deleted.
         self.history.forget(replaced);
         let (path, action) = (change.path.as_str(), action(change));
         let event = match change.change.as_ref().expect(CHECKED) {
@@ -75,13 +74,11 @@ impl V2Keys {
         Ok(Some(event))
     }
 
-    /// The index of the next change.
     fn next(&self) -> u64 {
         self.history.index() + 1
     }
 
-    /// Makes a key or a directory, and the directories that it needs. To set a key replaces the one
-    /// that is there.
+    /// Creates a key or directory, and any missing parents. A set replaces an existing key.
     fn create(
         &mut self,
         path: &str,
@@ -108,7 +105,7 @@ impl V2Keys {
         Ok(event)
     }
 
-    /// Makes the directories above a key that are missing (O1).
+    /// Creates the missing parent directories of `path`.
     fn make_directories(&mut self, path: &str, index: u64, replaced: &mut Replaced) {
         if let Some(dir) = parent(path)
             && self.tree.get(dir).is_err()
@@ -119,7 +116,7 @@ impl V2Keys {
         }
     }
 
-    /// Changes a key that exists. Of a directory, only the expiration can change.
+    /// Updates an existing node. For a directory, only the expiration can change.
     fn write(
         &mut self,
         path: &str,
@@ -158,7 +155,7 @@ impl V2Keys {
         let node = self.tree.get(path)?;
         let takes_dir = action == V2Action::V2Delete && (delete.dir || delete.recursive);
         if node.is_dir() && !takes_dir {
-            // The root has no name in etcd's answer.
+            // etcd reports the root with an empty name.
             return Err(V2Reason::NotFile.about(path.trim_end_matches('/')));
         }
         if node.is_dir() && !delete.recursive && !self.tree.is_empty(path) {
@@ -168,7 +165,7 @@ impl V2Keys {
         Ok(self.remove(path, action, replaced))
     }
 
-    /// Ends what was to live until now, the earliest first.
+    /// Removes the nodes that have expired by `now`, earliest first.
     fn expire(&mut self, now: i64, replaced: &mut Replaced) {
         for _ in 0..ENDED_AT_ONCE {
             let due = self.tree.next_end().filter(|(end, _)| *end <= now);
@@ -178,7 +175,7 @@ impl V2Keys {
         }
     }
 
-    /// Removes what exists.
+    /// Removes an existing node, and returns its event.
     fn remove(&mut self, path: &str, action: V2Action, replaced: &mut Replaced) -> V2Event {
         let node = self.tree.get(path).expect("it was found just now");
         let previous = node.message(path);
@@ -197,8 +194,8 @@ fn check_root(path: &str) -> Result<(), V2Refusal> {
     if path == "/" { Err(V2Reason::RootReadOnly.about(path)) } else { Ok(()) }
 }
 
-/// Whether a key has the value and the last change that the caller expects. The cause tells both sides of
-/// each comparison that failed.
+/// Checks `prevValue` and `prevIndex`. The error's cause shows both sides of each failed
+/// comparison.
 fn check_previous(node: &Node, value: &str, index: u64) -> Result<(), V2Refusal> {
     let present = node.value.as_deref().unwrap_or_default();
     let of_value =

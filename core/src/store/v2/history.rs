@@ -1,9 +1,7 @@
-//! What has happened to the tree, for those who wait for changes.
+//! The v2 event history, which serves watches.
 //!
-//! A call waits for one event, and the next call goes on behind it (`waitIndex`). What comes between the
-//! two is found here, as long as it is kept: 1,000 events, and 16 MiB of them.
-//!
-//! Not here: who waits, and when to look again (`node/server/src/http/v2/`).
+//! A request waits for one event, and the next request resumes after it (`waitIndex`). Events in
+//! between are found here while they are retained: up to 1,000 events and 16 MiB.
 
 use alloc::collections::VecDeque;
 use alloc::format;
@@ -16,12 +14,12 @@ use crate::api::wire::{V2Action, V2Event};
 use crate::api::{V2Reason, V2Refusal};
 use crate::store::rows::{Row, RowKey};
 
-/// How many events are kept. All members of a cluster must keep the same ones.
+/// The limits of the v2 event history. They must be equal on all members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct V2Limits {
-    /// Events.
+    /// The maximum number of events.
     pub events: usize,
-    /// Bytes that all of them may have.
+    /// Their maximum total size, in bytes.
     pub bytes: usize,
 }
 
@@ -39,30 +37,30 @@ pub struct History {
     pub(super) limits: V2Limits,
 }
 
-/// The index of an event.
+/// Returns an event's index.
 pub fn index(event: &V2Event) -> u64 {
     event.node.as_ref().map_or(0, |node| node.modified)
 }
 
-/// The row of an event.
+/// Returns an event's backend row.
 pub fn row(event: &V2Event) -> Row {
     let key = RowKey::V2Event(index(event)).encode();
     Row { key, value: Some(event.encode_to_vec().into()) }
 }
 
 impl History {
-    /// The index of the last change.
+    /// Returns the index of the last change.
     pub fn index(&self) -> u64 {
         self.events.back().map_or(0, index)
     }
 
-    /// Adds the event of a change (O2).
+    /// Appends the next event, and records its row.
     pub fn push(&mut self, event: V2Event, replaced: &mut Replaced) {
         replaced.push((None, Some(row(&event))));
         self.load(event);
     }
 
-    /// Takes the next event from its row, which is there.
+    /// Appends an event whose row already exists.
     pub fn load(&mut self, event: V2Event) {
         self.bytes += event.encoded_len();
         self.events.push_back(event);
@@ -78,8 +76,7 @@ impl History {
         }
     }
 
-    /// The first event from `since` on that somebody hears of who waits for a key, or for whatever is in
-    /// a directory; none if there was none yet.
+    /// Returns the first event at or after `since` that matches a watch on `path`, if any.
     pub fn find(
         &self,
         path: &str,
@@ -96,13 +93,13 @@ impl History {
         Ok(self.events.iter().skip(skipped).find(|event| is_heard(event, path, &dir, recursive)))
     }
 
-    /// All rows.
+    /// Returns the rows of all events.
     pub fn rows(&self) -> impl Iterator<Item = Row> {
         self.events.iter().map(row)
     }
 }
 
-/// Whoever waits for a key also hears that a directory above it is gone.
+/// Whether a watch on `path` receives `event`. That includes the removal of an ancestor directory.
 fn is_heard(event: &V2Event, path: &str, dir: &str, recursive: bool) -> bool {
     let Some(node) = event.node.as_ref().filter(|_| !event.silent) else { return false };
     let is_gone = matches!(event.action(), V2Action::V2Delete | V2Action::V2Expire);

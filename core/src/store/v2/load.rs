@@ -1,6 +1,4 @@
-//! The rows of the tree and of its events, and how they become both again.
-//!
-//! Not here: the order of all rows (`store/load.rs`).
+//! Converts the v2 tree and history to and from backend rows.
 
 use alloc::vec::Vec;
 
@@ -14,12 +12,12 @@ use crate::api::wire::{V2Event, V2Node};
 use crate::store::rows::{Damage, Row};
 
 impl V2Keys {
-    /// All rows, in the order of their keys.
+    /// Returns all v2 rows, in key order.
     pub fn rows(&self) -> impl Iterator<Item = Row> {
         self.tree.rows().chain(self.history.rows())
     }
 
-    /// Takes the next row of the tree. A directory comes before what is in it (O1).
+    /// Loads a node's row. Its parent directory must already be loaded.
     pub fn load_node(&mut self, key: &[u8], path: &str, value: &[u8]) -> Result<(), Damage> {
         let damage = |what: &str| Damage::row(key, what);
         let malformed = || damage("is not a valid v2 key");
@@ -37,7 +35,7 @@ impl V2Keys {
         Ok(())
     }
 
-    /// Takes the row of the next event (O2).
+    /// Loads an event's row. Indexes must be consecutive.
     pub fn load_event(&mut self, key: &[u8], at: u64, value: &[u8]) -> Result<(), Damage> {
         let damage = |what: &str| Damage::row(key, what);
         let event = V2Event::decode(value).map_err(|_| damage("is not a valid v2 event"))?;

@@ -1,4 +1,4 @@
-//! The keys of API version 2: a tree of directories, apart from all other keys.
+//! The v2 API's keyspace: a directory tree, separate from the v3 keys.
 //!
 //! ```text
 //!   /                        index   event
@@ -7,21 +7,19 @@
 //!         +- _config/size  3     3   set    /discovery/6c00/7a41
 //!         +- 89f2   n1=http://..
 //! ```
-//! Clients from before version 3 of the API use them, and the discovery of founding members. Each change
-//! has an index, one above that of the last change, and is kept as an event for those who wait. Moments at
-//! which keys end are chosen before the proposal; that the time has come, the leader tells the log
-//! (`maintenance/v2_expiry.rs`).
+//! It serves legacy clients and cluster discovery. Each change gets the next index, and is kept as
+//! an event for watchers. Expiration times are chosen before the proposal, and the leader proposes
+//! the expiry (`maintenance/v2_expiry.rs`).
 //!
-//! The whole tree is small: a snapshot copies it at once, and so does each event its values.
+//! The tree is assumed to be small: a snapshot copies it in one step, and each event copies its
+//! values.
 //!
 //! Invariants:
-//! - O1. Every key but the root is in a directory that exists.
-//! - O2. The indices of the kept events are consecutive, up to that of the last change.
+//! - Every node except the root has a parent directory.
+//! - The retained events have consecutive indexes, ending at the last change.
 //!
-//! **Departure**: whoever waits for changes below a directory never hears of hidden keys in it, whose names
-//! begin with `_`. In etcd that depends on whether the change came before the call.
-//!
-//! Not here: HTTP and JSON (`node/server/src/http/v2/`).
+//! Difference from etcd: a recursive watch never reports hidden keys, whose names begin with `_`.
+//! In etcd, that depends on whether the change preceded the request.
 
 mod change;
 mod history;
@@ -42,14 +40,14 @@ pub use self::history::V2Limits;
 use self::history::History;
 use self::tree::Tree;
 
-/// The keys, and what has happened to them.
+/// The v2 tree and its event history.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct V2Keys {
     tree: Tree,
     history: History,
 }
 
-/// Rows that a change replaces: what they were, and what they are now.
+/// The rows that a change replaces, before and after.
 type Replaced = Vec<(Option<Row>, Option<Row>)>;
 
 impl V2Keys {
@@ -82,7 +80,8 @@ impl V2Keys {
         self.tree.next_end().map(|(end, _)| end)
     }
 
-    /// From the first change on, members that do not know such entries are turned away.
+    /// Applies a v2 change. The first one locks out members whose release does not support such
+    /// entries.
     pub(super) fn change_v2(
         &mut self,
         change: &V2Change,

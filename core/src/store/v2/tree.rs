@@ -1,14 +1,11 @@
-//! The tree: every key by its path.
+//! The v2 tree, stored as one ordered map of full paths.
 //!
 //! ```text
 //!   /a            a directory
-//!   /a-b          a key beside it: `-` comes before `/`
-//!   /a/x          what is in /a
+//!   /a-b          a sibling: `-` sorts before `/`
+//!   /a/x          descendants of /a, which form one contiguous range
 //!   /a/x/1
 //! ```
-//! All paths are in one ordered map, and so all that is in a directory is in one range of it.
-//!
-//! Not here: which changes are possible (`change.rs`).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -28,9 +25,9 @@ const ROOT: &Node = &Node { value: None, expiration: None, modified: 0, created:
 /// A key with its value, or a directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Node {
-    /// None: a directory.
+    /// `None` for a directory.
     pub value: Option<String>,
-    /// When it ends, in milliseconds of Unix time.
+    /// The expiration time, in Unix milliseconds.
     pub expiration: Option<i64>,
     /// The index of its last change.
     pub modified: u64,
@@ -38,7 +35,7 @@ pub struct Node {
     pub created: u64,
 }
 
-/// All keys and directories, and the order in which they end.
+/// All nodes, indexed by path and by expiration time.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Tree {
     nodes: BTreeMap<String, Node>,
@@ -51,34 +48,34 @@ impl Node {
         self.value.is_none()
     }
 
-    /// The message about it, without what is in it.
+    /// Converts the node to a message, without its children.
     pub fn message(&self, path: &str) -> V2Node {
         let Self { value, expiration, modified, created } = self.clone();
         let (path, dir, nodes) = (path.into(), self.is_dir(), Vec::new());
         V2Node { path, value, dir, expiration, modified, created, nodes }
     }
 
-    /// Its row. The path is in the key.
+    /// Returns the node's backend row. The path is stored only in the key.
     pub fn row(&self, path: &str) -> Row {
         let value = self.message("").encode_to_vec();
         Row { key: RowKey::V2Node(path).encode(), value: Some(value.into()) }
     }
 }
 
-/// The directory of a key; none for the root.
+/// Returns the parent directory, or `None` for the root.
 pub fn parent(path: &str) -> Option<&str> {
     let (parent, _) = path.rsplit_once('/').filter(|(_, name)| !name.is_empty())?;
     Some(if parent.is_empty() { "/" } else { parent })
 }
 
-/// What the paths of all begin with that is in a directory.
+/// Returns the path prefix of a directory's descendants.
 pub fn prefix(dir: &str) -> String {
     if dir == "/" { dir.into() } else { format!("{dir}/") }
 }
 
 impl Tree {
-    /// Finds a key or a directory. If there is none, the cause is the first part of its path that is
-    /// missing, or is no directory.
+    /// Looks up a node. The error's cause is the first prefix of the path that is missing or is not
+    /// a directory.
     pub fn get(&self, path: &str) -> Result<&Node, V2Refusal> {
         if path == "/" {
             return Ok(ROOT);
@@ -96,7 +93,7 @@ impl Tree {
         Ok(found)
     }
 
-    /// The message about a directory with what is in it, but for hidden keys; or about a key.
+    /// Converts a node to a message with its children, except hidden ones.
     pub fn show(&self, path: &str, node: &Node, recursive: bool) -> V2Node {
         let mut message = node.message(path);
         let dir = prefix(path);
@@ -105,7 +102,7 @@ impl Tree {
             && let Some(name) = path.strip_prefix(&dir)
         {
             from = match name.split_once('/') {
-                // Behind all that is in this directory: `0` follows `/`.
+                // Skip this subdirectory: `0` is the byte after `/`.
                 Some((name, _)) => format!("{dir}{name}0"),
                 None => format!("{path}\0"),
             };
@@ -118,13 +115,13 @@ impl Tree {
         message
     }
 
-    /// Whether nothing is in a directory.
+    /// Whether a directory has no children.
     pub fn is_empty(&self, dir: &str) -> bool {
         let dir = prefix(dir);
         self.nodes.range(dir.clone()..).next().is_none_or(|(path, _)| !path.starts_with(&dir))
     }
 
-    /// Adds a key or a directory, or replaces it. Its directory exists (O1).
+    /// Adds or replaces a node. Its parent directory must exist.
     pub fn insert(&mut self, path: &str, node: Node, replaced: &mut Replaced) {
         let row = node.row(path);
         if let Some(end) = node.expiration {
@@ -139,14 +136,14 @@ impl Tree {
         replaced.push((before.map(|before| before.row(path)), Some(row)));
     }
 
-    /// Removes a key, or a directory with all that is in it.
+    /// Removes a node and all its descendants.
     pub fn remove(&mut self, path: &str, replaced: &mut Replaced) {
         let dir = prefix(path);
         let inside = self.nodes.range(dir.clone()..).map(|(path, _)| path);
         let inside = inside.take_while(|path| path.starts_with(&dir)).cloned();
         let all: Vec<String> = inside.chain([path.into()]).collect();
         for path in all {
-            let node = self.nodes.remove(&path).expect("O1: it was found just now");
+            let node = self.nodes.remove(&path).expect("the node exists");
             replaced.push((Some(node.row(&path)), None));
             if let Some(end) = node.expiration {
                 self.ends.remove(&(end, path));
@@ -154,12 +151,12 @@ impl Tree {
         }
     }
 
-    /// The key or directory that ends next, and when.
+    /// Returns the earliest expiration time, and its node's path.
     pub fn next_end(&self) -> Option<(i64, &str)> {
         self.ends.first().map(|(end, path)| (*end, path.as_str()))
     }
 
-    /// All rows.
+    /// Returns the rows of all nodes.
     pub fn rows(&self) -> impl Iterator<Item = Row> {
         self.nodes.iter().map(|(path, node)| node.row(path))
     }

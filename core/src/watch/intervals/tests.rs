@@ -45,7 +45,7 @@ fn a_look_up_finds_what_a_look_at_everything_finds() {
         assert_eq!(tree.has(&asked), !due.is_empty());
         assert_eq!(found, due.into_iter().map(|(_, interest)| *interest).collect::<Vec<_>>());
     }
-    assert!(list.len() > 150, "most of it was empty");
+    assert!(list.len() > 150, "too few intervals for a meaningful test");
 }
 
 #[test]

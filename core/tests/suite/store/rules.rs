@@ -1,4 +1,4 @@
-//! The rules of the key space, one test for each, named as `docs/semantics.md` numbers them.
+//! One test for each keyspace rule, named by its ID in `docs/semantics.md`.
 
 use bytes::Bytes;
 use prost::Message;
@@ -212,8 +212,8 @@ fn kv_14_unknown_numbers_are_refused() {
     }
 }
 
-/// Read in etcd's source (`rangeLimit` asks for the order only): without an order the limit does
-/// not wait for the sort. One pair more than the limit is read, and takes part in it.
+/// etcd's `rangeLimit` checks only the sort order. Without an order, it reads the first `limit + 1`
+/// keys and sorts only those.
 #[test]
 fn kv_14_a_target_without_an_order_sorts_the_first_pairs_by_key() {
     let node = with(&[("d", ""), ("c", ""), ("b", ""), ("a", "")]);
@@ -282,7 +282,7 @@ fn kv_16_a_put_answers_its_revision_and_the_pair_before() {
     let before = node.get("a");
     assert_eq!(node.try_put(put.clone()).unwrap().prev_kv, before);
     node.delete("a", "");
-    assert_eq!(node.try_put(put).unwrap().prev_kv, None, "a tombstone is no pair");
+    assert_eq!(node.try_put(put).unwrap().prev_kv, None, "a tombstone is not returned");
     assert_eq!(node.try_put(harness::put("a", "2")).unwrap().prev_kv, None);
 }
 
@@ -296,7 +296,7 @@ fn kv_17_what_is_to_be_kept_must_exist() {
         let lease = PutRequest { ignore_lease: true, ..put(key, "x") };
         assert_eq!(node.try_put(lease), Err(Refusal::KeyNotFound));
     }
-    assert_eq!(node.store.revision(), 4, "a refusal writes nothing");
+    assert_eq!(node.store.revision(), 4, "a rejected put writes nothing");
     node.try_put(keep("a")).unwrap();
     let a = node.get("a").unwrap();
     assert_eq!((a.value, a.version, a.mod_revision), ("1".into(), 2, 5));
@@ -353,7 +353,7 @@ fn co_4_equal_logs_make_equal_hashes_and_any_difference_shows() {
     assert_eq!(write("2").full_hash(), write("2").full_hash());
     assert_ne!(write("2").state_hash(), write("3").state_hash());
     assert_ne!(write("2").full_hash(), write("3").full_hash());
-    // A refusal changes nothing but the position, and still counts as an effect.
+    // A rejected command changes only the position, but still affects the state hash.
     let mut refused = with(&[("a", "1")]);
     let mut silent = with(&[("a", "1")]);
     refused.run(Action::Put(PutRequest { lease: 5, ..put("a", "1") }));
@@ -391,7 +391,7 @@ fn an_entry_answers_who_asked_and_nobody_else() {
 }
 
 #[test]
-#[should_panic(expected = "A1")]
+#[should_panic(expected = "out of order")]
 fn an_entry_is_not_applied_twice() {
     let mut store = Store::new();
     store.apply(&[entry(1, None)]);
@@ -427,7 +427,7 @@ fn sizes_are_the_bytes_of_the_rows() {
     let all: usize = node.disk.iter().map(|(key, value)| key.len() + value.len()).sum();
     let size = (all - position.weight()) as u64;
     assert_eq!(node.store.size_in_use(), size);
-    assert!(node.store.size() > size, "the member that went took bytes with it");
+    assert!(node.store.size() > size, "the removed member freed bytes");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Which operations the planner asks for, and what a restart makes of them.
+//! The file operations that the WAL plans, and what a restart recovers from them.
 
 use quorate_core::random::Random;
 use quorate_core::types::LogId;
@@ -10,12 +10,12 @@ use quorate_testkit::wal::model::{
 
 const SEGMENT: u64 = 4096;
 
-/// The operations, with short names.
+/// Formats operations with shortened file names.
 fn brief(ops: &[FileOp]) -> Vec<String> {
     ops.iter().map(|op| op.to_string().replace("000000000000000", "")).collect()
 }
 
-/// A founded log whose second segment is begun.
+/// Returns a bootstrapped WAL with one write in its second segment.
 fn begun() -> (Disk, Wal) {
     let (mut disk, mut wal) = founded(layout(SEGMENT));
     run(&mut disk, &mut wal, &[write(1, hard(2, Some(7)), vec![entry(2, 2, b"a")])]);
@@ -79,7 +79,7 @@ fn a_life_goes_on_in_the_segment_that_the_last_one_ended_in() {
     assert_eq!(disk.names().len(), 2);
 }
 
-/// A log behind which stands only the last sector of a batch of three.
+/// Returns a WAL that ends with a torn batch: only the last of its three sectors was written.
 fn torn() -> Disk {
     let (mut disk, mut wal) = begun();
     let mut ops = Vec::new();
@@ -123,7 +123,8 @@ fn zeros_whose_sync_has_failed_are_written_again() {
     assert_eq!(disk.names().len(), 2);
 }
 
-/// Executes what a helper is to do, if anything, and tells the log.
+/// Executes the writes, then runs and reports any preallocation. Returns the preallocation's
+/// operations.
 fn preallocate(disk: &mut Disk, wal: &mut Wal, writes: &[Write]) -> Vec<String> {
     let mut ops = Vec::new();
     let receipt = wal.plan(writes, &mut ops).synced();
@@ -166,7 +167,7 @@ fn the_log_waits_for_a_file_in_the_helpers_hands_and_makes_one_that_the_helper_c
     let receipt = wal.plan(&[one(2, &[1; 300])], &mut ops).synced();
     disk.run_all(&ops);
     let order = wal.preallocate(&receipt).expect("it is time");
-    assert!(!wal.must_wait(&[one(3, &[1; 300])]), "there is room left");
+    assert!(!wal.must_wait(&[one(3, &[1; 300])]), "the write still fits");
     assert!(wal.must_wait(&[one(3, &[1; 2500])]));
     wal.preallocated(&order.failed());
     assert!(!wal.must_wait(&[one(3, &[1; 2500])]));
@@ -175,7 +176,7 @@ fn the_log_waits_for_a_file_in_the_helpers_hands_and_makes_one_that_the_helper_c
 }
 
 #[test]
-#[should_panic(expected = "W9: segment 3 is still being filled")]
+#[should_panic(expected = "segment 3 is still being filled")]
 fn a_file_in_the_helpers_hands_is_not_taken() {
     let (mut disk, mut wal) = begun();
     let mut ops = Vec::new();
@@ -203,7 +204,7 @@ fn a_batch_that_does_not_fit_begins_a_segment_that_it_fits_in() {
 fn a_segment_is_filled_with_zeros_unless_batches_are_large() {
     let (mut disk, mut wal) = founded(layout(1 << 20));
     let mut number = 0;
-    // The segment in which a size begins has batches of the one before, the next has not.
+    // The first segment after a size change still has batches of the previous size.
     let mut third_segment = |size| {
         let mut segments = Vec::new();
         while segments.len() < 3 {
@@ -337,28 +338,28 @@ fn marks_behind_a_snapshot_of_the_same_plan_count() {
 }
 
 #[test]
-#[should_panic(expected = "W3")]
+#[should_panic(expected = "hard state regressed")]
 fn a_second_vote_in_a_term_is_not_written() {
     let (mut disk, mut wal) = begun();
     run(&mut disk, &mut wal, &[write(2, hard(2, Some(8)), Vec::new())]);
 }
 
 #[test]
-#[should_panic(expected = "W3")]
+#[should_panic(expected = "hard state regressed")]
 fn a_term_that_goes_back_is_not_written() {
     let (mut disk, mut wal) = begun();
     run(&mut disk, &mut wal, &[write(2, hard(1, None), Vec::new())]);
 }
 
 #[test]
-#[should_panic(expected = "W6")]
+#[should_panic(expected = "cannot append")]
 fn a_gap_in_the_log_is_not_written() {
     let (mut disk, mut wal) = begun();
     run(&mut disk, &mut wal, &[write(2, hard(2, Some(7)), vec![entry(4, 2, b"")])]);
 }
 
 #[test]
-#[should_panic(expected = "W6")]
+#[should_panic(expected = "cannot append")]
 fn what_was_discarded_is_not_replaced() {
     let (mut disk, mut wal) = begun();
     run(&mut disk, &mut wal, &[discarding(2, id(2, 2))]);
@@ -366,7 +367,7 @@ fn what_was_discarded_is_not_replaced() {
 }
 
 #[test]
-#[should_panic(expected = "W6")]
+#[should_panic(expected = "cannot append")]
 fn terms_do_not_go_back_along_the_log() {
     let (mut disk, mut wal) = begun();
     run(&mut disk, &mut wal, &[write(2, hard(2, Some(7)), vec![entry(3, 1, b"")])]);

@@ -33,7 +33,8 @@ fn of_an_empty_range_the_first_key_counts() {
     assert!(covers(&set, "c", "a") && !covers(&set, "d", "a") && !covers(&set, "x", "a"));
 }
 
-/// Keys of one letter: a set covers a range if each key and each gap behind it is in some range.
+/// The model uses one-letter keys: a range is covered if each key and each gap after it is in some
+/// range.
 #[test]
 fn a_set_covers_what_its_ranges_cover_together() {
     let key = |at: u64| [b'a' + at as u8];
@@ -57,7 +58,7 @@ fn a_set_covers_what_its_ranges_cover_together() {
         let owned: Vec<_> =
             bytes.iter().zip(&given).filter_map(|(it, (_, _, kind))| range(it, *kind)).collect();
         let set = KeySet::new(owned.iter().map(|(key, end)| KeyRange::new(key, end)));
-        // Each letter stands for the key itself and, at 2n + 1, for all longer keys behind it.
+        // Position 2n stands for letter n, and 2n + 1 for all longer keys that start with it.
         let places = |first: u64, end: u64, kind: u64| match kind {
             0 => 2 * first..2 * first + 1,
             1 => 2 * first..40,
@@ -71,7 +72,7 @@ fn a_set_covers_what_its_ranges_cover_together() {
     }
 }
 
-/// Whether a set covers these keys, which are in order, and how many of them it has looked for.
+/// Returns whether `set` covers the sorted `keys`, and the number of lookups that took.
 fn covers_all(set: &KeySet, keys: &[Vec<u8>]) -> (bool, usize) {
     let mut looks = 0;
     let covers = set.covers_all(|from| {

@@ -7,11 +7,11 @@
 //! ```
 //!
 //! Invariants:
-//! - V1. Every value in the result has passed a checksum.
-//! - V2. If no loss is reported, the rows matched the digest in their position, and every later
+//! - Every value in the result has passed a checksum.
+//! - If no loss is reported, the rows matched the digest in their position row, and every later
 //!   entry was applied.
-//! - V3. Users, roles and the auth state are current, or omitted on request.
-//! - V4. After a loss, all history is compacted at a revision that no client has seen.
+//! - Users, roles and the auth state are current, or omitted on request.
+//! - After a loss, all history is compacted at a revision that no client has seen.
 
 mod base;
 mod correct;

@@ -23,7 +23,7 @@ use crate::store::{Auth, Damage, Fact, Left, Span, Store};
 use crate::types::{Index, LeaseId, Seconds};
 use crate::wal::Extracted;
 
-/// Stands in for a lost lease. Detaching its keys instead would hold locks forever.
+/// Replaces a lost lease. Detaching its keys instead would hold locks forever.
 pub(super) const REPLACEMENT_LEASE: Span =
     Span { since: Index(0), ttl: Seconds(3600), remaining: None };
 /// Added to a revision that has no known upper bound.
@@ -55,7 +55,8 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Later entries then apply without authorization, which they passed before their proposal.
+    /// Discards the auth data as untrustworthy. Later entries then apply without authorization,
+    /// which they passed before their proposal.
     pub fn doubt_auth(&mut self, reason: String) {
         self.auth_doubt.get_or_insert(reason);
         remove_auth(&mut self.store);
@@ -205,7 +206,8 @@ impl State {
             store.space.skip_revisions(REVISION_BUMP);
         }
         if !losses.is_empty() {
-            // V4. A watcher that was up to date resumes at the next revision, which must fail too.
+            // Compact at a revision that no client has seen. A watcher that was up to date resumes
+            // at the next revision, which must fail too.
             store.space.skip_revisions(self.slack + 2);
             store.space.compact(store.revision()).expect("the revision is new");
             // etcd 3.4 takes its revision only from a compaction that has finished.
