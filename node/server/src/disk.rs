@@ -1,10 +1,7 @@
-//! Executes the file operations that core plans, for the log, for snapshots and for the identity
-//! file.
+//! Executes the file operations that the core plans for the WAL, snapshots and the identity file.
 //!
 //! Only an `open` that lacks a file descriptor is retried. After a failed sync, the page cache may
 //! hold what will never reach the disk, so the caller stops the member.
-//!
-//! Not here: which operations, and in which order (core's planners).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -21,7 +18,7 @@ use crate::descriptors::retry;
 
 static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 
-/// A directory whose files core plans.
+/// A directory in which planned file operations are executed.
 #[derive(Debug)]
 pub struct Disk {
     directory: PathBuf,
@@ -29,17 +26,15 @@ pub struct Disk {
     open: BTreeMap<String, File>,
 }
 
-/// An operation that failed, in words.
+/// The error message of a failed file operation.
 #[derive(Debug)]
 pub struct Failed(String, io::Error);
 
 impl Disk {
-    /// The files in `directory`.
     pub fn new(directory: &Path) -> Self {
         Self { directory: directory.to_owned(), open: BTreeMap::new() }
     }
 
-    /// Where the files are.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
@@ -67,12 +62,12 @@ impl Disk {
     fn create(&mut self, name: &str, size: u64, filled: bool) -> io::Result<()> {
         let path = self.directory.join(name);
         self.open.remove(name);
-        // A new file, not the old one truncated: another process may still have that open.
+        // Replace the file instead of truncating it, because another process may still have it
+        // open.
         remove_if_there(&path)?;
         let made = zeros(&path, size, filled);
         if made.is_err() {
-            // Part of it may be there and take room. If it cannot be removed, the first error
-            // counts.
+            // Free the space of any partial file. If that fails too, report the original error.
             let _ = fs::remove_file(&path);
         }
         self.open.insert(name.to_owned(), made?);
@@ -93,13 +88,14 @@ impl Disk {
         fs::remove_file(self.directory.join(name))
     }
 
-    /// Opens the file that an operation is about to remove, if it does and that can be opened.
+    /// Opens the file that `op` is about to remove. Returns `None` for other operations or on
+    /// failure.
     pub fn open_removed_by(&self, op: &FileOp) -> Option<File> {
         let FileOp::Remove { name } = op else { return None };
         File::open(self.directory.join(name)).ok()
     }
 
-    /// The open file of that name.
+    /// Returns the named file, opening it if necessary.
     fn file(&mut self, name: &str) -> io::Result<&File> {
         if !self.open.contains_key(name) {
             let path = self.directory.join(name);
@@ -109,15 +105,14 @@ impl Disk {
         self.open.get(name).ok_or_else(|| io::Error::from(ErrorKind::NotFound))
     }
 
-    /// Closes all files but the last two by name. Names are in the order of the log, so the others
-    /// are not written any more.
+    /// Closes all files but the last two. Names sort in WAL order, so the others are no longer
+    /// written.
     pub fn close_old(&mut self) {
         while self.open.len() > 2 {
             self.open.pop_first();
         }
     }
 
-    /// Closes every file.
     pub fn close_all(&mut self) {
         self.open.clear();
     }
@@ -160,13 +155,14 @@ impl std::error::Error for Failed {
     }
 }
 
-/// Creates a file of zeros. If it is to be filled they are really written, so that later syncs need not
-/// write the file system's metadata, too.
+/// Creates a file of zeros. If `filled` is set, they are actually written, so that later fsyncs
+/// need not update file system metadata.
 fn zeros(path: &Path, size: u64, filled: bool) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create_new(true).mode(0o600);
     let mut file = retry(|| options.open(path))?;
-    // Not every file system can reserve room, and a signal may interrupt it. Zeros find out what is wrong.
+    // Reserving space may be unsupported or interrupted. Fall back to writing, which reports any
+    // real error.
     if !filled && platform::allocate(&file, size).is_ok() {
         return Ok(file);
     }

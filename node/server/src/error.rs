@@ -48,7 +48,7 @@ pub enum ErrorKind {
 }
 
 impl Error {
-    /// The class of this error.
+    /// Returns the class of this error.
     pub fn kind(&self) -> ErrorKind {
         self.kind
     }

@@ -52,22 +52,22 @@ impl Server {
         Ok(Self { supervisor, addresses, thread: Some(thread) })
     }
 
-    /// The advertised client URLs, with port 0 replaced. Pass them to an etcd client.
+    /// Returns the advertised client URLs, with port 0 replaced. Pass them to an etcd client.
     pub fn client_urls(&self) -> &[String] {
         &self.addresses.client_urls
     }
 
-    /// The TCP addresses on which the member listens for clients.
+    /// Returns the TCP addresses on which the member listens for clients.
     pub fn client_addrs(&self) -> &[SocketAddr] {
         &self.addresses.clients
     }
 
-    /// The addresses on which the member listens for peers.
+    /// Returns the addresses on which the member listens for peers.
     pub fn peer_addrs(&self) -> &[SocketAddr] {
         &self.addresses.peers
     }
 
-    /// The TCP addresses of `--listen-metrics-urls`.
+    /// Returns the TCP addresses of `--listen-metrics-urls`.
     pub fn metrics_addrs(&self) -> &[SocketAddr] {
         &self.addresses.metrics
     }

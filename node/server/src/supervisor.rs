@@ -131,7 +131,7 @@ impl Supervisor {
     }
 }
 
-/// The supervisor of the calling thread. Offline tools have none.
+/// Returns the calling thread's supervisor, if it has one.
 fn current() -> Option<Arc<Supervisor>> {
     CURRENT.with(|current| current.get().cloned())
 }

@@ -1,17 +1,16 @@
-//! Signed tokens: JSON Web Tokens with the claims of etcd (AU-14).
+//! JSON Web Tokens with etcd's claims (AU-14).
 //!
 //! ```text
 //!   {"alg":"ES256","typ":"JWT"} . {"exp":1781000000,"revision":7,"username":"ann",..} . signature
 //! ```
-//! Members keep nothing of them, so they outlive restarts, and other programs can make them. With
-//! only the public key a member checks tokens and gives out none.
+//! JWTs are stateless, so they survive restarts and other programs can issue them. A member that
+//! has only the public key verifies tokens but issues none.
 //!
-//! **Departure**: a token names its cluster (`quorate_cluster`), and counts in no other. A restored cluster has the same
-//! keys and an older auth revision, so a new password would not end a token from before. Tokens without that claim
-//! count anywhere.
+//! Difference from etcd: a token is valid only in the cluster named by its `quorate_cluster` claim.
+//! A restored cluster has the same keys and an older auth revision, so a password change would not
+//! revoke tokens issued before the restore. Tokens without the claim are valid in any cluster.
 //!
-//! The signatures are those of the library that TLS uses, since the usual crates for such tokens
-//! lack ES512.
+//! Signatures use the same crypto library as TLS, because the common JWT crates lack ES512.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -32,25 +31,25 @@ use quorate_core::types::ClusterId;
 use serde_json::{Value, json};
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 
-/// How tokens are signed.
+/// The JWT settings from `--auth-token`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JwtOptions {
-    /// The method, by its name in the standard.
+    /// The signing method, such as `ES256`.
     pub method: String,
     /// The file with the public key.
     pub public: Option<PathBuf>,
     /// The file with the private key, or with the secret of an HS method.
     pub private: Option<PathBuf>,
-    /// How long a token counts.
+    /// The lifetime of a token.
     pub ttl: Duration,
 }
 
-/// Signs and checks tokens.
+/// Signs and verifies tokens.
 pub struct Jwt {
     method: String,
     ttl: Duration,
     key: Key,
-    /// The id of the cluster, as text: a number of JSON may lose digits.
+    /// The cluster ID as a string, because JSON numbers can lose precision.
     cluster: String,
 }
 
@@ -65,7 +64,7 @@ enum Signer {
     Ed25519(Box<Ed25519KeyPair>),
 }
 
-/// What a method uses.
+/// The algorithms of a signing method.
 enum Method {
     Hmac(hmac::Algorithm),
     Rsa(&'static dyn RsaEncoding, &'static dyn VerificationAlgorithm),
@@ -126,7 +125,7 @@ impl JwtOptions {
         Ok(match method {
             Method::Hmac(algorithm) => {
                 let path = private.as_ref().ok_or("--auth-token: priv-key is missing")?;
-                // The path is not quoted: it may be the secret itself.
+                // Omit the path from the error, because it may be the secret itself.
                 let secret = text_file::read_limited(path).map_err(|error| {
                     format!("--auth-token: cannot read the priv-key file: {error}")
                 })?;
@@ -153,7 +152,7 @@ impl Jwt {
         Ok(Self { method, ttl: options.ttl, key, cluster: cluster.to_string() })
     }
 
-    /// A token; none if there is no private key.
+    /// Issues a token, or returns `None` if there is no private key.
     pub fn sign(&self, login: &Login) -> Option<String> {
         let header = json!({ "alg": self.method, "typ": "JWT" });
         let (user, revision) = (&*login.user, login.revision.unwrap_or(0));
@@ -165,7 +164,7 @@ impl Jwt {
         Some(format!("{signed}.{signature}"))
     }
 
-    /// Whom a token is for, if it counts.
+    /// Returns the token's user and auth revision, if the token is valid.
     pub fn verify(&self, token: &str) -> Option<Login> {
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
@@ -182,7 +181,7 @@ impl Jwt {
         let is_valid = time("exp").is_none_or(|until| now < until)
             && time("nbf").is_none_or(|since| since <= now)
             && claims.get("quorate_cluster").is_none_or(|cluster| *cluster == *self.cluster);
-        // A number of JSON may be written as 7 or 7.0.
+        // A JSON number may be written as 7 or 7.0.
         let revision = claims.get("revision")?;
         let revision = revision.as_u64().or_else(|| Some(revision.as_f64()? as u64))?;
         let user = claims.get("username")?.as_str()?.into();
@@ -285,7 +284,7 @@ impl Signer {
     }
 }
 
-/// The error for a key that cannot work with the method.
+/// Builds the error for a key that does not suit the signing method.
 fn unusable(method: &str, path: &Path) -> String {
     let required = match method {
         "ES256" => "an ECDSA P-256 key",
@@ -319,7 +318,7 @@ mod tests {
         format!("-----BEGIN {name}-----\n{}\n-----END {name}-----\n", STANDARD.encode(der))
     }
 
-    /// Files with a private and a public key for a method.
+    /// Generates the private and public key files for `method`.
     fn keys(method: &str, directory: &Path) -> (PathBuf, PathBuf) {
         let (private, public): (Vec<u8>, Vec<u8>) = match Method::of(method).unwrap() {
             Method::Hmac(_) => (b"secret".to_vec(), Vec::new()),
@@ -421,7 +420,7 @@ mod tests {
         assert!(wrong(&options("ES256", Some(public), Some(stranger))).contains("does not belong"));
     }
 
-    /// The signature is put right, as by somebody who has the secret.
+    /// Signs each input with the real secret, so that fuzzing reaches the claims.
     #[test]
     fn fuzz_tokens() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,12 +1,10 @@
-//! Who a client is: tokens, certificates and passwords, as core needs them.
+//! Authenticates clients by token, certificate or password.
 //!
 //! ```text
 //!   header `token`, `authorization`  --+
-//!   certificate of the connection    --+--> Credentials --> core's router
-//!   name and password  --passwords.rs--> a token: simple, or signed (jwt.rs)
+//!   client certificate               --+--> Credentials --> the core's router
+//!   name and password  --passwords.rs--> a simple token or a JWT (jwt.rs)
 //! ```
-//! Not here: who may do what (core's `store/auth`), how long a simple token counts (core's
-//! `tokens`).
 
 mod jwt;
 mod passwords;
@@ -31,38 +29,38 @@ use crate::error::{Classify, Error, ErrorKind};
 pub use self::jwt::{Jwt, JwtOptions};
 pub use self::passwords::{PasswordCheck, Passwords};
 
-/// Letters in a simple token, before the dot and the index of its entry.
+/// The number of random letters in a simple token, which has the form `<letters>.<index>`.
 const LETTERS: usize = 16;
 
-/// How users log in.
+/// Authentication settings.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// How tokens are signed; none: they are simple ones.
+    /// The JWT settings, or `None` for simple tokens.
     pub jwt: Option<JwtOptions>,
-    /// How long a simple token counts after its last use.
+    /// How long a simple token stays valid after its last use.
     pub ttl: Duration,
     /// The work factor of bcrypt.
     pub cost: u32,
-    /// Whether a client's certificate stands for a user.
+    /// Whether a client certificate identifies a user.
     pub takes_certificates: bool,
 }
 
-/// Recognises clients, and lets them log in.
+/// Extracts credentials from requests, and issues tokens.
 pub struct Authenticator {
     jwt: Option<Jwt>,
     tokens: Mutex<(Tokens, Instant)>,
     /// Checks and hashes passwords.
     pub passwords: Passwords,
-    /// Whether users are checked, as far as this member has applied.
+    /// Whether authentication is enabled, as of the last applied entry.
     enabled: AtomicBool,
     takes_certificates: bool,
 }
 
-/// A simple token that a client will get when its log-in is applied.
+/// A simple token, which the client receives once its authentication entry is applied.
 pub struct SimpleToken(String);
 
 impl Authenticator {
-    /// Reads the keys that the options name.
+    /// Creates an authenticator, loading the JWT keys if there are any.
     pub fn new(options: &Options, cluster: ClusterId) -> Result<Self, Error> {
         let ttl = u64::try_from(options.ttl.as_millis()).unwrap_or(u64::MAX / 2);
         Ok(Self {
@@ -79,7 +77,7 @@ impl Authenticator {
         })
     }
 
-    /// Notes whether the store says that users are checked.
+    /// Records whether authentication is enabled in `store`.
     pub fn note(&self, store: &Store) {
         let is_enabled = store.auth().is_enabled();
         let was_enabled = self.enabled.swap(is_enabled, Ordering::Relaxed);
@@ -91,24 +89,24 @@ impl Authenticator {
         }
     }
 
-    /// Whether users are checked, as far as this member knows.
+    /// Whether authentication is enabled, as of the last applied entry.
     pub fn is_enabled(&self) -> bool {
         self.enabled.load(Ordering::Relaxed)
     }
 
-    /// Notes tokens that were given out.
+    /// Registers newly issued simple tokens.
     pub fn learn(&self, log_ins: Vec<(TokenId, Login)>) {
         if !log_ins.is_empty() {
             self.with_tokens(|tokens| tokens.learn(log_ins));
         }
     }
 
-    /// The user who has this simple token.
+    /// Returns the user that a simple token was issued to.
     pub fn find(&self, token: &TokenId) -> Option<Login> {
         self.with_tokens(|tokens| tokens.find(token))
     }
 
-    /// What a request shows about its client. A token comes before a certificate.
+    /// Extracts the credentials of a request. A token takes precedence over a certificate.
     pub fn credentials(&self, headers: &HeaderMap, extensions: &Extensions) -> Credentials {
         if let Some(token) = headers.get("token").or_else(|| headers.get("authorization")) {
             let token = token.to_str().unwrap_or_default();
@@ -119,7 +117,7 @@ impl Authenticator {
         name.map_or(Credentials::None, Credentials::Certificate)
     }
 
-    /// A token for a new log-in, and its hash; none if tokens are signed.
+    /// Generates a simple token and its hash. Returns `None` if JWTs are in use.
     pub fn new_token(&self) -> Result<Option<(SimpleToken, TokenId)>, String> {
         if self.jwt.is_some() {
             return Ok(None);
@@ -129,7 +127,7 @@ impl Authenticator {
             let mut bytes = [0; LETTERS];
             rand::fill(&mut bytes)
                 .map_err(|_| "the system random number generator failed".to_owned())?;
-            // Each letter is as likely as any other: 208 is four times 52.
+            // Avoid modulo bias: 208 is a multiple of 52.
             let fair = bytes.into_iter().filter(|byte| *byte < 208).map(|byte| byte % 52);
             let letter = |at| char::from(if at < 26 { b'a' + at } else { b'A' + at - 26 });
             letters.extend(fair.take(LETTERS - letters.len()).map(letter));
@@ -138,7 +136,7 @@ impl Authenticator {
         Ok(Some((SimpleToken(letters), id)))
     }
 
-    /// A signed token for a user who has logged in.
+    /// Issues a JWT for an authenticated user.
     pub fn sign(&self, login: &Login) -> Result<String, Refusal> {
         self.jwt.as_ref().and_then(|jwt| jwt.sign(login)).ok_or(Refusal::VerifyOnly)
     }
@@ -164,7 +162,7 @@ impl Authenticator {
 }
 
 impl SimpleToken {
-    /// As the client gets it, with the index of the entry of its log-in.
+    /// Formats the token for the client, appending the index of its authentication entry.
     pub fn text(mut self, index: Index) -> String {
         // Writing to a string does not fail.
         let _ = write!(self.0, ".{index}");

@@ -1,6 +1,6 @@
-//! Checks and hashes passwords, on threads of their own and in the order that core decides.
+//! Verifies and hashes passwords on blocking threads.
 //!
-//! Not here: the order, and who waits after a wrong password (core's `LogIns`).
+//! The core's `LogIns` schedules the attempts, and delays them after a wrong password.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -16,17 +16,17 @@ use tokio::sync::oneshot;
 use tonic::Status;
 use tracing::field::display;
 
-/// The longest password that bcrypt can tell from a longer one.
+/// The maximum password length in bytes. bcrypt ignores the rest.
 const LONGEST: usize = 72;
 
-/// The queue of log-ins.
+/// Hashes passwords, and queues authentication attempts.
 #[derive(Clone)]
 pub struct Passwords(Arc<Shared>);
 
 struct Shared {
     queue: Mutex<Queue>,
     cost: u32,
-    /// The lines about wrong passwords.
+    /// Throttles the warnings about wrong passwords.
     wrong: Throttle,
 }
 
@@ -35,13 +35,13 @@ struct Queue {
     clock: Instant,
     turns: BTreeMap<Attempt, oneshot::Sender<()>>,
     last: u64,
-    /// When somebody will look whether a pause has ended.
+    /// When the next timer fires to start delayed attempts.
     timer: Option<Instant>,
 }
 
 /// A password that a client has sent.
 pub struct PasswordCheck {
-    /// Where the client is.
+    /// The client's address.
     pub from: Option<IpAddr>,
     /// The name of the user.
     pub user: String,
@@ -49,7 +49,7 @@ pub struct PasswordCheck {
     pub password: String,
 }
 
-/// An attempt that waits for its turn. Dropped, it waits no longer, and passes on a turn that it has not used.
+/// A queued attempt. Dropping it before use leaves the queue and lets the next attempt start.
 struct Turn<'a> {
     passwords: &'a Passwords,
     attempt: Attempt,
@@ -57,7 +57,7 @@ struct Turn<'a> {
 }
 
 impl Passwords {
-    /// With this work factor for new hashes.
+    /// Creates an empty queue. `cost` is the bcrypt work factor for new hashes.
     pub fn new(cost: u32) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let queue = Queue {
@@ -70,7 +70,7 @@ impl Passwords {
         Self(Arc::new(Shared { queue: Mutex::new(queue), cost, wrong: Throttle::default() }))
     }
 
-    /// The hash of a new password.
+    /// Hashes a new password.
     pub async fn hash(&self, password: String) -> Result<String, Status> {
         if password.len() > LONGEST {
             return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
@@ -81,7 +81,7 @@ impl Passwords {
         hash.map_err(|error| Status::invalid_argument(format!("cannot hash the password: {error}")))
     }
 
-    /// Whether a password has this hash. Without one it takes as long, and the answer is no.
+    /// Verifies a password against `hash`. Without a hash, takes equally long and returns false.
     pub async fn check(
         &self,
         check: &PasswordCheck,
@@ -91,14 +91,14 @@ impl Passwords {
         self.begin_due();
         begin.await.map_err(|_| Unavailable::Stopped)?;
         let hash = hash.filter(|hash| !hash.0.is_empty());
-        // The name of nobody may be a password in the wrong field.
+        // Do not log an unknown user name, which may be a password typed into the wrong field.
         let (user, from) = (hash.map(|_| check.user.clone()), check.from.map(display));
         let hash = hash.and_then(|hash| String::from_utf8(hash.0.to_vec()).ok());
         let (password, cost) = (check.password.clone(), self.0.cost);
         let passwords = self.clone();
         let attempt = turn.attempt;
         turn.is_used = true;
-        // It goes on when the client has gone: so a wrong password counts in any case.
+        // The task continues if the client disconnects, so a wrong password is always recorded.
         let checked = tokio::task::spawn_blocking(move || {
             let right = match hash {
                 Some(hash) => bcrypt::verify(password, &hash).unwrap_or(false),
@@ -130,13 +130,13 @@ impl Passwords {
         Ok((Turn { passwords: self, attempt, is_used: false }, begin))
     }
 
-    /// Lets those begin whose turn it is, and comes back when a pause ends.
+    /// Starts the attempts that are due, and sets a timer for the next delayed one.
     fn begin_due(&self) {
         let due = self.with(|queue| {
             while let Some(attempt) = queue.order.begin() {
                 let begun = queue.turns.remove(&attempt).map(|turn| turn.send(()));
                 if !matches!(begun, Some(Ok(()))) {
-                    queue.order.skip(attempt); // The client has gone in the meantime.
+                    queue.order.skip(attempt); // The client has disconnected.
                 }
             }
             let rest = u32::try_from(queue.order.rest()?.0 + 1).unwrap_or(u32::MAX);
@@ -176,7 +176,8 @@ impl Drop for Turn<'_> {
     }
 }
 
-/// One address, or one network of IPv6: a client there can choose among its addresses.
+/// Identifies a client by its IPv4 address or IPv6 /64 prefix, within which it can choose any
+/// address.
 fn source(from: Option<IpAddr>) -> Source {
     Source(match from.map(|from| from.to_canonical()) {
         None => 0,

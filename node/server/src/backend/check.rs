@@ -1,16 +1,14 @@
-//! Compares fjall's tables, and the lists of them, with their checksums before fjall opens them.
+//! Verifies the checksums of fjall's tables and manifests before fjall opens them.
 //!
 //! ```text
-//!   store/version                  the format
-//!         keyspaces/1/current      which list counts, and its checksum
-//!                     v7           the list: which tables there are, and their checksums
-//!                     tables/12    rows in order
+//!   store/version                  the format version
+//!         keyspaces/1/current      the number and checksum of the current manifest
+//!                     v7           a manifest: the tables and their checksums
+//!                     tables/12    sorted rows
 //! ```
-//! fjall trusts a damaged list: it removes every table that is not on it. And if it cannot read a
-//! table, its error does not say which one. An error from here names the file, so that it can be
-//! restored.
 //!
-//! Not here: the journals (`journal.rs`).
+//! fjall trusts a corrupt manifest, and deletes every table that it omits. Its errors also do not
+//! say which table is unreadable. These errors name the file, so that it can be restored.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -36,7 +34,7 @@ pub const CATALOG: u64 = 0;
 
 /// The content of the file `version`.
 const FORMAT: [u8; 4] = *b"FJL\x03";
-/// The only kind of checksum that there is.
+/// The only supported checksum type.
 const XXH3: u8 = 0;
 /// The number of tables that are verified at once.
 const THREADS: usize = 4;
@@ -50,7 +48,7 @@ pub struct ListedTable {
 }
 
 impl ListedTable {
-    /// Its file below the directory of its keyspace.
+    /// Returns the table's path within the directory `keyspace`.
     pub fn path(&self, keyspace: &Path) -> PathBuf {
         keyspace.join(TABLES).join(self.number.to_string())
     }
@@ -82,7 +80,7 @@ pub fn check(store: &Path) -> Result<Checked, StorageError> {
     look_up(directory, runs)?.map_or(Ok(Checked::Empty), |id| check_keyspace(&keyspaces, id))
 }
 
-/// The ID of our keyspace, if the catalog is intact and has it.
+/// Returns the ID of our keyspace, if the catalog is intact and contains it.
 pub(super) fn keyspace_id(keyspaces: &Path) -> Option<u64> {
     match check_keyspace(keyspaces, CATALOG).ok()? {
         Checked::Keyspace { directory, runs, .. } => look_up(&directory, &runs).ok()?,
@@ -107,8 +105,7 @@ pub fn has_backend(store: &Path) -> io::Result<bool> {
     Ok(has(VERSION)? || has(KEYSPACES)? || store.exists() && !journal::list(store)?.is_empty())
 }
 
-/// Removes the rest of a store that holds nothing. fjall creates a new one only where there is no
-/// file.
+/// Removes the remaining files of an empty backend, which would keep fjall from creating a new one.
 pub fn clear(store: &Path) -> io::Result<()> {
     stray::move_aside(store, None)?;
     remove_tables(store)?;
@@ -116,7 +113,7 @@ pub fn clear(store: &Path) -> io::Result<()> {
     files.try_for_each(|file| remove_if_there(&file))
 }
 
-/// Removes all tables, after one rename: a crash never leaves a store with some of them.
+/// Removes all tables. Their directory is renamed first, so a crash never leaves only some.
 pub fn remove_tables(store: &Path) -> io::Result<()> {
     let (keyspaces, trash) = (store.join(KEYSPACES), store.join(TRASH));
     remove_leftovers(store);
@@ -139,23 +136,24 @@ pub fn remove_leftovers(store: &Path) {
 fn check_format(version: &Path) -> Result<(), StorageError> {
     let (named, what) = (read(version)?, "unrecognized format version");
     if named.starts_with(&FORMAT[..3]) && named.get(3) > FORMAT.last() {
-        // Not damage: a later release may have written all of it.
+        // Not corruption: a newer release may have written this backend.
         let remedy = "run the release that wrote it";
         return Err(StorageError::Failed(format!("{}: {what}; {remedy}", version.display())));
     }
     if named == FORMAT { Ok(()) } else { Err(damaged(version, what)) }
 }
 
-/// Removes the tables that are on no list, as fjall does when it opens the store. A merge that fails leaves them.
+/// Removes the tables that are not in the manifest, as fjall does on open. A failed merge leaves
+/// them behind.
 pub fn remove_unlisted(store: &Path) -> Result<(), StorageError> {
     let Checked::Keyspace { directory, runs, .. } = check(store)? else { return Ok(()) };
-    sync_directory(&directory)?; // An earlier list may name them, and must not come back.
+    sync_directory(&directory)?; // An older manifest may list them, and must not reappear.
     let listed: BTreeSet<_> = runs.iter().flatten().map(|table| table.path(&directory)).collect();
     let mut unlisted = table_files(&directory)?.into_iter().filter(|file| !listed.contains(file));
     Ok(unlisted.try_for_each(fs::remove_file)?)
 }
 
-/// The file with the list that counts.
+/// Returns the path of the current manifest, after verifying its checksum.
 pub(super) fn current_list(keyspace: &Path) -> Result<PathBuf, StorageError> {
     let current = &keyspace.join(CURRENT);
     let named = read(current)?;
@@ -202,7 +200,7 @@ fn check_keyspace(keyspaces: &Path, id: u64) -> Result<Checked, StorageError> {
     Ok(Checked::Keyspace { id, directory, runs })
 }
 
-/// The table files of a keyspace, listed in its manifest or not.
+/// Returns all table files of a keyspace, including those missing from its manifest.
 fn table_files(keyspace: &Path) -> Result<Vec<PathBuf>, StorageError> {
     let tables = keyspace.join(TABLES);
     let mut files = if exists(&tables)? { list(&tables)? } else { Vec::new() };
@@ -211,7 +209,6 @@ fn table_files(keyspace: &Path) -> Result<Vec<PathBuf>, StorageError> {
     Ok(files)
 }
 
-/// Reads a manifest.
 pub(super) fn listed(list: &Path) -> Result<Vec<Run>, StorageError> {
     let malformed = || damaged(list, "invalid or unsupported table manifest");
     let archive = sfa::Reader::new(list).map_err(|_| malformed())?;
@@ -221,7 +218,7 @@ pub(super) fn listed(list: &Path) -> Result<Vec<Run>, StorageError> {
     read_list(&mut &bytes[..]).ok_or_else(malformed)
 }
 
-/// Levels of runs of tables.
+/// Decodes a manifest's table section: levels, each with runs of tables.
 pub(super) fn read_list(rest: &mut &[u8]) -> Option<Vec<Run>> {
     let mut runs = Vec::new();
     for _level in 0..take::<1>(rest)?[0] {

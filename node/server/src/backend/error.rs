@@ -1,7 +1,7 @@
-//! Errors of the key space's files: damaged data, or a system that refuses something.
+//! Backend errors, which distinguish corruption from system failures.
 //!
-//! The two are told apart because an operator who reads "damaged" may throw the data away. A full
-//! disk, a missing right or a failing device is no reason to do so.
+//! An operator may discard data that is reported as corrupt. A full disk, a denied permission or a
+//! failing device is no reason to do so.
 
 use std::path::Path;
 use std::{fmt, fs, io};
@@ -11,17 +11,17 @@ use quorate_core::store::Damage;
 use crate::error::ErrorKind;
 use crate::supervisor::fail;
 
-/// Why the key space cannot be used.
+/// An error reading or writing the backend.
 #[derive(Debug)]
 pub enum StorageError {
-    /// Files hold what was never written to them, or lack what was.
+    /// Data is corrupt or missing.
     Damage(String),
-    /// The system refused something, or the storage engine stopped because of that.
+    /// A system call failed, or the storage engine stopped as a result.
     Failed(String),
 }
 
 impl StorageError {
-    /// Damage, with its description.
+    /// Creates a corruption error.
     pub fn damage(what: impl fmt::Display) -> Self {
         Self::Damage(what.to_string())
     }
@@ -30,7 +30,7 @@ impl StorageError {
 impl From<io::Error> for StorageError {
     fn from(error: io::Error) -> Self {
         match error.kind() {
-            // So fjall reports a file that is too short, or missing.
+            // This is how fjall reports a truncated or missing file.
             io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData | io::ErrorKind::NotFound => {
                 Self::Damage(error.to_string())
             }
@@ -68,7 +68,7 @@ impl fmt::Display for StorageError {
 
 impl std::error::Error for StorageError {}
 
-/// The remedy for corruption in `path`, which is in a data directory's `member/`.
+/// Returns the remedy for corruption in `path`, which is under a data directory's `member/`.
 pub fn salvage_advice(path: &Path) -> String {
     let root = path.ancestors().find(|path| path.ends_with("member")).and_then(Path::parent);
     format!(
@@ -78,16 +78,16 @@ pub fn salvage_advice(path: &Path) -> String {
     )
 }
 
-/// A disk without room for so many bytes counts as full.
+/// The disk is considered full if a write of this size fails.
 const PROBE: usize = 1 << 20;
 
-/// Stops the member, because the durable copy cannot be written.
+/// Stops the member after a failed backend write.
 pub fn give_up(path: &Path, error: &StorageError) -> ! {
     let advice = match error {
         StorageError::Damage(_) => format!("; {}", salvage_advice(path)),
         StorageError::Failed(_) => String::new(),
     };
-    // If its worker has ended, fjall does not tell why: a full disk is found by writing to it.
+    // fjall does not report why its worker exited, so probe for a full disk.
     let error = error.to_string();
     let reason = probe(path).err().map(|error| error.to_string());
     let reason = reason.filter(|reason| !error.contains(reason.as_str()));

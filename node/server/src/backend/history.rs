@@ -37,7 +37,7 @@ pub const END: Revision = Revision { main: i64::MAX, sub: u32::MAX };
 /// The result of [`Archive::read`].
 pub type Records = Vec<(Revision, Bytes)>;
 
-/// A place that holds records.
+/// On-disk storage that records can be read from.
 pub trait Source: Send + Sync {
     /// Reads as [`Archive::read`] does.
     fn read(&self, from: Revision, max: usize) -> Result<Records, StorageError>;

@@ -1,23 +1,19 @@
-//! Reads fjall's journals without changing them, up to the last whole batch.
+//! Reads fjall's journals up to the last valid batch, without changing them.
 //!
 //! ```text
 //!   0.jnl   batch | batch | batch | torn or lost | batch ..
-//!           +------- whole -------+ what lies behind was never synced, or is damaged
+//!           +------- valid -------+ the rest was never synced, or is corrupt
 //!
 //!   batch   start   1 | items (4) | sequence number (8)
 //!           item    2 | kind | compression | keyspace (8) | lengths (2, 4, 4) | key | value     ..
 //!           clear   4 | keyspace (8)                                                            ..
 //!           end     3 | xxh3 of items and clears (8) | "FJL\x03"                  little-endian
 //! ```
-//! After a power cut, any page that was never synced may be missing, even if later pages are there.
-//! If such a page lies inside a batch, fjall refuses to open the journal as damaged; at other
-//! places it shortens the file without a word about what is lost. So a journal is cut behind its
-//! last whole batch before fjall opens it.
+//! After a power failure, any unsynced page may be missing, even if later pages exist. If it is
+//! inside a batch, fjall rejects the journal as corrupt. Elsewhere, fjall silently truncates the
+//! file. Each journal is therefore truncated after its last valid batch before fjall opens it.
 //!
-//! Invariants:
-//! - J1. fjall accepts every batch that counts as whole here.
-//!
-//! Not here: what the batches add up to (`recover.rs`).
+//! Invariant: fjall accepts every batch that this module considers valid.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, Read};
@@ -40,36 +36,36 @@ const TOMBSTONE: u8 = 1;
 const PLAIN: u8 = 0;
 pub const ITEM_HEAD: usize = 20;
 
-/// Bytes that are read at once.
+/// The size of a read in bytes.
 const BLOCK: usize = 64 << 10;
 
-/// One journal, and how much of it is whole.
+/// The result of reading a journal.
 #[derive(Debug)]
 pub struct Journal {
     path: PathBuf,
-    /// Bytes up to the end of the last whole batch.
+    /// The offset of the end of the last valid batch.
     whole: u64,
-    /// Whether it removes all rows of a keyspace somewhere.
+    /// Whether any batch clears a keyspace.
     clears: bool,
-    /// What is wrong behind them, if more than zeros was found there.
+    /// Why the next batch is invalid, unless the valid ones are followed by zeros.
     flaw: Option<&'static str>,
 }
 
 /// Changes that fjall has made atomically.
 #[derive(Debug)]
 pub struct Batch {
-    /// fjall's sequence number, larger than that of the batch before. No checksum covers it.
+    /// fjall's sequence number, which increases with each batch. No checksum covers it.
     pub number: u64,
-    /// In the order in which they are made.
+    /// The changes, in order.
     pub changes: Vec<Change>,
 }
 
 /// A change of one keyspace.
 #[derive(Debug)]
 pub struct Change {
-    /// Which keyspace, by fjall's number.
+    /// fjall's keyspace ID.
     pub keyspace: u64,
-    /// The key with its new value, or without one if it is deleted. None: all keys are deleted.
+    /// The key and its new value, which is absent for a deletion. `None` clears the keyspace.
     pub row: Option<(Bytes, Option<Bytes>)>,
 }
 
@@ -97,13 +93,13 @@ impl ItemHead {
 enum Stop {
     /// No batch begins here.
     End,
-    /// A batch begins here and is not whole.
+    /// The batch is incomplete or invalid.
     Torn(&'static str),
     /// The file cannot be read.
     Failed(io::Error),
 }
 
-/// The journals in a directory, oldest first.
+/// Lists the journals in a directory, oldest first.
 pub fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut journals = Vec::new();
     for entry in fs::read_dir(directory)? {
@@ -118,8 +114,8 @@ pub fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 impl Journal {
-    /// Reads a journal and calls `each` with every whole batch. `last` is the number of the batch
-    /// before it, perhaps in an earlier journal.
+    /// Reads a journal and calls `each` for every valid batch. `last` tracks the previous sequence
+    /// number across journals.
     pub fn read(
         path: PathBuf,
         last: &mut Option<u64>,
@@ -136,7 +132,7 @@ impl Journal {
         let flaw = loop {
             match reader.batch(*last) {
                 Ok(batch) => {
-                    // In journals of 0.1.0, the count may begin anew after all rows were cleared (T3).
+                    // In journals written by 0.1.0, sequence numbers may restart after a clear.
                     let cleared = batch.changes.iter().any(|change| change.row.is_none());
                     clears |= cleared;
                     *last = Some(batch.number).filter(|_| !cleared);
@@ -151,12 +147,12 @@ impl Journal {
         Ok(Self { path, whole, clears, flaw })
     }
 
-    /// Its path, if it removes all rows of a keyspace somewhere.
+    /// Returns the journal's path if it contains a clear.
     pub fn clears(&self) -> Option<&Path> {
         self.clears.then_some(&self.path)
     }
 
-    /// Cuts off what lies behind the last whole batch.
+    /// Truncates the journal after its last valid batch.
     pub fn cut(&self) -> io::Result<()> {
         let Some(flaw) = self.flaw else { return Ok(()) };
         let (path, whole) = (self.path.display(), self.whole);
@@ -168,14 +164,14 @@ impl Journal {
         file.sync_all()
     }
 
-    /// What is wrong behind the last whole batch, in words that name the file.
+    /// Describes any invalid data after the last valid batch, with its file and offset.
     pub fn flaw(&self) -> Option<String> {
         let lost = "data follows a zeroed region";
         let flaw = self.flaw.or_else(|| self.goes_on().ok()?.then_some(lost))?;
         Some(format!("{} at byte {}: {flaw}", self.path.display(), self.whole))
     }
 
-    /// Whether anything but zeros lies behind the last whole batch.
+    /// Whether nonzero bytes follow the last valid batch.
     fn goes_on(&self) -> io::Result<bool> {
         let file = File::open(&self.path)?;
         let (mut at, mut block) = (self.whole, vec![0; BLOCK]);
@@ -189,8 +185,8 @@ impl Journal {
     }
 }
 
-/// Overwrites the whole batches of the newest journal with their own bytes, and syncs it. If the kernel failed to
-/// write a page to the disk, the page can still be read from the cache, and no later sync reports the error.
+/// Rewrites the valid batches of the newest journal in place, and syncs it. A page that the kernel
+/// failed to write stays readable in the cache, and no later fsync reports the error.
 pub fn rewrite_newest(directory: &Path) -> io::Result<()> {
     let Some(path) = list(directory)?.pop() else { return Ok(()) };
     let Journal { path, whole, .. } = Journal::read(path, &mut None, drop)?;
@@ -204,14 +200,14 @@ pub fn rewrite_newest(directory: &Path) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Whether there are only zeros: the first byte is one, and each is like the one before it.
+/// Whether all bytes are zero: the first is zero, and each equals its predecessor.
 fn is_blank(bytes: &[u8]) -> bool {
     bytes.split_first().is_none_or(|(first, rest)| *first == 0 && *rest == bytes[..rest.len()])
 }
 
 struct Reader {
     input: BufReader<File>,
-    /// Bytes of the file that were not read yet.
+    /// The number of unread bytes.
     left: u64,
     sum: Xxh3,
 }
@@ -231,7 +227,7 @@ impl Reader {
         if last.is_some_and(|last| number <= last) {
             return Err(Stop::Torn("a batch is out of order"));
         }
-        // No checksum covers the number, and fjall would run out of them.
+        // No checksum covers the number, and a huge one would exhaust fjall's counter.
         if number >= 1 << 62 {
             return Err(Stop::Torn("a batch number is out of range"));
         }
@@ -281,7 +277,7 @@ impl Reader {
         Ok(array)
     }
 
-    /// Takes no more memory than the file has bytes left: the length may be damaged.
+    /// Reads `len` bytes. The length may be corrupt, so the file size bounds the allocation.
     fn bytes(&mut self, len: u64) -> Result<Bytes, Stop> {
         let len = usize::try_from(len.min(self.left.saturating_add(1)));
         let mut bytes = vec![0; len.map_err(|_| Stop::Torn("a value is too large"))?];

@@ -1,38 +1,38 @@
-//! The durable copy of the key space, in fjall: one keyspace, rows as the store hands them out.
+//! The backend, which persists the store's rows in a single fjall keyspace.
 //!
 //! ```text
-//!   at start   check.rs     compares tables with their checksums
-//!              recover.rs   reads tables (reader.rs) and journals (journal.rs), changes nothing
-//!              stray.rs     moves stray files out of fjall's way
-//!              Storage      opened when nothing can refuse the start any more
-//!   later      member/threads/storage.rs    writes batches, syncs, installs received snapshots (snapshot.rs)
-//!              pace.rs      has batches wait, or pass by the journal, while many tables are unmerged
-//!              tables.rs    gives room back to the file system, when asked or by itself (reclaim.rs)
-//!              history.rs   reads pairs that are no longer in memory
-//!   offline    salvage/     finds the readable rows in corrupt files
+//!   startup   check.rs     verifies table checksums
+//!             recover.rs   reads tables (reader.rs) and journals (journal.rs), read-only
+//!             stray.rs     moves stray files out of fjall's way
+//!             Storage      opened once all startup checks have passed
+//!   running   snapshot.rs  reads received snapshots
+//!             pace.rs      delays batches while many tables are unmerged
+//!             tables.rs    defragments
+//!             history.rs   reads evicted values
+//!   offline   salvage/     finds the readable rows in corrupt files
 //! ```
-//! The durable copy lags behind the store by a batch, which is written atomically every few seconds.
-//! Once it is synced, consensus is told (`Input::Stored`) and may shorten the log. After a crash the
-//! copy ends with some batch, not earlier than the last sync, and the log is replayed from there.
+//!
+//! The storage thread writes the store's changes as one atomic batch every few seconds. After a
+//! sync it notifies consensus (`Input::Stored`), which may then truncate the WAL. After a crash,
+//! the backend ends at a batch no earlier than the last sync, and the WAL is replayed from there.
 //!
 //! ```text
-//!   small batch --> journal, memory --when there is much of it--> table \
-//!   large batch --------------------------------------------------> table --> merged with older ones
+//!   small batch --> journal, memtable --when full--> table \
+//!   large batch -----------------------------------> table --> merged with older ones
 //! ```
 //!
-//! A received snapshot replaces the copy row by row, in the steps of core's `Refill`. After a crash
-//! in the middle the copy counts as empty.
+//! A received snapshot replaces the rows in the steps of the core's `Refill`. If a crash interrupts
+//! that, the backend is treated as empty.
 //!
-//! Invariants:
-//! - T1. No table is written past the journal while there is a journal that removes all rows. When it is
-//!   opened, fjall does again what its journals say, and would remove that table, too.
-//! - T2. Whoever fills the memtable begins the next one. fjall would ask its worker with each write, and that
-//!   waits for ever on its own queue if it finds it full.
-//! - T3. The numbers of batches grow within journals and tables. After all rows were removed, fjall would count
-//!   from the beginning, and panic when it replays such a journal as an older one.
-//! - T4. Memtables do not pile up while fjall's worker merges tables, or waits for a merge. Four would halt all writes.
-//!
-//! Not here: what the rows mean (core's `Loader`).
+//! These invariants work around fjall's behavior:
+//! - No table bypasses the journal while any journal contains a clear. fjall replays its journals
+//!   on open, and the clear would remove that table too.
+//! - The writer that fills a memtable rotates it. Otherwise fjall would queue a request for its
+//!   worker on every write, and the worker deadlocks if its own queue is full.
+//! - Sequence numbers increase across journals and tables. After a clear, fjall would restart the
+//!   count, and later panic when it replays such a journal as an older one.
+//! - Sealed memtables do not accumulate while fjall's worker runs or waits for a merge. Four of
+//!   them would halt all writes.
 
 mod check;
 pub mod error;
@@ -73,17 +73,17 @@ pub use self::tables::Tables;
 const KEYSPACE: &str = "state";
 /// fjall's block cache, mainly for indexes and filters. The store caches values itself.
 const CACHE: u64 = 8 << 20;
-/// Half the size of one of fjall's journals, so that flushed ones can be removed. Small in tests:
-/// they need tables soon.
+/// The memtable size: half a fjall journal, so that flushed journals can be removed. Tests use a
+/// small size to produce tables quickly.
 const MEMTABLE: u64 = if cfg!(test) { 128 << 10 } else { 32 << 20 };
 
 /// The size of a memtable while a snapshot or backup is written.
 const REFILL_MEMTABLE: u64 = 8 << 20;
 
-/// Full memtables that are left to fjall's worker.
+/// The maximum number of sealed memtables left for fjall's worker to flush.
 const MOST_MEMTABLES: usize = 3;
 
-/// Bytes that are written in one batch while a durable copy is made.
+/// The batch size for creating a backend from a store.
 const PART: usize = 1 << 20;
 
 /// An open database.
@@ -93,19 +93,19 @@ pub struct Storage {
     pub rows: Keyspace,
     /// Set whenever a row is written, to show that a large batch is making progress.
     pub progress: Arc<AtomicBool>,
-    /// The newest journal that removes all rows (T1).
+    /// The newest journal that contains a clear. No table may bypass the journal while it exists.
     cleared: Option<PathBuf>,
 }
 
 impl Storage {
-    /// Opens or makes the database.
+    /// Opens or creates the database.
     fn open(path: &Path) -> Result<Self, StorageError> {
         let database = builder(path).open()?;
         let rows = database.keyspace(KEYSPACE, options)?;
         Ok(Self { path: path.to_owned(), database, rows, progress: Arc::default(), cleared: None })
     }
 
-    /// Makes a durable copy of a store in an empty directory.
+    /// Creates a backend with the contents of `store` in an empty directory.
     pub fn create(path: &Path, cluster: ClusterId, store: &Store) -> Result<(), StorageError> {
         let mut storage = Self::open(path)?;
         let (mut refill, steps) = Refill::begin(cluster);
@@ -120,14 +120,14 @@ impl Storage {
         }
     }
 
-    /// Its tables, for whoever looks after the room that they take.
+    /// Returns a handle for measuring and defragmenting the tables.
     pub fn tables(&self) -> Tables {
         Tables::new(self.path.clone(), self.rows.clone())
     }
 
-    /// Merges all tables of a member that does not run.
+    /// Merges all tables of a stopped member.
     pub fn defragment(&self) -> Result<(), StorageError> {
-        // Nobody would notice that fjall's worker has failed, so this does not wait for it.
+        // Flush here instead of waiting for fjall's worker, whose failure would go unnoticed.
         self.rows.rotate_memtable()?;
         self.flush_sealed()?;
         self.tables().merge_all().map(drop)
@@ -150,7 +150,7 @@ impl Storage {
                 self.rows.tree.drop_range::<&[u8], _>(..).map_err(fjall::Error::from)?;
                 self.rows.clear()?;
                 self.cleared = retry(|| journal::list(&self.path))?.pop();
-                // The room for the snapshot was reckoned with theirs.
+                // The disk space check for the snapshot assumed that the old tables are freed.
                 self.tables().release_former()
             }
             RefillStep::Sync => self.sync(),
@@ -168,13 +168,14 @@ impl Storage {
         Ok(())
     }
 
-    /// Writes a batch of applied rows, all or none, to where it costs and waits least.
+    /// Writes a batch atomically. It bypasses the journal if it is large or the journal may stall.
     pub fn write_batch(&self, batch: Vec<Row>, is_large: bool) -> Result<(), StorageError> {
         let is_table = is_large || self.may_halt_journal();
         if is_table { self.write_table(batch) } else { self.write(batch) }
     }
 
-    /// Writes all rows or none. They survive the process, but no power cut before the next sync.
+    /// Writes a batch atomically to the journal. It survives a process crash, but needs a sync to
+    /// survive a power failure.
     pub fn write(&self, batch: Vec<Row>) -> Result<(), StorageError> {
         self.wait_to_write_journal()?;
         let mut rows = self.database.batch().durability(Some(PersistMode::Buffer));
@@ -188,22 +189,22 @@ impl Storage {
         }
         rows.commit()?;
         if self.rows.tree.active_memtable().size() > MEMTABLE {
-            self.flush()?; // T2
+            self.flush()?; // Leaving the rotation to fjall's worker can deadlock it.
         }
         Ok(())
     }
 
-    /// Writes all rows or none to a table of their own: once, and not first to the journal. They are
-    /// durable after the next sync.
+    /// Writes a batch atomically as its own table, bypassing the journal. It is durable after the
+    /// next sync.
     pub fn write_table(&self, mut batch: Vec<Row>) -> Result<(), StorageError> {
         if self.cleared.as_ref().is_some_and(|journal| journal.exists()) {
-            return self.write(batch); // T1
+            return self.write(batch); // Replaying the clear would remove the table.
         }
-        retry(|| sync_directory(&self.path))?; // T1: fjall does not sync the removal of a journal.
-        // The table would take the memtable along, but only a flush lets fjall end a journal.
+        retry(|| sync_directory(&self.path))?; // fjall does not sync the removal of a journal.
+        // Ingestion would also write the memtable, but only a flush lets fjall retire a journal.
         self.flush()?;
         self.wait_to_write_table()?;
-        // Of rows with the same key, the last one counts. It comes first now.
+        // The last row for each key wins. Reverse first, because deduplication keeps the first.
         batch.reverse();
         batch.sort_by(|one, other| one.key.cmp(&other.key));
         batch.dedup_by(|later, first| later.key == first.key);
@@ -219,21 +220,22 @@ impl Storage {
         Ok(table.finish()?)
     }
 
-    /// Bytes of the rows that fjall has replayed from its journals, if nothing was written since.
+    /// Returns the bytes that fjall replayed from its journals. Valid only before the first write.
     pub fn replayed_bytes(&self) -> u64 {
         self.database.write_buffer_size()
     }
 
-    /// Begins to write to a table what is in fjall's memory.
+    /// Starts flushing the active memtable to a table.
     pub fn flush(&self) -> Result<(), StorageError> {
         wait_for_spare(&self.path);
         if self.rows.tree.sealed_memtable_count() >= MOST_MEMTABLES {
-            self.flush_sealed()?; // T4
+            self.flush_sealed()?; // One more would halt all writes.
         }
         Ok(self.rows.rotate_memtable().map(drop)?)
     }
 
-    /// Writes the full memtables to a table, as fjall's worker does it: no table is ahead of the journal.
+    /// Flushes the sealed memtables. Like fjall's worker, it syncs first, so that no table is ahead
+    /// of the journal.
     fn flush_sealed(&self) -> Result<(), StorageError> {
         self.sync()?;
         wait_for_spare(&self.path);
@@ -241,8 +243,8 @@ impl Storage {
         Ok(tree.flush(&tree.get_flush_lock(), 0).map(drop).map_err(fjall::Error::from)?)
     }
 
-    /// Writes the newest journal anew and syncs. What an earlier process wrote may be in the page
-    /// cache alone, and after a failed sync the kernel would never write it again.
+    /// Rewrites and syncs the newest journal. An earlier process's writes may exist only in the
+    /// page cache, and the kernel does not retry them after a failed fsync.
     pub fn renew(&self) -> Result<(), StorageError> {
         journal::rewrite_newest(&self.path)?;
         self.sync()
@@ -268,10 +270,10 @@ fn for_each_refill_step(
     refill.end()?.into_iter().try_for_each(run)
 }
 
-/// The options of a new keyspace. One that exists keeps its own.
+/// Returns the options for a new keyspace. An existing one keeps its own.
 ///
-/// By default the index and the filter of a table are one block each, too large for the cache: every read of a row
-/// would read both whole. So both are in parts.
+/// Indexes and filters are partitioned. By default each is a single block too large for the cache,
+/// so every row lookup would read both in full.
 fn options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .max_memtable_size(MEMTABLE)

@@ -1,14 +1,13 @@
-//! Writing while fjall's merges are behind.
+//! Delays writes while fjall's merges are lagging. The core's `Unmerged` decides for how long.
 //!
 //! Invariants:
-//! - T5. Beside many unmerged tables a small batch becomes a table, too, where T1 allows it: fjall would halt a write to
-//!   the journal until the merge is over. The rows of a snapshot go to the journal in any case. The first ones make the
-//!   copy count as empty, and must outlast its tables.
-//! - T6. Whoever waits long for a merge does one. fjall begins one only after a write or a start, and that may have been
-//!   of other tables.
-//! - T7. There are fewer than 256 unmerged tables: fjall's list has one byte for their number, and does not check it.
-//!
-//! Not here: how long a table waits (core's `Unmerged`).
+//! - With many unmerged tables, fjall would halt journal writes until the merge finishes. Even
+//!   small batches then become tables, unless a journal contains a clear. Snapshot rows always go
+//!   to the journal, because the first ones mark the backend as empty and must outlive its tables.
+//! - A writer that has waited long for a merge runs one itself. fjall starts merges only after a
+//!   write or at startup, and the last one may have covered other tables.
+//! - There are fewer than 256 unmerged tables, because fjall's manifest stores their count in one
+//!   unchecked byte.
 
 use std::sync::Arc;
 use std::thread::sleep;
@@ -25,23 +24,24 @@ use super::{MOST_MEMTABLES, Storage, StorageError};
 use crate::descriptors::wait_for_spare;
 use crate::supervisor;
 
-/// New tables before they are merged with the older ones: four times fjall's default. Each merge takes part in
-/// what a value costs, and filters let a read skip most tables.
+/// The number of new tables that triggers a merge: four times fjall's default. Every merge adds
+/// write amplification, while filters let reads skip most tables.
 const NEW_TABLES: u8 = 16;
-/// Unmerged tables from which on fjall halts writes to the journal.
+/// The number of unmerged tables at which fjall halts journal writes.
 const HALT: usize = 30;
-/// Unmerged tables at most, without those that memtables become (T7).
+/// The limit on unmerged tables, not counting those that memtables will become.
 const MOST_TABLES: usize = 200;
-/// How long a wait lasts before T6 applies: longer than any pause.
+/// How long a writer waits before it merges by itself. This exceeds any deliberate delay.
 const LONG: Ticks = Ticks::from_millis(1500);
 
-/// Which tables are merged when.
+/// Returns the strategy that selects tables to merge.
 pub fn merges() -> Arc<Leveled> {
     Arc::new(Leveled::default().with_l0_threshold(NEW_TABLES))
 }
 
 impl Storage {
-    /// T5. Each memtable may become one more table before a write is done.
+    /// Whether a journal write could be halted. Each memtable may become a table before it
+    /// completes.
     pub(super) fn may_halt_journal(&self) -> bool {
         self.rows.tree.l0_run_count() + MOST_MEMTABLES + 1 >= HALT
     }
@@ -63,7 +63,7 @@ impl Storage {
             waited.0 += 1;
             if waited >= LONG && self.database.active_compactions() == 0 {
                 wait_for_spare(&self.path);
-                // T6. Replaced rows are left to a later merge.
+                // fjall may never start this merge. Superseded rows are left to a later one.
                 self.rows.tree.compact(merges(), 0).map_err(fjall::Error::from)?;
             }
         }

@@ -44,17 +44,17 @@ impl TableReader {
         Ok(Self { runs: runs.collect::<Result<_, _>>().map_err(fjall::Error::from)? })
     }
 
-    /// The sequence number of the newest batch in any table.
+    /// Returns the highest sequence number in any table.
     pub fn last_batch(&self) -> Option<u64> {
         self.runs.iter().flatten().map(Table::get_highest_seqno).max()
     }
 
-    /// The total size of the tables.
+    /// Returns the total size of the tables.
     pub fn bytes(&self) -> u64 {
         self.runs.iter().flatten().map(|table| table.metadata.file_size).sum()
     }
 
-    /// The current rows in `from..=to`, in key order.
+    /// Returns the current rows in `from..=to`, in key order.
     pub fn range(
         &self,
         from: &[u8],

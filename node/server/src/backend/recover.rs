@@ -1,23 +1,18 @@
-//! Reads the key space from its files without changing any of them.
+//! Loads the keyspace from the backend without changing any file.
 //!
 //! ```text
 //!   store/   tables ---- reader.rs ------------------------------+--> Loader --> Store
 //!            journals -- journal.rs, up to the last valid batch -+
 //!
-//!   the store is whole, and fits the log   ->  journals are cut, fjall opens store/
-//!   it does not                            ->  the start is refused, and nothing was changed
+//!   valid and consistent with the WAL  ->  journals are truncated, fjall opens store/
+//!   otherwise                          ->  startup fails with the files unchanged
 //! ```
-//! When fjall opens a directory, it shortens journals, removes unknown files and merges tables. In
-//! a damaged directory that could destroy what might still be repaired. So fjall opens it last.
+//!
+//! On open, fjall truncates journals, removes unknown files and merges tables. That could destroy repairable data in a corrupt directory, so fjall opens it last.
 //!
 //! Invariants:
-//! - R1. Nothing is created, changed or removed before [`Recovery::open`].
-//! - R2. The rows are those that fjall will have after opening the store: a later batch replaces
-//!   the rows of earlier ones and of the tables. The tables hold all batches up to a certain
-//!   number.
-//!
-//! Not here: what the rows mean (core's `Loader`), how journals are read (`journal.rs`), whether
-//! tables are what was written (`check.rs`).
+//! - Nothing is created, changed or removed before [`Recovery::open`].
+//! - The rows are those that fjall will have after opening: a later batch overrides earlier ones and the tables. The tables contain all batches up to some sequence number.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -37,24 +32,24 @@ use super::journal::{self, Batch, Journal};
 use super::reader::TableReader;
 use super::{Storage, stray};
 
-/// fjall's names.
+/// File names used by fjall.
 const LOCK: &str = "lock";
 const FIRST_JOURNAL: &str = "0.jnl";
-/// The bytes of rows that pass between the threads of a load at once.
+/// The size of the batches that the reading thread passes to the loader.
 const BATCH_BYTES: usize = 512 << 10;
 
 type RowResult = Result<(Bytes, Bytes), StorageError>;
 
-/// The files of a key space before they are opened for writing.
+/// A backend that has not been opened for writing yet.
 pub struct Recovery {
     path: PathBuf,
-    /// None if the key space is empty.
+    /// `None` if the backend is empty.
     rows: Option<Arc<Rows>>,
     journals: Vec<Journal>,
-    /// Behind the numbers of all batches in the journals.
+    /// One more than the highest sequence number in the journals.
     next_batch: u64,
-    /// A file that belongs to every set of tables and is missing. That is in order only if the log
-    /// still has its first entry.
+    /// A required file that is missing. This is acceptable only if the WAL still has its first
+    /// entry.
     missing: Option<PathBuf>,
 }
 
@@ -106,15 +101,15 @@ impl Recovery {
         Ok(recovery)
     }
 
-    /// The last entry that the store holds; none if it is empty, or was being replaced by a
-    /// snapshot.
+    /// Returns the last entry in the backend, or `None` if it is empty or a snapshot was replacing
+    /// it.
     pub fn position(&self) -> Result<Option<LogId>, StorageError> {
         let key = position_key();
         let row = self.rows.as_ref().and_then(|rows| rows.range(&key, &key).next()).transpose()?;
         Ok(row.map(|(_, value)| position_of(&value)).transpose()?)
     }
 
-    /// The size of its tables in bytes.
+    /// Returns the total size of the tables.
     pub fn table_bytes(&self) -> u64 {
         self.rows.as_ref().map_or(0, |rows| rows.tables.bytes())
     }
@@ -138,8 +133,8 @@ impl Recovery {
         Ok(store)
     }
 
-    /// Names a file that is damaged or missing, if there is one, though the rest can be read. It
-    /// explains why the key space ends earlier than the log begins.
+    /// Describes a corrupt or missing file in an otherwise readable backend, to explain why the
+    /// backend ends before the WAL begins.
     pub fn flaw(&self) -> Option<String> {
         let first = self.path.join(FIRST_JOURNAL);
         let no_journal = self.journals.is_empty() && !first.exists();
@@ -148,7 +143,7 @@ impl Recovery {
         missing.or_else(|| self.journals.iter().find_map(Journal::flaw))
     }
 
-    /// Opens the database, to go on writing to it.
+    /// Opens the database for writing.
     pub fn open(self) -> Result<Storage, StorageError> {
         let Self { path, rows, journals, next_batch, .. } = self;
         if let Some(keyspace) = rows.map(|rows| rows.keyspace) {
@@ -161,7 +156,7 @@ impl Recovery {
         journals.iter().try_for_each(Journal::cut)?;
         let cleared = journals.iter().rev().find_map(Journal::clears).map(Path::to_owned);
         let storage = Storage { cleared, ..Storage::open(&path)? };
-        storage.database.supervisor.seqno.fetch_max(next_batch); // T3
+        storage.database.supervisor.seqno.fetch_max(next_batch); // Never reuse a number.
         Ok(storage)
     }
 }
@@ -182,7 +177,7 @@ impl Rows {
         })
     }
 
-    /// Returns the rows in `from..=to`, in key order (R2).
+    /// Returns the rows in `from..=to`, in key order. Journal rows override the tables.
     fn range(&self, from: &[u8], to: &[u8]) -> impl Iterator<Item = RowResult> + use<'_> {
         let bounds = Bytes::copy_from_slice(from)..=Bytes::copy_from_slice(to);
         let mut newer = self.journal.rows.range(bounds).peekable();
@@ -214,7 +209,7 @@ impl Source for Arc<Rows> {
 }
 
 impl JournalRows {
-    /// Adds a batch as fjall does it when it opens (R2).
+    /// Applies a batch as fjall's journal replay does.
     fn add(&mut self, keyspace: u64, batch: Batch) {
         for change in batch.changes.into_iter().filter(|change| change.keyspace == keyspace) {
             match change.row {
@@ -228,8 +223,8 @@ impl JournalRows {
     }
 }
 
-/// Creates the files that fjall needs beside its tables, though they may be empty. Without a journal it would number
-/// batches from the beginning, and new rows would count as older than those in the tables (T3).
+/// Creates the files that fjall requires, even if empty. Without a journal it would restart its
+/// sequence numbers, and new rows would appear older than those in the tables.
 fn create_empty_files(store: &Path, lacks_journal: bool) -> io::Result<()> {
     let mut names = [LOCK].into_iter().chain(lacks_journal.then_some(FIRST_JOURNAL));
     names.try_for_each(|name| File::create(store.join(name)).map(drop))

@@ -1,6 +1,5 @@
-//! Reads the file of a received snapshot: part by part, or single records.
-//!
-//! Not here: what a part is (core's `Blocks`).
+//! Reads a received snapshot file, either sequentially or by record. The core's `Blocks` defines
+//! the format.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -15,19 +14,18 @@ use super::history::{History, RECENT, Records, SMALL_CACHE, Source};
 use crate::descriptors::retry;
 use crate::shared_file::SharedFile;
 
-/// The parts of a file.
+/// Reads the parts of a snapshot file in order.
 pub struct Parts {
     input: BufReader<File>,
     part: Vec<u8>,
 }
 
 impl Parts {
-    /// Begins with the first part.
     pub fn open(file: &Path) -> io::Result<Self> {
         Ok(Self { input: BufReader::new(retry(|| File::open(file))?), part: Vec::new() })
     }
 
-    /// The next part; none behind the last one. `blocks` knows how long it is.
+    /// Returns the next part, or `None` after the last. `blocks` supplies its length.
     pub fn next(&mut self, blocks: &Blocks) -> io::Result<Option<&[u8]>> {
         if blocks.is_done() {
             return Ok(None);
@@ -36,14 +34,14 @@ impl Parts {
         self.part.resize(blocks.head_len(), 0);
         self.input.read_exact(&mut self.part)?;
         let len = blocks.part_len(&self.part).unwrap_or(self.part.len());
-        // No memory is taken for a length before that many bytes are read: it may be damaged.
+        // The length may be corrupt, so grow the buffer only as bytes arrive.
         let rest = len.saturating_sub(self.part.len()) as u64;
         self.input.by_ref().take(rest).read_to_end(&mut self.part)?;
         Ok(Some(&self.part))
     }
 }
 
-/// Reads the store in a snapshot. It is an error if that is not the one that was announced.
+/// Loads the store from a snapshot file. Fails unless its last entry is `announced`.
 pub fn read(cluster: ClusterId, file: &Path, announced: LogId) -> Result<Store, StorageError> {
     let mut reader = Reader::new(cluster, Loader::new().caching(RECENT, SMALL_CACHE));
     let mut parts = Parts::open(file)?;

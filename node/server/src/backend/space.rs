@@ -1,10 +1,8 @@
-//! How much room the member's store takes, and has left.
+//! Tracks the store's size, and the remaining quota and disk space.
 //!
-//! Clients' commands are compared with what is noted here, so that a put does not wait for the store's
-//! lock. It is noted anew whenever something may have changed: entries were applied, history was
-//! removed, tables were written or merged, or a second has passed.
-//!
-//! Not here: what follows from it (core's `router/room.rs` and `maintenance/auto_defrag.rs`).
+//! Writes are checked against these cached values, so that a put need not lock the store. They are
+//! refreshed after entries are applied, history is removed or tables are written or merged, and
+//! every second. The core's `router/room.rs` and `maintenance/auto_defrag.rs` act on them.
 
 mod disks;
 
@@ -32,26 +30,26 @@ pub use self::disks::{Directories, measure};
 /// What health checks and the status report. It names no path, because they need no authentication.
 pub const PAUSED: &str = "appends are paused, because a disk is below its reserve";
 
-/// After so long the disks are looked at again, if something was written.
+/// How long a disk measurement is reused.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// The room of one member.
+/// A member's storage usage and limits.
 pub struct Space {
     member: NodeId,
     quota: Option<u64>,
     tables: Tables,
-    /// Their bytes at the last look.
+    /// The size of the tables, as last measured.
     files: AtomicU64,
     disks: Disks,
     capacity: Mutex<Capacity>,
     state: watch::Sender<SpaceState>,
-    /// How many defragmentations are under way.
+    /// The number of defragmentations in progress.
     pub defragmenting: watch::Sender<u64>,
-    /// Whether clients are told to go elsewhere meanwhile.
+    /// Whether clients are directed to other members during a defragmentation.
     pub stops_for_defragmentation: bool,
 }
 
-/// The limits of clients' writes, as last noted.
+/// The cached limits on client writes.
 #[derive(Clone, Copy)]
 struct Capacity {
     of_quota: Room,
@@ -60,7 +58,7 @@ struct Capacity {
 }
 
 impl Space {
-    /// That of a member which has just read its store, and writes into these directories.
+    /// Starts tracking a newly loaded store and the disks of `directories`.
     pub fn new(
         member: NodeId,
         quota: Option<u64>,
@@ -88,29 +86,29 @@ impl Space {
         space
     }
 
-    /// The quota in bytes, as etcd shows it; below 0: there is none.
+    /// Returns the quota in bytes as etcd reports it, or -1 if there is none.
     pub fn quota(&self) -> i64 {
         self.quota.map_or(-1, |quota| i64::try_from(quota).unwrap_or(i64::MAX))
     }
 
-    /// Bytes that the key space takes: those of its tables, or of the records if these are more,
-    /// because tables are written late.
+    /// Returns the size of the tables, or of the records if that is larger, because tables are
+    /// written with a delay.
     pub fn size(&self, store: &Store) -> u64 {
         self.files.load(Ordering::Relaxed).max(store.size_in_use())
     }
 
-    /// The room for what clients write.
+    /// Returns the capacity available to client writes.
     pub fn room(&self) -> Room {
         let Capacity { of_quota, with_disks, .. } = *self.lock();
         self.state().capacity(of_quota, with_disks)
     }
 
-    /// The data disk, the WAL's disk and the store's size, as last measured.
+    /// Returns the data disk, the WAL disk and the store's size, as last measured.
     pub fn usage(&self) -> ([DiskRoom; 2], u64) {
         (self.measured_disks().into(), self.lock().in_use)
     }
 
-    /// Why the member ignores entries, if it does.
+    /// Describes why appends are paused, if they are.
     pub fn describe_pause(&self) -> Option<String> {
         let is_paused = self.state().pauses_appends();
         is_paused.then(|| format!("appends are paused: {}", self.describe_shortage()))
@@ -152,26 +150,26 @@ impl Space {
         self.state() == SpaceState::Paused
     }
 
-    /// The free bytes of the fullest disk that the member writes to, at the last look.
+    /// Returns the free bytes on the fuller of the member's disks.
     pub fn free_on_disk(&self) -> u64 {
         let Look { data, log, .. } = self.disks.look(&self.tables, LOOK);
         data.free.min(log.free)
     }
 
-    /// The file systems of the backend and of the WAL, as last measured. It makes no system call.
+    /// Returns the last measurements of the data and WAL disks, without a system call.
     pub fn measured_disks(&self) -> (DiskRoom, DiskRoom) {
         let Look { data, log, .. } = self.disks.look(&self.tables, Duration::MAX);
         (data, log)
     }
 
-    /// The space for a snapshot's chunks from `offset` on, at this moment.
+    /// Measures the space available for a snapshot's chunks from `offset` on.
     pub fn room_for_snapshot(&self, offset: u64) -> SnapshotRoom {
         let (data, (_, wal)) = (measure(&self.disks.directories.data), self.measured_disks());
         let free = self.state().free_for_snapshot(data, wal, offset);
         SnapshotRoom { free, store: self.files.load(Ordering::Relaxed) }
     }
 
-    /// Notes what is left now.
+    /// Recomputes the capacity.
     pub fn note(&self, store: &Store) {
         let Look { data, log, .. } = self.disks.look(&self.tables, LOOK);
         let mut capacity = self.lock();
@@ -180,13 +178,15 @@ impl Space {
         capacity.in_use = store.size_in_use();
     }
 
-    /// The same after alarms were raised or disarmed: somebody may have made room on the disk.
+    /// Refreshes after an alarm change. Remeasures the disks, because an operator may have freed
+    /// space.
     pub fn note_alarms(&self, store: &Store) {
         self.disks.look(&self.tables, Duration::ZERO);
         self.note(store);
     }
 
-    /// The same after tables were written. The store is locked last: to ask for their size may wait for a sync of fjall.
+    /// Refreshes after tables were written. Locks the store last, because reading the table size
+    /// may wait for an fsync in fjall.
     pub fn note_tables<S: Deref<Target = Store>>(&self, store: impl FnOnce() -> S) {
         self.files.store(self.tables.bytes(), Ordering::Relaxed);
         self.disks.look(&self.tables, Duration::ZERO);
@@ -195,9 +195,9 @@ impl Space {
         supervisor::note_store_size(store.size_in_use());
     }
 
-    /// Gives room back to the file system, for a store of so many bytes.
+    /// Merges all tables to free disk space. `in_use` is the size of the store's records.
     pub fn defragment(&self, in_use: u64, metrics: &Metrics) -> Result<(), StorageError> {
-        // After a compaction one may run by itself. It takes room, and then gives more back.
+        // An automatic merge may be running after a compaction. It uses space before it frees more.
         self.tables.wait_for_merge();
         let free = self.disks.look(&self.tables, Duration::ZERO).data.free;
         check_room_for_merge(in_use.min(self.tables.bytes()), free)
@@ -213,7 +213,7 @@ impl Space {
         Ok(())
     }
 
-    /// The same automatically, if the waste is large for a store of `in_use` bytes.
+    /// Defragments if the wasted space is large for a store of `in_use` bytes.
     pub fn reclaim(&self, in_use: impl Fn() -> u64) -> Result<(), StorageError> {
         let is_worth_merging = || {
             let disk_left = self.disks.look(&self.tables, LOOK).data.usable();
@@ -234,7 +234,7 @@ impl Space {
         Ok(())
     }
 
-    /// Waits for a merge that runs, and refuses later ones.
+    /// Waits for a running merge, and rejects later ones.
     pub fn close(&self) {
         self.tables.close();
     }
@@ -253,7 +253,7 @@ impl Space {
     }
 }
 
-/// Refuses a defragmentation of so many bytes of records that would fill the disk.
+/// Rejects a defragmentation if rewriting `records` bytes would fill the disk.
 pub fn check_room_for_merge(records: u64, free: u64) -> Result<(), String> {
     let needed = room_for_tables(records);
     if free >= needed {
@@ -267,7 +267,7 @@ pub fn check_room_for_merge(records: u64, free: u64) -> Result<(), String> {
     ))
 }
 
-/// Says in the log which alarms are raised now.
+/// Logs the active alarms.
 pub fn log_alarms(alarms: &[AlarmMember]) {
     if alarms.is_empty() {
         tracing::info!("all alarms are cleared");

@@ -1,19 +1,19 @@
-//! The tables of the durable copy: how much room they take, and how it is given back.
+//! Measures and defragments the backend's tables.
 //!
-//! A changed or removed row stays in its table until fjall merges that with others, which it does as it
-//! sees fit. Defragmentation merges all of them, and so does `member/threads/reclaim.rs`. The member goes on meanwhile, and a crash at any
-//! moment leaves the former tables or the new ones: fjall replaces its list of tables at once.
+//! A superseded row stays on disk until fjall happens to merge its table. Defragmentation and
+//! `member/threads/reclaim.rs` merge all tables while the member keeps serving. fjall replaces its
+//! manifest atomically, so a crash leaves either the old tables or the new ones.
 //!
-//! fjall keeps its former lists for readers of the past, until it next begins a table from its journal.
-//! They hold the files of merged tables, and the memory of rows that are in a table by now. So they are
+//! fjall retains old versions of the table set for snapshot readers until its next memtable
+//! rotation. They pin the files of merged tables and the memory of flushed rows, so they are
 //! released early.
 //!
-//! A merge that fails leaves its tables behind, and only the next start can tell them from those that fjall is writing. So
-//! a member stops if the disk has failed. After damage it goes on, for a backup may still be had, and merges no more.
+//! A failed merge leaves its output behind, which only the next startup can distinguish from tables
+//! being written. A disk failure therefore stops the member. After corruption, the member stops
+//! merging but keeps running, so that a backup is still possible.
 //!
-//! Invariants:
-//! - L1. An open database is read with `get` and `range` alone, which take the newest list. `iter`, `len` and
-//!   fjall's snapshots may ask for one that was released, so `clippy.toml` forbids them.
+//! Invariant: an open database is read only with `get` and `range`, which use the latest version.
+//! `iter`, `len` and fjall's snapshots may need a released one, so `clippy.toml` forbids them.
 
 use std::fs;
 use std::path::PathBuf;
@@ -34,7 +34,7 @@ use crate::supervisor;
 pub struct Tables {
     path: PathBuf,
     rows: Keyspace,
-    /// Held by whoever merges them. Inside: why nobody may any more.
+    /// Locked during a merge. Contains the reason once further merges are rejected.
     closed: Mutex<Option<String>>,
 }
 
@@ -43,19 +43,20 @@ impl Tables {
         Self { path, rows, closed: Mutex::default() }
     }
 
-    /// Their size in bytes. What was written last is in a journal, and in no table yet.
+    /// Returns the total size of the tables, which excludes recent writes that are only in a
+    /// journal.
     pub fn bytes(&self) -> u64 {
         self.rows.disk_space()
     }
 
-    /// Bytes of files that are not among them: those that a merge is writing, or has just replaced.
+    /// Returns the size of the extra files that a merge is writing or has just replaced.
     pub fn bytes_of_merge(&self) -> u64 {
         let files = fs::read_dir(self.rows.path().join(TABLES)).into_iter().flatten().flatten();
         let all: u64 = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
         all.saturating_sub(self.bytes())
     }
 
-    /// Merges all tables of a member that runs. Returns how many bytes they had before, and how many they have.
+    /// Merges all tables of a running member. Returns their size before and after.
     pub fn merge(&self) -> Result<(u64, u64), StorageError> {
         let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(why) = &*closed {
@@ -75,14 +76,14 @@ impl Tables {
 
     pub(super) fn merge_all(&self) -> Result<(u64, u64), StorageError> {
         wait_for_spare(&self.path);
-        // fjall's `rotate_memtable_and_wait` does not wait for a flush that somebody else has begun.
+        // fjall's `rotate_memtable_and_wait` does not wait for a flush that is already running.
         self.rows.rotate_memtable()?;
         while self.rows.tree.sealed_memtable_count() > 0 {
             supervisor::check();
             sleep(TICK);
         }
         let before = self.bytes();
-        self.release_former()?; // Their room may be needed.
+        self.release_former()?; // The merge may need their disk space.
         self.rows.major_compact()?;
         self.release_former()?;
         Ok((before, self.bytes()))
@@ -96,20 +97,20 @@ impl Tables {
         }
     }
 
-    /// Waits until nobody merges all tables.
+    /// Waits for a running full merge to finish.
     pub fn wait_for_merge(&self) {
         drop(self.closed.lock());
     }
 
-    /// Waits until nobody merges, and refuses that from then on. A merge needs fjall's worker, and the lock of the data
-    /// directory.
+    /// Waits for a running merge, and rejects later ones. A merge needs fjall's worker and the data
+    /// directory lock.
     pub fn close(&self) {
         *self.closed.lock().unwrap_or_else(PoisonError::into_inner) =
             Some("the member is shutting down".to_owned());
     }
 
-    /// Frees the files and the memory that only former lists of tables refer to. A read that is under way
-    /// keeps what it needs.
+    /// Frees the files and memory that only old versions refer to. Reads in progress keep what they
+    /// need.
     pub fn release_former(&self) -> Result<(), StorageError> {
         let mut lists = self.rows.tree.get_version_history_lock();
         Ok(lists.maintenance(self.rows.path(), SeqNo::MAX).map_err(fjall::Error::from)?)

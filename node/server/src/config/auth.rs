@@ -1,6 +1,4 @@
-//! The flags about users.
-//!
-//! Not here: the keys that they name (`auth/jwt.rs`).
+//! Authentication flags.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,13 +10,12 @@ use super::Remark;
 use super::flags::Misuse;
 use crate::auth::{JwtOptions, Options};
 
-/// The work factors that bcrypt knows, and the usual one.
+/// The work factors that bcrypt supports.
 const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 const COST: u32 = 10;
-/// How long a signed token counts, if nothing is said.
 const SIGNED_TTL: Duration = Duration::from_secs(300);
 
-/// Seconds that a simple token counts.
+/// The default lifetime of a simple token, in seconds.
 const SIMPLE_TTL: u64 = 300;
 
 /// The flags about users.
@@ -38,7 +35,7 @@ pub struct AuthFlags {
 }
 
 impl AuthFlags {
-    /// Checks them all. `takes_certificates` is what `--client-cert-auth` says.
+    /// Validates the flags.
     pub fn check(
         self,
         takes_certificates: bool,

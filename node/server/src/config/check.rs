@@ -1,6 +1,4 @@
-//! Checks the flags, and makes the configuration of them.
-//!
-//! Not here: the flags themselves (`mod.rs`), those about one subject (`tls.rs`, `auth.rs` ..).
+//! Validates the flags and builds the configuration.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -19,13 +17,13 @@ use super::features::Features;
 use super::flags::Misuse;
 use super::{Config, Flags, Remark};
 
-/// More causes a warning, as in etcd.
+/// A larger `--max-request-bytes` causes a warning, as in etcd.
 const RECOMMENDED_REQUEST_BYTES: usize = 10 << 20;
 
-/// Five of the shortest heartbeats. With fewer ticks, members would depose each other for ever.
+/// Five times the minimum heartbeat interval. A shorter timeout would cause endless elections.
 const SHORTEST_ELECTION: Ticks = Ticks(5);
 
-/// What the flags come to.
+/// Validates `flags`, and appends any warnings to the given notices.
 pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, Misuse> {
     let (heartbeat, election) = (flags.heartbeat_interval, flags.election_timeout);
     check_times(heartbeat, election)?;
@@ -112,7 +110,7 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, Misuse> {
     })
 }
 
-/// The first IP address that is advertised to peers, preferably not a loopback address.
+/// Returns the first IP address advertised to peers, preferring one that is not loopback.
 fn local_address(advertised: &[Url], remarks: &mut Vec<Remark>) -> Option<IpAddr> {
     let hosts = advertised.iter().filter(|url| !url.is_file()).map(|url| url.address().0);
     let addresses = hosts.filter_map(|host| host.parse::<IpAddr>().ok());
@@ -126,12 +124,13 @@ fn local_address(advertised: &[Url], remarks: &mut Vec<Remark>) -> Option<IpAddr
     address
 }
 
-/// Those that this process may use, and 2 at least: a connection that is busy must not keep others waiting.
+/// Returns the number of available CPUs, but at least 2, so that one busy connection cannot block
+/// the others.
 fn processors() -> usize {
     thread::available_parallelism().map_or(2, usize::from).max(2)
 }
 
-/// Whether flags that were given, and not only have their defaults, go together.
+/// Rejects invalid combinations of explicitly set flags.
 pub fn check_given(is_given: impl Fn(&str) -> bool) -> Result<(), Misuse> {
     if is_given("listen_client_urls") && !is_given("advertise_client_urls") {
         return Err(Misuse::new(
@@ -193,7 +192,7 @@ fn check_request_bytes(bytes: usize) -> Option<Remark> {
     (bytes > RECOMMENDED_REQUEST_BYTES).then_some(Remark { is_warning: true, text })
 }
 
-/// Otherwise the port would seem to be taken by another process.
+/// Rejects a URL that is already in `taken`. Binding it would misleadingly blame another process.
 fn check_apart(flag: &str, urls: &[Url], taken: &[Url]) -> Result<(), Misuse> {
     match urls.iter().find(|url| taken.contains(url) && !url.wants_free_port()) {
         Some(url) => Err(Misuse::new(format!(
@@ -203,19 +202,19 @@ fn check_apart(flag: &str, urls: &[Url], taken: &[Url]) -> Result<(), Misuse> {
     }
 }
 
-/// No more often than every 100 ms. 0 stands for the default.
+/// Returns the progress interval, which is at least 100 ms. Zero selects the default.
 fn progress(interval: Duration) -> Ticks {
     let interval = if interval.is_zero() { Duration::from_mins(10) } else { interval };
     let interval = interval.max(Duration::from_millis(100));
     Ticks::from_millis(u64::try_from(interval.as_millis()).unwrap_or(u64::MAX / 2))
 }
 
-/// The founding members by name, from the value of `--initial-cluster`.
+/// Parses `--initial-cluster` into peer URLs by member name.
 pub fn founders_of(text: &str) -> Result<BTreeMap<String, Vec<Url>>, String> {
     named_founders(text, "--initial-cluster")
 }
 
-/// The same from another source.
+/// Parses a `name=url,..` list. Errors are prefixed with `source`.
 pub fn named_founders(text: &str, source: &str) -> Result<BTreeMap<String, Vec<Url>>, String> {
     let mut founders: BTreeMap<String, Vec<Url>> = BTreeMap::new();
     for pair in text.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {

@@ -1,6 +1,4 @@
-//! The flags about comparing members with each other.
-//!
-//! Not here: when members are compared, and who is wrong (core's `Comparison`).
+//! Flags for corruption checks, which compare the members' keyspace hashes.
 
 use std::time::Duration;
 
@@ -41,17 +39,17 @@ pub struct ComparisonFlags {
     experimental_initial_corrupt_check: Option<bool>,
 }
 
-/// Which comparisons there are.
+/// The enabled corruption checks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Compared {
-    /// Before this member takes part.
+    /// Whether to check before this member starts participating.
     pub at_start: bool,
-    /// While it leads.
+    /// The periodic checks that this member runs as leader.
     pub while_leading: Comparisons,
 }
 
 impl ComparisonFlags {
-    /// What the flags mean.
+    /// Validates the flags and combines them with the feature gates.
     pub fn check(self, features: Features) -> Result<Compared, Misuse> {
         let at_start = features
             .is_on(Feature::InitialCorruptCheck, self.experimental_initial_corrupt_check)?;

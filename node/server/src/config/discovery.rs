@@ -1,12 +1,10 @@
-//! The flags with which founding members find each other, instead of being named in
-//! `--initial-cluster`.
+//! Flags for discovering the initial members, as an alternative to `--initial-cluster`.
 //!
 //! ```text
 //!   --discovery-srv example.com                       DNS
 //!   --discovery-endpoints URLS --discovery-token T    a registry in a running cluster (v3 API)
 //!   --discovery http://host:2379/v2/keys/..           the same over etcd's v2 API
 //! ```
-//! Not here: how they find each other (`discovery/`).
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -90,29 +88,29 @@ pub struct DiscoveryFlags {
     discovery_fallback: String,
 }
 
-/// Where the founding members are found.
+/// A method of discovering the initial members.
 #[derive(Clone, Debug)]
 pub enum Discovery {
-    /// In DNS.
+    /// DNS SRV records.
     Domain(Domain),
-    /// In the key space of another cluster.
+    /// A v3 discovery service.
     Registry(Box<Registry>),
-    /// At a URL of the v2 API.
+    /// A v2 discovery service.
     Service(Box<Service>),
 }
 
-/// A registry in the key space of another cluster.
+/// A v3 discovery service: another cluster in whose keyspace the initial members register.
 #[derive(Clone, Debug)]
 pub struct Registry {
-    /// The name of the cluster that is founded.
+    /// Identifies the cluster being bootstrapped.
     pub token: String,
-    /// How to reach the other one.
+    /// The connection settings for the discovery service.
     pub client: Settings,
 }
 
 impl DiscoveryFlags {
-    /// What the flags mean; none if the members are not to be found. Adds remarks about those that
-    /// have no effect.
+    /// Validates the flags, and warns about those without effect. Returns `None` if discovery is
+    /// not configured.
     pub fn check(
         self,
         is_listed: bool,
@@ -182,7 +180,7 @@ impl DiscoveryFlags {
         };
         let (user, password) = (self.discovery_user, self.discovery_password.unwrap_or_default());
         let user = user.unwrap_or_default();
-        // A server cannot ask for it.
+        // A server cannot prompt for the password.
         if !user.is_empty() && !user.contains(':') && password.is_empty() {
             return Err(Misuse::new(format!(
                 "--discovery-user={user} needs a --discovery-password"

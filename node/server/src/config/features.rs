@@ -1,27 +1,27 @@
-//! `--feature-gates`: some of etcd's features, by name.
+//! Parses `--feature-gates`.
 
 use super::flags::{Misuse, did_you_mean, nearest};
 use super::{Remark, bool_of};
 
 const LOCAL_ADDRESS: &str = "SetMemberLocalAddr";
 
-/// A feature that can be switched here.
+/// A supported etcd feature gate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Feature {
-    /// A start compares the member's data with that of the others.
+    /// Compare the member's data with its peers' at startup.
     InitialCorruptCheck,
     /// The leader compares the members after compactions.
     CompactHashCheck,
-    /// A member says that it does not serve while it is defragmented.
+    /// Report the member as not serving during defragmentation.
     StopGrpcServiceOnDefrag,
 }
 
-/// What the flag says.
+/// The parsed value of `--feature-gates`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Features {
-    /// By feature; none: it was not said.
+    /// Indexed by feature. `None` if the gate is not set.
     gates: [Option<bool>; Feature::ALL.len()],
-    /// `AllAlpha`: those of which nothing was said are on.
+    /// `AllAlpha`, which enables every gate that is not set explicitly.
     all_alpha: bool,
     /// `SetMemberLocalAddr`. `AllAlpha` does not include it, because it fails behind NAT.
     pub sets_local_address: bool,
@@ -31,7 +31,7 @@ impl Feature {
     const ALL: [Self; 3] =
         [Self::InitialCorruptCheck, Self::CompactHashCheck, Self::StopGrpcServiceOnDefrag];
 
-    /// What etcd calls it.
+    /// Returns etcd's name for the gate.
     pub fn name(self) -> &'static str {
         match self {
             Self::InitialCorruptCheck => "InitialCorruptCheck",
@@ -40,7 +40,7 @@ impl Feature {
         }
     }
 
-    /// The flag that switched it before there were gates.
+    /// Returns the deprecated flag that the gate replaces.
     fn old_flag(self) -> &'static str {
         match self {
             Self::InitialCorruptCheck => "--experimental-initial-corrupt-check",
@@ -51,7 +51,7 @@ impl Feature {
 }
 
 impl Features {
-    /// What a list of names and values says. Adds a remark about names that set nothing.
+    /// Parses `Name=bool` items, and adds a notice about gates without effect.
     pub fn read(gates: &[String], remarks: &mut Vec<Remark>) -> Result<Self, Misuse> {
         let (mut features, mut others) = (Self::default(), Vec::new());
         for gate in gates.iter().map(|gate| gate.trim()).filter(|gate| !gate.is_empty()) {
@@ -83,7 +83,8 @@ impl Features {
         Ok(features)
     }
 
-    /// Whether a feature is on, by its gate or by what its `old` flag says. Not both may be given.
+    /// Whether a feature is enabled by its gate or by `old`, its deprecated flag. Setting both is
+    /// an error.
     pub fn is_on(self, feature: Feature, old: Option<bool>) -> Result<bool, Misuse> {
         let (name, flag) = (feature.name(), feature.old_flag());
         match (self.gates[feature as usize], old) {

@@ -1,15 +1,12 @@
-//! The configuration file (`--config-file`): YAML, with the keys of etcd.
+//! Translates etcd's YAML configuration file (`--config-file`) into flags.
 //!
 //! ```text
 //!   name: n1                          --> --name=n1
 //!   client-transport-security:
 //!     cert-file: /etc/n1.crt          --> --cert-file=/etc/n1.crt
 //! ```
-//! As with etcd, a file stands alone: all other flags and variables are ignored. An unknown key is
-//! ignored, too, and the log names it. Files are read as editors save them: with a mark at the
-//! beginning, in UTF-16, with the line ends of Windows, indented with tabs.
-//!
-//! Not here: what the values mean (`mod.rs`).
+//! As in etcd, a file overrides all other flags and variables. Unknown keys are logged and ignored.
+//! Byte order marks, UTF-16, CRLF line endings and tab indentation are accepted.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -22,8 +19,8 @@ use super::flags::{did_you_mean, nearest};
 use super::unused::Remark;
 use super::yaml::{self, Node};
 
-/// A section: its name, what stands before a key's name to make it that of a flag, and keys for
-/// which that rule does not hold.
+/// A section's name, the prefix that turns its keys into flag names, and the exceptions as
+/// `(key, flag)`.
 type Section = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
 
 const SECTIONS: [Section; 7] = [
@@ -45,23 +42,23 @@ const SECTIONS: [Section; 7] = [
     ),
     ("socket-options", "socket-", &[]),
     ("discovery-config", "discovery-", &[]),
-    // Only these are inside of others.
+    // The only nested sections.
     ("discovery-config.client", "discovery-", &[]),
     ("discovery-config.client.secure", "discovery-", &[]),
     ("discovery-config.client.auth", "discovery-", &[("username", "discovery-user")]),
 ];
 
-/// A key with its value, as text, and where it stands.
+/// A key with its value and location.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Entry {
     section: Option<String>,
     key: String,
-    /// None if it is neither a single value nor a list of such.
+    /// `None` unless the value is a scalar or a list of scalars.
     value: Option<String>,
     line: usize,
 }
 
-/// Reads a file into the words of a command line. `command` has the flags that there are.
+/// Converts a file into command-line arguments for the flags of `command`.
 pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<Remark>), String> {
     let shown = path.display();
     let bytes = text_file::read(path)?;
@@ -72,9 +69,9 @@ pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<Remark
         if entry.value.as_ref().is_some_and(String::is_empty)
             && is_section(&entry.path().to_lowercase())
         {
-            continue; // Everything below it is a comment.
+            continue; // The section's keys are all commented out.
         }
-        // Tools put the version of their own format there.
+        // Ignore `version`, where tools record the version of their own format.
         let is_it = |flag: &&Arg| flag.get_long() == Some(&*name) && name != "version";
         let Some(flag) = command.get_arguments().find(is_it) else {
             let names: Vec<&str> = command
@@ -98,7 +95,7 @@ pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<Remark
     Ok((words, remarks))
 }
 
-/// A value as a flag takes it. YAML has more ways to write a switch or a number.
+/// Converts YAML's additional spellings of booleans and numbers into the flag's syntax.
 fn for_flag(flag: &Arg, value: String) -> String {
     let takes =
         |kind: &'static str| flag.get_value_names().is_some_and(|it| it.contains(&kind.into()));
@@ -112,7 +109,8 @@ fn for_flag(flag: &Arg, value: String) -> String {
     }
 }
 
-/// A key for messages. Without a space after the colon, YAML reads `password:secret` as one key.
+/// Redacts a key for messages. Without a space after the colon, YAML reads `password:secret` as one
+/// key.
 fn without_value(key: &str) -> String {
     key.split_once([':', '=', ' ']).map_or(key.to_owned(), |(name, _)| format!("{name}***"))
 }
@@ -126,14 +124,14 @@ impl Entry {
         SECTIONS.iter().find(|(name, ..)| Some(*name) == self.section.as_deref())
     }
 
-    /// The name of the flag with the same meaning.
+    /// Returns the name of the equivalent flag.
     fn flag(&self) -> String {
         let Some((_, before, others)) = self.section() else { return self.path() };
         let other = others.iter().find(|(key, _)| *key == self.key);
         other.map_or_else(|| format!("{before}{}", self.key), |(_, flag)| (*flag).to_owned())
     }
 
-    /// The key that is likely meant. `flags` are the names of those that exist.
+    /// Suggests a correction for an unknown key, given the names of all `flags`.
     fn nearest<'a>(&self, flags: &[&'a str]) -> Option<String> {
         let (flags, sections) = (flags.iter().copied(), SECTIONS.iter().map(|(name, ..)| *name));
         let near = match (&self.section, self.section()) {
@@ -157,8 +155,8 @@ impl Entry {
     }
 }
 
-/// The text of a file. Indentation with tabs, which YAML does not allow, counts as two spaces for
-/// each.
+/// Decodes a file and normalizes its whitespace. YAML forbids tab indentation, so each tab there
+/// becomes two spaces.
 fn text_of(bytes: &[u8]) -> String {
     let unix = decoded(bytes).replace("\r\n", "\n").replace('\r', "\n");
     let lines = unix.lines().map(|line| {
@@ -169,7 +167,7 @@ fn text_of(bytes: &[u8]) -> String {
     lines.collect()
 }
 
-/// All keys with a value or without one, in order. As in etcd, only the first document counts.
+/// Returns all keys in order. As in etcd, only the first document is read.
 fn parse(text: &str) -> Result<Vec<Entry>, String> {
     let mut entries = Vec::new();
     match yaml::parse(text)? {
@@ -214,7 +212,7 @@ fn add_keys(
     Ok(())
 }
 
-/// A list as a flag takes it; none if it has more than single values.
+/// Joins a list with commas. Returns `None` if an item is not a scalar.
 fn joined(Entry { key, line, .. }: &Entry, items: Vec<Node>) -> Result<Option<String>, String> {
     let text = |item| if let Node::Text(text) = item { Some(text) } else { None };
     let values: Option<Vec<String>> = items.into_iter().map(text).collect();

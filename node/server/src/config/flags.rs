@@ -4,8 +4,6 @@
 //!   -name n1, --name n1, --name=n1     one dash or two
 //!   ETCD_NAME=n1                       the same from the environment; both at once is an error
 //! ```
-//!
-//! Not here: what the flags mean (`mod.rs`).
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -20,19 +18,19 @@ use super::unused::{self, Remark};
 /// An invalid command line: what to print, and the exit code of the process.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Misuse {
-    /// The whole explanation.
+    /// The error message.
     pub text: String,
-    /// 2 for a flag that does not exist, as etcd has it; 1 for everything else.
+    /// 2 for an unknown flag, as in etcd, and 1 otherwise.
     pub code: u8,
 }
 
 impl Misuse {
-    /// Any misuse but an unknown flag.
+    /// Creates an error with exit code 1.
     pub fn new(text: impl fmt::Display) -> Self {
         Self { text: text.to_string(), code: 1 }
     }
 
-    /// The same, where the settings are from a file: its name comes first.
+    /// Prefixes the message with the configuration file's name.
     pub fn within(mut self, file: &str) -> Self {
         self.text.insert_str(0, file);
         self
@@ -45,7 +43,7 @@ impl From<String> for Misuse {
     }
 }
 
-/// A command line with two dashes before every flag. A value may also begin with a dash.
+/// Gives every flag two dashes. Values that begin with a dash are left unchanged.
 pub fn dashed(line: &[OsString]) -> Vec<OsString> {
     let command = crate::config::command();
     let mut words: Vec<OsString> = Vec::with_capacity(line.len());
@@ -83,8 +81,8 @@ pub fn normalize(
     Ok(arguments)
 }
 
-/// As in etcd, an empty value is the same as none, behind a blank, too. The first release took `true` and
-/// `false` there for each switch that has no effect.
+/// Drops flags with an empty value (`--flag=` or `--flag ""`), as etcd does. For compatibility with
+/// the first release, also attaches a separate `true` or `false` to an ignored boolean flag.
 fn without_empty(line: Vec<OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = Vec::with_capacity(line.len());
     for word in line {
@@ -113,7 +111,7 @@ fn without_empty(line: Vec<OsString>) -> Vec<OsString> {
     arguments
 }
 
-/// Whether a flag takes no value behind a blank.
+/// Whether a flag takes its value only after `=`, never from the next argument.
 fn stands_alone(word: &OsStr) -> bool {
     let command = crate::config::command();
     let switches = command.get_arguments().filter(|flag| flag.is_require_equals_set());
@@ -122,7 +120,7 @@ fn stands_alone(word: &OsStr) -> bool {
     names.any(|name| is_flag(word, name))
 }
 
-/// The last value that was given for a flag, if that is not empty.
+/// Returns the last value of a flag, unless it is empty.
 pub fn value_of(arguments: &[OsString], name: &str) -> Option<OsString> {
     let at = arguments.iter().rposition(|word| is_flag(word, name))?;
     let (head, word) = (format!("--{name}="), arguments[at].as_encoded_bytes());
@@ -133,15 +131,15 @@ pub fn value_of(arguments: &[OsString], name: &str) -> Option<OsString> {
     (!value.is_empty()).then_some(value)
 }
 
-/// The environment variable of a flag.
+/// Returns the name of a flag's environment variable.
 pub fn variable(name: &str) -> String {
     format!("ETCD_{}", name.replace('-', "_").to_uppercase())
 }
 
-/// What is odd about a variable that is set: that it belongs to no flag, or has a comment in its
-/// value, for environment files of systemd and of containers have none behind a value.
+/// Warns about an `ETCD_` variable that is unknown or appears to contain a comment. The environment
+/// files of systemd and containers do not support trailing comments.
 pub fn odd_variable(name: &str, value: &str, names: &[String]) -> Option<Remark> {
-    // Without the beginning, which makes all of them alike.
+    // Strip the prefix, which would make all names look similar.
     let flag = name.strip_prefix("ETCD_")?.replace('_', "-").to_lowercase();
     let text = if !names.iter().any(|known| variable(known) == name) {
         let hint = did_you_mean(nearest(&flag, names.iter().map(String::as_str)).map(variable));
@@ -154,7 +152,7 @@ pub fn odd_variable(name: &str, value: &str, names: &[String]) -> Option<Remark>
     Some(Remark { is_warning: true, text })
 }
 
-/// The name that is likely meant by a mistyped one.
+/// Returns the name most similar to a mistyped one, if any is close enough.
 pub fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let word = word.trim_start_matches('-');
     let rated = names.map(|name| (strsim::normalized_damerau_levenshtein(word, name), name));
@@ -162,12 +160,12 @@ pub fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&
     (best.0 > 0.7).then_some(best.1)
 }
 
-/// The end of a message about a mistyped name.
+/// Formats a suggestion to append to an error message.
 pub fn did_you_mean(name: Option<impl fmt::Display>) -> String {
     name.map_or(String::new(), |name| format!(": did you mean {name}?"))
 }
 
-/// An error of clap, in etcd's words where scripts rely on them. `names` are the flags that exist.
+/// Converts a clap error, using etcd's wording where scripts rely on it. `names` lists all flags.
 pub fn misuse(error: &clap::Error, names: &[String]) -> Misuse {
     if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) {
         return Misuse::new(without_password(&error.to_string(), value));
@@ -189,7 +187,7 @@ pub fn misuse(error: &clap::Error, names: &[String]) -> Misuse {
     Misuse { text, code: 2 }
 }
 
-/// A value without the quotes that stay around it where an environment file is not read by a shell.
+/// Strips surrounding quotes, which remain when an environment file is not read by a shell.
 pub fn unquoted(value: &OsStr) -> &OsStr {
     let bytes = value.as_encoded_bytes();
     match bytes {
@@ -198,7 +196,7 @@ pub fn unquoted(value: &OsStr) -> &OsStr {
     }
 }
 
-/// Makes `-name` `--name`, and leaves `-h` and words that are no flags as they are.
+/// Turns `-name` into `--name`. Leaves `-h` and non-flag arguments unchanged.
 fn two_dashes(word: &OsStr) -> OsString {
     let bytes = word.as_encoded_bytes();
     let single = word != "-h" && matches!(bytes, [b'-', first, ..] if first.is_ascii_alphabetic());

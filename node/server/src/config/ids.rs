@@ -1,7 +1,7 @@
-//! The ids of member and cluster, which follow from the founding flags (semantics CL-1 and CL-2).
+//! Derives member and cluster IDs from the bootstrap flags (CL-1, CL-2).
 //!
-//! They are those that etcd would give, so that dashboards and scripts find the same ones. The name
-//! of a member has no part in them.
+//! The IDs match etcd's, so that dashboards and scripts keep working. They do not depend on member
+//! names.
 //!
 //! The ID of an added member is random. etcd derives it from the current second, so it repeats if a
 //! peer URL is removed and added again at once.
@@ -9,7 +9,7 @@
 use quorate_core::types::{ClusterId, NodeId};
 use sha1::{Digest, Sha1};
 
-/// The id of a founding member: SHA-1 over its sorted peer URLs and the cluster's token.
+/// Derives an initial member's ID from the SHA-1 of its sorted peer URLs and the cluster token.
 pub fn member_id(peer_urls: &[String], token: &str) -> NodeId {
     let mut sorted: Vec<&str> = peer_urls.iter().map(String::as_str).collect();
     sorted.sort_unstable();
@@ -18,7 +18,7 @@ pub fn member_id(peer_urls: &[String], token: &str) -> NodeId {
     NodeId(first_eight(text.as_bytes()))
 }
 
-/// The id of a cluster: SHA-1 over the ids of its founding members in ascending order.
+/// Derives the cluster ID from the SHA-1 of the sorted IDs of its initial members.
 pub fn cluster_id(members: &[NodeId]) -> ClusterId {
     let mut sorted = members.to_vec();
     sorted.sort_unstable();
@@ -26,9 +26,8 @@ pub fn cluster_id(members: &[NodeId]) -> ClusterId {
     ClusterId(first_eight(&bytes))
 }
 
-/// The id of a cluster that goes on from a backup. It is another one than that of a cluster which
-/// these members found anew, or from another backup: so members that hold different data never take
-/// each other for members of one cluster.
+/// Derives the ID of a cluster restored from a backup. It differs from that of a fresh cluster or
+/// another backup with the same members, so members with different data never join each other.
 pub fn restored_cluster_id(founded: ClusterId, lineage: u64) -> ClusterId {
     ClusterId(first_eight(&[founded.0.to_be_bytes(), lineage.to_be_bytes()].concat()))
 }

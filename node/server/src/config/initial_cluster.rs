@@ -1,6 +1,4 @@
-//! The founding members of a cluster as flags name them, and the ids that follow from that.
-//!
-//! Not here: how the flags are read (`config/`), how ids are computed (`ids.rs`).
+//! The initial members of a cluster, and the IDs derived from them.
 
 use std::collections::BTreeMap;
 
@@ -12,22 +10,22 @@ use quorate_core::wal::Identity;
 use super::ids::{cluster_id, member_id};
 use super::texts;
 
-/// What the flags say.
+/// The bootstrap settings.
 #[derive(Clone, Copy, Debug)]
 pub struct Founders<'a> {
     /// The name of this member.
     pub name: &'a str,
-    /// Where others reach this member.
+    /// This member's advertised peer URLs.
     pub urls: &'a [Url],
-    /// All of them by name.
+    /// The peer URLs of all initial members, by name.
     pub all: &'a BTreeMap<String, Vec<Url>>,
     /// The cluster's token.
     pub token: &'a str,
 }
 
 impl Founders<'_> {
-    /// Whether they include this member, under exactly its own URLs (BO-2). It only matters when a
-    /// cluster is founded: an existing member reads all of this from its disk.
+    /// Checks that this member is listed with exactly its own URLs (BO-2). This matters only at
+    /// bootstrap, because an existing member reads its membership from disk.
     pub fn check(&self) -> Result<(), String> {
         let Some(listed) = self.all.get(self.name) else {
             return Err(format!(
@@ -49,8 +47,8 @@ impl Founders<'_> {
         ))
     }
 
-    /// The members. The result must be equal on all of them: so it is sorted, and holds nothing
-    /// that only one of them knows, as its client URLs.
+    /// Returns the initial members. Every member must compute the same list, so it is sorted and
+    /// omits local information such as client URLs.
     pub fn members(&self) -> Vec<Member> {
         let mut members: Vec<Member> =
             self.all.iter().map(|(name, urls)| founder(name, urls, self.token)).collect();
@@ -58,7 +56,7 @@ impl Founders<'_> {
         members
     }
 
-    /// The ids of this member and its cluster.
+    /// Returns the IDs of this member and its cluster.
     pub fn identity(&self, members: &[Member]) -> Identity {
         let ids: Vec<NodeId> = members.iter().map(|member| NodeId(member.id)).collect();
         let own = members.iter().find(|member| member.name == self.name);

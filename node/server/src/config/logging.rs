@@ -1,6 +1,4 @@
-//! The flags about the log.
-//!
-//! Not here: how it is written (`node/common/src/logging/`).
+//! Logging flags.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -65,7 +63,7 @@ pub struct LogFlags {
     experimental_warning_unary_request_duration: Option<Duration>,
 }
 
-/// The keys of `--log-rotation-config-json`, which etcd reads whatever their case.
+/// The keys of `--log-rotation-config-json`, which are case-insensitive as in etcd.
 #[derive(Deserialize, Default)]
 #[serde(default, deny_unknown_fields)]
 struct RotationKeys {
@@ -76,15 +74,15 @@ struct RotationKeys {
     compress: bool,
 }
 
-/// As in etcd, 0 stands for the default of `--warning-unary-request-duration`.
+/// The default of `--warning-unary-request-duration`. As in etcd, 0 also selects it.
 const USUAL_REQUEST: &str = "300ms";
-/// The size of a file if it is not said, in MiB.
+/// The default size at which a log file is rotated.
 const USUAL_SIZE: u64 = 100;
 const MEBIBYTE: u64 = 1 << 20;
 const DAY: u64 = 24 * 60 * 60;
 
 impl LogFlags {
-    /// What takes too long.
+    /// Returns the durations above which operations are logged as slow.
     pub fn thresholds(&self) -> Thresholds {
         let apply = self.experimental_warning_apply_duration;
         let request = self.experimental_warning_unary_request_duration;
@@ -96,7 +94,7 @@ impl LogFlags {
         }
     }
 
-    /// What the log is to be.
+    /// Validates the flags.
     pub fn check(self) -> Result<LogConfig, Misuse> {
         let mut outputs: Vec<Output> = Vec::with_capacity(self.log_outputs.len());
         for output in self.log_outputs {

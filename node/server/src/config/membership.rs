@@ -1,6 +1,4 @@
-//! The flags about changing the members.
-//!
-//! Not here: which changes are refused (core's `store/members.rs`).
+//! Flags for membership changes and for migration from etcd.
 
 use clap::Args;
 
@@ -36,17 +34,16 @@ pub struct MembershipFlags {
     experimental_max_learners: Option<u32>,
 }
 
-/// What this member makes of its clients' changes.
+/// The rules that this member applies to requested membership changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemberChanges {
-    /// Whether those are refused that could leave the cluster without a quorum.
+    /// Whether to reject changes that could cause quorum loss.
     pub strict: bool,
-    /// How many learners there may be.
     pub most_learners: u32,
 }
 
 impl MembershipFlags {
-    /// What the flags mean.
+    /// Validates the flags.
     pub fn check(&self) -> Result<MemberChanges, Misuse> {
         let most_learners = self.experimental_max_learners.unwrap_or(self.max_learners);
         if most_learners == 0 {

@@ -1,13 +1,11 @@
-//! The configuration of a member, from flags, environment or a file: checked and complete.
+//! Parses and validates a member's configuration from flags, environment variables or a file.
 //!
 //! ```text
-//!   command line, ETCD_NAME=..   flags.rs --+--> Flags --check--> Config
-//!   --config-file                file.rs  --+      \   check.rs
-//!                                                  +--> proxy.rs: if it is to be no member
-//!                                                  +--> unused.rs: flags that set nothing here
+//!   command line, ETCD_NAME=..   flags.rs --+--> Flags --check.rs--> Config
+//!   --config-file                file.rs  --+      |
+//!                                                  +--> proxy.rs: --proxy mode
+//!                                                  +--> unused.rs: etcd flags without effect
 //! ```
-//! Not here: which ids follow (`ids.rs`), and what an existing data directory makes of
-//! it (`startup/load.rs`).
 
 mod auth;
 mod check;
@@ -70,7 +68,7 @@ use crate::diagnostics::slow::Thresholds;
 const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
-/// Flags in `--help` that stand above all groups.
+/// Lists a flag above all groups in `--help`.
 const NO_HEADING: Option<&str> = None;
 const CLUSTERING: &str = "Clustering";
 const SECURITY: &str = "Security";
@@ -219,101 +217,96 @@ struct Flags {
     log: LogFlags,
 }
 
-/// What the command line asks for.
+/// The action that the command line selects.
 #[derive(Debug)]
 pub enum Task {
-    /// Print this and leave.
+    /// Print this text and exit.
     Print(String),
-    /// Be a member.
+    /// Run a member.
     Serve(Box<Config>),
     /// Report what would block a migration from etcd.
     CheckMigration(Box<Config>),
-    /// Be a proxy of the members.
+    /// Run a proxy for the cluster.
     Proxy(Box<ProxyConfig>),
 }
 
-/// Everything a member needs to know to start.
+/// The validated configuration of a member.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Its human name.
+    /// The human-readable member name.
     pub name: String,
-    /// Where its data is.
     pub data_dir: PathBuf,
-    /// Where its log is, if not there.
+    /// The WAL directory, if it is outside the data directory.
     pub wal_dir: Option<PathBuf>,
-    /// Where clients reach it.
+    /// The URLs to listen on for clients.
     pub listen_client: Vec<Url>,
-    /// What clients are told.
+    /// The URLs advertised to clients.
     pub advertise_client: Vec<Url>,
-    /// Where only the pages about the member are.
+    /// The URLs that serve only the metrics and health endpoints.
     pub listen_metrics: Vec<Url>,
-    /// Whether the times of gRPC calls are counted.
+    /// Whether to record gRPC latency histograms.
     pub extensive_metrics: bool,
-    /// Whether profiles are served.
+    /// Whether to serve CPU profiles.
     pub profiles: bool,
-    /// Whether there is a JSON gateway.
+    /// Whether to serve the JSON gateway.
     pub gateway: bool,
-    /// Whether there is version 2 of the API.
+    /// Whether to serve the v2 API.
     pub v2: bool,
-    /// How clients are served over TLS.
     pub client_tls: PortTls,
-    /// How members speak over TLS.
     pub peer_tls: PortTls,
-    /// How users log in.
     pub auth: Options,
-    /// What the log should say about the flags.
+    /// Messages about the flags, to log at startup.
     pub remarks: Vec<Remark>,
-    /// Where members reach it.
+    /// The URLs to listen on for peers.
     pub listen_peer: Vec<Url>,
-    /// What members are told.
+    /// The URLs advertised to peers.
     pub advertise_peer: Vec<Url>,
     /// The local address of connections to peers; by default, the system selects one.
     pub peer_source: Option<IpAddr>,
-    /// The founding members by name, with their URLs.
+    /// The peer URLs of the initial members, by name.
     pub founders: BTreeMap<String, Vec<Url>>,
-    /// Under which name this member is among them.
+    /// This member's name among the initial members.
     pub listed_as: String,
-    /// Whether `founders` was given, and does not follow from other flags.
+    /// Whether `--initial-cluster` was set explicitly.
     pub founders_given: bool,
-    /// Where they are found, if the flags do not name them.
+    /// How to discover the initial members, if the flags do not list them.
     pub discovery: Option<Discovery>,
-    /// Whether a cluster may be founded.
+    /// Whether `--initial-cluster-state` is `new`.
     pub may_found: bool,
-    /// The cluster's token.
+    /// The value of `--initial-cluster-token`.
     pub token: String,
-    /// Time between heartbeats.
+    /// The heartbeat interval.
     pub heartbeat: Ticks,
-    /// Time without leader before an election.
+    /// The election timeout.
     pub election: Ticks,
-    /// Entries between two times that the log is shortened.
+    /// The number of entries between Raft log compactions.
     pub snapshot_count: u64,
-    /// Time between two progress messages to a watcher.
+    /// The interval between watch progress notifications.
     pub watch_progress: Ticks,
-    /// Entries that the log keeps for members that are behind.
+    /// The number of Raft log entries retained for lagging followers.
     pub catchup_entries: u64,
-    /// What it makes of changes of the members.
+    /// The rules for membership changes.
     pub member_changes: MemberChanges,
-    /// Whether this member is to go on without the others.
+    /// Whether to start a single-member cluster from this member's data.
     pub force_new_cluster: bool,
     /// Whether to migrate the data directory if it is an etcd member's.
     pub migrate_from_etcd: bool,
-    /// How much is stored, and for how long.
+    /// Storage limits and history retention.
     pub space: Space,
-    /// Which members are compared, and when.
     pub compared: Compared,
-    /// How large the commands of clients may be.
+    /// The size limits of client requests.
     pub requests: RequestLimits,
-    /// What the connection of a client may do.
+    /// The stream limit and keepalive settings of client connections.
     pub http2: Http2,
-    /// How many threads serve these connections.
+    /// The number of threads that serve client connections.
     pub workers: usize,
-    /// The web sites whose scripts may read the pages; if there are none, all.
+    /// The allowed CORS origins. An empty list allows all.
     pub origins: Vec<String>,
-    /// The hosts that a request over plain HTTP may be for.
+    /// The allowed `Host` headers for plain HTTP requests.
     pub hosts: Hosts,
-    /// What is logged, where, and how it looks.
+    /// The level, format and destinations of log output.
     pub log: LogConfig,
-    /// What is logged because it takes too long.
+    /// The durations above which operations are logged as slow.
     pub slow: Thresholds,
     /// The client requests that are logged at any level.
     pub log_requests: LogRequests,
@@ -390,12 +383,12 @@ pub fn read_with(line: &[OsString], variables: &[(OsString, OsString)]) -> Resul
     Ok(task(Box::new(check::check(flags, remarks).map_err(refused)?)))
 }
 
-/// All flags, also those that set nothing here.
+/// Returns the definitions of all flags, including those without effect.
 pub fn command() -> Command {
     unused::add_to(Flags::command())
 }
 
-/// The value of a switch, as Go reads it.
+/// Parses a boolean as Go's `strconv.ParseBool` does.
 pub fn bool_of(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
@@ -404,7 +397,7 @@ pub fn bool_of(text: &str) -> Result<bool, String> {
     }
 }
 
-/// The flags that an environment variable can stand for.
+/// Returns the names of the flags that have an environment variable.
 fn flag_names() -> Vec<String> {
     let command = command();
     let long = command.get_arguments().filter_map(|argument| argument.get_long());
@@ -412,19 +405,18 @@ fn flag_names() -> Vec<String> {
 }
 
 impl Config {
-    /// What the flags say of the founding members.
+    /// Returns the bootstrap settings.
     pub fn founders(&self) -> Founders<'_> {
         let Self { listed_as, advertise_peer, founders, token, .. } = self;
         Founders { name: listed_as, urls: advertise_peer, all: founders, token }
     }
 }
 
-/// A number of milliseconds.
 fn millis(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| "expected a number of milliseconds, such as 1000".to_owned())
 }
 
-/// URLs as they were written.
+/// Returns the URLs as they were written.
 pub fn texts(urls: &[Url]) -> Vec<String> {
     urls.iter().map(Url::to_string).collect()
 }

@@ -1,11 +1,9 @@
-//! `--proxy` and its settings: instead of a member, this process is to be a proxy of the cluster.
+//! The settings for `--proxy`, which runs a proxy instead of a member.
 //!
 //! ```text
 //!   --proxy on --listen-client-urls http://127.0.0.1:2379 --initial-cluster a=http://10.0.0.1:2380,..
 //! ```
-//! So it was with etcd up to 3.5, whose proxy was one of the v2 API. This one is the gRPC proxy.
-//!
-//! Not here: who the members are (`node/proxy/src/legacy.rs`).
+//! etcd had this mode up to 3.5, for the v2 API. Here it runs the gRPC proxy.
 
 use std::time::Duration;
 
@@ -17,41 +15,41 @@ use super::check::founders_of;
 use super::flags::Misuse;
 use super::{Flags, PortTls, Remark, bool_of};
 
-/// What the proxy is told.
+/// The validated configuration of a proxy.
 #[derive(Debug)]
 pub struct ProxyConfig {
-    /// Whether nothing may be changed through it.
+    /// Whether to reject writes.
     pub is_readonly: bool,
-    /// Where clients reach it.
+    /// The URLs to listen on for clients.
     pub listen: Vec<Url>,
-    /// Where members reach each other.
+    /// The peer URLs from `--initial-cluster`.
     pub peers: Vec<Url>,
-    /// How clients are served over TLS.
+    /// TLS for connections from clients.
     pub client_tls: PortTls,
-    /// How members are reached over TLS.
+    /// TLS for connections to members.
     pub peer_tls: PortTls,
-    /// Whether the certificate for members may have a common name.
+    /// Whether the certificate presented to members may have a common name.
     pub allows_common_name: bool,
-    /// Where a certificate is kept that it makes itself.
+    /// Where generated certificates are stored.
     pub data_dir: std::path::PathBuf,
-    /// How long a failed member is left alone.
+    /// How long to avoid a member after a failure.
     pub failure_wait: Duration,
-    /// How often the members are asked who they are.
+    /// The interval between refreshes of the member list.
     pub refresh: Duration,
-    /// How long a member may take to accept a connection.
+    /// The timeout for connecting to a member.
     pub dial: Duration,
-    /// What is logged.
+    /// The log output settings.
     pub log: LogConfig,
-    /// What the log should say about the flags.
+    /// Messages about the flags, to log at startup.
     pub remarks: Vec<Remark>,
 }
 
-/// Whether the flags ask for a proxy.
+/// Whether `--proxy` is `on` or `readonly`.
 pub fn is_asked_for(matches: &ArgMatches) -> bool {
     mode(matches).is_some()
 }
 
-/// Some(true): for reading only.
+/// Returns whether the proxy is read-only, or `None` if it is off.
 fn mode(matches: &ArgMatches) -> Option<bool> {
     match matches.get_one::<String>("proxy").map(String::as_str) {
         Some("on") => Some(false),
@@ -60,7 +58,7 @@ fn mode(matches: &ArgMatches) -> Option<bool> {
     }
 }
 
-/// Checks the flags of a proxy. Those about members have no effect.
+/// Validates the flags of a proxy. Member-only flags are ignored.
 pub fn check(
     flags: Flags,
     matches: &ArgMatches,

@@ -1,7 +1,4 @@
-//! The flags about room and history.
-//!
-//! Not here: what a full member does (core's `router/room.rs`), when history is compacted (core's
-//! `AutoCompaction`).
+//! Flags for the storage quota, memory limits and auto-compaction.
 
 use std::time::Duration;
 
@@ -15,7 +12,7 @@ use super::features::{Feature, Features};
 use super::flags::Misuse;
 use super::{Remark, bool_of};
 
-/// More causes a warning, as in etcd.
+/// A larger quota causes a warning, as in etcd.
 const RECOMMENDED_QUOTA: i64 = 8 << 30;
 const HOUR: u64 = 3600;
 
@@ -47,23 +44,23 @@ pub struct SpaceFlags {
     experimental_stop_grpc_service_on_defrag: Option<bool>,
 }
 
-/// How much a member stores.
+/// A member's storage and memory limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Space {
-    /// The quota as it was given.
+    /// The value of `--quota-backend-bytes`, if set.
     pub quota: Option<i64>,
     /// The capacity of the value cache.
     pub cache_bytes: u64,
     /// The memory that large responses share.
     pub response_bytes: usize,
-    /// The history that the leader keeps; none: all of it.
+    /// The history that auto-compaction retains, or `None` if it is disabled.
     pub retention: Option<Retention>,
-    /// Whether clients are told to go elsewhere while it is defragmented.
+    /// Whether clients are directed to other members during a defragmentation.
     pub stops_for_defragmentation: bool,
 }
 
 impl SpaceFlags {
-    /// What the flags mean. Adds a remark about a large quota.
+    /// Validates the flags, and warns about a large quota.
     pub fn check(self, features: Features, remarks: &mut Vec<Remark>) -> Result<Space, Misuse> {
         let quota = self.quota_backend_bytes;
         if let Some(quota) = quota.filter(|quota| *quota > RECOMMENDED_QUOTA) {
@@ -94,13 +91,13 @@ impl SpaceFlags {
     }
 }
 
-/// None if it is no number; nothing for 0.
+/// Parses a number of revisions. Returns `None` if it is invalid, and `Some(None)` for 0.
 fn revisions(text: &str) -> Option<Option<Retention>> {
     let kept: i64 = text.parse().ok().filter(|kept| *kept >= 0)?;
     Some((kept > 0).then_some(Retention::Revisions(kept, REVISION_INTERVAL)))
 }
 
-/// The same for a time. A mere number is one of hours.
+/// Parses a duration or a number of hours. Returns `None` if it is invalid, and `Some(None)` for 0.
 fn time(text: &str) -> Option<Option<Retention>> {
     let hours = text.parse().ok().map(|hours: u64| Duration::from_secs(hours.saturating_mul(HOUR)));
     let time = hours.or_else(|| parse_duration(text).ok())?;

@@ -1,4 +1,4 @@
-//! What whole files come to; and files and command lines that nobody has meant so.
+//! Tests complete configurations, and fuzzes files and command lines.
 
 use std::ffi::OsString;
 
@@ -7,7 +7,6 @@ use quorate_reached::fuzz::Fuzz;
 
 use super::{Config, Flags, Task, check, command, file, flag_names, flags, read_with, unused};
 
-/// What a file comes to.
 fn of_file(text: &str) -> Result<Config, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), text).unwrap();
@@ -37,7 +36,7 @@ fn allowed_names_count_or_are_refused() {
     assert!(of_file(&two_in_one).is_err_and(|why| why.contains("line 6: a name in allowed-cn")));
 }
 
-/// Files and variables do not know aliases.
+/// Files and environment variables do not support clap aliases.
 #[test]
 fn the_old_name_of_a_switch_counts_in_a_file() {
     let checks = |file| of_file(file).unwrap().peer_tls.options.checks_address;
@@ -66,7 +65,7 @@ fn zero_is_the_default_where_it_is_in_etcd() {
     assert_eq!(shown(given), shown(of_file(jwt).unwrap()));
 }
 
-/// What a start does with words, up to the configuration.
+/// Parses and validates arguments as startup does.
 fn check_words(command: &Command, words: Vec<OsString>) {
     let words = std::iter::once(OsString::from("quorate")).chain(words);
     let Ok(matches) = command.clone().try_get_matches_from(words) else { return };
@@ -96,7 +95,7 @@ fn fuzz_config_file() {
     });
 }
 
-/// A word in each line; behind an empty one, a variable in each.
+/// The input has one argument per line, then an empty line, then one variable per line.
 #[test]
 fn fuzz_flags() {
     let names = flag_names();

@@ -1,11 +1,10 @@
-//! The flags about TLS.
+//! TLS flags.
 //!
 //! ```text
-//!   --cert-file --key-file                  what clients see            --peer-cert-file ..
-//!   --client-cert-auth --trusted-ca-file    what clients must show      --peer-client-cert-auth ..
-//!   --auto-tls                              a certificate of its own    --peer-auto-tls
+//!   --cert-file --key-file                 server certificate        --peer-cert-file ..
+//!   --client-cert-auth --trusted-ca-file   mTLS                      --peer-client-cert-auth ..
+//!   --auto-tls                             self-signed certificate   --peer-auto-tls
 //! ```
-//! Not here: what is in the files (`node/common/src/tls/`).
 
 use std::path::{Path, PathBuf};
 
@@ -113,26 +112,27 @@ pub struct TlsFlags {
     peer_ca_file: Option<PathBuf>,
 }
 
-/// The TLS of one port.
+/// The TLS settings of the client or peer port.
 #[derive(Clone, Debug)]
 pub struct PortTls {
-    /// What the flags say.
+    /// The settings from the flags.
     pub options: Options,
-    /// If the certificate is to be made: for which hosts, and for how many years.
+    /// The hosts and validity in years of the certificate to generate, if any.
     make: Option<(Vec<String>, u32)>,
-    /// Whether a URL of the port asks for TLS.
+    /// Whether any of the port's URLs uses TLS.
     pub is_used: bool,
-    /// Flags that have less effect than one may think.
+    /// Warnings about flags that have less effect than they suggest.
     pub warnings: Vec<String>,
 }
 
 impl PortTls {
-    /// Whether the member makes its certificate itself.
+    /// Whether the member generates a self-signed certificate.
     pub fn makes_certificate(&self) -> bool {
         self.make.is_some()
     }
 
-    /// Makes the certificate if need be, and keeps it below the data directory.
+    /// Returns the final options. With auto-TLS, loads or generates the certificate in the data
+    /// directory.
     pub fn complete(&self, data_dir: &Path, name: &str) -> Result<Options, String> {
         let mut options = self.options.clone();
         if let Some((hosts, years)) = &self.make {
@@ -149,7 +149,7 @@ impl TlsFlags {
         self.cert_file.is_some() || self.auto_tls
     }
 
-    /// The TLS of the port of clients, and of that of members.
+    /// Validates the flags, and returns the settings of the client and peer ports.
     pub fn check(self, clients: &[Url], members: &[Url]) -> Result<(PortTls, PortTls), Misuse> {
         let versions = versions(&self.tls_min_version, &self.tls_max_version)?;
         let (suites, unknown) = suites(self.cipher_suites, versions)?;
@@ -199,7 +199,7 @@ impl TlsFlags {
     }
 }
 
-/// A certificate that was given is used; one is made only if there is none.
+/// Validates one port's settings. A configured certificate takes precedence over auto-TLS.
 fn port(
     mut options: Options,
     (auto, years): (bool, u32),
@@ -224,7 +224,7 @@ fn port(
              --{prefix}trusted-ca-file, --{prefix}cert-file and --{prefix}key-file"
         )));
     }
-    // A proxy has no URLs for members: it only calls them.
+    // A proxy has no peer URLs, because it only dials members.
     if has_list && makes && urls.is_empty() {
         return Err(Misuse::new(format!(
             "allowed certificate names are set, but --{prefix}auto-tls disables certificate \
@@ -238,7 +238,7 @@ fn port(
         ));
     }
     if makes {
-        // As in etcd: certificates that members make for themselves cannot be checked by others.
+        // As in etcd, generated certificates cannot be verified.
         options.accepts_any_server = true;
         if std::mem::take(&mut options.asks_clients) {
             warnings.push(format!(

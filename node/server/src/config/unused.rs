@@ -1,34 +1,34 @@
-//! Flags of etcd that set nothing here, so that its unit files and manifests start this server
-//! unchanged.
+//! Accepts etcd flags that have no effect here, so that unit files and manifests work unchanged.
 //!
 //! ```text
-//!   about a part of etcd that is not here    accepted, and told in the log at level info
-//!   not supported yet                        accepted with a warning: somebody may count on it
-//!   would mislead                            refused with the reason
+//!   not applicable to Quorate   accepted, and logged at info level
+//!   not supported               accepted with a warning, since operators may rely on it
+//!   misleading if ignored       rejected with the reason
 //! ```
-//! Their values are not looked at, but for those that ask for nothing: they cause no message.
+//!
+//! Values are not validated. Those that change nothing, such as defaults, are not logged.
 
 use clap::{Arg, ArgMatches, Command};
 
 use self::Effect::{Missing, Nothing, Refused};
 use super::flags::Misuse;
 
-/// What becomes of such a flag.
+/// How an unused flag is handled, with the reason.
 enum Effect {
-    /// There is nothing for it to set.
+    /// The flag does not apply to Quorate.
     Nothing(&'static str),
-    /// Not supported yet.
+    /// The feature is not implemented.
     Missing(&'static str),
-    /// Not supported yet, and without it this would be another server than the one asked for.
+    /// Ignoring the flag would run a different kind of server than requested.
     Refused(&'static str),
 }
 
-/// A remark about a flag for the log.
+/// A message about the configuration, to log at startup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Remark {
-    /// Whether somebody should look at it.
+    /// Whether to log it as a warning rather than at info level.
     pub is_warning: bool,
-    /// The remark.
+    /// The message.
     pub text: String,
 }
 
@@ -50,7 +50,7 @@ const V2_DEPRECATION: Effect = Nothing(
      removal in v3.8. The default value is enforced, ignoring user input.",
 );
 
-/// Each flag: its name, values that ask for nothing, and its effect.
+/// Each flag's name, the values that are accepted silently, and its effect.
 static FLAGS: &[(&str, &[&str], Effect)] = &[
     ("backend-batch-interval", &["0"], BBOLT),
     ("backend-batch-limit", &["0"], BBOLT),
@@ -110,7 +110,7 @@ static FLAGS: &[(&str, &[&str], Effect)] = &[
     ("vv", &[], OBSOLETE),
 ];
 
-/// Those that are on or off. As in Go, the next word is no value of theirs.
+/// The boolean flags. As in Go, they do not take the next argument as their value.
 const SWITCHES: [&str; 15] = [
     "debug",
     "enable-distributed-tracing",
@@ -129,7 +129,7 @@ const SWITCHES: [&str; 15] = [
     "vv",
 ];
 
-/// Those that a proxy uses.
+/// The flags that take effect in proxy mode.
 const OF_PROXY: [&str; 4] = [
     "proxy-allow-cert-common-name",
     "proxy-dial-timeout",
@@ -137,10 +137,10 @@ const OF_PROXY: [&str; 4] = [
     "proxy-refresh-interval",
 ];
 
-/// etcd's names for what was new once.
+/// The prefix of a flag's former name in etcd.
 const EXPERIMENTAL: &str = "experimental-";
 
-/// Lets a command line have these flags, under their old names, too. They are not in its help.
+/// Adds these flags and their `experimental-` forms to `command`, hidden from help.
 pub fn add_to(command: Command) -> Command {
     let flag = |(name, is_switch): (String, bool)| {
         let arg = Arg::new(name.clone()).long(name).hide(true).require_equals(is_switch);
@@ -153,15 +153,14 @@ pub fn add_to(command: Command) -> Command {
     command.args(names.map(flag))
 }
 
-/// Whether a word is one of the switches, without a value. `--enable-v2 true` is taken like them.
+/// Whether an argument is one of the boolean flags or `--enable-v2`, without a value.
 pub fn is_switch(word: &str) -> bool {
     let name = word.strip_prefix("--").unwrap_or_default();
     let name = name.strip_prefix(EXPERIMENTAL).unwrap_or(name);
     name == "enable-v2" || SWITCHES.contains(&name)
 }
 
-/// What there is to say about those that were given, once for all with the same reason. An error:
-/// one of them cannot be accepted.
+/// Returns one notice per reason for the unused flags that are set. Fails if one is rejected.
 pub fn check(matches: &ArgMatches) -> Result<Vec<Remark>, Misuse> {
     let mut reasons: Vec<(bool, &str, Vec<String>)> = Vec::new();
     let is_proxy = crate::config::proxy::is_asked_for(matches);

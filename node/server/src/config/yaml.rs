@@ -1,24 +1,21 @@
-//! The first document of a YAML file as a tree, with the line of each key.
+//! Parses the first document of a YAML file into a tree, with the line of each key.
 //!
-//! An alias becomes a copy of what it names, and the keys behind `<<` become those of the mapping around them.
-//!
-//! Not here: what the keys mean (`file.rs`).
+//! Aliases and merge keys (`<<`) are expanded.
 
 use std::collections::HashMap;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
 
-/// Lists and mappings inside of each other, at most.
+/// The maximum nesting of lists and mappings.
 const DEPTH: usize = 32;
-/// What a document may take with all its aliases, about, in bytes.
+/// The approximate size limit of a document after expanding aliases.
 const SIZE: usize = 4 << 20;
 
-/// A part of a document.
+/// A YAML value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Node {
-    /// A single value; empty if it is null.
+    /// A scalar. Null is the empty string.
     Text(String),
-    /// A list.
     List(Vec<Node>),
     /// Keys with their lines and values, in order.
     Map(Vec<(String, usize, Node)>),
@@ -26,12 +23,12 @@ pub enum Node {
 
 struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
-    /// What anchors name, and its size.
+    /// The node and expanded size of each anchor.
     anchors: HashMap<usize, (Node, usize)>,
     size: usize,
 }
 
-/// The first document that is not empty, and the line in which it begins.
+/// Returns the first nonempty document and its starting line.
 pub fn parse(text: &str) -> Result<Option<(Node, usize)>, String> {
     let mut reader =
         Reader { parser: Parser::new_from_str(text), anchors: HashMap::new(), size: 0 };
@@ -56,13 +53,13 @@ impl<'a> Reader<'a> {
         Ok(next.map_or((Event::StreamEnd, 0), |(event, span)| (event, span.start.line())))
     }
 
-    /// The next node inside of another one, and its line; none at the end of that.
+    /// Reads the next child node and its line, or `None` at the end of the parent.
     fn inner(&mut self, depth: usize) -> Result<Option<(Node, usize)>, String> {
         let (event, line) = self.next()?;
         Ok(self.node(event, line, depth + 1)?.map(|node| (node, line)))
     }
 
-    /// The node that begins with an event; none if the event is an end.
+    /// Reads the node that starts with `event`. Returns `None` for an end event.
     fn node(
         &mut self,
         event: Event<'a>,
@@ -141,7 +138,7 @@ fn explain(error: &ScanError) -> String {
     )
 }
 
-/// A whole number in any of the ways in which YAML has one: `8_000`, `0x1f`, or `8e+09`, as Helm writes it.
+/// Parses an integer in any YAML notation: `8_000`, `0x1f`, or `8e+09` as Helm writes it.
 pub fn integer(text: &str) -> Option<i128> {
     let plain = text.replace('_', "");
     if let Some(digits) = plain.strip_prefix("0x") {

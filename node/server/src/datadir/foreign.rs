@@ -1,9 +1,7 @@
-//! Refuses data directories of other servers, which were given to this one by mistake, and half-restored ones.
+//! Rejects data directories that belong to other servers or to an unfinished restore.
 //!
-//! The refusal says whose data it is, and nothing is changed. If the member started there with an
-//! empty store, it would look as if the data were lost.
-//!
-//! Not here: other files that somebody keeps in a data directory. They are ignored, as by etcd.
+//! Starting there with an empty store would look like data loss. The error names the owner, and
+//! nothing is changed. As in etcd, unrelated files are ignored.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +9,7 @@ use std::path::Path;
 use super::DRAFT;
 use crate::error::{Error, ErrorKind};
 
-/// Files by which the data of other servers is known, and what that data is.
+/// Files that identify foreign data, each with a description.
 const MARKS: [(&str, &str); 8] = [
     ("snap/db", "a subdirectory of an etcd data directory"),
     ("PG_VERSION", "a PostgreSQL database"),
@@ -23,7 +21,7 @@ const MARKS: [(&str, &str); 8] = [
     ("keyspaces", "the member/store subdirectory of a data directory"),
 ];
 
-/// Refuses a directory that belongs to something else.
+/// Rejects a directory that is recognized as foreign or incomplete.
 pub fn refuse_foreign(root: &Path) -> Result<(), Error> {
     if is_ours(&root.join("member")) {
         return Ok(());
@@ -62,8 +60,8 @@ pub fn is_ours(member: &Path) -> bool {
     member.join("store").is_dir() || member.join(quorate_core::startup::FILE).is_file()
 }
 
-/// etcd keeps its keys in `snap/db`, and names its log's files by two numbers. It leaves some, too, if it was
-/// started with the data of a member by mistake, and that stays a member's.
+/// Whether `member` belongs to etcd, judging by `snap/db` or etcd's WAL segment names. A Quorate
+/// directory stays ours even if etcd was started on it by mistake and left such files.
 pub fn is_of_etcd(member: &Path) -> bool {
     if is_ours(member) {
         return false;

@@ -20,7 +20,7 @@ use crate::supervisor::{self, PanicGuard, fail_with};
 
 /// The admission of this member, and the directory of its identity file.
 pub struct DirectoryIdentity {
-    /// The member whose directory it is.
+    /// The IDs of the member that owns the directory.
     pub identity: Identity,
     /// The record of its migration from etcd, which members that are replaced later need.
     migration: Option<Status>,
@@ -51,13 +51,13 @@ impl DirectoryIdentity {
         }
     }
 
-    /// The record of the migration from etcd, unless `store` shows that all members have migrated.
+    /// Returns the migration status, unless `store` shows that all members have migrated.
     pub fn pending_migration(&self, store: &Store) -> Option<&Status> {
         let status = self.migration.as_ref()?;
         (!status.decision()?.has_migrated(self.identity.member, store)).then_some(status)
     }
 
-    /// This member and its data directory.
+    /// Returns the introduction that identifies this member and its data directory to peers.
     pub fn introduce(&self) -> Introduction {
         self.with(|admission| admission.introduce())
     }
@@ -67,7 +67,7 @@ impl DirectoryIdentity {
         self.is_admitted.load(Ordering::Acquire)
     }
 
-    /// Calls the admission. Any change is durable when this returns.
+    /// Runs `call` on the admission state. Any change is durable when this returns.
     pub fn with<T>(&self, call: impl FnOnce(&mut Admission) -> T) -> T {
         let (admission, disk) = &mut *self.lock();
         supervisor::check();
@@ -86,7 +86,7 @@ impl DirectoryIdentity {
         result
     }
 
-    /// Which process runs as each peer. No other lock may be taken while this one is held.
+    /// Locks the record of which process runs as each peer. Take no other lock while holding it.
     pub fn processes(&self) -> MutexGuard<'_, PeerProcesses> {
         self.processes.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -2,19 +2,17 @@
 //!
 //! ```text
 //!   <data-dir>/member/        mode 0700
-//!     cluster-<id>-<number>   empty: whose this is; also beside the log
-//!     identity                which directory this is, and which ones the other members have
+//!     cluster-<id>-<number>   empty: names the cluster; also in the WAL directory
+//!     identity                the IDs of this directory and of the peers' directories
 //!     lock                    held exclusively while the process lives
 //!     forced, cut-off-ID      empty: see the core's `startup/markers.rs`
 //!     no-quota                empty: likewise
-//!     wal/                    the log: what the member promised; elsewhere with --wal-dir
-//!     store/                  fjall: the durable copy of the key space, behind the log
+//!     wal/                    the WAL, unless --wal-dir is set
+//!     store/                  the backend (fjall), which lags the WAL
 //!     store.corrupted/        only during a repair: see `quarantine.rs`
 //!     snap/                   received snapshots
 //!   <data-dir>/proxy/         only during a migration from etcd: see `fence.rs`
 //! ```
-//!
-//! Not here: what is in the files.
 
 pub mod fence;
 pub mod foreign;
@@ -37,9 +35,9 @@ use crate::backend::{remove_tables, remove_unlisted};
 use crate::error::{Classify, Error, ErrorKind};
 
 const LOCK: &str = "lock";
-/// An empty disk with ext4 has this directory.
+/// A freshly formatted ext4 disk contains this directory.
 pub const LOST_AND_FOUND: &str = "lost+found";
-/// What `member` is called until it is whole.
+/// The name of `member/` until it is complete.
 pub const DRAFT: &str = "member.new";
 /// The remedy for an I/O error during startup.
 pub const CHECK_DISK: &str =
@@ -55,13 +53,12 @@ pub struct DataDir {
     wal: PathBuf,
     founding: Founding,
     migration: Option<Status>,
-    /// A dead process holds none.
+    /// The operating system releases these when the process exits.
     locks: Vec<File>,
 }
 
 impl DataDir {
-    /// Creates the directories that are missing, and takes the lock. The log is in `wal`, or in the
-    /// data directory.
+    /// Creates any missing directories and takes the lock. `wal` overrides the WAL's location.
     pub fn open(root: &Path, wal: Option<&Path>) -> Result<Self, Error> {
         refuse_foreign(root)?;
         let migration = Fence::of(root).read().or_kind(ErrorKind::Startup)?;
@@ -75,10 +72,10 @@ impl DataDir {
         }
         check_mode(root);
         let mut locks = vec![lock(&member.join(LOCK))?];
-        // Another data directory may name the same place for its log.
+        // Another member may be configured with the same WAL directory.
         locks.extend(wal.map(|wal| lock_directory(wal, "--wal-dir")).transpose()?);
         let wal = wal.map_or_else(|| member.join("wal"), Path::to_owned);
-        // Only now, since another process can have written there until we had the lock.
+        // Check only after locking, because another process could write here until then.
         let was_empty = is_empty(&member) && (!wal.exists() || is_empty(&wal));
         let founding = Founding { root: root.to_owned(), wal: wal.clone(), made_root, was_empty };
         for directory in [&wal, &member.join("store"), &member.join("snap")] {
@@ -114,51 +111,51 @@ impl DataDir {
         Ok(Self { root, member, wal, founding, migration: None, locks })
     }
 
-    /// What this start has created.
+    /// Returns what this startup created.
     pub fn founding(&self) -> &Founding {
         &self.founding
     }
 
-    /// The record of the migration, if this directory was an etcd member's.
+    /// Returns the migration status, if this directory belonged to an etcd member.
     pub fn migration(&self) -> Option<&Status> {
         self.migration.as_ref()
     }
 
-    /// The directory as it was given.
+    /// Returns the path as it was configured.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// The directory `member`, which holds all the others.
+    /// Returns the `member/` directory.
     pub fn member(&self) -> &Path {
         &self.member
     }
 
-    /// The log.
+    /// Returns the WAL directory.
     pub fn wal(&self) -> PathBuf {
         self.wal.clone()
     }
 
-    /// Received snapshots.
+    /// Returns the directory of received snapshots.
     pub fn snap(&self) -> PathBuf {
         self.member.join("snap")
     }
 
-    /// The key space.
+    /// Returns the backend directory.
     pub fn store(&self) -> PathBuf {
         self.member.join("store")
     }
 }
 
-/// What a start has created. If it is refused, it removes that again: so the right data directory
-/// can be moved there, and a second attempt fails for the same reason as the first.
+/// The directories that a startup created. A rejected startup removes them, so that the correct
+/// data can be moved there and a retry fails for the same reason.
 #[derive(Clone, Debug)]
 pub struct Founding {
     root: PathBuf,
     wal: PathBuf,
     /// Whether the data directory itself is new.
     made_root: bool,
-    /// Whether there was no file in it.
+    /// Whether it contained no files.
     was_empty: bool,
 }
 
@@ -171,8 +168,8 @@ impl Founding {
         }
     }
 
-    /// Whenever a crash interrupts this, the next start takes the rest for a new directory: a log
-    /// needs no key space, and a key space without tables counts as none.
+    /// Removes the files in a crash-safe order, so that the next startup treats any remainder as a
+    /// new directory: a WAL needs no backend, and a backend without tables is empty.
     fn remove(&self) -> io::Result<()> {
         if !self.was_empty {
             return Ok(());
@@ -183,15 +180,15 @@ impl Founding {
         for directory in directories {
             let mut files = list(&directory)?;
             files.sort_unstable();
-            // The newest file of the log first, so that it never has a gap.
+            // Remove the newest segment first, so that the WAL never has a gap.
             files.iter().rev().filter(|path| !path.is_dir()).try_for_each(fs::remove_file)?;
-            // It fails if a disk is mounted there, and then it may stay.
+            // This fails for a mount point, which may stay.
             let _ = fs::remove_dir(directory);
         }
         if !self.made_root {
             return Ok(());
         }
-        // Certificates that the member has made for itself.
+        // Generated certificates.
         if self.root.join("fixtures").exists() {
             fs::remove_dir_all(self.root.join("fixtures"))?;
         }
@@ -204,25 +201,25 @@ fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 impl Drop for DataDir {
-    /// To close the files is not enough: a program that is being started has copies of them for a moment.
+    /// Unlocks explicitly, because a child process being spawned briefly holds copies of the
+    /// descriptors.
     fn drop(&mut self) {
         for lock in &self.locks {
-            // An error: it ends with the last copy, then.
+            // On failure, closing the last copy releases the lock.
             let _ = lock.unlock();
         }
     }
 }
 
-/// Whether there is no file below a directory but the lock. What belongs to a disk that is mounted there does not
-/// count, and only root may look into it.
-/// Any other unreadable directory is assumed to contain files.
+/// Whether a directory tree contains no files except the lock. Skips `lost+found`, which only root
+/// may read. Any other unreadable directory is assumed to contain files.
 fn is_empty(directory: &Path) -> bool {
     let Ok(paths) = list(directory) else { return false };
     let mut paths = paths.iter().filter(|path| !path.ends_with(LOST_AND_FOUND));
     paths.all(|path| if path.is_dir() { is_empty(path) } else { path.ends_with(LOCK) })
 }
 
-/// Warns if other users may read the data. As etcd, it does not change the mode.
+/// Warns if other users can access the data. Like etcd, does not change the mode.
 fn check_mode(root: &Path) {
     let mode = root.metadata().map_or(0, |metadata| metadata.permissions().mode() & 0o777);
     if mode & 0o077 != 0 {
@@ -241,7 +238,7 @@ fn lock(path: &Path) -> Result<File, Error> {
     file.try_lock().map(|()| file).map_err(|error| lock_error(error, root, "--data-dir"))
 }
 
-/// Locks a directory without a file in it: the log knows all files that are its own.
+/// Locks the directory itself, so that the WAL directory needs no extra file.
 pub fn lock_directory(path: &Path, flag: &str) -> Result<File, Error> {
     let file = File::open(path);
     let file = file.map_err(|error| disk_error("open", path, error))?;

@@ -33,7 +33,7 @@ pub struct Advice {
 }
 
 impl Advice {
-    /// The advice for `member`, whose ID may be lost with its WAL.
+    /// Builds the advice for `member`, whose ID may have been lost with its WAL.
     pub fn new(config: &Config, member: Option<NodeId>) -> Self {
         let path = |path: &Path| quoted(&path.to_string_lossy());
         let urls = texts(&config.advertise_peer);
@@ -49,7 +49,7 @@ impl Advice {
         }
     }
 
-    /// How to recover from the data of other members, with and without a quorum.
+    /// Explains how to recover from other members, with and without a quorum.
     pub fn replace(&self) -> String {
         format!(
             "If the other members have a quorum, replace the member through their --endpoints, \
@@ -60,13 +60,13 @@ impl Advice {
         )
     }
 
-    /// How to recover what is readable in a corrupted directory.
+    /// Explains how to salvage a corrupted directory.
     pub fn salvage(&self) -> String {
         let wal = self.wal.as_ref().map(|wal| format!(" --wal-dir {wal}")).unwrap_or_default();
         self.restore(&format!("--salvage --data-dir {}{wal}", self.root))
     }
 
-    /// How to recover from a backend that does not match the WAL.
+    /// Explains how to recover from a backend that does not match the WAL.
     pub fn save_backend(&self) -> String {
         self.restore(&format!("--without-log --data-dir {}", self.root))
     }
@@ -110,7 +110,7 @@ impl Advice {
         )
     }
 
-    /// How to add the member to a running cluster.
+    /// Explains how to add the member to a running cluster.
     pub fn add(&self) -> String {
         let Self { name, peer_urls, .. } = self;
         let wal = if self.wal.is_some() { ", an empty --wal-dir" } else { "" };

@@ -1,10 +1,9 @@
-//! Another member's state on its way here, as the log, `Status` and the metrics tell of it.
+//! Tracks an incoming snapshot for log output, `Status` and metrics.
 //!
 //! ```text
-//!   a follower gets a snapshot              member/threads/snapshots.rs --+
-//!   a member has lost its key space         startup/load.rs      --+--> CatchingUp
+//!   a follower receives a snapshot   member/threads/snapshots.rs --+
+//!   a member has lost its backend    startup/load.rs --------------+--> SnapshotProgress
 //! ```
-//! Not here: when the log has a line (core's `Download`), and what becomes of the state.
 
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,11 +15,11 @@ use quorate_common::metrics::exposition::{Page, label};
 use quorate_core::startup::Download;
 use quorate_core::types::Ticks;
 
-/// The state that is on its way, if there is one.
+/// The progress of the incoming snapshot, if there is one.
 #[derive(Default)]
 pub struct CatchingUp {
     incoming: Mutex<Option<Incoming>>,
-    /// Whether the member has none of its own.
+    /// Whether the member has lost its own keyspace.
     lacks_store: AtomicBool,
 }
 
@@ -28,29 +27,28 @@ struct Incoming {
     from: String,
     begin: Instant,
     download: Download,
-    /// Whether all of it is there, and takes the place of the member's own.
+    /// Whether the snapshot is complete and being installed.
     is_whole: bool,
 }
 
 impl CatchingUp {
-    /// Of a member that may have lost its key space.
     pub fn new(lacks_store: bool) -> Self {
         Self { lacks_store: AtomicBool::new(lacks_store), ..Self::default() }
     }
 
-    /// Whether the member has no key space, and so cannot serve.
+    /// Whether the member has no keyspace, and so cannot serve.
     pub fn lacks_store(&self) -> bool {
         self.lacks_store.load(Ordering::Relaxed)
     }
 
-    /// The state of another member has taken the place of its own.
+    /// Records that a snapshot was installed.
     pub fn installed(&self) {
         if self.lacks_store.swap(false, Ordering::Relaxed) {
             tracing::info!("recovered the keyspace from a peer");
         }
     }
 
-    /// A state of about so many bytes begins to arrive; 0: nobody knows.
+    /// Starts tracking a snapshot of about `total` bytes, or 0 if the size is unknown.
     pub fn begin(&self, from: impl Display, total: u64) {
         let from = from.to_string();
         tracing::info!(from, "about-bytes" = total, "receiving a snapshot from a peer");
@@ -58,7 +56,7 @@ impl CatchingUp {
         *self.lock() = Some(Incoming { from, begin: Instant::now(), download, is_whole: false });
     }
 
-    /// So many bytes are there.
+    /// Records the number of bytes received, and logs progress when it is due.
     pub fn advance(&self, bytes: u64) {
         let mut incoming = self.lock();
         let Some(incoming) = &mut *incoming else { return };
@@ -68,24 +66,24 @@ impl CatchingUp {
         }
     }
 
-    /// All of it is there.
+    /// Records that the download is complete.
     pub fn install(&self) {
         if let Some(incoming) = &mut *self.lock() {
             incoming.is_whole = true;
         }
     }
 
-    /// It is installed, or was given up. Returns how long it took, if there was one.
+    /// Stops tracking an installed or abandoned snapshot, and returns how long it took.
     pub fn end(&self) -> Option<Duration> {
         self.lock().take().map(|incoming| incoming.begin.elapsed())
     }
 
-    /// What `Status` says; nothing, if no state is on its way.
+    /// Describes the snapshot in progress for `Status`.
     pub fn describe(&self) -> Option<String> {
         self.lock().as_ref().map(Incoming::describe)
     }
 
-    /// Shows how far it is, as long as it is under way.
+    /// Exports the metrics of the snapshot in progress.
     pub fn show(&self, page: &mut Page) {
         let incoming = self.lock();
         let of = |value: &dyn Fn(&Download) -> Option<u64>| {

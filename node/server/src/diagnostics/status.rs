@@ -1,8 +1,7 @@
-//! The state of consensus, published after each round.
+//! Publishes the Raft status after each consensus round.
 //!
-//! The term is in the header of every response, and each read asks whether the member is alone, so
-//! these can be read without a lock. All other values are read together, and so belong to the same
-//! round.
+//! Every response needs the term, and every read checks `is_alone`, so those two are atomics. All
+//! other values are read together and belong to the same round.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,19 +11,18 @@ use quorate_core::raft::View;
 use quorate_core::types::{NodeId, Term};
 use tokio::sync::watch;
 
-/// The newest state.
+/// The member's latest Raft status.
 pub struct MemberStatus {
     term: AtomicU64,
     alone: AtomicBool,
     view: Mutex<View>,
     leader: watch::Sender<Option<NodeId>>,
     leader_changes: AtomicU64,
-    /// When the present leader was found, or the last one was lost.
+    /// When the current leader became known, or the last one was lost.
     since: Mutex<Instant>,
 }
 
 impl MemberStatus {
-    /// Starts with the state of a member that has not done anything.
     pub fn new(view: View) -> Self {
         let (leader, _) = watch::channel(view.leader);
         let term = AtomicU64::new(view.term.0);
@@ -33,7 +31,7 @@ impl MemberStatus {
         Self { term, alone, view: Mutex::new(view), leader, leader_changes, since }
     }
 
-    /// Replaces the state.
+    /// Publishes a new status, and logs stalls and leader changes.
     pub fn publish(&self, view: View, is_paused: bool) {
         self.term.store(view.term.0, Ordering::Relaxed);
         self.alone.store(view.alone, Ordering::Relaxed);
@@ -50,17 +48,16 @@ impl MemberStatus {
         self.leader.send_if_modified(|known| std::mem::replace(known, leader) != leader);
     }
 
-    /// The present term.
     pub fn term(&self) -> Term {
         Term(self.term.load(Ordering::Relaxed))
     }
 
-    /// Whether the member seemed to decide alone what is committed, a moment ago.
+    /// Whether this member alone decided commits, as of the last round.
     pub fn is_alone(&self) -> bool {
         self.alone.load(Ordering::Relaxed)
     }
 
-    /// The whole state.
+    /// Returns the full status.
     pub fn view(&self) -> View {
         *self.lock()
     }
@@ -70,17 +67,17 @@ impl MemberStatus {
         self.leader.borrow().is_some()
     }
 
-    /// The leader, and every change of it. A member that has paused its appends shows none.
+    /// Subscribes to leader changes. A member that has paused its appends reports no leader.
     pub fn leader(&self) -> watch::Receiver<Option<NodeId>> {
         self.leader.subscribe()
     }
 
-    /// How many times a leader was found since the start.
+    /// Returns how often a new leader became known since startup.
     pub fn leader_changes(&self) -> u64 {
         self.leader_changes.load(Ordering::Relaxed)
     }
 
-    /// How long the present leader has been known.
+    /// Returns how long the current leader has been known.
     pub fn led_for(&self) -> Duration {
         self.since.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
     }

@@ -5,28 +5,27 @@ use std::time::Instant;
 
 use quorate_core::wal::Identity;
 
-/// What a member waits for that has no key space, from its start on.
+/// The reason given by a member that started without a usable backend.
 pub const NEEDS_STORE: &str = "its backend is corrupted, and it needs a snapshot from a peer";
 
-/// What a start waits for.
+/// The condition that a starting member is waiting for.
 pub struct Waiting {
-    /// As the end of the sentence `this member cannot serve yet: ..`.
+    /// Completes the message `this member cannot serve yet: ..`.
     what: &'static str,
-    /// Why no other member has helped so far.
+    /// The latest error or progress message.
     trouble: Mutex<String>,
-    /// Which member this is, if it knows that already.
+    /// The member's IDs, if they are known yet.
     pub identity: Option<Identity>,
-    /// Since when it waits.
+    /// When the wait started.
     pub since: Instant,
 }
 
 impl Waiting {
-    /// Begins now.
     pub fn new(what: &'static str, identity: Option<Identity>) -> Arc<Self> {
         Arc::new(Self { what, trouble: Mutex::default(), identity, since: Instant::now() })
     }
 
-    /// Notes why no other member has helped. Returns whether that is news, for the log.
+    /// Updates the detail. Returns whether it changed, so that the caller logs it only once.
     pub fn note(&self, trouble: &str) -> bool {
         let mut noted = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
         let is_news = *noted != trouble;
@@ -34,12 +33,12 @@ impl Waiting {
         is_news
     }
 
-    /// The sentence for other members. It stays the same, so that their logs have it once.
+    /// Returns the reason for peers. It never changes, so they log it only once.
     pub fn reason(&self) -> String {
         format!("this member cannot serve yet: {}", self.what)
     }
 
-    /// The same for clients and operators, with what is going on at the moment.
+    /// Returns the reason with the latest detail, for clients and operators.
     pub fn detailed_reason(&self) -> String {
         let detail = self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let colon = if detail.is_empty() { "" } else { ": " };

@@ -1,8 +1,6 @@
-//! Carries the questions of a registration to its registry, and the answers back.
+//! Drives the core's `Registration` state machine against a discovery service.
 //!
-//! One question is under way at a time: the next one replaces it, and then nobody waits for its answer.
-//!
-//! Not here: what is asked, and when it is asked again (core's `discovery/registry.rs`).
+//! At most one request is in flight. A new request cancels the previous one.
 
 use std::pin::Pin;
 
@@ -15,17 +13,16 @@ use tokio::time::sleep;
 use super::registry;
 use crate::diagnostics::waiting::Waiting;
 
-/// So often a registration looks at the time.
+/// The interval between ticks of the state machine.
 const STEP: Ticks = Ticks(10);
 
-/// The question that is under way, by its number.
+/// The request in flight, with its number.
 type Pending<'a> = Option<(u64, Pin<Box<dyn Future<Output = Answer> + Send + 'a>>)>;
 
-/// A registry, whichever way it is asked.
+/// A v3 or v2 discovery service.
 pub enum Registrar<'a> {
-    /// The key space of another cluster, and the token there.
+    /// A v3 service, and the discovery token.
     Cluster(registry::Asked, &'a str),
-    /// A URL of the v2 API.
     Service(&'a Service),
 }
 
@@ -37,7 +34,7 @@ impl Registrar<'_> {
         }
     }
 
-    /// What it adds to the reason why a question came to nothing.
+    /// Returns the TLS error that may explain a failed request.
     fn trouble(&self) -> Option<String> {
         match self {
             Self::Cluster(registry, _) => registry.trouble(),
@@ -46,7 +43,7 @@ impl Registrar<'_> {
     }
 }
 
-/// Asks until the registration is over. Returns what the founding members have registered.
+/// Runs the registration to completion, and returns the values that the initial members registered.
 pub async fn drive(
     mut machine: Registration,
     registrar: &Registrar<'_>,
@@ -80,7 +77,7 @@ pub async fn drive(
     }
 }
 
-/// The answer that is waited for, or that time has passed.
+/// Waits for the pending response or the next tick.
 async fn next(pending: &mut Pending<'_>) -> Input {
     let passed = sleep(TICK * u32::try_from(STEP.0).unwrap_or(u32::MAX));
     let Some((number, answer)) = pending else {

@@ -1,4 +1,4 @@
-//! What a start says that ends because of a registry: what was asked, what came, what to do.
+//! Error messages for failed discovery, with their remedies.
 
 use quorate_core::discovery::Refusal;
 
@@ -6,7 +6,7 @@ use super::registry::{prefix, size_key};
 use crate::config::discovery::Discovery;
 use crate::config::{Config, texts};
 
-/// Which registry was asked.
+/// Names the discovery service, as the prefix of an error.
 pub fn source(discovery: &Discovery) -> String {
     match discovery {
         Discovery::Domain(_) => "--discovery-srv".to_owned(),
@@ -18,7 +18,7 @@ pub fn source(discovery: &Discovery) -> String {
     }
 }
 
-/// Why the registry is of no use for this member.
+/// Explains why the registration failed and how to fix it.
 pub fn refused(config: &Config, discovery: &Discovery, why: &Refusal) -> String {
     let advice = match why {
         Refusal::NoSize | Refusal::BadSize(_) => {
@@ -54,7 +54,7 @@ pub fn refused(config: &Config, discovery: &Discovery, why: &Refusal) -> String 
     format!("{}: {why}; {advice}", source(discovery))
 }
 
-/// For a member that is told to join, and not whom.
+/// Explains that discovery cannot be used with `--initial-cluster-state existing`.
 pub fn joins_by_registry(config: &Config) -> String {
     format!(
         "--initial-cluster-state is existing, but discovery can only bootstrap a new cluster: {}",

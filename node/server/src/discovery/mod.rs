@@ -1,14 +1,13 @@
-//! How a member finds those with whom it founds a cluster, if `--initial-cluster` does not name them.
+//! Discovers the initial members when `--initial-cluster` does not list them.
 //!
 //! ```text
-//!   no data yet --+-- --discovery-srv ------- DNS (dns.rs, records.rs) ----------+--> founding members
-//!                 +-- --discovery-endpoints - another cluster (registry.rs) -----+
-//!                 +-- --discovery ----------- etcd's v2 API (v2_discovery.rs) --------+
+//!   no data yet --+-- --discovery-srv ------- DNS (records.rs) ---------------+--> initial members
+//!                 +-- --discovery-endpoints - another cluster (registry.rs) --+
+//!                 +-- --discovery ----------- a v2 discovery service ---------+
 //! ```
-//! A member that has data asks nobody.
 //!
-//! Not here: the flags (`config/discovery.rs`); who is asked what, again, and for how long (core's
-//! `discovery/`); the founding itself (`startup/`).
+//! A member that has data skips discovery. The protocol and its retries are in the core's
+//! `discovery/`.
 
 mod drive;
 mod errors;
@@ -29,10 +28,11 @@ use crate::config::{Config, named_founders, texts};
 use crate::diagnostics::waiting::Waiting;
 use crate::error::{Classify, Error, ErrorKind};
 
-/// How long a service of the v2 API may take to answer.
+/// The timeout of a request to a v2 discovery service.
 const SERVICE_PATIENCE: Duration = Duration::from_secs(5);
 
-/// The flags with the founding members in them. However long it takes: `waiting` says what for.
+/// Returns `config` with the discovered initial members. Waits indefinitely, and reports progress
+/// to `waiting`.
 pub async fn find(
     config: &Config,
     discovery: &Discovery,
@@ -70,7 +70,7 @@ pub async fn find(
     Ok(with_founders(config, founders, (&config.name, token)))
 }
 
-/// The flags as if they had named these members, this one under that name.
+/// Returns a copy of `config` with the given initial members, own name and token.
 fn with_founders(
     config: &Config,
     founders: BTreeMap<String, Vec<Url>>,

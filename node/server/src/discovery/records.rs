@@ -1,6 +1,4 @@
-//! The founding members that the SRV records of a domain name, and which of them this one is.
-//!
-//! Not here: the questions to DNS (`node/client/src/dns.rs`), what the records mean (core's `discovery/records.rs`).
+//! Discovers the initial members from DNS SRV records, and identifies this member among them.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +10,7 @@ use super::with_founders;
 use crate::config::{Config, texts};
 use crate::error::{Classify, Error, ErrorKind};
 
-/// The flags with the members in them that DNS names.
+/// Returns `config` with the initial members listed in DNS.
 pub async fn find(config: &Config, domain: &Domain) -> Result<Config, Error> {
     let records = domain
         .records(Whom::Members)
@@ -23,7 +21,7 @@ pub async fn find(config: &Config, domain: &Domain) -> Result<Config, Error> {
     let urls: Vec<Url> = urls.collect::<Result<_, _>>().map_err(|why| {
         ErrorKind::Startup.wrap(format!("--discovery-srv: invalid record in {services}"), why)
     })?;
-    // Names are looked up as everywhere else, which blocks.
+    // The system resolver blocks.
     let advertised = config.advertise_peer.clone();
     let addresses = |urls: Vec<Url>| urls.iter().map(address).collect::<Vec<_>>();
     let looked_up = tokio::task::spawn_blocking(move || (addresses(urls), addresses(advertised)));
@@ -33,7 +31,7 @@ pub async fn find(config: &Config, domain: &Domain) -> Result<Config, Error> {
     let listed = all.iter().map(Address::to_string).collect::<Vec<_>>().join(", ");
     let own = match own_among(&all, &own) {
         Ok(own) => name(&all[own]),
-        // Whoever joins only needs others to ask.
+        // A joining member only needs peers to contact.
         Err(Mismatch::Missing) if !config.may_found => String::new(),
         Err(why) => return Err(ErrorKind::Startup.with(explain(config, &why, &services, &listed))),
     };
@@ -52,7 +50,7 @@ fn address(url: &Url) -> Address {
     Address { host: host.to_ascii_lowercase(), port, is_secure, places }
 }
 
-/// What a member is called until it has said its name.
+/// Returns a member's placeholder name, used until it publishes its own.
 fn name(address: &Address) -> String {
     format!("{}:{}", address.host, address.port)
 }

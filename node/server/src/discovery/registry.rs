@@ -1,15 +1,13 @@
-//! A registry in the key space of another cluster, of Quorate or of etcd.
+//! A client of a v3 discovery service, which is another Quorate or etcd cluster.
 //!
 //! ```text
 //!   /_etcd/registry/TOKEN/_config/size     3
 //!   /_etcd/registry/TOKEN/members/ID       n1=http://10.0.1.10:2380
 //! ```
-//! The keys are those of etcd 3.6 and later, so its members and ours find each other there.
+//! The key layout matches etcd 3.6 and later.
 //!
-//! **Departure**: etcd puts its entry again with each start, whatever there is. Here it is only added: another
-//! member may have found the cluster with the entry as it was.
-//!
-//! Not here: when what is asked (core's `discovery/registry.rs`).
+//! Difference from etcd: etcd overwrites its entry at every startup. Here an entry is only created,
+//! because another member may already have bootstrapped with the existing one.
 
 use quorate_client::client::{Client, Repeat};
 use quorate_client::failure::Failure;
@@ -26,9 +24,9 @@ use quorate_core::discovery::{Answer, Entry, MOST_MEMBERS, Question};
 use crate::config::discovery::Registry;
 use crate::error::{Classify, Error, ErrorKind};
 
-/// Entries that are read: some members may have come too late.
+/// The maximum number of entries read. It allows for members that registered too late.
 const MOST_ENTRIES: usize = 10 * MOST_MEMBERS;
-/// Refusals that do not pass by themselves.
+/// Errors that a retry cannot fix.
 const LASTING: [&str; 5] = [
     "etcdserver: permission denied",
     "etcdserver: authentication failed, invalid user ID or password",
@@ -37,25 +35,24 @@ const LASTING: [&str; 5] = [
     "rpc error: code = Unimplemented",
 ];
 
-/// A registry that can be asked.
+/// A connection to the discovery service.
 pub struct Asked {
     client: Client,
-    /// What the keys of members begin with.
+    /// The key prefix of member entries.
     prefix: String,
 }
 
-/// What all keys of a token begin with.
+/// Returns the key prefix for a token.
 pub fn prefix(token: &str) -> String {
     format!("/_etcd/registry/{token}/")
 }
 
-/// The key of the cluster's size.
+/// Returns the key that holds the cluster size.
 pub fn size_key(token: &str) -> String {
     format!("{}_config/size", prefix(token))
 }
 
 impl Asked {
-    /// A client of the cluster with the registry.
     pub fn new(registry: &Registry) -> Result<Self, Error> {
         let client = Client::with_given_timeout(&registry.client)
             .map_err(Failure::into_text)
@@ -63,12 +60,12 @@ impl Asked {
         Ok(Self { client: client.quiet(), prefix: format!("{}members/", prefix(&registry.token)) })
     }
 
-    /// Why the last connection did not come about, if TLS is the reason.
+    /// Returns the error of the last connection attempt, if TLS caused it.
     pub fn trouble(&self) -> Option<String> {
         self.client.trouble()
     }
 
-    /// Asks one question.
+    /// Sends one request.
     pub async fn ask(&self, token: &str, question: Question) -> Answer {
         let answer = match question {
             Question::Size => self.size(token).await,
@@ -134,7 +131,7 @@ impl Asked {
             success: vec![RequestOp { request: Some(Op::RequestPut(put)) }],
             failure: Vec::new(),
         };
-        // Whether it was carried out already makes no difference.
+        // The transaction is idempotent, so it is safe to retry.
         let ask = |channel| {
             let request = request.clone();
             async move { KvClient::new(channel).txn(request).await }
@@ -142,7 +139,7 @@ impl Asked {
         self.client.call(Repeat::Harmless, ask).await.map(|_| Answer::Registered)
     }
 
-    /// Waits for an entry that is newer than this revision.
+    /// Waits for a change after revision `after`.
     async fn change(&self, after: u64) -> Answer {
         let (key, range_end) = self.range_of_members();
         let start_revision = i64::try_from(after).unwrap_or(i64::MAX - 1) + 1;
@@ -169,7 +166,7 @@ impl Asked {
         self.client.call(Repeat::Harmless, ask).await
     }
 
-    /// All keys that begin with the prefix, which ends in a slash.
+    /// Returns the key range of the member entries. Their prefix ends in a slash.
     fn range_of_members(&self) -> (Vec<u8>, Vec<u8>) {
         let key = self.prefix.clone().into_bytes();
         let mut end = key.clone();

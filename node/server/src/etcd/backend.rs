@@ -1,4 +1,4 @@
-//! What etcd's database records besides the contents of a backup.
+//! Reads the metadata in etcd's database that a backup does not need.
 
 use std::collections::{BTreeMap, BTreeSet};
 

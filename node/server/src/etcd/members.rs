@@ -144,7 +144,8 @@ impl Cluster {
         Self { members, removed, updated }
     }
 
-    /// `later` is the database if it has applied the entry, and so shows the result.
+    /// Applies an entry. `later` is the database if it has already applied the entry, and so shows
+    /// the result.
     fn apply(
         &mut self,
         entry: &Entry,
@@ -247,7 +248,7 @@ impl Cluster {
 }
 
 impl ConfChange {
-    /// The member in an addition or update, and whether the change is a promotion.
+    /// Returns the member in an addition or update, and whether the change is a promotion.
     fn context(&self) -> Option<(Member, bool)> {
         let mut context: Value = serde_json::from_slice(&self.context).ok()?;
         // Go encodes an empty list as null.

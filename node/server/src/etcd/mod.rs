@@ -38,7 +38,7 @@ pub use self::wal::numbered_files;
 /// etcd's default `--election-timeout`.
 const DEFAULT_ELECTION: Ticks = Ticks::from_millis(1000);
 
-/// What is in the directory.
+/// The contents of an etcd data directory.
 pub struct Etcd {
     /// All keys, users and leases.
     pub store: Store,
@@ -52,12 +52,12 @@ pub struct Etcd {
     pub has_v2_keys: bool,
 }
 
-/// The path of the database.
+/// Returns the path of etcd's database.
 pub fn database_of(data: &Path) -> PathBuf {
     data.join("member/snap/db")
 }
 
-/// The WAL directory, given `--data-dir` and `--wal-dir`.
+/// Returns the WAL directory, given `--data-dir` and `--wal-dir`.
 pub fn wal_of(data: &Path, wal: Option<&Path>) -> PathBuf {
     wal.map_or_else(|| data.join("member/wal"), Path::to_owned)
 }
@@ -134,7 +134,7 @@ pub fn lock(data: &Path) -> Result<File, String> {
     }
 }
 
-/// The membership, which must include the member that owns the directory.
+/// Returns the membership, which must include the member that owns the directory.
 fn current_members(data: &Path, backend: &Backend, log: &Log) -> Result<Membership, String> {
     let members = members::read(&data.join("member/snap"), backend, log).map_err(|error| {
         format!(

@@ -33,7 +33,8 @@ impl Fix {
     pub const CAPS_NESTED_PUTS: Self = Self([None, Some(33), Some(14), Some(1)]);
 }
 
-/// An answer that may depend on something that etcd does not record. `min` is "and", `max` is "or".
+/// Three-valued logic, for results that may depend on something that etcd does not record. `min` is
+/// "and", `max` is "or".
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Verdict {
     No,
@@ -55,7 +56,8 @@ pub struct Release {
 }
 
 impl Release {
-    /// The release that last ran on a directory. During an upgrade, it exceeds the cluster version.
+    /// Infers the release that last ran on a directory. During an upgrade, it exceeds the cluster
+    /// version.
     pub fn detect(backend: &Backend, log: &Log) -> Self {
         let owner = log.owner.map(|owner| owner.member.0);
         let (mut cluster, mut started, mut publishes_v3) = (backend.cluster_minor, None, false);
@@ -97,7 +99,7 @@ impl Release {
     }
 }
 
-/// The minor number of a version `3.minor.patch`. A later major version exceeds all known ones.
+/// Parses the minor number of `3.minor.patch`. A later major version exceeds all known ones.
 pub fn minor_of(version: &[u8]) -> Option<u32> {
     let mut numbers = str::from_utf8(version).ok()?.split('.').map(str::parse::<u32>);
     let (major, minor) = (numbers.next()?.ok()?, numbers.next()?.ok()?);

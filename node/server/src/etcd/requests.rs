@@ -152,12 +152,12 @@ impl Request {
 }
 
 impl Kind {
-    /// The request in an entry, if it has a known one.
+    /// Decodes the request in an entry, if it has a known one.
     pub fn of(entry: &Entry) -> Option<Self> {
         (entry.kind == REQUEST).then(|| Request::parse(&entry.data)?.kind)?
     }
 
-    /// The ID and name that a starting member publishes, if this is such a request.
+    /// Returns the ID and name that a starting member publishes, if this is such a request.
     pub fn published_name(&self) -> Option<(u64, String)> {
         if let Self::SetAttributes(set) = self {
             return Some((set.member, set.attributes.clone()?.name));
@@ -168,7 +168,7 @@ impl Kind {
         Some((u64::from_str_radix(id, 16).ok()?, attributes.name))
     }
 
-    /// The new cluster version, if this request sets it.
+    /// Returns the new cluster version, if this request sets it.
     pub fn cluster_version(&self) -> Option<&Bytes> {
         if let Self::SetClusterVersion(set) = self {
             return Some(&set.version);

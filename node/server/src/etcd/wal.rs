@@ -117,7 +117,7 @@ impl Log {
         Ok(log)
     }
 
-    /// The entries that a database lacks if it has applied index `applied`.
+    /// Returns the entries that a database lacks if it has applied index `applied`.
     pub fn after(&self, applied: u64) -> Result<impl Iterator<Item = &Entry>, String> {
         let last = self.last().index.0;
         if last < applied {
@@ -142,14 +142,14 @@ impl Log {
         Ok(later.map(|(_, entry)| entry))
     }
 
-    /// The end of the log: its last entry, or a snapshot that was received later.
+    /// Returns the end of the log: its last entry, or a snapshot that was received later.
     pub fn last(&self) -> LogId {
         let last = self.entries.values().next_back();
         let last = last.map(|last| LogId { index: Index(last.index), term: Term(last.term) });
         last.filter(|last| last.index > self.snapshot.index).unwrap_or(self.snapshot)
     }
 
-    /// The term of the entry at `index`, or of the last earlier one that this WAL has.
+    /// Returns the term of the entry at `index`, or of the last earlier one in this WAL.
     pub fn term_up_to(&self, index: Index) -> Term {
         let entry = self.entries.range(..=index.0).next_back().map(|(_, entry)| Term(entry.term));
         entry.max((self.snapshot.index <= index).then_some(self.snapshot.term)).unwrap_or_default()
@@ -222,7 +222,7 @@ fn read_frames(path: &Path) -> io::Result<Bytes> {
     Ok(frames.into())
 }
 
-/// The length of a frame's record, and of its padding.
+/// Returns the lengths of a frame's record and padding.
 fn split_head(head: u64) -> (u64, u64) {
     (head & (u64::MAX >> 8), head >> 56 & 7)
 }
@@ -231,11 +231,11 @@ fn split_head(head: u64) -> (u64, u64) {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum End {
     Whole,
-    /// A crash has cut off the last one.
+    /// A crash left the last frame incomplete.
     Torn,
 }
 
-/// Reads the frames of a file; none if one of them is damaged.
+/// Decodes the frames of a file into `log`. Returns `None` if one is corrupt.
 fn read(file: &Bytes, sum: &mut u32, log: &mut Log) -> Option<End> {
     let mut at = 0;
     while let Some(head) = file.get(at..).and_then(|rest| rest.first_chunk()) {
@@ -296,7 +296,7 @@ mod tests {
     use super::super::replay::tests::{examples, replay};
     use super::*;
 
-    /// A log of entries with the data of a put each, in a file with room for more.
+    /// Builds a segment of entries, followed by preallocated zeros.
     fn log(entries: u64) -> Vec<u8> {
         let (mut file, mut sum) = (Vec::new(), 0);
         for index in 1..=entries {
@@ -377,7 +377,7 @@ mod tests {
         log
     }
 
-    /// A follower writes the entries behind a snapshot before it replaces its database.
+    /// A follower writes the entries after a snapshot before it replaces its database.
     #[test]
     fn a_gap_behind_the_database_is_refused_wherever_it_is() {
         let behind = |log: &Log, applied| log.after(applied).map(Iterator::count);
@@ -399,7 +399,7 @@ mod tests {
         assert_eq!(last(5, 7), id(5, 7), "entries 5 and 6 were never committed");
     }
 
-    /// Makes all checksums of a log right.
+    /// Recomputes all checksums in a segment.
     fn sum_up(file: &mut Vec<u8>) {
         let (mut summed, mut at, mut sum) = (Vec::new(), 0, 0);
         while let Some(head) = file.get(at..).and_then(|rest| rest.first_chunk()) {
@@ -421,7 +421,7 @@ mod tests {
         [&head.to_le_bytes()[..], &record, &[0; 8][..padding]].concat()
     }
 
-    /// What is read is applied, as at the start of a member that takes the directory over.
+    /// Also replays what it reads, as a migration does.
     #[test]
     fn fuzz_etcd_log() {
         let frames = (1..).zip(examples()).map(|(index, data)| {

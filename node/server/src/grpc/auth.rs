@@ -1,9 +1,6 @@
-//! Users, roles, and log-ins.
+//! The Auth service: users, roles and authentication.
 //!
-//! Passwords end here: they are hashed before a change goes to the router, and checked on the way
-//! of a log-in. What happens to them there is in `auth/`.
-//!
-//! Not here: who may do what (core).
+//! Plaintext passwords never reach the router. They are hashed or verified with `auth/`.
 
 use std::sync::Arc;
 
@@ -33,7 +30,7 @@ use super::{caller, serve, unexpected};
 use crate::auth::PasswordCheck;
 use crate::member::Member;
 
-/// The service of users and roles.
+/// The Auth service.
 pub struct Auth(pub Arc<Member>);
 
 impl Auth {
@@ -56,7 +53,8 @@ impl Auth {
         }
     }
 
-    /// Hashes a new password, but only for those who may set one: it takes long.
+    /// Hashes a new password. Hashing is expensive, so this first checks that the caller may set
+    /// one.
     async fn hash<T>(&self, request: &Request<T>, password: String) -> Result<String, Status> {
         let caller = caller(&self.0, request.metadata(), request.extensions());
         let call = Call { caller, request: RouterRequest::AuthStatus };
@@ -65,7 +63,7 @@ impl Auth {
     }
 }
 
-/// What the log says of a change, with its user and its role.
+/// Returns the log message, user and role of a change.
 fn in_words(change: &Change) -> (&'static str, Option<&String>, Option<&String>) {
     match change {
         Change::Enable(_) => ("enabled authentication", None, None),
@@ -129,7 +127,7 @@ impl auth_server::Auth for Auth {
     ) -> Result<Response<AuthUserChangePasswordResponse>, Status> {
         let change = request.get_mut();
         let password = take_password(&mut change.password, &mut change.hashed_password)?;
-        // AU-23: no password has the empty hash.
+        // An empty password is stored as an empty hash, which no password matches (AU-23).
         if !password.is_empty() {
             request.get_mut().hashed_password = self.hash(&request, password).await?;
         }
@@ -260,7 +258,8 @@ impl auth_server::Auth for Auth {
     }
 }
 
-/// Takes the new password out of a request. A client's own hash is not used, so with that alone the password would be empty.
+/// Takes the new password out of a request. Client-supplied hashes are not supported, so a request
+/// with only a hash is rejected instead of setting an empty password.
 fn take_password(password: &mut String, hash: &mut String) -> Result<String, Status> {
     if !std::mem::take(hash).is_empty() && password.is_empty() {
         return Err(Status::invalid_argument("hashedPassword is not supported: send the password"));

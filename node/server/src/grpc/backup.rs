@@ -1,8 +1,7 @@
-//! A backup as a client gets it: the file in small pieces, and behind it its SHA-256.
+//! Streams a backup to a client in chunks, followed by its SHA-256.
 //!
-//! The file is made as its client reads it, so a slow one costs no memory.
-//!
-//! Not here: what is in the file (core's `Backup`).
+//! The core's `Backup` generates the file as the client reads, so a slow client costs no extra
+//! memory.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -20,13 +19,14 @@ use tonic::Status;
 
 use crate::member::Member;
 
-/// Bytes of records that are read while the store is locked once.
+/// The bytes of records read per acquisition of the store's lock.
 const STEP: usize = 512 << 10;
-/// The same while they are only counted, which takes a few milliseconds.
+/// The same limit while records are only being counted, which takes a few milliseconds.
 const COUNTED: usize = 8 << 20;
-/// Between two steps that send nothing. Its thread serves other connections meanwhile.
+/// The pause between counting steps, which lets the thread serve other connections.
 const PAUSE: Duration = Duration::from_millis(1);
-/// Bytes in a message. **Departure**: etcd sends 32 KiB. Both ends have less to do with larger ones.
+/// The size of a message. Difference from etcd: it sends 32 KiB, but larger messages cost both ends
+/// less.
 const PIECE: usize = 256 << 10;
 /// The memory of a backup in progress: its loaded values, their pages, and the pieces in transit.
 pub const MEMORY: usize = 3 * STEP;
@@ -34,19 +34,19 @@ pub const MEMORY: usize = 3 * STEP;
 /// The messages of one backup.
 pub struct BackupStream {
     member: Arc<Member>,
-    /// None when the checksum was sent.
+    /// `None` once the checksum has been produced.
     backup: Option<(Backup, digest::Context)>,
-    /// What was read and not sent yet.
+    /// Bytes that are generated but not sent yet.
     rest: Bytes,
-    /// Bytes of the file that are still to come.
+    /// The bytes of the file that remain to be sent.
     remaining: Option<u64>,
-    /// The version of the cluster, which its client shows.
+    /// The cluster version, which the client displays.
     version: String,
     begin: Instant,
 }
 
 impl BackupStream {
-    /// Begins one of the present state.
+    /// Starts a backup of the current state.
     pub fn start(member: Arc<Member>) -> impl Stream<Item = Result<SnapshotResponse, Status>> {
         let version = member.store().version().release.whole();
         let backup = Some((member.store().back_up(), digest::Context::new(&SHA256)));
@@ -57,7 +57,7 @@ impl BackupStream {
     }
 
     async fn next(&mut self) -> Result<Option<SnapshotResponse>, Status> {
-        executor::leave_at_next_wait(); // Its steps would hold up the other calls of its connection.
+        executor::leave_at_next_wait(); // Avoid delaying the connection's other requests.
         let mut values = Values::deferred();
         while self.rest.is_empty() {
             let Some((backup, sum)) = &mut self.backup else { return Ok(None) };

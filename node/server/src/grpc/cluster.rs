@@ -1,6 +1,4 @@
-//! MemberList, and the changes of the members.
-//!
-//! Not here: which changes are refused (core's `store/members.rs`), when a member counts.
+//! The Cluster service, which lists and changes the membership.
 
 use std::sync::Arc;
 
@@ -23,10 +21,10 @@ use crate::config::membership::MemberChanges;
 use crate::member::Member;
 use crate::member::threads::fresh;
 
-/// The service of members.
+/// The Cluster service.
 pub struct Cluster(pub Arc<Member>);
 
-/// What is told of a change: the header, the member concerned, all members.
+/// The result of a change: the header, the affected member and all members.
 type Changed = (Option<ResponseHeader>, Option<Listed>, Vec<Listed>);
 
 impl Cluster {
@@ -98,19 +96,19 @@ impl cluster_server::Cluster for Cluster {
     }
 }
 
-/// A change as this member's flags have it.
+/// Combines a change with this member's validation settings.
 pub fn change_of(change: Change, flags: MemberChanges) -> MemberChange {
     let MemberChanges { strict, most_learners } = flags;
     MemberChange { change: Some(change), strict, most_learners, ..MemberChange::default() }
 }
 
-/// The change that adds a member with these URLs.
+/// Builds the change that adds a member with these URLs.
 pub fn addition(peer_ur_ls: Vec<String>, is_learner: bool) -> Change {
     // A random ID is unused even if this member has not applied the latest removal yet.
     Change::Add(Listed { id: fresh(), peer_ur_ls, is_learner, ..Listed::default() })
 }
 
-/// Members are dialled at these: they must be valid URLs.
+/// Checks that there is at least one peer URL, and that all are valid.
 pub fn check_urls(urls: &[String]) -> Result<(), Status> {
     let good = |url: &String| url.parse::<Url>().is_ok();
     let all_good = !urls.is_empty() && urls.iter().all(good);

@@ -1,13 +1,13 @@
-//! Carries out the calls of the services Lock and Election, which may wait for other clients.
+//! Executes Lock and Election requests, which may wait for other clients.
 //!
 //! ```text
-//!   client <--News-- task: Work --Call---> member
-//!     |                      |  \--Watch-> hub
-//!     +-- gone, or its time over: the task goes on until nothing is left behind
+//!   client <--responses-- task --calls--> member
+//!     |                      \--watches--> hub
+//!     +-- disconnects or times out: the task continues until it has cleaned up
 //! ```
-//! Each call has a task of its own, because it may outlive its client.
 //!
-//! Not here: what a call is made of, and what it leaves (core's `lock/`).
+//! Each request runs the core's `lock/` state machine in its own task, because it may outlive its
+//! client.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -33,17 +33,17 @@ use crate::member::queues::stream::{StreamQueue, WatchBody};
 use crate::member::threads::hub::HubTask;
 use crate::metrics::calls::timeout;
 
-/// Something for the client.
+/// A response on its way to the client.
 pub struct News {
     result: Result<Told, Failure>,
-    /// Tells the task that the client was reached.
+    /// Confirms to the task that the client received it.
     receipt: oneshot::Sender<()>,
 }
 
 impl News {
-    /// What the client is told.
+    /// Confirms receipt and returns the response.
     pub fn read(self) -> Result<Told, Status> {
-        // An error: the task has ended.
+        // This fails only if the task has exited.
         let _ = self.receipt.send(());
         self.result.map_err(|why| {
             let (code, text) = why.status();
@@ -52,7 +52,7 @@ impl News {
     }
 }
 
-/// Begins a call. When nobody waits for its news any more, it gives up.
+/// Starts a request. Dropping the receiver cancels it.
 pub fn begin<T>(
     member: &Arc<Member>,
     mut request: Request<T>,
@@ -68,7 +68,7 @@ pub fn begin<T>(
     news
 }
 
-/// Carries out a call that has one answer.
+/// Executes a unary request.
 pub async fn serve<T>(
     member: &Arc<Member>,
     request: Request<T>,
@@ -80,16 +80,16 @@ pub async fn serve<T>(
     }
 }
 
-/// One call on its way.
+/// A request in progress.
 struct Task {
     member: Arc<Member>,
     caller: Caller,
     client: mpsc::Sender<News>,
-    /// The room of its request, until it waits for other clients.
+    /// The memory reserved for the request, released before waiting for other clients.
     share: Option<Share>,
 }
 
-/// An open stream of watches.
+/// An open internal watch stream.
 struct Watches {
     requests: Vec<WatchCreateRequest>,
     messages: Streaming<WatchResponse>,
@@ -106,7 +106,7 @@ impl Task {
             }
         };
         tokio::pin!(over);
-        // Afterwards nobody is told anything.
+        // No response is sent after the deadline.
         let mut is_over = false;
         loop {
             match work.next() {
@@ -157,14 +157,14 @@ impl Task {
         if self.client.send(News { result, receipt }).await.is_err() {
             return false;
         }
-        // What is sent just as the client leaves stays in the channel, and its receipt with it.
+        // A response sent just as the client disconnects stays in the channel, unconfirmed.
         tokio::select! {
             read = &mut received => read.is_ok(),
             () = self.client.closed() => received.try_recv().is_ok(),
         }
     }
 
-    /// The next message of these watches.
+    /// Returns the next watch response, opening a stream for `requests` if necessary.
     async fn watch(
         &mut self,
         open: &mut Option<Watches>,
@@ -174,14 +174,14 @@ impl Task {
         if open.as_ref().is_none_or(|open| open.requests != requests) {
             *open = Some(self.open(requests).await?);
         }
-        let Some(watches) = open else { unreachable!("they were opened just now") };
+        let Some(watches) = open else { unreachable!("the stream was just opened") };
         let message = match watches.messages.message().await {
             Ok(Some(message)) => message,
             Ok(None) => return Err(ending("").into()),
             Err(status) => return Err(ending(status.message()).into()),
         };
         if message.canceled {
-            *open = None; // What comes next needs a new one.
+            *open = None; // The next watch needs a new stream.
         }
         Ok(message)
     }
@@ -208,14 +208,14 @@ impl Task {
         }
         let body = WatchBody::new(Arc::clone(&self.member), stream, queue).into_body();
         let decoder = Codec::<WatchRequest, WatchResponse>::default().decoder();
-        // The hub's messages are as large as the values that were taken.
+        // Watch responses can be as large as any stored value.
         let any_size = Some(usize::MAX);
         let messages = Streaming::new_response(decoder, body, http::StatusCode::OK, None, any_size);
         Ok(Watches { requests, messages })
     }
 }
 
-/// Why the hub has ended a stream, by what it says.
+/// Recovers why the hub closed a stream from its status message.
 fn ending(text: &str) -> Unavailable {
     let mut all = [Ending::NoLeader, Ending::TooManyRequests].into_iter();
     all.find(|why| why.reason() == text).unwrap_or(Ending::Stopped).unavailable()

@@ -1,6 +1,4 @@
-//! The service Election: Campaign, Proclaim, Leader, Observe, Resign.
-//!
-//! Not here: how a call waits (`contention.rs`).
+//! The Election service: Campaign, Proclaim, Leader, Observe and Resign.
 
 use std::sync::Arc;
 
@@ -18,7 +16,7 @@ use tonic::{Request, Response, Status, async_trait};
 use super::contention::{News, begin, serve};
 use crate::member::Member;
 
-/// The service of elections.
+/// The Election service.
 pub struct Election(pub Arc<Member>);
 
 #[async_trait]
@@ -29,7 +27,7 @@ impl election_server::Election for Election {
     ) -> Result<Response<CampaignResponse>, Status> {
         match serve(&self.0, request, LockCall::Campaign).await? {
             Told::Campaign(elected) => Ok(Response::new(elected)),
-            other => panic!("a campaign got the answer {other:?}"),
+            other => panic!("unexpected response to Campaign: {other:?}"),
         }
     }
 
@@ -39,7 +37,7 @@ impl election_server::Election for Election {
     ) -> Result<Response<ProclaimResponse>, Status> {
         match serve(&self.0, request, LockCall::Proclaim).await? {
             Told::Proclaim(proclaimed) => Ok(Response::new(proclaimed)),
-            other => panic!("a proclamation got the answer {other:?}"),
+            other => panic!("unexpected response to Proclaim: {other:?}"),
         }
     }
 
@@ -64,7 +62,7 @@ impl election_server::Election for Election {
     ) -> Result<Response<ResignResponse>, Status> {
         match serve(&self.0, request, LockCall::Resign).await? {
             Told::Resign(resigned) => Ok(Response::new(resigned)),
-            other => panic!("a resignation got the answer {other:?}"),
+            other => panic!("unexpected response to Resign: {other:?}"),
         }
     }
 }
@@ -72,6 +70,6 @@ impl election_server::Election for Election {
 fn leader(told: Told) -> LeaderResponse {
     match told {
         Told::Leader(leader) => leader,
-        other => panic!("a question about the leader got the answer {other:?}"),
+        other => panic!("unexpected response to Leader: {other:?}"),
     }
 }

@@ -1,15 +1,16 @@
-//! grpc.health.v1.Health: whether clients should send their calls here.
+//! The `grpc.health.v1.Health` service, which reports whether clients should use this member.
 //!
 //! ```text
-//!   not ready yet                                     no answer, as to any other call
-//!   ready                                             SERVING, with or without a leader
-//!   defragmenting, and the flags say to stop for it   NOT_SERVING
-//!   appends are paused for lack of disk space         NOT_SERVING
+//!   not ready yet                                   waits, like any other request
+//!   ready                                           SERVING, with or without a leader
+//!   defragmenting, with StopGRPCServiceOnDefrag     NOT_SERVING
+//!   appends are paused for lack of disk space       NOT_SERVING
 //! ```
-//! As in etcd, there is one service, the whole server, and its name is empty. Whether the cluster can
-//! write is another question, which `/readyz` and `/health` answer (`http/mod.rs`).
 //!
-//! Nobody is asked for a token: a load balancer has none.
+//! As in etcd, the only service name is the empty one, for the whole server. `/readyz` and
+//! `/health` report whether the cluster can write (`http/mod.rs`).
+//!
+//! No authentication is required, because load balancers have no token.
 
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ use crate::member::Member;
 /// The name of the server as a whole.
 const ALL: &str = "";
 
-/// The service.
+/// The Health service.
 pub struct Health(pub Arc<Member>);
 
 #[async_trait]
@@ -69,7 +70,7 @@ impl health_server::Health for Health {
     }
 }
 
-/// Tells a client the state, and each change of it, until it goes or the member stops.
+/// Sends the status and each change of it, until the client disconnects or the member stops.
 async fn tell_changes(
     member: &Member,
     is_known: bool,
@@ -85,7 +86,7 @@ async fn tell_changes(
             return;
         }
         tokio::select! {
-            // It cannot fail: the member, which is held here, has the sender.
+            // This cannot fail, because `member` owns the sender.
             _ = defragmenting.changed() => {}
             _ = space.changed() => {}
             () = answers.closed() => return,

@@ -1,13 +1,13 @@
-//! LeaseKeepAlive: one stream in, one stream out, one task between them.
+//! LeaseKeepAlive: one task connects a stream's requests and responses to the core's `KeepAlives`.
 //!
 //! ```text
 //!   requests  --> KeepAlives --> renewals --> consensus
-//!   responses <--            <-- answers  <--
+//!   responses <--            <-- results  <--
 //! ```
-//! Requests are read even while many renewals are under way. Unread ones count against the whole
-//! connection (`node/common/src/net/listener.rs`), and those of several streams could end the watches of the same client with it.
 //!
-//! Not here: which renewals wait, and the order of the responses (core's `KeepAlives`).
+//! Requests are read even while many renewals are in flight. Unread ones count against the whole
+//! connection (`node/common/src/net/listener.rs`), so several streams could get it closed, along
+//! with the client's watches.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -32,22 +32,22 @@ use crate::member::threads::consensus::DueRound;
 use crate::member::{Member, Renewal};
 use crate::metrics::calls::StreamKind;
 
-/// Responses that may wait for the connection.
+/// The number of responses that may wait for the connection.
 const SENDING: usize = 64;
-/// Requests that are read before the task does something else.
+/// The maximum number of requests read before the task does other work.
 const AT_ONCE: usize = 4096;
 
 type Answers = mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>;
 
-/// Who renews.
+/// The client of a stream.
 pub struct Client {
-    /// As the stream was admitted.
+    /// Its identity when the stream was opened.
     pub subject: Subject,
-    /// Its simple token, of which each renewal is a use (AU-13).
+    /// Its simple token, whose expiry each renewal resets (AU-13).
     pub token: Option<TokenId>,
 }
 
-/// Begins a stream.
+/// Spawns the task for a stream, and returns its responses.
 pub fn answer(
     member: &Arc<Member>,
     requests: Streaming<LeaseKeepAliveRequest>,
@@ -58,14 +58,14 @@ pub fn answer(
     let member = Arc::clone(member);
     executor::spawn(async move {
         if let Err(status) = serve(&member, requests, &client, leader, &answers).await {
-            // An error: the client has gone.
+            // This fails only if the client has disconnected.
             let _ = answers.send(Err(status)).await;
         }
     });
     Box::pin(ReceiverStream::new(stream))
 }
 
-/// Serves one stream until the client ends it, goes away, or an answer is a failure.
+/// Serves a stream until the client closes it or disconnects, or a renewal fails.
 async fn serve(
     member: &Member,
     mut requests: Streaming<LeaseKeepAliveRequest>,
@@ -91,14 +91,14 @@ async fn serve(
         due.run().await;
         let reads = open && stream.has_room();
         tokio::select! {
-            // What happens only once is looked for when there is nothing else.
+            // Poll the one-time events last.
             biased;
             (lease, life) = first(asked.front_mut()) => {
                 asked.pop_front();
                 stream.answered(lease, life.map_err(status)?);
             }
             room = answers.reserve(), if stream.has_answer() => {
-                let Ok(room) = room else { break }; // The client has gone.
+                let Ok(room) = room else { break }; // The client has disconnected.
                 if let Some(answer) = stream.answer() {
                     room.send(Ok(response(member, answer)));
                 }
@@ -114,7 +114,8 @@ async fn serve(
     Ok(())
 }
 
-/// Waits for a request, and reads all that have come and have room. Returns false at the end of the stream.
+/// Reads the available requests, up to the stream's capacity. Returns false at the end of the
+/// stream.
 fn read_requests(
     requests: &mut Streaming<LeaseKeepAliveRequest>,
     stream: &mut KeepAlives,
@@ -134,7 +135,7 @@ fn read_requests(
     Poll::Ready(Ok(true))
 }
 
-/// Waits for the answer to the oldest renewal; for ever, if there is none.
+/// Waits for the result of the oldest renewal. Never completes if there is none.
 async fn first(
     head: Option<&mut (LeaseId, Renewal<'_>)>,
 ) -> (LeaseId, Result<Option<LeaseLife>, Failure>) {
@@ -144,7 +145,7 @@ async fn first(
     }
 }
 
-/// A lease that is gone has a TTL of 0 (LE-9).
+/// Builds a response. A lease that does not exist has a TTL of 0 (LE-9).
 fn response(member: &Member, answer: KeptAlive) -> LeaseKeepAliveResponse {
     let KeptAlive { lease, life, revision } = answer;
     let header = Some(member.header().at(revision));

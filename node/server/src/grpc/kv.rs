@@ -27,7 +27,7 @@ use crate::member::Member;
 use crate::member::delivery::{Delivery, is_streamed};
 use crate::responses::{self, Client, Failing, Pieces, Pinned};
 
-/// What precedes the method in the path of a call.
+/// The path prefix of the service's methods.
 const SERVICE: &str = "/etcdserverpb.KV/";
 
 /// A response message, with its gRPC prefix if it is whole.

@@ -1,6 +1,4 @@
-//! LeaseGrant, LeaseRevoke, LeaseTimeToLive, LeaseLeases.
-//!
-//! Not here: the stream of keep-alives (`keep_alive.rs`).
+//! The Lease service. Keepalive streams are served by `keep_alive.rs`.
 
 use std::sync::Arc;
 
@@ -21,7 +19,7 @@ use crate::member::Member;
 use crate::member::delivery::Delivery;
 use crate::responses::Supervision;
 
-/// The service of leases.
+/// The Lease service.
 pub struct Lease(pub Arc<Member>);
 
 #[async_trait]

@@ -1,6 +1,4 @@
-//! The service Lock: Lock, Unlock.
-//!
-//! Not here: how a call waits (`contention.rs`).
+//! The Lock service: Lock and Unlock.
 
 use std::sync::Arc;
 
@@ -12,7 +10,7 @@ use tonic::{Request, Response, Status, async_trait};
 use super::contention::serve;
 use crate::member::Member;
 
-/// The service of locks.
+/// The Lock service.
 pub struct Lock(pub Arc<Member>);
 
 #[async_trait]
@@ -20,7 +18,7 @@ impl lock_server::Lock for Lock {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         match serve(&self.0, request, LockCall::Lock).await? {
             Told::Lock(locked) => Ok(Response::new(locked)),
-            other => panic!("a lock got the answer {other:?}"),
+            other => panic!("unexpected response to Lock: {other:?}"),
         }
     }
 
@@ -30,7 +28,7 @@ impl lock_server::Lock for Lock {
     ) -> Result<Response<UnlockResponse>, Status> {
         match serve(&self.0, request, LockCall::Unlock).await? {
             Told::Unlock(unlocked) => Ok(Response::new(unlocked)),
-            other => panic!("an unlock got the answer {other:?}"),
+            other => panic!("unexpected response to Unlock: {other:?}"),
         }
     }
 }

@@ -1,5 +1,7 @@
-//! Status, Hash, HashKV, Defragment and Snapshot: always answered by the asked member itself, with or without a
-//! leader (MA-4). MoveLeader: core says who may lead, and when it does.
+//! The Maintenance service.
+//!
+//! Status, Hash, HashKV, Defragment and Snapshot are served locally, with or without a leader
+//! (MA-4).
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -27,7 +29,7 @@ use crate::backend::space::PAUSED;
 use crate::member::Member;
 use crate::responses::{Failing, Supervision};
 
-/// The service of operators.
+/// The Maintenance service.
 pub struct Maintenance(pub Arc<Member>);
 
 #[async_trait]
@@ -59,7 +61,7 @@ impl maintenance_server::Maintenance for Maintenance {
         let ask = |ask: MoveLeaderRequest| RouterRequest::MoveLeader(NodeId(ask.target_id));
         match serve(&self.0, request, ask).await? {
             RouterResponse::Moved => Ok(Response::new(MoveLeaderResponse { header: None })),
-            other => unexpected("hand-over", &other),
+            other => unexpected("leadership transfer", &other),
         }
     }
 

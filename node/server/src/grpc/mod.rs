@@ -1,7 +1,5 @@
-//! The gRPC services, a file each. A service turns a request into a `Call`, which the member
-//! carries out (`member/mod.rs`), and the result into a response.
-//!
-//! Not here: what a request does (core).
+//! The gRPC services. Each converts a request into a `Call`, has the member execute it
+//! (`member/mod.rs`), and converts the result into a response.
 
 pub mod auth;
 mod backup;
@@ -35,7 +33,7 @@ use tonic::{Request, Status};
 
 use crate::member::Member;
 
-/// Carries out a client's request, which `translate` makes one for the router.
+/// Executes a client request, which `translate` converts for the router.
 pub async fn serve<T>(
     member: &Member,
     request: Request<T>,
@@ -46,7 +44,7 @@ pub async fn serve<T>(
     member.calls().call(call).await.map_err(status)
 }
 
-/// Waits until a client may open a stream. Returns who it is.
+/// Waits until a client may open a stream, and returns its identity.
 pub async fn admit_stream(caller: Caller, member: &Member) -> Result<Subject, Status> {
     let call = Call { caller, request: RouterRequest::Stream };
     match member.calls().call(call).await.map_err(status)? {
@@ -55,38 +53,39 @@ pub async fn admit_stream(caller: Caller, member: &Member) -> Result<Subject, St
     }
 }
 
-/// Panics: the router has answered a request with the response to another kind.
+/// Panics because the router returned the wrong kind of response.
 pub fn unexpected(request: &str, response: &RouterResponse) -> ! {
-    panic!("a {request} got the answer of another call: {response:?}")
+    panic!("a {request} got an unexpected response: {response:?}")
 }
 
-/// Who makes a call, and whether it is to be refused while there is no leader (NL-2).
+/// Extracts the client's credentials, and whether it requires a leader (NL-2).
 pub fn caller(member: &Member, metadata: &MetadataMap, extensions: &Extensions) -> Caller {
     let credentials = member.auth.credentials(metadata.as_ref(), extensions);
     Caller::Client { needs_leader: asks_for_leader(metadata), credentials }
 }
 
-/// Ends a stream when there is no leader, if its client has asked for that.
+/// Detects a prolonged loss of the leader, for a stream that requires one.
 pub struct LeaderWatch {
-    /// None if it has not.
+    /// `None` if the client does not require a leader.
     leader: Option<Receiver<Option<NodeId>>>,
     timeout: Duration,
 }
 
 impl LeaderWatch {
-    /// Reads what the client wants (NL-2).
+    /// Reads the client's leader requirement from the metadata (NL-2).
     pub fn new(metadata: &MetadataMap, member: &Member) -> Self {
         let leader = asks_for_leader(metadata).then(|| member.status.leader());
         Self { leader, timeout: member.leader_timeout }
     }
 
-    /// Waits until there has been no leader for too long; for ever, if the client has not asked.
+    /// Waits until there has been no leader for too long. Never completes unless the client
+    /// requires one.
     pub async fn lost(self) -> Status {
         let Some(mut leader) = self.leader else { return pending().await };
         loop {
             let gone = leader.wait_for(Option::is_none).await.is_err();
             let back = timeout(self.timeout, leader.wait_for(Option::is_some)).await;
-            // `gone`: there is no sender any more, for the member has stopped.
+            // The sender is dropped when the member stops.
             if gone || back.is_err() {
                 return Status::unavailable(NO_LEADER);
             }

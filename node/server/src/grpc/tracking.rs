@@ -1,12 +1,11 @@
-//! Follows a gRPC call to its end, so that it counts with the right code.
+//! Tracks a gRPC call to completion, so that metrics record its final status code.
 //!
 //! ```text
-//!   response ----> its headers hold a status, or it is whole     the call has ended
-//!             \--> a stream of messages .. .. trailers           they count; it ends with these
+//!   response ----> status in the headers, or a complete body   the call is finished
+//!             \--> streamed messages .. trailers               count them; finish at the trailers
 //! ```
-//! A body that is dropped before its trailers drops the call, which then counts as given up.
 //!
-//! Not here: what is counted (`metrics/calls.rs`).
+//! A body that is dropped before its trailers records the call as abandoned.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -23,17 +22,18 @@ use tonic::body::Body;
 use crate::metrics::calls::Call;
 use crate::responses::LoadTime;
 
-/// The body of a stream whose messages count.
+/// A response body that counts its messages.
 struct StreamBody {
     body: Body,
     messages: Messages,
-    /// None when it has ended.
+    /// `None` once the call has finished.
     call: Option<Call>,
     /// For a unary call: the time until its response began, and that of loading it since.
     times: Option<(Duration, LoadTime)>,
 }
 
-/// A call is answered with `response`, in whose headers is this status.
+/// Finishes a call, or wraps a streamed body that will. `status` is the code in the headers, if
+/// any.
 pub fn answered(call: Call, status: Option<usize>, mut response: Response<Body>) -> Response<Body> {
     let times = response.extensions_mut().remove().map(|time| (call.elapsed(), time));
     if status.is_none() && (call.is_stream() || times.is_some()) {

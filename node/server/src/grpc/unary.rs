@@ -1,13 +1,12 @@
-//! Calls with one message each way, as nearly all calls are: both are handled in one piece.
+//! A fast path for decoding unary requests and encoding their responses.
 //!
 //! ```text
-//!   flag, length, message, end     decoded where it lies          the usual request
-//!   anything else                  put together by the library
+//!   flag, length, message, end     decoded in place          the usual case
+//!   anything else                  reassembled by tonic
 //! ```
-//! The library would copy each message into a buffer of its own, and put each step of each call into a box.
-//! For a small request that takes longer than all that core does for it.
 //!
-//! Not here: streams, and what a request does.
+//! tonic copies each message into its own buffer and boxes each step of a call. For a small
+//! request, that costs more than all of the core's work.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -54,7 +53,7 @@ pub fn encode(message: &impl Message) -> Bytes {
     encode_with(message.encoded_len(), |out| message.encode_raw(out))
 }
 
-/// The same for a message of `len` bytes that `write` appends.
+/// Encodes the gRPC prefix and a message of `len` bytes, which `write` appends.
 pub fn encode_with(len: usize, write: impl FnOnce(&mut BytesMut)) -> Bytes {
     let mut out = BytesMut::with_capacity(PREFIX + len);
     out.put_u8(0);
@@ -63,7 +62,7 @@ pub fn encode_with(len: usize, write: impl FnOnce(&mut BytesMut)) -> Bytes {
     out.freeze()
 }
 
-/// A successful response of gRPC.
+/// Builds a successful gRPC response.
 pub fn success(body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     let grpc = HeaderValue::from_static("application/grpc");
@@ -71,7 +70,7 @@ pub fn success(body: Body) -> Response<Body> {
     response
 }
 
-/// The body of a successful response with one encoded message.
+/// Builds the body of a successful response with one encoded message.
 pub fn body(message: Bytes) -> Body {
     Body::new(OneMessage { message: Some(message), ended: false }.map_err(|never| match never {}))
 }

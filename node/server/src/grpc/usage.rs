@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status, async_trait};
 use super::{serve, unexpected};
 use crate::member::Member;
 
-/// The records that are visited while the store is locked once.
+/// The number of records visited per acquisition of the store's lock.
 const RECORDS_PER_STEP: usize = 1000;
 
 /// Quorate's own service for inspecting the keyspace.

@@ -1,15 +1,13 @@
-//! Watch: one stream in, one stream out, and the hub in between.
+//! The Watch service, which connects client streams to the watch hub.
 //!
 //! ```text
-//!   requests --decoded--> hub's inbox        hub's queue --bytes--> answer
+//!   requests --decoded--> hub's inbox        stream's queue --bytes--> response
 //! ```
 //! Watchers share the encoded events, which a generated gRPC service does not allow. So this service
 //! is written by hand: it decodes requests with the common codec and passes the bytes of the queue
 //! to HTTP/2 as they are.
 //!
-//! A client that has closed only its own side of the stream still gets events, as with etcd.
-//!
-//! Not here: which messages are sent (core's `watch/`).
+//! As in etcd, a client that half-closes its stream still receives events.
 
 use std::sync::Arc;
 
@@ -36,10 +34,10 @@ use crate::member::threads::hub::HubTask;
 use crate::metrics::calls::StreamKind;
 use crate::responses::{Client, Failing, Pinned, supervise};
 
-/// The one method of the service.
+/// The path of the service's only method.
 pub const PATH: &str = "/etcdserverpb.Watch/Watch";
 
-/// Begins a stream. `limit` is in bytes of one request.
+/// Opens a watch stream. `limit` is the maximum size of one request.
 pub async fn answer(
     member: &Arc<Member>,
     request: Request<Received>,
@@ -68,8 +66,9 @@ pub async fn answer(
     success(supervise(body, ticket, pinned, Failing::Retryable))
 }
 
-/// Hands a client's requests to the hub, in order. They are always read at once: unread ones count
-/// against the whole connection, with all other streams on it (`node/common/src/net/listener.rs`).
+/// Forwards a client's requests to the hub, in order. They are read immediately, because unread
+/// ones count against the whole connection and its other streams
+/// (`node/common/src/net/listener.rs`).
 async fn listen(
     mut requests: Streaming<WatchRequest>,
     (stream, client): (StreamId, Subject),
@@ -100,7 +99,7 @@ async fn listen(
     }
 }
 
-/// A request without content is ignored (WA-1).
+/// Converts a request into a hub input. An empty request is ignored (WA-1).
 fn read(stream: StreamId, request: WatchRequest) -> Option<WatchInput> {
     Some(match request.request_union? {
         RequestUnion::CreateRequest(create) => WatchInput::Create(stream, create),

@@ -16,10 +16,10 @@ use crate::link::{Link, Peers};
 use crate::member::Member;
 use crate::metrics::peers::{Connections, PeerMetrics, Received, Sent};
 
-/// Bytes of a page. It grows if it is longer.
+/// The initial capacity of the response.
 const PAGE: usize = 256 << 10;
 
-/// The whole page.
+/// Renders all metrics.
 pub fn page(member: &Member, peers: &Peers) -> String {
     let mut page = Page::with_capacity(PAGE);
     let clients = &member.metrics.clients;
@@ -39,7 +39,7 @@ pub fn page(member: &Member, peers: &Peers) -> String {
     page.into_text()
 }
 
-/// The page of a member whose start waits for others.
+/// Renders the metrics of a starting member that is waiting for its peers.
 pub fn page_of_start(waiting: &Waiting) -> String {
     let mut page = Page::default();
     show_start(waiting.identity, &mut page);
@@ -47,7 +47,7 @@ pub fn page_of_start(waiting: &Waiting) -> String {
     page.into_text()
 }
 
-/// What etcd has behind switches: the name, its stage there, and whether it is done here.
+/// The etcd feature gates that are reported with a fixed value: name, stage and whether enabled.
 const FEATURES: [(&str, &str, bool); 5] = [
     ("AllAlpha", "ALPHA", false),
     ("AllBeta", "BETA", false),
@@ -56,7 +56,7 @@ const FEATURES: [(&str, &str, bool); 5] = [
     ("SetMemberLocalAddr", "ALPHA", false),
 ];
 
-/// What is known of consensus now, and what was counted.
+/// Exports the Raft status, versions and feature gates.
 fn show_server(member: &Member, page: &mut Page) {
     let applied = member.store().applied().index;
     let view = member.status.view();
@@ -107,7 +107,7 @@ fn show_server(member: &Member, page: &mut Page) {
     page.gauges("etcd_server_feature_enabled", help, features);
 }
 
-/// The same of a member that is not there yet. It may not know who it is.
+/// Exports the server metrics of a starting member, which may not know its ID yet.
 pub fn show_start(identity: Option<Identity>, page: &mut Page) {
     page.gauge("etcd_server_has_leader", "1 if this member knows a leader.", 0);
     page.gauge("etcd_server_is_leader", "1 if this member is the leader.", 0);
@@ -118,7 +118,7 @@ pub fn show_start(identity: Option<Identity>, page: &mut Page) {
     page.gauges("etcd_server_id", help, id);
 }
 
-/// What is stored now, and what was counted.
+/// Exports the metrics of the store, leases and watchers.
 fn show_store(member: &Member, page: &mut Page) {
     let store = member.store();
     let (size, in_use, keys) = (member.space.size(&store), store.size_in_use(), store.keys());
@@ -160,7 +160,7 @@ fn show_store(member: &Member, page: &mut Page) {
     watchers(member, page);
 }
 
-/// The capacity of the data and WAL file systems. One that does not report its size is omitted.
+/// Exports the capacity of the data and WAL file systems, omitting any that reports no size.
 fn show_disk_space(member: &Member, page: &mut Page) {
     let (data, wal) = member.space.measured_disks();
     let disks = [("data", data, member.store().size_in_use()), ("wal", wal, 0)];
@@ -195,7 +195,7 @@ fn watchers(member: &Member, page: &mut Page) {
     page.gauge("etcd_debugging_mvcc_pending_events_total", help, watchers.pending.get());
 }
 
-/// What is known of the links now, and what was counted for them.
+/// Exports the state and counters of each peer link.
 fn show_peers(own: NodeId, peers: &Peers, page: &mut Page) {
     let links = peers.links();
     let links: Vec<&Link> = links.values().map(|link| &**link).collect();
@@ -213,7 +213,7 @@ fn show_peers(own: NodeId, peers: &Peers, page: &mut Page) {
     Received::show_each(&each(&links, from, |metrics| &metrics.received), page);
 }
 
-/// One group of each link, with its labels.
+/// Returns one metric group of each link, with its labels.
 fn each<'a, G>(
     links: &[&'a Link],
     labels: impl Fn(&Link) -> Labels,

@@ -1,7 +1,4 @@
-//! The pages over plain HTTP: health, version, metrics and profiles.
-//!
-//! Not here: the JSON gateway (`gateway/`), which web sites may use as they may read the pages; the pages
-//! of a member that waits for others before it can serve (`transport/starting.rs`).
+//! The HTTP endpoints for health, version, metrics and profiles.
 
 pub mod gateway;
 pub mod metrics;
@@ -29,27 +26,26 @@ use crate::member::Member;
 use crate::metrics::HealthCheck;
 use crate::metrics::server::{Check, READY};
 
-/// What there is of that kind.
+/// The path of the profile index.
 const PROFILES: &str = "/debug/pprof/";
 const PROFILE_LIST: &str = "profile?seconds=30  CPU profile for go tool pprof\n\
                             cmdline             command line of the process\n";
 
-/// The pages of one member.
+/// Serves a member's HTTP endpoints.
 pub struct Pages {
-    /// The member that they are about.
     pub member: Arc<Member>,
-    /// Its links to others, for the metrics.
+    /// The peer links, for metrics.
     pub peers: Arc<Peers>,
-    /// The web sites whose scripts may read the pages; if there are none, all.
+    /// The allowed CORS origins. An empty list allows all.
     pub origins: Vec<String>,
-    /// Whether there are profiles.
+    /// Whether to serve profiles.
     pub profiles: bool,
 }
 
 const LIVE: [Check; 1] = [Check::SerializableRead];
 
 impl Pages {
-    /// The response to a request.
+    /// Handles a request.
     pub async fn answer<B>(&self, request: &Request<B>) -> Response<Body> {
         let (method, path) = (request.method(), request.uri().path());
         let query = request.uri().query().unwrap_or_default();
@@ -76,18 +72,18 @@ impl Pages {
         response
     }
 
-    /// Takes back that any web site may read the response, if only some may.
+    /// Restricts the response's CORS header to the allowed origins.
     pub fn restrict(&self, origin: Option<&HeaderValue>, response: &mut HeaderMap) {
         restrict(&self.origins, origin, response);
     }
 
-    /// Whether the scripts of a web site may read the responses.
+    /// Whether CORS allows `origin`.
     pub fn allows(&self, origin: &HeaderValue) -> bool {
         allows(&self.origins, origin)
     }
 
-    /// The variables of etcd's `/debug/vars` that are not about the Go runtime. Unlike in etcd, the
-    /// command line requires `--enable-pprof`.
+    /// Serves etcd's `/debug/vars`, except the Go runtime's variables. Unlike in etcd, the command
+    /// line requires `--enable-pprof`.
     fn variables(&self) -> Response<Body> {
         let view = self.member.status.view();
         let status = serde_json::json!({
@@ -129,7 +125,7 @@ impl Pages {
         read.err().map(|failure| format!("RANGE ERROR:{failure}"))
     }
 
-    /// `/livez` and `/readyz`, with all of their checks or a single one.
+    /// Serves `/livez` and `/readyz`, with all of their checks or a single one.
     async fn checks(&self, method: &Method, path: &str, query: &str) -> Response<Body> {
         let Some((checks, is_single)) = checks_of(path) else {
             return text(StatusCode::NOT_FOUND, NOT_FOUND);
@@ -186,7 +182,7 @@ impl Pages {
     }
 }
 
-/// Takes back that any web site may read the response, if only these may; if there are none, all may.
+/// Restricts the response's CORS header to `origins`. An empty list allows all.
 pub fn restrict(origins: &[String], origin: Option<&HeaderValue>, response: &mut HeaderMap) {
     if origins.is_empty() {
         return;
@@ -202,12 +198,12 @@ fn allows(origins: &[String], origin: &HeaderValue) -> bool {
     origins.is_empty() || origins.iter().any(is_it)
 }
 
-/// Whether a page is also on the port of metrics.
+/// Whether the metrics port also serves `path`.
 pub fn is_about_health(path: &str) -> bool {
     matches!(path, "/metrics" | "/health") || checks_of(path).is_some()
 }
 
-/// The checks behind a path, and whether it names a single one.
+/// Returns the checks for a path, and whether the path names a single one.
 pub fn checks_of(path: &str) -> Option<(Vec<Check>, bool)> {
     let of = |all: &[Check], rest: &str| match rest.strip_prefix('/') {
         None => rest.is_empty().then(|| (all.to_vec(), false)),

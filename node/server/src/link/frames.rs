@@ -1,18 +1,16 @@
-//! Envelopes on a stream of bytes: each behind its length.
+//! The length-prefixed framing of peer connections.
 //!
 //! ```text
-//!   | length: 4 bytes, the highest first | envelope | length | envelope | ..
-//!   | length with the bit of a beat      | numbers of 8 bytes | ..            from protocol 3 on
-//!   | length with the bits of a farewell | text |                             from protocol 3 on
-//!   | length with the bits of a probe    | 0: question, 1: answer | time |    from protocol 4 on
-//!   | length with the bits of a probe    | 2 | disk report of 24 bytes |      from protocol 5 on
+//!   | length: u32, big-endian        | envelope |
+//!   | length + control bit           | keepalive: u64 connection IDs |   since protocol 3
+//!   | length + control and close bit | reason text |                     since protocol 3
+//!   | length + control and probe bit | 0: ping, 1: pong | time |         since protocol 4
+//!   | length + control and probe bit | 2 | disk report, 24 bytes |       since protocol 5
 //! ```
 //!
 //! Invariants:
-//! - F1. Envelopes come out whole, once and in order, however the stream is cut into reads.
-//! - F2. Memory is taken for bytes that have come, never for a length that was only announced.
-//!
-//! Not here: decoding an envelope, and whether it may be on this stream (`peer/reader.rs`).
+//! - Envelopes are delivered complete, once and in order, however the stream is split into reads.
+//! - Memory is allocated only for bytes received, never for an announced length.
 
 use std::{fmt, io};
 
@@ -23,28 +21,28 @@ use quorate_core::raft::{Envelope, MAX_CHUNK_BYTES};
 use quorate_core::request::LARGEST_REQUEST_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// The largest envelope that is accepted, in bytes: with a part of a snapshot, or with an append of
-/// 1 MiB of commands or of a single one.
+/// The maximum envelope size. It fits a snapshot chunk, or an AppendEntries with either 1 MiB of
+/// commands or a single larger one.
 const LARGEST: usize = MAX_CHUNK_BYTES + (1 << 20);
 const _: () = assert!(LARGEST > LARGEST_REQUEST_BYTES + (1 << 20));
 const HEAD: usize = size_of::<u32>();
-/// Marks a beat or a farewell,
+/// Marks any frame that is not an envelope. Without further bits, it is a keepalive.
 const IS_OTHER: u32 = 1 << 31;
-/// and this with it a farewell.
+/// Marks a control frame as a close notification.
 const IS_FAREWELL: u32 = 1 << 30;
-/// With the bit of a beat it marks a probe.
+/// Marks a control frame as a probe or disk report.
 const IS_PROBE: u32 = 1 << 29;
-/// Which of both it is, and a time.
+/// The size of a probe: its kind and a timestamp.
 const PROBE: usize = 1 + NUMBER;
-/// A beat holds the name of its connection, and of those on which something was heard.
+/// A keepalive has its connection's ID, and the IDs of the connections that have received data.
 const LARGEST_BEAT: usize = (1 + MOST) * NUMBER;
 const NUMBER: usize = size_of::<u64>();
-/// Bytes that are read at once, if they are there.
+/// The minimum buffer space for a read.
 const READ: usize = 64 << 10;
-/// A buffer that has grown beyond this is given back when it is empty.
+/// A buffer larger than this is freed once it is empty.
 const KEEP: usize = 1 << 20;
 
-/// Appends the frame of an envelope to `out`; returns the bytes of the envelope alone.
+/// Appends a framed envelope to `out`, and returns its size without the frame.
 pub fn put(envelope: &Envelope, out: &mut Vec<u8>) -> usize {
     let head = out.len();
     out.extend([0; HEAD]);
@@ -56,13 +54,13 @@ pub fn put(envelope: &Envelope, out: &mut Vec<u8>) -> usize {
     length
 }
 
-/// The frame of a beat.
+/// Encodes a keepalive frame.
 pub fn beat(beat: &Beat) -> Vec<u8> {
     let numbers = std::iter::once(&beat.name).chain(&beat.heard);
     other(IS_OTHER, &numbers.flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>())
 }
 
-/// The frame of a probe.
+/// Encodes a probe frame.
 pub fn probe(probe: Probe) -> Vec<u8> {
     let (kind, time) = match probe {
         Probe::Question(time) => (0, time),
@@ -71,12 +69,12 @@ pub fn probe(probe: Probe) -> Vec<u8> {
     other(IS_OTHER | IS_PROBE, &[&[kind][..], &time.to_be_bytes()].concat())
 }
 
-/// The frame of a disk report.
+/// Encodes a disk report frame.
 pub fn disk_report(report: DiskReport) -> Vec<u8> {
     other(IS_OTHER | IS_PROBE, &[&[2][..], &report.encode()].concat())
 }
 
-/// The frame that tells the other side why a connection ends. Before protocol 3 it is bare text.
+/// Encodes the reason for closing a connection. Before protocol 3, it is unframed text.
 pub fn farewell(why: &str, two_way: bool) -> Vec<u8> {
     if two_way { other(IS_OTHER | IS_FAREWELL, why.as_bytes()) } else { why.as_bytes().to_vec() }
 }
@@ -85,58 +83,54 @@ fn other(kind: u32, content: &[u8]) -> Vec<u8> {
     [&(kind | content.len() as u32).to_be_bytes(), content].concat()
 }
 
-/// What measures how long a message and its answer take.
+/// A round-trip time measurement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Probe {
-    /// The time of the side that asks, by a clock of its own.
+    /// A timestamp from the sender's clock.
     Question(u64),
-    /// The same time, sent back.
+    /// The same timestamp, echoed.
     Answer(u64),
 }
 
-/// A frame that has come.
+/// A received frame.
 #[derive(Debug)]
 pub enum Frame<'a> {
     /// The bytes of an envelope.
     Envelope(&'a [u8]),
-    /// On which connections the other side hears us.
+    /// Lists the connections on which the peer receives our data.
     Beat(Beat),
-    /// A measurement.
     Probe(Probe),
-    /// The state of the other side's disks.
+    /// The state of the peer's disks.
     DiskReport(DiskReport),
-    /// Why the other side ends the connection.
+    /// Why the peer is closing the connection.
     Farewell(String),
 }
 
-/// The receiving side of one stream.
+/// Splits a byte stream into frames.
 #[derive(Debug)]
 pub struct Frames {
-    /// Whether there may be anything but envelopes.
+    /// Whether the protocol has control frames.
     two_way: bool,
     buffer: BytesMut,
     /// The capacity of the buffer at the last read. It shrinks as frames are taken out.
     size: usize,
 }
 
-/// A frame that is larger than any of its kind may be, or malformed.
+/// A frame with an invalid length, which each variant contains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refused {
-    /// An envelope of so many bytes.
     Envelope(usize),
-    /// A beat of so many bytes.
     Beat(usize),
-    /// A probe of so many bytes.
     Probe(usize),
 }
 
 impl Frames {
-    /// A stream of which these bytes have come. `two_way`: from protocol 3 on.
+    /// Creates a decoder with the bytes received so far. `two_way` is set since protocol 3.
     pub fn new(two_way: bool, said: &[u8]) -> Self {
         Self { two_way, buffer: said.into(), size: 0 }
     }
 
-    /// Waits for more bytes; returns how many came, 0 at the end of the stream.
+    /// Reads more bytes and returns their number, or 0 at the end of the stream.
     pub async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
         if self.buffer.is_empty() && self.size > KEEP {
             self.buffer = BytesMut::new();
@@ -146,7 +140,7 @@ impl Frames {
         stream.read_buf(&mut self.buffer).await
     }
 
-    /// Calls `take` with each frame that has come whole.
+    /// Calls `take` for each complete frame.
     pub fn each<E: From<Refused>>(
         &mut self,
         mut take: impl FnMut(Frame<'_>) -> Result<(), E>,
@@ -182,7 +176,7 @@ impl Frames {
         Ok(())
     }
 
-    /// The bytes of a frame that has not come whole.
+    /// Returns the buffered bytes of an incomplete frame.
     pub fn rest(&self) -> &[u8] {
         &self.buffer
     }
@@ -222,7 +216,7 @@ mod tests {
 
     use super::*;
 
-    /// Envelopes of many sizes, with what they look like on the way.
+    /// Returns envelopes of various sizes, and the stream that frames them.
     fn sample() -> (Vec<Vec<u8>>, Vec<u8>) {
         let (mut envelopes, mut stream) = (Vec::new(), Vec::new());
         for n in [0, 1, 127, 300, 9000, 70_000] {
@@ -241,7 +235,7 @@ mod tests {
         bytes
     }
 
-    /// What comes out when the stream comes in pieces of these sizes, one after the other.
+    /// Decodes a stream that arrives in chunks of the given sizes.
     async fn heard(stream: &[u8], sizes: &[usize]) -> Result<(Vec<Vec<u8>>, usize), Refused> {
         let (mut frames, mut heard) = (Frames::new(false, &[]), Vec::new());
         let (mut rest, mut sizes) = (stream, sizes.iter().cycle());

@@ -1,14 +1,13 @@
-//! A link to each other member: it sends the messages of consensus, or drops and counts them.
+//! Sends Raft messages to each peer, or drops and counts them.
 //!
 //! ```text
-//!   consensus --> send() --> bytes per member --> the connection in use --> the member
+//!   consensus --> send() --> bytes per peer --> active connection --> peer
 //!                              |
-//!                              no connection, or no room: dropped, and counted
+//!                              no connection, or its backlog is full: dropped and counted
 //! ```
-//! The messages of one round to one member leave as one bundle of bytes, unless they are very
-//! large.
 //!
-//! Not here: how bytes are written (`writer.rs`), which connection is used (`peer/connections.rs`).
+//! A round's messages to one peer are written as one bundle, unless they are very large.
+//! `peer/connections.rs` selects the active connection.
 
 pub mod frames;
 pub mod writer;
@@ -25,59 +24,55 @@ use quorate_core::types::NodeId;
 use self::writer::Writer;
 use crate::metrics::peers::PeerMetrics;
 
-/// Bytes after which the next bundle is begun. What has no room is dropped a bundle at a time.
+/// The size at which a new bundle starts. A full backlog drops whole bundles.
 const BUNDLE: usize = 4 << 20;
 
 /// The links by member.
 type Links = BTreeMap<NodeId, Arc<Link>>;
 
-/// The other members. They come and go.
+/// The links to the current peers.
 pub struct Peers {
     links: RwLock<Arc<Links>>,
-    /// How connections to them are opened.
+    /// Opens connections to peers.
     pub dialer: Dialer,
 }
 
-/// One other member.
+/// The link to one peer.
 pub struct Link {
-    /// Who it is.
     pub peer: NodeId,
-    /// Where it can be dialled; nowhere, if that is not known yet.
+    /// The peer's URLs, or empty if they are not known yet.
     urls: RwLock<Vec<String>>,
-    /// How connections to it are opened.
     pub dialer: Dialer,
-    /// The connection in use; none while there is no connection.
+    /// The active connection, if any.
     route: Mutex<Option<Route>>,
-    /// What is counted for it.
     pub metrics: PeerMetrics,
 }
 
-/// A connection, and the protocol that both sides speak on it.
+/// A connection and its negotiated protocol version.
 #[derive(Clone)]
 pub struct Route {
     pub writer: Arc<Writer>,
     pub protocol: u64,
 }
 
-/// Envelopes that leave together.
+/// Framed envelopes that are written together.
 #[derive(Default)]
 struct Bundle {
     bytes: Vec<u8>,
-    /// How many envelopes there are.
+    /// The number of envelopes.
     count: u64,
-    /// Their bytes, without those of the frames.
+    /// Their size, excluding framing.
     size: usize,
 }
 
 impl Peers {
-    /// The links to `members`, by id, with their URLs.
+    /// Creates a link for each member ID and its URLs.
     pub fn new(members: impl IntoIterator<Item = (NodeId, Vec<String>)>, dialer: Dialer) -> Self {
         let link = |(peer, urls)| (peer, Arc::new(Link::new(peer, urls, dialer.clone())));
         Self { links: RwLock::new(Arc::new(members.into_iter().map(link).collect())), dialer }
     }
 
-    /// The link to a peer, which is made if there is none. It can be dialled at these URLs from here
-    /// on.
+    /// Adds a peer or updates its URLs, and returns its link.
     pub fn add(&self, peer: NodeId, urls: Vec<String>) -> Arc<Link> {
         if let Some(link) = self.link(peer) {
             *link.urls.write().unwrap_or_else(PoisonError::into_inner) = urls;
@@ -88,7 +83,6 @@ impl Peers {
         link
     }
 
-    /// Forgets a peer.
     pub fn remove(&self, peer: NodeId) {
         self.change(|links| links.remove(&peer));
     }
@@ -108,17 +102,17 @@ impl Peers {
         }
     }
 
-    /// Where a peer can be dialled; none if there is no such member.
+    /// Returns a peer's URLs, or `None` if it is unknown.
     pub fn urls(&self, peer: NodeId) -> Option<Vec<String>> {
         self.link(peer).map(|link| link.urls())
     }
 
-    /// The link to a peer; none if there is no such member.
+    /// Returns the link to a peer, or `None` if it is unknown.
     pub fn link(&self, peer: NodeId) -> Option<Arc<Link>> {
         self.links().get(&peer).cloned()
     }
 
-    /// All links of this moment, by peer.
+    /// Returns a snapshot of all links.
     pub fn links(&self) -> Arc<Links> {
         Arc::clone(&self.links.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -130,7 +124,6 @@ impl Link {
         Self { peer, urls, dialer, route, metrics: PeerMetrics::default() }
     }
 
-    /// Where it can be dialled.
     pub fn urls(&self) -> Vec<String> {
         self.urls.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -140,7 +133,7 @@ impl Link {
         self.lock().is_some()
     }
 
-    /// Sends over this connection from here on.
+    /// Replaces the active connection.
     pub fn set_route(&self, route: Option<Route>) {
         let mut present = self.lock();
         if present.is_some() && route.is_none() {

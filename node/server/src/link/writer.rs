@@ -1,22 +1,20 @@
-//! Writes to one connection: at once, or as soon as the connection takes more.
+//! Writes to a peer connection without blocking the sender.
 //!
 //! ```text
-//!   send() --nothing waits--> socket
+//!   send() --backlog empty--> socket
 //!      |                        ^
-//!      +--> backlog --drain()---+      if the socket is full, or there is much to send
+//!      +--> backlog --drain()---+      if the socket is full or the message is large
 //!             |
 //!             full: dropped
 //! ```
-//! The consensus thread itself writes small messages to a plain socket: waking another thread would
-//! cost as much as the write. It never waits for the socket. What is encrypted goes through the
-//! backlog always, so that the task encrypts it.
+//!
+//! The consensus thread writes small messages directly to a plaintext socket, because waking
+//! another thread would cost as much as the write. TLS traffic always goes through the backlog, so
+//! that the connection's task encrypts it.
 //!
 //! Invariants:
-//! - Q1. Bytes leave in the order in which they were sent. A message is written to its end before
-//!   the next one begins.
-//! - Q2. At most `BACKLOG` bytes wait.
-//!
-//! Not here: what the bytes are (`frames.rs`), when there is a connection (core's `link/`).
+//! - Messages are written in order, and never interleaved.
+//! - At most `BACKLOG` bytes are queued.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -29,18 +27,18 @@ use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 
-/// If so many bytes wait, the peer does not read, or not as fast as this member sends.
+/// The queue limit. Reaching it means that the peer reads too slowly or not at all.
 const BACKLOG: usize = 64 << 20;
-/// Larger messages are written by the connection's own task, because copying them takes long. Small
-/// ones that wait are joined, up to this size.
+/// Larger messages are left to the connection's task, because copying them is slow. Small queued
+/// messages are coalesced up to this size.
 const AT_ONCE: usize = 64 << 10;
 /// Bytes that the task writes before it yields to other tasks.
 const STRIDE: usize = 256 << 10;
 
-/// One open connection.
+/// The sending side of a connection.
 #[derive(Debug)]
 pub struct Writer {
-    /// Where small messages are written at once; none, if the task writes everything.
+    /// The socket for direct writes, or `None` if the task writes everything.
     stream: Option<OwnedWriteHalf>,
     backlog: Mutex<Backlog>,
     grown: Notify,
@@ -48,9 +46,9 @@ pub struct Writer {
 
 /// Where the task writes.
 pub enum Sink {
-    /// To the socket that the writer has.
+    /// The writer's own socket.
     Socket,
-    /// To this stream.
+    /// A stream that only the task writes to.
     Stream(WriteHalf<Stream>),
 }
 
@@ -58,7 +56,7 @@ pub enum Sink {
 #[derive(Debug, Default)]
 struct Backlog {
     pieces: VecDeque<Piece>,
-    /// Bytes that wait, and those that the task is writing.
+    /// The bytes that are queued or being written.
     bytes: usize,
 }
 
@@ -70,22 +68,22 @@ struct Piece {
     written: usize,
 }
 
-/// The message was dropped: too much waits, or the connection is broken.
+/// The message was dropped, because the backlog is full or the connection has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Dropped;
 
 impl Writer {
-    /// Writes small messages to `stream` at once.
+    /// Creates a writer that sends small messages directly to `stream`.
     pub fn direct(stream: OwnedWriteHalf) -> Self {
         Self { stream: Some(stream), backlog: Mutex::default(), grown: Notify::new() }
     }
 
-    /// Leaves all writing to the task.
+    /// Creates a writer that leaves all writes to the task.
     pub fn queued() -> Self {
         Self { stream: None, backlog: Mutex::default(), grown: Notify::new() }
     }
 
-    /// Writes `bytes`, or keeps what the connection does not take at once.
+    /// Writes `bytes`, and queues whatever cannot be written immediately.
     pub fn send(&self, bytes: Vec<u8>) -> Result<(), Dropped> {
         let mut backlog = self.lock();
         let mut written = 0;
@@ -96,7 +94,7 @@ impl Writer {
             written = match stream.try_write(&bytes) {
                 Ok(written) => written,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
-                // The task that reads from the connection sees the error, too, and ends it.
+                // The reading task also sees the error, and closes the connection.
                 Err(_) => return Err(Dropped),
             };
             if written == bytes.len() {
@@ -109,7 +107,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes the backlog, for as long as the connection lives.
+    /// Writes the backlog until the connection fails.
     pub async fn drain(&self, sink: &mut Sink) -> io::Result<Infallible> {
         loop {
             self.grown.notified().await;
@@ -127,8 +125,8 @@ impl Writer {
         }
     }
 
-    /// Takes the next piece out of the backlog. Its bytes still count until they are written, so
-    /// that `send` does not write in the middle of it (Q1).
+    /// Takes the next piece. Its bytes stay counted until written, so that `send` cannot interleave
+    /// with it.
     fn next(&self) -> Option<Piece> {
         self.lock().pieces.pop_front()
     }
@@ -188,7 +186,7 @@ mod tests {
         (Arc::new(Writer::direct(stream.into_split().1)), other)
     }
 
-    /// A piece of that many bytes; each piece has its own ones.
+    /// Generates `length` bytes that depend on `n`.
     fn piece(n: usize, length: usize) -> Vec<u8> {
         (0..length).map(|at| (at % 251 + n) as u8).collect()
     }
@@ -211,7 +209,7 @@ mod tests {
             assert_eq!(writer.send(piece), Ok(()));
             writer.lock().pieces.front().is_some_and(|piece| piece.written > 0)
         };
-        // Nobody reads, so that the socket fills up in the middle of a piece.
+        // With no reader, the socket fills up in the middle of a piece.
         let full = (0..1000).find(|n| send(*n, *lengths.next().unwrap()));
         assert!(full.is_some_and(|n| n > 2), "it never wrote at once, or never was full: {full:?}");
         for length in [AT_ONCE + 1, 30, 30, 3 * STRIDE + 7, 1, 4 << 20, 100] {
@@ -243,7 +241,7 @@ mod tests {
             move || {
                 let (mut tried, mut queued) = (0, 0);
                 for piece in pieces {
-                    // It waits for the end of what waits now and then, and before it is too much.
+                    // Sometimes let the backlog empty, and never let it overflow.
                     let most = if piece.len() % 3 == 0 { 0 } else { BACKLOG / 2 };
                     while writer.lock().bytes > most {
                         std::thread::yield_now();
@@ -270,7 +268,7 @@ mod tests {
         let (writer, _other) = both_ends().await;
         let large = BACKLOG / 4;
         let sent = (0..9).filter(|_| writer.send(vec![0; large]).is_ok()).count();
-        assert_eq!(sent, 4, "Q2: nothing was drained");
+        assert_eq!(sent, 4, "the backlog is bounded");
         assert_eq!(writer.send(vec![0]), Err(Dropped));
         assert_eq!(writer.lock().bytes, BACKLOG);
     }

@@ -1,12 +1,13 @@
-//! The member as its services see it: a call goes in, its answer comes out.
+//! The state shared by a member's threads and services, and the loop that executes client calls.
 //!
 //! ```text
-//!   Call --> admitted? --> Route: Ask ---> waiters, inbox --> consensus --> answer --+
-//!                            ^    Look --> the store, under its lock, for one page --+
-//!                            |    Verify --> passwords ------------------------------+
-//!                            +-------------------- until it is done -----------------+
+//!   Call --> admit --> Route: Ask ----> submit to consensus, await the result --+
+//!                        ^    Look ---> read one page under the store's lock ---+
+//!                        |    Verify -> check a password -----------------------+
+//!                        +------------------- until done -----------------------+
 //! ```
-//! Not here: any decision. Core's router says what a call needs next.
+//!
+//! The core's router decides which step a call needs next.
 
 use std::task::Poll;
 
@@ -35,7 +36,7 @@ impl<'a> Calls<'a> {
         Self { member }
     }
 
-    /// Carries out a call, and returns its whole response.
+    /// Executes a call and returns its fully loaded response.
     pub async fn call(&self, call: Call) -> Result<Response, Failure> {
         let mut delivery = Delivery::new(None);
         let response = self.carry_out(call, None, Values::deferred(), &mut delivery).await?;
@@ -57,7 +58,7 @@ impl<'a> Calls<'a> {
         self.carry_out(call, None, Values::deferred().streaming_after(EAGER_BYTES), delivery)
     }
 
-    /// Carries out a log-in with this password.
+    /// Executes an authentication request.
     pub async fn log_in(&self, call: Call, password: PasswordCheck) -> Result<Response, Failure> {
         self.carry_out(call, Some(password), Values::deferred(), &mut Delivery::new(None)).await
     }
@@ -122,7 +123,7 @@ impl<'a> Calls<'a> {
         Ok(OmittedPairs::decode(&partial, encoded.into()))
     }
 
-    /// Admits a call. [`Calls::advance`] carries it out.
+    /// Admits a call, which [`Calls::advance`] then executes.
     pub async fn begin(&self, call: Call) -> Result<Route, Failure> {
         self.admit(&call).await?;
         self.route(call, Values::deferred())
@@ -137,7 +138,7 @@ impl<'a> Calls<'a> {
         Ok(route.at_lone_member(self.member.status.is_alone()))
     }
 
-    /// Takes a call to its next page, or to its end.
+    /// Runs a call until it has a page to send or is done.
     pub async fn advance(
         &self,
         route: &mut Route,
@@ -177,7 +178,7 @@ impl<'a> Calls<'a> {
                 Next::Verify => {
                     let Some(password) = password else { panic!("{route:?} has no password") };
                     let check = self.member.auth.passwords.check(password, route.password());
-                    // Boxed, or each call would have room for it.
+                    // Boxed, to keep the future of every other call small.
                     let right = Box::pin(check).await?;
                     watch.lap(Part::Password);
                     route.verified(right)?;
@@ -187,14 +188,14 @@ impl<'a> Calls<'a> {
         }
     }
 
-    /// The response to a call that is done.
+    /// Returns the response of a completed call.
     pub fn finish(&self, route: &mut Route) -> Response {
         let response = route.finish().complete(&self.member.header());
         requests::note_response(&response);
         response
     }
 
-    /// Waits until a call may begin, or is refused.
+    /// Waits until a call is admitted or rejected.
     pub async fn admit(&self, call: &Call) -> Result<(), Unavailable> {
         requests::note_call(call);
         loop {
@@ -206,8 +207,8 @@ impl<'a> Calls<'a> {
         }
     }
 
-    /// It takes a lock to learn whether there is a leader, so only a caller that needs one has it
-    /// looked up.
+    /// Returns the state that admission depends on. Checking for a leader takes a lock, so it is
+    /// skipped unless the caller requires one.
     fn standing(&self, call: &Call) -> MemberState {
         let asks = matches!(call.caller, Caller::Client { needs_leader: true, .. });
         let led = !asks || self.member.status.follows_leader();
@@ -220,8 +221,7 @@ impl<'a> Calls<'a> {
         MemberState { ready, led, outdated, learner, versions }
     }
 
-    /// Sends consensus the request that the call needs next. Returns also what it is, for the
-    /// metrics.
+    /// Submits the call's next request to consensus. Also returns its kind, for metrics.
     fn ask(&self, route: &mut Route) -> Result<(PendingRequest<'_>, Asked, DueRound<'_>), Failure> {
         let pending = self.member.waiters.begin(route.weight())?;
         let outdated = self.member.releases.has_old_members();

@@ -19,7 +19,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// A delivery to `client`, or to the member itself.
+    /// Creates a delivery to `client`, or to the member itself.
     pub fn new(client: Option<Client>) -> Self {
         Self { reservation: Reservation::new(client), omitted: None, report: None }
     }

@@ -24,7 +24,7 @@ impl PeerReports {
     }
 }
 
-/// The consensus thread's side.
+/// The disk state tracked by the consensus thread.
 #[derive(Default)]
 pub struct DiskHealth {
     is_below_reserve: bool,

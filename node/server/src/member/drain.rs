@@ -11,12 +11,12 @@ use super::queues::waiters::Waiters;
 /// Drives the core's [`LastCalls`].
 #[derive(Default)]
 pub struct Drain {
-    /// Whether new calls are for other members, since this one is about to stop.
+    /// Set during shutdown, so that new calls go to other members.
     turns_away: AtomicBool,
 }
 
 impl Drain {
-    /// Whether new calls are to go to other members.
+    /// Whether new calls are rejected because the member is shutting down.
     pub fn turns_away(&self) -> bool {
         self.turns_away.load(Ordering::Relaxed)
     }

@@ -57,64 +57,60 @@ use crate::supervisor;
 pub use self::store_mut::StoreMut;
 pub use self::streams::Renewal;
 
-/// Requests of clients that may wait for consensus.
+/// The maximum number of client requests queued for consensus.
 const INBOX: usize = 65_536;
 /// How long a removed member still serves its clients.
 const FAREWELL: Duration = Duration::from_millis(500);
-/// A step of the store that takes longer is a long one.
+/// How long an async task may block on the store's lock.
 const BRIEF: Duration = Duration::from_millis(1);
-/// Keys that are read while the store is locked once.
+/// The number of keys read per acquisition of the store's lock.
 const KEYS_PER_STEP: usize = 1000;
 
 /// One member, shared by all its threads and services.
 pub struct Member {
-    /// Which member of which cluster.
+    /// The member and cluster IDs.
     pub identity: Identity,
-    /// Its data directory, as other members know it.
+    /// The identity of the data directory, which peers verify.
     pub directory: Arc<DirectoryIdentity>,
-    /// What goes into consensus.
+    /// The inputs for consensus.
     pub inbox: Inbox<Input>,
-    /// Consensus, once it runs.
+    /// The consensus driver, once it has started.
     driver: OnceLock<Mutex<Driver>>,
-    /// The requests that wait for an answer.
+    /// The requests that are waiting for a result.
     pub waiters: Waiters,
-    /// The state of consensus, after its last round.
+    /// The Raft status as of the last round.
     pub status: MemberStatus,
-    /// The hub of the watchers.
+    /// The interface to the watch hub.
     pub watchers: Arc<Watchers>,
     /// Which releases the members run.
     pub releases: KnownReleases,
-    /// Who clients are, and how they log in.
     pub auth: Authenticator,
-    /// The room that its store takes.
+    /// Storage usage and limits.
     pub space: Space,
     /// What the peers have reported about their disks.
     pub peer_disks: PeerReports,
-    /// What it makes of changes of the members.
+    /// The rules for membership changes.
     pub member_changes: MemberChanges,
-    /// When it compares its keys with those of others.
     pub compared: Compared,
-    /// The state that another member is sending to this one.
+    /// The progress of an incoming snapshot.
     pub catching_up: CatchingUp,
-    /// Told whenever the list of members has changed.
+    /// Notified when the membership changes.
     pub members_changed: Notify,
-    /// Whether this member is a learner.
     is_learner: AtomicBool,
     /// Drains client requests during a shutdown.
     pub drain: Drain,
-    /// Told when this member has been removed.
+    /// Notified when this member is removed from the cluster.
     removed: Notify,
-    /// What takes too long, for the log.
+    /// The log of slow operations.
     pub slow: SlowLog,
     /// The client requests that are logged at any level.
     pub log_requests: LogRequests,
-    /// Told whenever keys of API version 2 may have changed; true: they will not any more.
+    /// Signaled when v2 keys may have changed. `true` means that no further changes will come.
     pub v2_changes: watch::Sender<bool>,
-    /// What was done to these keys.
+    /// The v2 store statistics.
     pub v2_counts: Arc<Counts>,
-    /// Counters for the metrics page.
     pub metrics: Arc<Metrics>,
-    /// How long a stream outlives the leader, if its client asks for one (NL-2).
+    /// How long a stream that requires a leader survives without one (NL-2).
     pub leader_timeout: Duration,
     /// Reads evicted values for clients.
     pub loads: Loads,
@@ -123,13 +119,12 @@ pub struct Member {
     /// Set by each step of a large entry, and cleared by consensus.
     apply_progress: Arc<AtomicBool>,
     limits: Limits,
-    /// Bounds the messages of other members that wait in the inbox.
+    /// Bounds the peer messages in the inbox.
     received: Mutex<member::Inbox>,
-    /// Not the standard library's lock: a long read would take that again for page after page, before the apply
-    /// thread has woken up.
+    /// Uses `parking_lot`. With the standard lock, a long read would reacquire it for every page
+    /// before the apply thread could wake up.
     store: RwLock<Store>,
-    /// Answers to physical compactions: they wait until what was removed is gone from the disk,
-    /// too.
+    /// The responses to physical compactions, held until the removal is durable.
     held: Mutex<Held>,
 }
 
@@ -146,7 +141,7 @@ pub struct MemberParts {
 }
 
 impl Member {
-    /// A member whose threads are still to be started.
+    /// Creates a member without starting its threads.
     pub fn new(config: &Config, flags: &config::Config, parts: MemberParts) -> Self {
         let MemberParts { directory, waiters, status, auth, space, store, lacks_store } = parts;
         auth.note(&store);
@@ -192,26 +187,27 @@ impl Member {
         }
     }
 
-    /// The store, for a short look.
+    /// Locks the store for a short read.
     pub fn store(&self) -> RwLockReadGuard<'_, Store> {
         let store = self.store.read();
         supervisor::check();
         store
     }
 
-    /// Waits for the end of a long step of the store. The one thread that hears all other members must not block on it.
+    /// Waits asynchronously for a long write to the store to finish. The single thread that serves
+    /// all peers must not block on the lock.
     pub async fn store_is_free(&self) {
         while self.store.try_read_for(BRIEF).is_none() {
             tokio::time::sleep(TICK).await;
         }
     }
 
-    /// The store, for whoever applies entries.
+    /// Locks the store for writing.
     pub fn store_mut(&self) -> StoreMut<'_> {
         StoreMut::new(self.store.write())
     }
 
-    /// The same, if nobody has it at this moment.
+    /// Locks the store for writing, unless it is in use.
     pub fn try_store_mut(&self) -> Option<StoreMut<'_>> {
         self.store.try_write().map(StoreMut::new)
     }
@@ -221,20 +217,20 @@ impl Member {
         consensus::run(self, self.driver.get_or_init(|| Mutex::new(driver)));
     }
 
-    /// Hands consensus an input, and has it consumed at once if need be.
+    /// Queues an input for consensus, and runs a round on this thread if one is due.
     pub fn tell(&self, input: Input) {
         let urgency = Urgency::of(&input);
         self.stand_in(self.inbox.push_awake([(input, urgency)]), By::Thread);
     }
 
-    /// Tells consensus that a peer appears to be down.
+    /// Notifies consensus that a peer appears to be down.
     pub fn report_down(&self, peer: NodeId) {
         if let Some(driver) = self.driver.get() {
             consensus::report_down(driver, peer);
         }
     }
 
-    /// Does a round of consensus if its thread sleeps through one.
+    /// Runs a consensus round in place of its sleeping thread, if `thread` is set.
     pub fn stand_in(&self, thread: Option<Sleeper<'_, Input>>, by: By) {
         match (thread, self.driver.get()) {
             (Some(thread), Some(driver)) => consensus::stand_in(self, driver, thread, by),
@@ -243,8 +239,8 @@ impl Member {
         }
     }
 
-    /// Hands consensus the messages of another member. Those that have no room are dropped. Returns
-    /// how many these are.
+    /// Queues a peer's messages for consensus. Returns how many were dropped because the queue is
+    /// full.
     pub fn receive(&self, from: NodeId, envelopes: &mut Vec<Envelope>) -> usize {
         let all = envelopes.len();
         let mut received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
@@ -271,15 +267,14 @@ impl Member {
         dropped
     }
 
-    /// Makes room for messages of other members: consensus has processed so much of them.
+    /// Frees the queue capacity of peer messages that consensus has processed.
     pub fn release_received(&self, load: Load) {
         if load != Load::default() {
             self.received.lock().unwrap_or_else(PoisonError::into_inner).taken(load);
         }
     }
 
-    /// Changes the answers that wait for removal to be durable, and sends those that need not wait
-    /// any longer.
+    /// Updates the held compaction responses, and sends those that are now due.
     pub fn update_held<T>(&self, change: impl FnOnce(&mut Held) -> T) -> T {
         let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         let result = change(&mut held);
@@ -289,7 +284,7 @@ impl Member {
         result
     }
 
-    /// The response header of this moment, but for the revision.
+    /// Returns the current response header, without a revision.
     pub fn header(&self) -> Header {
         let Identity { cluster, member } = self.identity;
         Header { cluster, member, term: self.status.term() }
@@ -313,7 +308,7 @@ impl Member {
         self.is_learner.load(Ordering::Relaxed)
     }
 
-    /// The members in the store have changed.
+    /// Handles a membership change in `store`.
     pub fn note_members(&self, store: &Store) {
         self.is_learner.store(store.is_learner(self.identity.member), Ordering::Relaxed);
         self.members_changed.notify_one();
@@ -323,8 +318,8 @@ impl Member {
         }
     }
 
-    /// Waits until this member is removed from its cluster, and a little longer: what its clients have
-    /// asked for is still answered.
+    /// Waits until this member is removed from its cluster, plus a grace period for pending
+    /// requests.
     pub async fn removed(&self) {
         self.removed.notified().await;
         rejection::log_removal();

@@ -1,11 +1,10 @@
-//! Which releases the members run, and whether each may take part in its cluster.
+//! Tracks which releases the members run. The core's `version.rs` has the rules.
 //!
 //! ```text
-//!   another member greets, or answers --> too early for the cluster? refused, with what to do
-//!                                    \--> consensus is told, and whoever begins a downgrade
-//!   the version of the cluster rises above that of this member --> it stops
+//!   peer handshake --> release too old for the cluster? rejected, with the remedy
+//!                 \--> recorded for consensus and for downgrade requests
+//!   the cluster version exceeds this member's release --> the member stops
 //! ```
-//! Not here: any decision (core's `version.rs`), the headers (`peer/release_headers.rs`).
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,21 +19,21 @@ use quorate_core::types::NodeId;
 use quorate_core::version::{Release, Releases};
 use tokio::sync::Notify;
 
-/// What a member knows of releases.
+/// The releases and feature levels that members have reported.
 #[derive(Debug)]
 pub struct KnownReleases {
     told: Mutex<Releases>,
     levels: Mutex<ReportedLevels>,
     /// Members that are known to run the first release.
     old: Mutex<BTreeSet<NodeId>>,
-    /// Whether there are any, which can be read without the lock.
+    /// A lock-free copy of whether `old` is nonempty.
     has_old: AtomicBool,
-    /// Told when this member may not go on.
+    /// Notified when the cluster version no longer admits this release.
     too_early: Notify,
 }
 
 impl KnownReleases {
-    /// Those of a member that knows only its own.
+    /// Starts with only this member's own release.
     pub fn new(own: NodeId) -> Self {
         let mut told = Releases::default();
         told.note(own, Some(version::RELEASE));
@@ -45,24 +44,24 @@ impl KnownReleases {
         Self { told, levels, old, has_old, too_early: Notify::new() }
     }
 
-    /// Another member runs this release; none: it does not say.
+    /// Records a peer's release, if it reported one, and its feature level.
     pub fn note(&self, member: NodeId, release: Option<Release>, level: FeatureLevel) {
         self.told().note(member, release);
         self.levels().note(member, level);
     }
 
-    /// The feature levels that members have reported since this one started.
+    /// Returns the feature levels that members have reported since this one started.
     pub fn levels(&self) -> MutexGuard<'_, ReportedLevels> {
         self.levels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Another member speaks this protocol, which tells which commands its release knows.
+    /// Records a peer's protocol version, which implies the commands that it supports.
     pub fn note_protocol(&self, member: NodeId, protocol: u64) {
         let is_old = !link::knows_users(protocol);
         self.change_old(|old| _ = if is_old { old.insert(member) } else { old.remove(&member) });
     }
 
-    /// The members in a store have changed.
+    /// Stops counting removed members as old ones.
     pub fn forget_removed(&self, store: &Store) {
         self.change_old(|old| old.retain(|member| !store.has_removed(*member)));
     }
@@ -72,12 +71,12 @@ impl KnownReleases {
         self.has_old.load(Ordering::Relaxed)
     }
 
-    /// Whether all members of a store can read entries of the log about versions.
+    /// Checks that all members can read log entries about the cluster version.
     pub fn can_read_versions(&self, store: &Store) -> Result<(), Unavailable> {
         store.may_require_versions(&self.told())
     }
 
-    /// The version in the store has changed.
+    /// Handles a change of the cluster version.
     pub fn follow(&self, store: &Store) {
         let version = store.version();
         tracing::info!("the cluster version is {version}");
@@ -86,7 +85,7 @@ impl KnownReleases {
         }
     }
 
-    /// Waits until this member may not go on.
+    /// Waits until the cluster version no longer admits this release.
     pub async fn too_early(&self) {
         self.too_early.notified().await;
     }

@@ -1,7 +1,5 @@
-//! What the streams of keep-alives and of watches ask of the member. They outlive any call, so they do not go through
-//! the router.
-//!
-//! Not here: the streams themselves (`grpc/keep_alive.rs`, `grpc/watch.rs`).
+//! The member's operations for keepalive and watch streams. These outlive any single call, so they
+//! bypass the router.
 
 use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::api::{Failure, Method, Subject};
@@ -15,25 +13,25 @@ use super::Member;
 use super::queues::waiters::PendingRequest;
 use super::threads::consensus::DueRound;
 
-/// The renewal of a lease, which waits for the leader.
+/// A lease renewal that is waiting for the leader.
 pub struct Renewal<'a>(PendingRequest<'a>);
 
 impl Renewal<'_> {
-    /// Waits for the answer: what is left of the lease; none if there is no such lease. The answer
-    /// comes once. The future may be dropped and made anew.
+    /// Waits for the lease's remaining TTL, or `None` if it does not exist. The result arrives
+    /// once, and this is cancel-safe.
     pub async fn answer(&mut self) -> Result<Option<LeaseLife>, Failure> {
         match self.0.answer().await {
             Answer::Lease(life) => Ok(life),
             Answer::Failed(unavailable) => Err(unavailable.into()),
             other @ (Answer::Ready | Answer::Readable | Answer::Applied(_) | Answer::Moved) => {
-                unreachable!("{} asked about a lease and got {other:?}", self.0.id())
+                unreachable!("{} is a lease renewal, but got {other:?}", self.0.id())
             }
         }
     }
 }
 
 impl Member {
-    /// Whether the client of a stream of keep-alives may renew a lease.
+    /// Checks that a keepalive stream's client may renew `lease`.
     pub async fn permit_renewal(&self, client: &Subject, lease: LeaseId) -> Result<(), Failure> {
         let target = Target::Lease(lease);
         let permit = || self.store().permit(client, Method::LeaseKeepAlive, target);
@@ -44,25 +42,25 @@ impl Member {
         Ok(())
     }
 
-    /// Lets the store catch up before the client of a stream is refused a watch: this member may not
-    /// know yet what gives the right.
+    /// Catches up with the leader if a watch would be denied, because this member may not have
+    /// applied the permission yet.
     pub async fn prepare_watch(&self, client: &Subject, request: &WatchCreateRequest) {
         let keys = CreateRequest::read(request).map(|request| request.keys);
         let denied = |keys: Keys| self.store().auth().permit_watch(client, keys.range()).is_err();
         if self.auth.is_enabled() && keys.is_ok_and(denied) {
-            // Without a leader, the present state decides.
+            // Without a leader, use the local state.
             let _ = self.catch_up().await;
         }
     }
 
-    /// Waits until the store is not older than this call.
+    /// Waits until the store has applied everything committed before this call.
     async fn catch_up(&self) -> Result<(), Failure> {
         let request = Request::Members { linearizable: true };
-        // Boxed, or every stream would carry what so few need.
+        // Boxed, because few streams need this large future.
         Box::pin(self.calls().call(Call { caller: Caller::System, request })).await.map(drop)
     }
 
-    /// Asks the leader to renew a lease. A caller may wait for many renewals at a time.
+    /// Sends a lease renewal to the leader. A caller may have many in flight.
     pub fn renew(&self, lease: LeaseId) -> Result<(Renewal<'_>, DueRound<'_>), Failure> {
         let pending = self.waiters.begin(0)?;
         let round = self.send(&pending, ConsensusRequest::KeepAlive(lease))?;

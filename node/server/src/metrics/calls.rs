@@ -1,17 +1,16 @@
-//! Metrics of gRPC calls: each method's, by the code with which they ended.
+//! Metrics of gRPC calls, by method and status code.
 //!
 //! ```text
-//!   begin ---> Call ---> answered with a status     begun 1, ended 1 by code
-//!                |-----> answered with a stream     its messages count; ended by its trailers
-//!                \-----> dropped: the client has gone, or does not wait any more
+//!   begin ---> Call ---> unary response       counted by its status code
+//!                |-----> streamed response    messages are counted; the trailers have the code
+//!                \-----> dropped              the client disconnected or timed out
 //! ```
-//! A unary call costs two additions, a look at one header, and no clock: its messages follow from
-//! how it began and ended, as in etcd. The times of calls are taken only with
+//!
+//! A unary call costs two increments and one header lookup. As in etcd, its message counts are
+//! derived from how it started and finished. Latencies are measured only with
 //! `--metrics=extensive`.
 //!
-//! **Departure**: a request that cannot be decoded counts, too. etcd passes over it.
-//!
-//! Not here: where the messages of a stream begin (`node/common/src/grpc/framing.rs`).
+//! Difference from etcd: a request that cannot be decoded is counted too.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -28,7 +27,7 @@ use tonic::{Code, Status};
 use super::Metrics;
 use super::histogram::{self, Histogram};
 
-/// The codes of gRPC, in the order of their numbers.
+/// The names of the gRPC status codes, by number.
 const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -53,18 +52,17 @@ const CANCELED: usize = 1;
 const UNKNOWN: usize = 2;
 const DEADLINE_EXCEEDED: usize = 4;
 
-/// A client's deadline is at most so many milliseconds earlier than it seems: its clock began
-/// before the request came, and ours is read every 10 ms.
+/// The milliseconds by which a client's deadline may precede our estimate. Its timer started before
+/// the request arrived, and our clock advances every 10 ms.
 const GRACE: u64 = 30;
 
-/// Versions of clients that are told apart.
+/// The maximum number of distinct client version labels.
 const VERSIONS: usize = 32;
-/// Bytes of one, at most.
+/// The maximum length of a client version.
 const LONGEST_VERSION: usize = 64;
 
 static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-api-version");
 
-/// The kind of calls with one message each way.
 const UNARY: &str = "unary";
 
 /// Streams that never finish. A deadline is the client's way to close one, and not a failure.
@@ -75,13 +73,13 @@ const ENDLESS: [&str; 4] = [
     "/grpc.health.v1.Health/Watch",
 ];
 
-/// What is counted for one method. It has its own lines of the processor's cache.
+/// The counters of one method, aligned to avoid false sharing.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 struct Counts {
     begun: Counter,
     ended: [Counter; CODES.len()],
-    /// Messages of streams; those of unary calls follow from the others.
+    /// Stream messages. The counts for unary calls are derived.
     received: Arc<Counter>,
     sent: Counter,
 }
@@ -90,37 +88,35 @@ struct Counts {
 #[derive(Debug)]
 pub struct Calls {
     methods: [Counts; METHODS.len()],
-    /// None, if times are not counted.
+    /// The latency of each method, if enabled.
     times: Option<Vec<Histogram<histogram::Calls>>>,
     versions: [Version; VERSIONS],
-    /// Streams of clients that sent something that is no message of theirs.
+    /// Streams on which a client sent an invalid message.
     bad_streams: By<StreamKind, Counter>,
 }
 
-/// A version that clients have told, and their calls.
+/// The call counts for one reported client version.
 #[derive(Debug, Default)]
 struct Version {
     name: OnceLock<Box<str>>,
-    /// Unary ones, and streams.
+    /// Unary calls and streams.
     calls: [Counter; 2],
 }
 
-/// A stream that a client both reads and writes.
+/// A kind of bidirectional stream.
 #[derive(Clone, Copy, Debug)]
 pub enum StreamKind {
-    /// Of keep-alives.
     KeepAlive,
-    /// Of watchers.
     Watch,
 }
 
-/// A call that is under way. Dropped, it counts as given up by its client.
+/// A call in progress. Dropping it counts it as canceled or timed out.
 #[derive(Debug)]
 pub struct Call {
     metrics: Arc<Metrics>,
     method: usize,
     begin: Option<Instant>,
-    /// When it began by the clock of the metrics, and how long its client waits.
+    /// Its start on the metrics clock, and the client's timeout.
     timeout: Option<(u64, Timeout)>,
     has_ended: bool,
 }
@@ -131,8 +127,8 @@ pub fn code_name(code: Code) -> &'static str {
 }
 
 impl Call {
-    /// Counts a call that begins; none if there is no such method. The first call of a connection
-    /// tells the `version` of its client, for all of them.
+    /// Counts a new call, or returns `None` for an unknown method. A connection's first call
+    /// determines its client `version`.
     pub fn begin(
         metrics: &Arc<Metrics>,
         path: &str,
@@ -154,7 +150,7 @@ impl Call {
         Some(Self { metrics: Arc::clone(metrics), method, begin, timeout, has_ended: false })
     }
 
-    /// Whether its answer is a stream.
+    /// Whether this is a streaming call.
     pub fn is_stream(&self) -> bool {
         METHODS[self.method].kind != UNARY
     }
@@ -169,17 +165,17 @@ impl Call {
         self.begin = self.begin.and_then(|_| Instant::now().checked_sub(elapsed));
     }
 
-    /// Counts messages that the client has sent.
+    /// Returns the counter of messages received from the client.
     pub fn received(&self) -> Arc<Counter> {
         Arc::clone(&self.metrics.calls.methods[self.method].received)
     }
 
-    /// Counts messages that the client was sent.
+    /// Counts messages sent to the client.
     pub fn sent(&self, messages: u64) {
         self.metrics.calls.methods[self.method].sent.add(messages);
     }
 
-    /// Counts its end with the code of this number.
+    /// Finishes the call with the numeric status `code`.
     pub fn end(mut self, code: usize) {
         self.count_end(code);
     }
@@ -212,13 +208,13 @@ impl Drop for Call {
     }
 }
 
-/// A time as gRPC writes it: `500m` is half a second. Few calls are not awaited, so it is only read
-/// when that happens.
+/// An unparsed `grpc-timeout` value, such as `500m` for half a second. It is parsed only for the
+/// few calls that are abandoned.
 #[derive(Clone, Copy, Debug)]
 struct Timeout([u8; 9]);
 
 impl Timeout {
-    /// Keeps the text; none if it is too long.
+    /// Copies the value, or returns `None` if it is too long.
     fn keep(text: &[u8]) -> Option<Self> {
         let mut kept = [0; 9];
         kept.get_mut(..text.len())?.copy_from_slice(text);
@@ -231,7 +227,7 @@ impl Timeout {
 }
 
 impl Calls {
-    /// None yet. `is_timed`: their times will be counted.
+    /// Creates zeroed counters. `is_timed` enables latency histograms.
     pub fn new(is_timed: bool) -> Self {
         let times = || METHODS.iter().map(|_| Histogram::default()).collect();
         Self {
@@ -242,8 +238,8 @@ impl Calls {
         }
     }
 
-    /// The place of a client's version. When all places are taken, the last one counts for all
-    /// others, as it does for a text that is too long for a version.
+    /// Returns the slot for a client version. The last slot, `other`, is shared by overlong
+    /// versions and those that find no free slot.
     fn version(&self, version: &str) -> VersionPlace {
         let last = VERSIONS - 1;
         let is_its = |place: &Version| match place.name.get() {
@@ -257,15 +253,15 @@ impl Calls {
         }))
     }
 
-    /// Counts a stream that has ended for this reason, if the client has sent what is no message.
-    /// Most streams end because their clients go.
+    /// Counts a stream error if it means that the client sent an invalid message, rather than
+    /// disconnected.
     pub fn count_bad_stream(&self, kind: StreamKind, why: &Status) {
         if matches!(why.code(), Code::Internal | Code::OutOfRange) {
             self.bad_streams.of(kind).add(1);
         }
     }
 
-    /// Adds them to the page.
+    /// Exports these metrics.
     pub fn show(&self, page: &mut Page) {
         let received = |method: &Method, counts: &Counts| match method.kind {
             UNARY => counts.begun.get(),
@@ -299,7 +295,7 @@ impl Calls {
         page.counted(name, help, std::iter::once((Labels::new(), &self.bad_streams)));
     }
 
-    /// A number for each method, from the start on.
+    /// Exports one counter per method, including zeros.
     fn show_number(
         &self,
         page: &mut Page,

@@ -1,4 +1,4 @@
-//! Metrics of files: the log, the durable copy of the key space, backups and received snapshots.
+//! Disk metrics: the WAL, the backend, backups and received snapshots.
 
 use quorate_common::metric_group;
 use quorate_common::metrics::values::Total;
@@ -6,7 +6,7 @@ use quorate_common::metrics::values::Total;
 use super::histogram::{Backups, Defragmentations, Disk as DiskTimes, Histogram, Snapshots};
 
 metric_group! {
-    /// What was written, and how long it took.
+    /// Disk write volumes and latencies.
     pub struct Disk {
         /// Latency of a WAL fsync.
         log_syncs: Histogram<DiskTimes> = "etcd_disk_wal_fsync_duration_seconds",

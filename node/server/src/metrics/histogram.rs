@@ -1,13 +1,12 @@
-//! How often values lie between bounds, which are etcd's.
+//! Lock-free histograms with etcd's bucket bounds.
 //!
 //! ```text
-//!   counted    ..= 1 ms | ..= 2 ms | ..= 4 ms | .. | above all bounds
-//!   read       each bound with all values up to it
+//!   stored     ..= 1 ms | ..= 2 ms | ..= 4 ms | .. | above all bounds
+//!   exported   cumulative counts
 //! ```
-//! Counting is two relaxed additions. A reader may meet a value that is in its bucket and not in
-//! the sum yet; a total that it sees is that of the buckets.
 //!
-//! Not here: which histograms there are (the files beside this one).
+//! An observation is two relaxed additions. A reader may see it in its bucket before it is in the
+//! sum, but the count always matches the buckets.
 
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,27 +31,27 @@ const CALLS: [u64; 11] = {
     bounds
 };
 
-/// Bounds that any scale may have.
+/// The maximum number of bounds in a scale.
 const MOST: usize = 24;
 
-/// What is counted in a histogram.
+/// The buckets and unit of a histogram.
 pub trait Scale {
     /// The highest value of each bucket but the last, in order.
     const BOUNDS: &'static [u64];
-    /// How much of the counted unit makes one of the printed unit.
+    /// The number of recorded units per exported unit.
     const UNIT: u64;
 }
 
 /// Counts values between the bounds of a scale.
 #[derive(Debug)]
 pub struct Histogram<S> {
-    /// The last one that is used has what lies above all bounds.
+    /// The bucket after the last bound counts all larger values.
     buckets: [AtomicU64; MOST + 1],
     sum: AtomicU64,
     scale: PhantomData<S>,
 }
 
-/// `COUNT` bounds, the first of which is `first`. Each is twice the one before.
+/// Returns `COUNT` bounds that start at `first` and double.
 const fn doubling<const COUNT: usize>(first: u64) -> [u64; COUNT] {
     let mut bounds = [first; COUNT];
     let mut at = 1;
@@ -81,15 +80,15 @@ macro_rules! scales {
 scales! {
     /// Syncs, commits and writes: 1 ms to 8 s.
     Disk: doubling::<14>(MILLISECOND), SECOND;
-    /// What happens in memory: 0.1 ms to 52 s.
+    /// In-memory operations: 0.1 ms to 52 s.
     Memory: doubling::<20>(TENTH_OF_A_MILLISECOND), SECOND;
-    /// Ways between members: 0.1 ms to 3 s.
+    /// Peer round trips: 0.1 ms to 3 s.
     Network: doubling::<16>(TENTH_OF_A_MILLISECOND), SECOND;
     /// Snapshots between members: 0.1 s to 51 s.
     Snapshots: doubling::<10>(100 * MILLISECOND), SECOND;
     /// Backups: 10 ms to 11 minutes.
     Backups: doubling::<17>(10 * MILLISECOND), SECOND;
-    /// Hashes of the key space: 10 ms to 3 minutes.
+    /// Keyspace hashes: 10 ms to 3 minutes.
     Hashes: doubling::<15>(10 * MILLISECOND), SECOND;
     /// Defragmentations: 0.1 s to seven minutes.
     Defragmentations: doubling::<13>(100 * MILLISECOND), SECOND;
@@ -116,12 +115,12 @@ impl<S> Default for Histogram<S> {
 }
 
 impl<S: Scale> Histogram<S> {
-    /// Counts how long something took.
+    /// Records a duration.
     pub fn observe(&self, time: Duration) {
         self.count(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// Counts a value.
+    /// Records a value.
     pub fn count(&self, value: u64) {
         let bucket = S::BOUNDS.iter().position(|bound| value <= *bound);
         self.buckets[bucket.unwrap_or(S::BOUNDS.len())].fetch_add(1, Ordering::Relaxed);
@@ -130,7 +129,7 @@ impl<S: Scale> Histogram<S> {
 }
 
 impl Histogram<Network> {
-    /// How many times were counted, and their mean.
+    /// Returns the number of observations and their mean.
     pub fn mean(&self) -> (u64, Duration) {
         let count = self.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed)).sum();
         let sum = self.sum.load(Ordering::Relaxed);

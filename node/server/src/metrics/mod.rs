@@ -1,18 +1,16 @@
-//! The metrics, and the page on which Prometheus reads them.
+//! A member's Prometheus metrics.
 //!
 //! ```text
 //!   calls.rs      gRPC: each method             server.rs   consensus, applying, health
 //!   peers.rs      peers, snapshots              store.rs    keys, leases, alarms
 //!   disk.rs       WAL, backend, backups         v2.rs       the v2 API
 //! ```
-//! Names, labels, buckets and meanings are etcd's, for the sake of dashboards and alerts. What was
-//! counted is declared in a group (`node/common/src/metrics/values.rs`); what can be looked up, such as the present
-//! revision, is looked up when the page is read.
+//! Names, labels, buckets and meanings match etcd's, so dashboards and alerts keep working.
+//! Counters are declared in groups (`node/common/src/metrics/values.rs`). Current state, such as
+//! the revision, is read at scrape time by `http/metrics.rs`.
 //!
-//! Each member has its own set. `http/metrics.rs` serves it.
-//!
-//! Not here: metrics of etcd that have nothing behind them here (docs/limitations.md lists them). A
-//! constant 0 in their place would be wrong.
+//! etcd metrics with no equivalent are omitted, because a constant 0 would mislead.
+//! `docs/limitations.md` lists them.
 
 pub mod calls;
 mod disk;
@@ -33,32 +31,30 @@ use self::disk::Disk;
 use self::server::Server;
 use self::store::{KeySpace, Leases, RaisedAlarms};
 
-/// Everything that is counted.
+/// All recorded metrics of one member.
 #[derive(Debug)]
 pub struct Metrics {
     /// gRPC calls.
     pub calls: Calls,
-    /// The connections of clients.
+    /// Client connections.
     pub clients: Arc<Clients>,
-    /// Readers of the page.
+    /// Requests for `/metrics`.
     pub scrapes: Scrapes,
     /// Consensus, applying and health.
     pub server: Server,
-    /// Keys.
     pub keys: KeySpace,
-    /// Leases.
     pub leases: Leases,
     /// Alarms that were raised.
     pub alarms: RaisedAlarms,
-    /// Files.
+    /// The WAL, backend and snapshot files.
     pub disk: Disk,
-    /// Milliseconds since the start, as of the last round of consensus. It is 10 ms late at most,
-    /// and costs less to read than the system's clock.
+    /// Milliseconds since startup, as of the last consensus round. It lags by at most 10 ms, and is
+    /// cheaper to read than the system clock.
     pub clock: Gauge,
 }
 
 impl Metrics {
-    /// All at 0. The times of gRPC calls are counted if that `is_extensive`.
+    /// Creates zeroed metrics. `is_extensive` enables gRPC latency histograms.
     pub fn new(is_extensive: bool) -> Arc<Self> {
         Arc::new(Self {
             calls: Calls::new(is_extensive),

@@ -1,6 +1,4 @@
-//! Metrics of the other members, of which each link has its own set.
-//!
-//! Not here: the links (`link/mod.rs`).
+//! Per-peer network metrics.
 
 use std::time::Instant;
 
@@ -9,19 +7,16 @@ use quorate_common::metrics::values::{Counter, Gauge};
 
 use super::histogram::{Histogram, Network, Snapshots};
 
-/// What is counted for one other member.
+/// The metrics of one peer link.
 #[derive(Debug, Default)]
 pub struct PeerMetrics {
-    /// Of its connections.
     pub connections: Connections,
-    /// Of what it is sent.
     pub sent: Sent,
-    /// Of what it sends.
     pub received: Received,
 }
 
 metric_group! {
-    /// What became of the connections to a member.
+    /// Connection metrics of one peer.
     pub struct Connections {
         /// Number of times that all connections to the peer were lost.
         lost: Counter = "etcd_network_disconnected_peers_total",
@@ -29,7 +24,7 @@ metric_group! {
 }
 
 metric_group! {
-    /// What a member was sent.
+    /// Metrics of traffic to one peer.
     pub struct Sent {
         /// Bytes sent to the peer.
         bytes: Counter = "etcd_network_peer_sent_bytes_total",
@@ -49,7 +44,7 @@ metric_group! {
 }
 
 metric_group! {
-    /// What a member has sent.
+    /// Metrics of traffic from one peer.
     pub struct Received {
         /// Bytes received from the peer.
         bytes: Counter = "etcd_network_peer_received_bytes_total",
@@ -68,7 +63,7 @@ metric_group! {
 }
 
 impl Sent {
-    /// A snapshot that began then is over.
+    /// Records the outcome of a snapshot transfer that started at `begin`.
     pub fn end_snapshot(&self, begin: Instant, has_arrived: bool) {
         self.open_snapshots.sub(1);
         let counts = (&self.snapshots, &self.lost_snapshots, &self.snapshot_times);
@@ -77,7 +72,7 @@ impl Sent {
 }
 
 impl Received {
-    /// The same for one of the peer's.
+    /// Records the outcome of receiving a snapshot, which started at `begin`.
     pub fn end_snapshot(&self, begin: Instant, is_whole: bool) {
         self.open_snapshots.sub(1);
         let counts = (&self.snapshots, &self.lost_snapshots, &self.snapshot_times);

@@ -1,4 +1,4 @@
-//! Metrics of consensus, of applying what it agreed on, and of health.
+//! Metrics of consensus, apply and health checks.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
@@ -12,11 +12,11 @@ use quorate_core::store::Operation;
 
 use super::histogram::{Histogram, Memory};
 
-/// Confirmations that take longer are slow: etcd asks for them again then.
+/// The latency above which a ReadIndex request is slow. etcd retries it after this time.
 const SLOW_READ: Duration = Duration::from_millis(500);
 
 metric_group! {
-    /// What a member did as part of its cluster.
+    /// Consensus, apply and health check metrics.
     pub struct Server {
         /// Proposals that failed without an apply result.
         failed_proposals: Counter = "etcd_server_proposals_failed_total",
@@ -48,18 +48,18 @@ metric_group! {
     }
 }
 
-/// Whether an entry had an effect. A second label says which of etcd's API it belongs to.
+/// The label for whether an entry was applied successfully. It also adds the API `version` label.
 #[derive(Clone, Copy, Debug)]
 pub struct Outcome(pub bool);
 
-/// What consensus was asked for.
+/// The kind of a request to consensus.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Asked {
-    /// To put a command into the log.
+    /// A command to append to the Raft log.
     Proposal,
-    /// To confirm that a read sees the newest state.
+    /// A ReadIndex request.
     Read,
-    /// Something that etcd does not count.
+    /// A request for which etcd has no metric.
     Other,
 }
 
@@ -67,7 +67,7 @@ pub enum Asked {
 #[derive(Clone, Copy, Debug)]
 pub struct NotPromoted(Refusal);
 
-/// All reasons that there are (CL-9).
+/// Every possible reason (CL-9).
 const NOT_PROMOTED: [Refusal; 4] = [
     Refusal::MemberNotFound,
     Refusal::NotLearner,
@@ -75,12 +75,11 @@ const NOT_PROMOTED: [Refusal; 4] = [
     Refusal::NotEnoughStarted,
 ];
 
-/// A check of health, and whether it was asked for on `/readyz`; else it was on `/livez`.
+/// The labels of a health check.
 #[derive(Clone, Copy, Debug)]
 pub struct HealthCheck {
-    /// The check.
     pub check: Check,
-    /// Whether it was on `/readyz`.
+    /// Whether the endpoint was `/readyz` rather than `/livez`.
     pub of_ready: bool,
 }
 
@@ -88,20 +87,20 @@ pub struct HealthCheck {
 #[derive(Clone, Copy, Debug)]
 pub struct CheckStatus(bool);
 
-/// 0 before the first result, then 1 if the latest was bad, and 2 if it was good.
+/// The latest result of a check: 0 for none yet, 1 for failure, 2 for success.
 #[derive(Debug, Default)]
 pub struct LastResult(AtomicU8);
 
-/// A request that waits for consensus. A proposal whose client gives up has failed, as in etcd.
+/// Tracks a request that is waiting for consensus. As in etcd, an abandoned proposal has failed.
 pub struct Unanswered<'a> {
     server: &'a Server,
     asked: Asked,
-    /// True until it has a good answer.
+    /// True until the request succeeds.
     has_failed: bool,
 }
 
 impl Unanswered<'_> {
-    /// Counts its answer, which took so long.
+    /// Records the request's result and latency.
     pub fn answered(mut self, answer: &Answer, time: Duration) {
         self.has_failed = matches!(answer, Answer::Failed(_));
         if self.asked == Asked::Read && self.has_failed {
@@ -122,12 +121,12 @@ impl Drop for Unanswered<'_> {
 }
 
 impl Server {
-    /// Consensus was asked for something.
+    /// Starts tracking a request to consensus.
     pub fn ask(&self, asked: Asked) -> Unanswered<'_> {
         Unanswered { server: self, asked, has_failed: true }
     }
 
-    /// Counts a promotion, which the leader does.
+    /// Counts the result of a learner promotion, on the leader.
     pub fn count_promotion(&self, done: Result<(), Refusal>) {
         match done {
             Ok(()) => self.promotions.add(1),
@@ -135,7 +134,7 @@ impl Server {
         }
     }
 
-    /// Counts a check of health.
+    /// Counts the result of a health check.
     pub fn count_check(&self, check: HealthCheck, is_good: bool) {
         self.checks.of(check).0.store(1 + u8::from(is_good), Ordering::Relaxed);
         self.checked.of(check).of(CheckStatus(is_good)).add(1);
@@ -175,7 +174,7 @@ impl Label for NotPromoted {
 
     fn place(self) -> usize {
         let place = NOT_PROMOTED.iter().position(|why| *why == self.0);
-        place.unwrap_or_else(|| unreachable!("{:?} is no reason not to promote", self.0))
+        place.unwrap_or_else(|| unreachable!("{:?} is not a promotion error", self.0))
     }
 
     fn labels(place: usize) -> Labels {
@@ -223,18 +222,18 @@ impl Metric for LastResult {
 /// A check of the member's health.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Check {
-    /// That no alarm reports damaged data.
+    /// No CORRUPT alarm is active.
     DataCorruption,
-    /// That the member reads from its own data.
+    /// A local read succeeds.
     SerializableRead,
-    /// That a quorum confirms a read.
+    /// A quorum confirms a read.
     LinearizableRead,
-    /// That the member is no learner.
+    /// The member is a voter.
     NonLearner,
 }
 
 impl Check {
-    /// Its name in paths, queries and metrics.
+    /// Returns the name used in paths, queries and metrics.
     pub const fn name(self) -> &'static str {
         match self {
             Self::DataCorruption => "data_corruption",
@@ -245,6 +244,6 @@ impl Check {
     }
 }
 
-/// The checks of `/readyz`: all there are, in their order.
+/// The checks of `/readyz`: all of them, in declaration order.
 pub const READY: [Check; 4] =
     [Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];

@@ -1,4 +1,4 @@
-//! Metrics of what is stored: keys, leases, alarms, watchers, and the room that they take.
+//! Metrics of keys, leases and alarms.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -17,7 +17,7 @@ use quorate_core::types::NodeId;
 use super::histogram::{Compactions, Hashes, Histogram, IndexPauses, Pauses, Ttls};
 
 metric_group! {
-    /// What was done with keys.
+    /// Metrics of key operations and compaction.
     pub struct KeySpace {
         /// Puts applied.
         puts: Counter = "etcd_mvcc_put_total",
@@ -50,7 +50,7 @@ metric_group! {
 }
 
 metric_group! {
-    /// What became of leases. Their time is kept by consensus, which counts for itself.
+    /// Lease metrics. Consensus counts renewals and expiries itself.
     pub struct Leases {
         /// Leases granted.
         granted: Counter = "etcd_debugging_lease_granted_total",
@@ -81,7 +81,7 @@ impl KeySpace {
         }
     }
 
-    /// Counts a read that the store answered.
+    /// Counts the operations of a read.
     pub fn count_read(&self, told: &RouterResponse) {
         match told {
             RouterResponse::Range(_) => self.ranges.add(1),
@@ -118,7 +118,8 @@ impl KeySpace {
         self.txns.add(u64::from(keys > 1));
     }
 
-    /// Counts a step of removal, and with its last one the `compaction` that began then.
+    /// Counts a step of removing history. On the last step, `compaction` is when the removal
+    /// started.
     pub fn count_sweep(&self, removed: usize, pause: Duration, compaction: Option<Instant>) {
         self.removed.add(removed as u64);
         if let Some(begin) = compaction {
@@ -132,7 +133,7 @@ impl KeySpace {
         }
     }
 
-    /// Counts what a transaction did, on all its levels.
+    /// Counts a transaction and its operations, including nested ones.
     fn count_txn(&self, txn: &TxnResponse) {
         if self.count_operations(txn) > 1 {
             self.txns.add(1);
@@ -161,7 +162,7 @@ impl KeySpace {
 }
 
 impl Leases {
-    /// Counts what an applied command meant for leases.
+    /// Counts a lease grant, revocation or expiry.
     pub fn count(&self, fact: &Fact) {
         match fact {
             Fact::LeaseGranted(_, span) => {
@@ -178,15 +179,15 @@ impl Leases {
     }
 }
 
-/// The alarms that were raised since the start. As in etcd, one that is disarmed is shown as 0.
+/// The alarms raised since startup. As in etcd, a disarmed one is exported as 0.
 #[derive(Debug, Default)]
 pub struct RaisedAlarms(Mutex<BTreeSet<(u64, i32)>>);
 
-/// Beyond so many, those that are disarmed are forgotten: a client may raise one for any id.
+/// Above this number, disarmed alarms are forgotten, because a client can raise one for any ID.
 const REMEMBERED: usize = 100;
 
 impl RaisedAlarms {
-    /// Notes which are raised now.
+    /// Records the active alarms.
     pub fn note(&self, alarms: &[AlarmMember]) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() > REMEMBERED {

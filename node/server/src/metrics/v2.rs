@@ -8,7 +8,7 @@ use quorate_common::clock::now;
 use quorate_core::api::wire::V2Action;
 use serde_json::{Map, Value};
 
-/// The kinds of changes, each with the beginning of its names.
+/// The kinds of changes, each with the prefix of its JSON keys.
 const CHANGES: [(V2Action, &str); 6] = [
     (V2Action::V2Set, "sets"),
     (V2Action::V2Delete, "delete"),
@@ -18,8 +18,7 @@ const CHANGES: [(V2Action, &str); 6] = [
     (V2Action::V2CompareAndDelete, "compareAndDelete"),
 ];
 
-/// What was done to the keys since the member started: for each kind, how often it had no effect, and how
-/// often it had one.
+/// The v2 operations since startup. Each pair of counters is `[failures, successes]`.
 #[derive(Debug)]
 pub struct Counts {
     pub start: (Instant, i64),
@@ -30,7 +29,6 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Those of a member that starts. A process has one of them.
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
             start: (Instant::now(), now()),
@@ -41,12 +39,11 @@ impl Counts {
         })
     }
 
-    /// Counts a read.
     pub fn note_get(&self, is_good: bool) {
         self.gets[usize::from(is_good)].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts a change that was applied, whoever has asked for it.
+    /// Counts an applied change, regardless of which member proposed it.
     pub fn note_change(&self, (action, is_good): (V2Action, bool)) {
         match CHANGES.iter().position(|(counted, _)| *counted == action) {
             Some(at) => &self.changes[at][usize::from(is_good)],
@@ -55,7 +52,7 @@ impl Counts {
         .fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts a request that waits.
+    /// Counts a long-polling request until the guard is dropped.
     pub fn begin_wait(self: &Arc<Self>) -> Waiting {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         Waiting(Arc::clone(self))
@@ -75,7 +72,7 @@ impl Counts {
     }
 }
 
-/// A request that waits. It is counted until it is dropped.
+/// Keeps a long-polling request counted.
 pub struct Waiting(Arc<Counts>);
 
 impl Drop for Waiting {

@@ -30,12 +30,12 @@ impl Archive {
         Self { member: root.join("member"), snap: root.join("member/snap"), wal: wal_of(root, wal) }
     }
 
-    /// Where etcd's database and WAL are kept.
+    /// Returns the directories of etcd's archived database and WAL.
     pub fn etcd(&self) -> [PathBuf; 2] {
         [self.snap.join(ETCD), self.wal.join(ETCD)]
     }
 
-    /// The `--data-dir` and `--wal-dir` of Quorate's files after [`Self::restore`].
+    /// Returns the `--data-dir` and `--wal-dir` of Quorate's files after [`Self::restore`].
     pub fn quorate(&self) -> [PathBuf; 2] {
         [self.member.join(QUORATE), self.wal.join(QUORATE)]
     }

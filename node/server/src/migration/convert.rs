@@ -1,4 +1,5 @@
-//! Converts etcd's files, and checks everything that could otherwise fail after the way back is closed.
+//! Converts etcd's files, and checks everything that could otherwise fail once returning to etcd is
+//! no longer safe.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -31,7 +31,7 @@ impl DataFile {
         self.file.write_all(bytes).map_err(|error| Error::file("write", &self.path, error))
     }
 
-    /// The size and CRC-32C of the bytes so far.
+    /// Returns the size and CRC-32C of the bytes written so far.
     pub fn digest(&self) -> (u64, u32) {
         (self.size, self.checksum)
     }

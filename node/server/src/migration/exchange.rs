@@ -69,7 +69,7 @@ impl Exchange {
         })
     }
 
-    /// The body of a request. It is empty while this member has no status.
+    /// Returns the status to send in a request. It is empty until this member has one.
     fn status(&self) -> Status {
         self.participant.lock().status().cloned().unwrap_or_default()
     }

@@ -84,7 +84,8 @@ impl Migration {
     }
 }
 
-/// Returns `None` if the flags do not ask for a migration. The normal startup then rejects etcd's data.
+/// Returns `None` if the flags do not request a migration. The normal startup then rejects etcd's
+/// data.
 fn inspect(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<Start>, Error> {
     let (root, wal) = (&config.data_dir, config.wal_dir.as_deref());
     // The operator has replaced member/, and left the fence.
@@ -113,7 +114,8 @@ fn inspect(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<Star
     Ok(Some((Participant::new(source.status, source.committed), obstacle)))
 }
 
-/// The status from which a startup resumes, if any. `has_etcd`: whether `member/` is etcd's.
+/// Returns the status from which a startup resumes, if any. `has_etcd` says whether `member/` is
+/// etcd's.
 fn unfinished(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<Status>, Error> {
     let shown = config.data_dir.display();
     if fence.is_returning() {
@@ -148,7 +150,8 @@ fn resume(config: &Config, fence: &Fence, status: Status) -> Result<Participant,
     Ok(Participant::resume(status, position.committed))
 }
 
-/// A member that has lost data which it offered or accepted must not count toward a quorum (MG3).
+/// Checks that the member still has the data that it offered or accepted. Otherwise it must not
+/// count toward a quorum.
 fn check_held(fence: &Fence, status: &Status) -> Result<(), Error> {
     for log in status.choice.iter().chain([&status.log]) {
         let path = fence.converted(NodeId(log.owner));

@@ -46,7 +46,7 @@ impl<'a> Rehearsal<'a> {
         let lock = File::open(root.join("member/snap")).map_err(failed)?;
         lock.lock().map_err(failed)?;
         remove_scratch(root, Some(&wal));
-        // What a killed dry run as root has left must not block etcd's user.
+        // Name it by user, so that leftovers of a killed dry run as root cannot block etcd's user.
         let user = geteuid().as_raw();
         let data_dir = root.join(format!("member/{SCRATCH}{user}"));
         let scratch_wal = wal.join(format!("{SCRATCH}wal-{user}"));
@@ -61,7 +61,8 @@ impl<'a> Rehearsal<'a> {
         Ok(rehearsal)
     }
 
-    /// The fence of the scratch directory, which must get the converted data before [`Self::run`].
+    /// Returns the scratch directory's fence, which must get the converted data before
+    /// [`Self::run`].
     pub fn fence(&self) -> Fence {
         Fence::of(&self.scratch.data_dir)
     }

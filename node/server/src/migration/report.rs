@@ -12,13 +12,13 @@ use crate::datadir::fence::Fence;
 const REPLACE: &str = "remove this member with `quorate ctl member remove`, add it again, and start \
      it on empty directories with the flags that `member add` prints";
 
-/// A member's name and peer URLs.
+/// Formats a member's name and peer URLs.
 pub fn describe(member: &Member) -> String {
     let name = if member.name.is_empty() { &NodeId(member.id).to_string() } else { &member.name };
     format!("{name} at {}", member.peer_ur_ls.join(","))
 }
 
-/// What the member waits for. `errors` has the reason why the last request to each peer failed.
+/// Describes what the member is waiting for. `errors` has the last error for each peer.
 pub fn waiting(participant: &Participant, errors: &BTreeMap<NodeId, String>) -> String {
     let agreement = participant.agreement();
     let (fenced, missing): (Vec<_>, Vec<_>) =
@@ -47,7 +47,7 @@ pub fn waiting(participant: &Participant, errors: &BTreeMap<NodeId, String>) -> 
     }
 }
 
-/// The member does not even know its position, so it has not contacted its peers.
+/// Explains that the member cannot read its log position, and so has not contacted its peers.
 pub fn unreadable(config: &Config, why: &str) -> String {
     format!(
         "cannot migrate from etcd: {why}; nothing was changed{}. If this cannot be fixed, migrate \
@@ -56,7 +56,7 @@ pub fn unreadable(config: &Config, why: &str) -> String {
     )
 }
 
-/// The conversion has failed, and the peers have not taken over.
+/// Explains that the conversion failed and the peers have not taken over.
 pub fn blocked(config: &Config, participant: &Participant, why: &str) -> String {
     let (agreement, root) = (participant.agreement(), config.data_dir.display());
     let way_back = unfence_hint(config, " after");
@@ -76,7 +76,7 @@ pub fn blocked(config: &Config, participant: &Participant, why: &str) -> String 
     text
 }
 
-/// The member has committed entries that the chosen log lacks.
+/// Explains that the member has committed entries that the chosen log lacks.
 pub fn diverged(config: &Config, chosen: &Log) -> String {
     let root = config.data_dir.display();
     let wal = config.wal_dir.as_ref().map(|wal| format!(" --wal-dir {}", wal.display()));

@@ -17,7 +17,7 @@ use crate::etcd::{self, Position, numbered_files, wal_of};
 pub const FORCE_WARNING: &str = "all Quorate members of this cluster must be stopped before etcd \
      starts, and all writes that they accepted after the migration are lost";
 
-/// What was done.
+/// How the fence was lifted.
 #[derive(Debug)]
 pub enum Unfenced {
     /// Nothing is lost.

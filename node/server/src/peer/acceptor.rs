@@ -1,14 +1,11 @@
-//! Keeps connections to all other members, and accepts theirs.
+//! Maintains connections to all peers, and accepts incoming ones.
 //!
 //! ```text
-//!   the list of members changes --> connections begin, get other URLs, or end
-//!   a greeting --> of a member                   its connections take this one
-//!                  of somebody who is not known  the same: this member may be behind, and the others
-//!                                                may have added him
-//!                  of a removed member           refused, and told so
+//!   membership change --> connections are opened, readdressed or closed
+//!   handshake from a known peer       accepted
+//!                  an unlisted one    accepted, because this member may not have applied its addition
+//!                  a removed member   rejected, with the reason
 //! ```
-//! Not here: what a greeting must say (`handshake.rs`), how long a connection is kept
-//! (`connections.rs`).
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -36,9 +33,9 @@ use super::{deferral, identity_check, release_headers};
 use crate::link::Peers;
 use crate::member::Member;
 
-/// How long the connections to a removed member stay: it is to learn of that over them.
+/// How long connections to a removed member stay open, so that it can learn of its removal.
 const FAREWELL: Duration = Duration::from_secs(3);
-/// So many members that are not in the list may be connected.
+/// The maximum number of connected peers that are not in the local member list.
 const UNLISTED: usize = 16;
 
 thread_local! {
@@ -64,8 +61,8 @@ impl Acceptor {
         acceptor
     }
 
-    /// Connects to members that were added, and at their present URLs; leaves those that were removed.
-    /// Must be called inside the runtime.
+    /// Updates the connections for added, readdressed and removed members. Must be called inside
+    /// the runtime.
     pub fn follow_members(&self) {
         let (members, removed) = {
             let store = self.member.store();
@@ -77,7 +74,7 @@ impl Acceptor {
         for peer in removed {
             let Some(connections) = open.remove(&peer) else { continue };
             tracing::info!(%peer, "removed remote peer");
-            // It is not dialled any more.
+            // Stop dialing it.
             self.peers.add(peer, Vec::new());
             connections.readdress();
             let peers = Arc::clone(&self.peers);
@@ -124,7 +121,7 @@ impl Acceptor {
         Ok(agreed)
     }
 
-    /// The connections to a peer. One that is not in the list gets some, too, unless there are many.
+    /// Returns the connections to a peer, creating them for an unlisted one if the limit allows.
     fn connections(&self, peer: NodeId) -> Option<Arc<PeerConnections>> {
         let mut open = self.lock();
         if let Some(connections) = open.get(&peer) {
@@ -187,7 +184,7 @@ fn log_wrong_recipient(greeting: Greeting, own: Identity) {
     }
 }
 
-/// The connection below HTTP, and the bytes that have come on it behind the greeting.
+/// Returns the raw stream of an upgraded connection, and any bytes received after the handshake.
 pub async fn upgraded(upgrade: OnUpgrade) -> Result<(Stream, Bytes), String> {
     let upgraded = upgrade.await.map_err(|error| error.to_string())?;
     let parts = auto::upgrade::downcast::<TokioIo<Wire>>(upgraded);
@@ -199,5 +196,5 @@ pub async fn upgraded(upgrade: OnUpgrade) -> Result<(Stream, Bytes), String> {
     Ok((stream, [&parts.read_buf, &rest[..]].concat().into()))
 }
 
-/// Accepts the connections of other members; set when this one has joined.
+/// The acceptor, which is set once this member has joined its cluster.
 pub type OnceJoined = Arc<OnceLock<Arc<Acceptor>>>;

@@ -1,12 +1,10 @@
-//! The connections to one other member: carries out what core's link decides, and reports back.
+//! Drives the core's link state machine for the connections to one peer.
 //!
 //! ```text
 //!   dial.rs, acceptor.rs, reader.rs, clock --Input--> core's Link --Output--> dial, close ..
 //! ```
-//! There is no task for the machine: whichever task has an input locks the state, steps the machine
-//! and carries out its outputs. Only the clock has a task of its own.
-//!
-//! Not here: any decision.
+//! The state machine has no task of its own. Whichever task has an input locks it, steps it and
+//! executes its outputs. A separate task supplies ticks.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,18 +39,18 @@ pub struct PeerConnections {
     link: Arc<Link>,
     member: Arc<Member>,
     state: Mutex<State>,
-    /// The machine was stepped: it may need its next tick earlier.
+    /// Notified after a step, which may require an earlier tick.
     changed: Notify,
-    /// The task that tells it the time.
+    /// The task that supplies ticks.
     clock: OnceLock<AbortHandle>,
 }
 
 struct State {
     machine: link::Link,
     open: BTreeMap<ConnectionId, Connection>,
-    /// How many connections the peer has made.
+    /// The number of connections accepted from the peer.
     accepted: u64,
-    /// The end of the last tick that the machine was told of.
+    /// The time up to which ticks have been delivered.
     clock: Instant,
 }
 
@@ -61,12 +59,12 @@ struct Connection {
     task: AbortHandle,
     /// None until the handshake is complete.
     route: Option<Route>,
-    /// Whether anything came since the last tick.
+    /// Whether data has arrived since the last tick.
     heard: Arc<AtomicBool>,
 }
 
 impl PeerConnections {
-    /// Keeps connections to a member from here on. Must be called inside the runtime.
+    /// Starts maintaining connections to a peer. Must be called inside the runtime.
     pub fn begin(link: Arc<Link>, member: Arc<Member>) -> Arc<Self> {
         let state = State {
             machine: link::Link::new(link.urls().len(), None).with_prompt_redial(),
@@ -81,12 +79,12 @@ impl PeerConnections {
         connections
     }
 
-    /// The URLs of the peer have changed.
+    /// Handles a change of the peer's URLs.
     pub fn readdress(self: &Arc<Self>) {
         self.step(Input::Addresses(self.link.urls().len()));
     }
 
-    /// Closes all connections for good.
+    /// Closes all connections permanently.
     pub fn end(&self) {
         self.clock.get().inspect(|clock| clock.abort());
         for (_, connection) in std::mem::take(&mut self.lock().open) {
@@ -101,7 +99,7 @@ impl PeerConnections {
         self.changed.notify_one();
     }
 
-    /// Takes over a connection that the peer has made. It has greeted, and is being answered.
+    /// Takes over an incoming connection whose handshake was accepted.
     pub fn accept(self: &Arc<Self>, upgrade: OnUpgrade, protocol: u64, process: Option<Start>) {
         let mut state = self.lock();
         state.accepted += 1;
@@ -112,7 +110,7 @@ impl PeerConnections {
         state.open.insert(ConnectionId::Accepted(number), Connection::new(task.abort_handle()));
     }
 
-    /// Steps the machine and carries out its outputs.
+    /// Steps the state machine and executes its outputs.
     pub fn step(self: &Arc<Self>, input: Input) {
         self.step_in(&mut self.lock(), input);
         self.changed.notify_one();
@@ -149,8 +147,8 @@ impl PeerConnections {
                     if *protocol >= PROBES {
                         bytes.extend(frames::probe(Probe::Question(probe::now())));
                     }
-                    // It may be dropped because much is waiting: those bytes show as well that the
-                    // connection lives.
+                    // A full backlog may drop this, but then the queued bytes show that the
+                    // connection is alive.
                     let _ = writer.send(bytes);
                 }
             }
@@ -197,12 +195,12 @@ impl PeerConnections {
         }
     }
 
-    /// Tells the machine the time; returns how long it needs no tick.
+    /// Delivers the elapsed ticks, and returns the time until the next one is needed.
     fn tick(self: &Arc<Self>) -> Ticks {
         let mut state = self.lock();
         let ticks = passed(&mut state.clock);
         self.tick_processes(&state, ticks);
-        // First what was heard: a connection must not time out for bytes that came in time.
+        // Report received data first, so that a connection cannot time out despite it.
         let heard = |(id, connection): (&ConnectionId, &Connection)| {
             connection.heard.swap(false, Ordering::Relaxed).then_some(*id)
         };
@@ -223,14 +221,14 @@ impl PeerConnections {
         let due = self.processes().take_probes(peer, now);
         let due = due.iter().filter_map(|id| state.route(*id));
         for Route { writer, .. } in due.filter(|route| route.protocol >= PROBES) {
-            // If this one is dropped, the probe that follows the next beat takes its place.
+            // If this probe is dropped, the one sent with the next keepalive replaces it.
             let _ = writer.send(frames::probe(Probe::Question(now)));
         }
     }
 
     async fn dial(self: Arc<Self>, attempt: u64, address: usize) {
         let urls = self.link.urls();
-        // None: they have just changed, and the next attempt takes a new one.
+        // The URLs may have just changed. The next attempt then uses a new one.
         let url = urls.get(address).map_or("", String::as_str);
         let reached = || self.step(Input::Reached(attempt));
         match dial::connect(url, &self.link, &self.member, reached).await {
@@ -276,7 +274,7 @@ impl PeerConnections {
         }
     }
 
-    /// Sends and receives on a connection until it ends.
+    /// Sends and receives on a connection until it closes.
     async fn serve(self: &Arc<Self>, id: ConnectionId, established: Established) {
         let Established { stream, received, protocol, process } = established;
         let opened = match id {
@@ -287,7 +285,7 @@ impl PeerConnections {
         let writer = Arc::new(writer);
         let heard = {
             let mut state = self.lock();
-            // None: the machine has closed it in the meantime.
+            // The state machine may have closed it meanwhile.
             let Some(connection) = state.open.get_mut(&id) else { return };
             connection.route = Some(Route { writer: Arc::clone(&writer), protocol });
             let heard = Arc::clone(&connection.heard);
@@ -309,8 +307,8 @@ impl PeerConnections {
         let mut reader = Reader::new(&self.member, &self.link, protocol >= TWO_WAY, &received);
         let ended = async {
             match id {
-                // Before protocol 3, envelopes go one way only: all that comes back on a connection
-                // that we have made is the reason why the peer closes it.
+                // Before protocol 3, envelopes flow one way. An outgoing connection receives only
+                // the reason why the peer closes it.
                 ConnectionId::Dialled(_) if protocol < TWO_WAY => reader.read_reason(read).await,
                 ConnectionId::Dialled(_) | ConnectionId::Accepted(_) => {
                     reader.listen(read, &writer, &heard, |input| self.step(input), id).await
@@ -318,7 +316,7 @@ impl PeerConnections {
             }
         };
         let why = tokio::select! {
-            // If both are ready, the reason that the peer gives says more than a failed write.
+            // Prefer the peer's reason, which is more informative than a failed write.
             biased;
             why = ended => why,
             Err(broken) = writer.drain(&mut sink) => broken.to_string(),
@@ -338,7 +336,7 @@ impl PeerConnections {
     }
 }
 
-/// The two directions of a connection.
+/// Splits a connection into its read and write halves.
 fn split(stream: Stream) -> (Box<dyn AsyncRead + Send + Unpin>, Writer, Sink) {
     match stream {
         Stream::Tcp(stream) => {

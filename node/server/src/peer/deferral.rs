@@ -17,7 +17,7 @@ use crate::member::Member;
 
 const DEFERRED_BY: HeaderName = HeaderName::from_static("quorate-deferred-by");
 
-/// The response to a deferred request from `peer`.
+/// Builds the response to a deferred request from `peer`.
 pub fn response(member: &Member, peer: NodeId, deferral: Deferral) -> Response<Body> {
     let text = describe(member, peer, deferral);
     let mut response = refuse(StatusCode::SERVICE_UNAVAILABLE, text).into_response();
@@ -28,12 +28,12 @@ pub fn response(member: &Member, peer: NodeId, deferral: Deferral) -> Response<B
     response
 }
 
-/// The process that has deferred a request, if this is such a response.
+/// Returns the process that deferred a request, if this is such a response.
 pub fn read(headers: &HeaderMap) -> Option<Start> {
     start(headers.get(DEFERRED_BY)?.to_str().ok()?)
 }
 
-/// Why a message from `peer` is deferred, for the log of either side.
+/// Explains why a message from `peer` is deferred, for the log output of either side.
 pub fn describe(member: &Member, peer: NodeId, deferral: Deferral) -> String {
     if deferral == Deferral::Duplicate {
         return format!(

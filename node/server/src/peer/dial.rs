@@ -1,6 +1,4 @@
-//! Makes a connection to another member: looks its name up, connects, greets.
-//!
-//! Not here: when that is done (core's `link/`), what the greeting says (`handshake.rs`).
+//! Dials a peer: resolves its name, connects and performs the handshake.
 
 use bytes::Bytes;
 use http::header::HOST;
@@ -23,7 +21,7 @@ use crate::datadir::identity::DirectoryIdentity;
 use crate::link::Link;
 use crate::member::Member;
 
-/// How many bytes are read of the reason that a member gives for a refusal.
+/// The maximum number of bytes read from a peer's rejection message.
 pub const REASON: usize = 4096;
 /// Every release of Quorate serves the handshake's path.
 const RUNS_ETCD: &str = "404 Not Found: it runs etcd, or is not a member. After a migration, etcd \
@@ -107,7 +105,7 @@ async fn upgrade(
     Ok(Established { stream: parts.io.into_inner(), received: parts.read_buf, protocol, process })
 }
 
-/// A request to `peer` that tells which member asks, and with which data directory.
+/// Builds a request to `peer` whose headers identify this member and its data directory.
 pub fn request(
     url: &Url,
     path: &str,
@@ -122,7 +120,7 @@ pub fn request(
     Ok(request)
 }
 
-/// The refusal in a response, as text.
+/// Formats the status and body of a rejection.
 pub async fn refusal(response: Response<Incoming>) -> String {
     read_error(response).await.to_string()
 }

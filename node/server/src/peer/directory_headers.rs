@@ -1,15 +1,13 @@
-//! The headers that tell which data directory a member has.
+//! The handshake headers that identify a member's data directory.
 //!
 //! ```text
-//!   quorate-directory: 5f3a...7.91c0..   directory, number and token of the start
-//!   quorate-earlier: 4d02...77b1..       tokens of the starts before, the newest first
-//!   quorate-joined: 1                    it votes and acknowledges
-//!   quorate-refused: replaced            the answer to a directory that must not count
+//!   quorate-directory: 5f3a...7.91c0..   directory ID, start number and start token
+//!   quorate-earlier: 4d02...77b1..       tokens of earlier starts, newest first
+//!   quorate-joined: 1                    the member votes and acknowledges entries
+//!   quorate-refused: replaced            in a response: why the directory is rejected
 //! ```
-//! Earlier releases neither send nor read these headers. A member that does not send them is
-//! accepted by its id alone.
 //!
-//! Not here: who is refused (core's `startup/`).
+//! Older releases neither send nor read these headers, and are accepted by member ID alone.
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use quorate_core::startup::{Earlier, Incarnation, Introduction, Refusal, Start};
@@ -38,7 +36,7 @@ pub fn write(said: &Introduction, headers: &mut HeaderMap) {
     }
 }
 
-/// Reads which data directory `member` has; none if its release does not send that.
+/// Reads the directory headers of `member`. Returns `None` if its release does not send them.
 pub fn read(
     headers: &HeaderMap,
     member: NodeId,
@@ -78,7 +76,7 @@ fn earlier(text: &str) -> Option<Earlier> {
     Some(earlier)
 }
 
-/// The refusal of the data directory of `member`.
+/// Builds the rejection of a member's data directory.
 pub fn refusal(member: NodeId, why: Refusal) -> handshake::Refusal {
     let text = match why {
         Refusal::Seen | Refusal::Replaced => {
@@ -92,12 +90,12 @@ pub fn refusal(member: NodeId, why: Refusal) -> handshake::Refusal {
     handshake::Refusal { status: StatusCode::PRECONDITION_FAILED, text, directory: Some(why) }
 }
 
-/// Adds the header that tells why a directory is refused.
+/// Adds the header with the reason for rejecting a directory.
 pub fn write_refusal(why: Refusal, headers: &mut HeaderMap) {
     headers.insert(REFUSED, HeaderValue::from_static(why.name()));
 }
 
-/// Reads why the own data directory was refused, if it was.
+/// Reads the reason why the peer rejected this member's directory, if it did.
 pub fn read_refusal(headers: &HeaderMap) -> Option<Refusal> {
     Refusal::from_name(headers.get(REFUSED)?.to_str().ok()?)
 }

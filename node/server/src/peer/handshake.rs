@@ -1,23 +1,23 @@
-//! The greeting: what two members tell each other before the first envelope, and why one is
-//! refused.
+//! The HTTP upgrade handshake that starts a peer connection.
 //!
 //! ```text
 //!   GET /quorate/peer HTTP/1.1          HTTP/1.1 101 Switching Protocols
-//!   upgrade: quorate-peer          -->  and from here on envelopes; or any other
-//!   quorate-cluster: 7c21..             status, with the reason in words
-//!   quorate-from: .. -to: .. -protocol: 2        quorate-versions: 2-5
+//!   upgrade: quorate-peer          -->  quorate-versions: 2-5
+//!   quorate-cluster: 7c21..             then envelopes
+//!   quorate-from: ..
+//!   quorate-to: ..                      or any other status, with the reason as its body
+//!   quorate-protocol: 2
 //!   quorate-versions: 2-5
 //! ```
-//! The first release accepts only `quorate-protocol: 2` and ignores headers that it does not know.
-//! So that header stays 2, and `quorate-versions` tells which versions a side speaks. The newest
-//! common version is used. Without that header a member speaks version 2 alone.
 //!
-//! Members of another cluster are refused, whether they were founded with another token or have
-//! taken over the address of a member: their terms and votes mean nothing here (CL-14).
+//! The first release accepts only `quorate-protocol: 2` and ignores unknown headers. That header
+//! therefore stays 2, and `quorate-versions` lists the supported range. The newest common version
+//! is used. A peer without that header supports only version 2.
 //!
-//! Both sides also tell which data directory they have (`directory_headers.rs`).
+//! Members of another cluster are rejected, whether they bootstrapped with another token or took
+//! over a member's address, because their terms and votes are meaningless here (CL-14).
 //!
-//! Not here: the connection (`dial.rs`, `acceptor.rs`).
+//! Both sides also identify their data directories (`directory_headers.rs`).
 
 use std::cell::Cell;
 use std::fmt;
@@ -33,13 +33,13 @@ use tonic::body::Body;
 
 use super::directory_headers;
 
-/// The path of a greeting.
+/// The path of the handshake request.
 pub const PATH: &str = "/quorate/peer";
 
-/// The version of the protocol that every release speaks. It covers the greeting, the frames and
-/// the envelopes in them.
+/// The protocol version that every release supports. A version covers the handshake, the frames and
+/// the envelopes.
 const PROTOCOL: u64 = 2;
-/// The versions that this release speaks.
+/// The versions that this release supports.
 const SPOKEN: RangeInclusive<u64> = PROTOCOLS;
 /// The name of the protocol.
 const NAME: HeaderValue = HeaderValue::from_static("quorate-peer");
@@ -50,7 +50,7 @@ const TO: HeaderName = HeaderName::from_static("quorate-to");
 const VERSION: HeaderName = HeaderName::from_static("quorate-protocol");
 const VERSIONS: HeaderName = HeaderName::from_static("quorate-versions");
 
-/// The refusal of a member of another cluster.
+/// The error for a member of another cluster.
 pub const OTHER_CLUSTER: &str = "cluster ID mismatch: founded with another token, or restored from another \
                              backup, or not restored";
 
@@ -59,47 +59,47 @@ thread_local! {
     static LOGGED: Cell<u64> = const { Cell::new(0) };
 }
 
-/// A greeting, as its receiver checks it.
+/// A handshake request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Greeting {
     cluster: ClusterId,
-    /// The member that greets.
+    /// The sender.
     pub from: NodeId,
-    /// The member that is greeted.
+    /// The intended recipient.
     pub to: NodeId,
-    /// The newest version of the protocol that both of them speak.
+    /// The newest protocol version that both sides support.
     pub protocol: u64,
 }
 
-/// Why a greeting is not accepted.
+/// Why a peer's request is rejected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Refusal {
     /// The status of the response.
     pub status: StatusCode,
-    /// The reason, in words.
+    /// The error message.
     pub text: String,
-    /// Set if the reason is the data directory of the member that greets.
+    /// Set if the sender's data directory is the cause.
     pub directory: Option<startup::Refusal>,
 }
 
-/// Whether the change of protocol is asked for, or agreed to.
+/// Whether the headers request or accept the protocol upgrade.
 pub fn upgrades(headers: &HeaderMap) -> bool {
     headers.get(UPGRADE).is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(NAME.as_bytes()))
 }
 
-/// Asks for, or agrees to, the change of protocol.
+/// Adds the headers that request or accept the protocol upgrade.
 pub fn upgrade(headers: &mut HeaderMap) {
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(UPGRADE, NAME);
 }
 
-/// Adds the headers that accept a greeting.
+/// Adds the headers that accept a handshake.
 pub fn agree(headers: &mut HeaderMap) {
     upgrade(headers);
     tell_versions(headers);
 }
 
-/// The newest version that both sides speak, by the headers of the other one.
+/// Returns the newest version that both sides support, given the peer's headers.
 pub fn common_protocol(headers: &HeaderMap) -> Result<u64, Refusal> {
     let theirs = match headers.get(VERSIONS) {
         Some(versions) => {
@@ -123,7 +123,7 @@ pub fn common_protocol(headers: &HeaderMap) -> Result<u64, Refusal> {
 }
 
 impl Greeting {
-    /// The greeting of `identity` for `peer`.
+    /// Creates a handshake from `identity` to `peer`.
     pub fn new(identity: Identity, peer: NodeId) -> Self {
         let Identity { cluster, member: from } = identity;
         Self { cluster, from, to: peer, protocol: *SPOKEN.end() }
@@ -143,12 +143,12 @@ impl Greeting {
         tell_versions(headers);
     }
 
-    /// Reads a greeting and checks it. The caller checks whether `from` is a member.
+    /// Parses a handshake and checks its recipient. The caller checks that `from` is a member.
     pub fn read(headers: &HeaderMap, identity: Identity) -> Result<Self, Refusal> {
         Self::parse(headers)?.check(identity)
     }
 
-    /// Reads a greeting, whichever member it is addressed to.
+    /// Parses a handshake without checking its recipient.
     pub fn parse(headers: &HeaderMap) -> Result<Self, Refusal> {
         if !upgrades(headers) {
             return Err(refuse(
@@ -163,16 +163,16 @@ impl Greeting {
         Ok(Self { cluster, from, to, protocol })
     }
 
-    /// The member that the sender expects.
+    /// Returns the member that the sender expects.
     pub fn recipient(&self) -> Identity {
         Identity { cluster: self.cluster, member: self.to }
     }
 
-    /// Rejects a greeting that is not addressed to `identity`.
+    /// Rejects a handshake that is not addressed to `identity`.
     pub fn check(self, identity: Identity) -> Result<Self, Refusal> {
         let Self { cluster, to, .. } = self;
         if cluster != identity.cluster {
-            // Whoever it is asks again and again.
+            // The sender keeps retrying, so log it only once.
             if LOGGED.replace(cluster.0) != cluster.0 {
                 tracing::warn!(theirs = %cluster, ours = %identity.cluster, "{OTHER_CLUSTER}");
             }
@@ -184,14 +184,14 @@ impl Greeting {
         Ok(self)
     }
 
-    /// The refusal of a greeting from somebody who is no other member.
+    /// Builds the rejection for a sender that is not a peer.
     pub fn unknown_member(&self) -> Refusal {
         forbid(format!("{} is not a peer in this cluster", self.from))
     }
 }
 
 impl Refusal {
-    /// The response with this refusal.
+    /// Converts the rejection to an HTTP response.
     pub fn into_response(self) -> Response<Body> {
         let mut refused = Response::new(Body::new(self.text));
         *refused.status_mut() = self.status;
@@ -211,7 +211,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// Displays versions in words.
+/// Displays a range of versions.
 struct Versions<'a>(&'a RangeInclusive<u64>);
 
 impl fmt::Display for Versions<'_> {
@@ -238,7 +238,7 @@ fn field(headers: &HeaderMap, name: &HeaderName) -> Result<u64, Refusal> {
     number(headers, name).ok_or_else(|| malformed(name))
 }
 
-/// The number in a header, in hex; none if it is missing or malformed.
+/// Parses a hexadecimal header. Returns `None` if it is missing or malformed.
 pub fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
     let text = headers.get(name).and_then(|value| value.to_str().ok());
     text.and_then(|text| u64::from_str_radix(text, 16).ok())
@@ -279,7 +279,7 @@ mod tests {
         assert_eq!(hear(&said(greeting)).unwrap(), greeting);
     }
 
-    /// Both the greeting and its answer tell it; the first released version tells none.
+    /// Both the request and the response list their versions, except in the first release.
     #[test]
     fn the_newest_common_version_is_spoken() {
         let mut headers = said(Greeting::new(A, B.member));

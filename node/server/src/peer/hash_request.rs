@@ -1,12 +1,10 @@
-//! How a member asks another one for the hash of its keys.
+//! Requests a peer's keyspace hash, for corruption checks.
 //!
 //! ```text
-//!   GET /quorate/hash HTTP/1.1          HTTP/1.1 200 OK               404: an earlier release
-//!   the headers of a greeting      -->  quorate-hash: 7c21..          416: it has no such revision
-//!   quorate-revision: 2f                quorate-compacted: 11              (any more, or yet)
+//!   GET /quorate/hash HTTP/1.1          HTTP/1.1 200 OK               404: an older release
+//!   the handshake headers          -->  quorate-hash: 7c21..          416: the revision is compacted
+//!   quorate-revision: 2f                quorate-compacted: 11              or in the future
 //! ```
-//!
-//! Not here: when that is done, and what follows (core's `Comparison`).
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use hyper::client::conn::http1;
@@ -30,9 +28,9 @@ const REVISION: HeaderName = HeaderName::from_static("quorate-revision");
 const HASH: HeaderName = HeaderName::from_static("quorate-hash");
 const COMPACTED: HeaderName = HeaderName::from_static("quorate-compacted");
 
-/// The own hash of the keys up to a revision.
+/// Computes this member's keyspace hash up to `revision`.
 pub async fn own(member: &Member, revision: i64) -> Result<KvHash, String> {
-    // A health check is answered before the member is ready, too.
+    // Call as a health check, which is served even before the member is ready.
     let call = Call { caller: Caller::Health, request: RouterRequest::HashKv(revision) };
     match member.calls().call(call).await {
         Ok(RouterResponse::HashKv(told)) => Ok(KvHash {
@@ -46,7 +44,8 @@ pub async fn own(member: &Member, revision: i64) -> Result<KvHash, String> {
     }
 }
 
-/// Answers the request of another member. Calls `stay` once it is known to be one: the connection must last from then on.
+/// Serves a hash request. Once the sender is known to be a peer, runs the callback that keeps the
+/// connection open.
 pub async fn answer(
     headers: HeaderMap,
     member: &Member,
@@ -87,7 +86,8 @@ async fn receive(
     own(member, revision).await.map_err(|why| refuse(StatusCode::RANGE_NOT_SATISFIABLE, why))
 }
 
-/// Asks `peer`, at the first of its URLs that answers, for the hash of its keys up to a revision. The caller bounds the time.
+/// Requests the hash up to `revision` from `peer`, trying each of its URLs. The caller sets the
+/// timeout.
 pub async fn send(
     member: &Member,
     peers: &Peers,

@@ -64,7 +64,7 @@ pub fn check_response(member: &Member, peer: NodeId, headers: &HeaderMap) -> Res
     check(member, hello.as_ref())
 }
 
-/// The response while `member` accepts no connections yet.
+/// Builds the rejection for while `member` accepts no connections yet.
 pub fn not_joined(member: NodeId) -> Refusal {
     refuse(
         StatusCode::SERVICE_UNAVAILABLE,

@@ -1,12 +1,10 @@
-//! How a member with a new data directory asks the others whether it may join.
+//! The request by which a member with a new data directory gets its peers' permission to join.
 //!
 //! ```text
-//!   GET /quorate/directory HTTP/1.1     HTTP/1.1 200 OK              412: known with another one
-//!   the headers of a greeting      -->  quorate-directory: ..        404: an earlier release
+//!   GET /quorate/directory HTTP/1.1     HTTP/1.1 200 OK           412: has another directory
+//!   the handshake headers          -->  quorate-directory: ..     404: an older release
 //!   quorate-directory: ..               quorate-founder: 1
 //! ```
-//!
-//! Not here: who is asked when, and what follows (core's `startup/`).
 
 use std::time::Duration;
 
@@ -28,23 +26,24 @@ use super::{deferral, directory_headers, release_headers};
 use crate::datadir::identity::DirectoryIdentity;
 use crate::member::Member;
 
-/// How long a member may take to answer. Looking its name up does not count: a resolver may wait as long
-/// for its first server.
+/// The response timeout. It excludes DNS resolution, because a resolver may wait this long for its
+/// first server.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The path of the request.
 pub const PATH: &str = "/quorate/directory";
 
-/// Set if the answering member had neither voted nor acknowledged anything when it first heard of
-/// the asking one: then the two can found a cluster together.
+/// Set if the responder had neither voted nor acknowledged entries when it first saw the requester,
+/// so that the two can bootstrap a cluster together.
 const FOUNDER: HeaderName = HeaderName::from_static("quorate-founder");
 
-/// Answers the request of another member.
+/// Serves a peer's join request.
 pub fn answer(headers: &HeaderMap, member: &Member) -> Response<Body> {
     receive(headers, member).unwrap_or_else(Refusal::into_response)
 }
 
-/// A member that this one does not know yet may have been added.
+/// Evaluates a join request. The sender may be unknown, because this member may not have applied
+/// its addition yet.
 fn receive(headers: &HeaderMap, member: &Member) -> Result<Response<Body>, Refusal> {
     let from = Greeting::read(headers, member.identity)?.from;
     let Some(said) = directory_headers::read(headers, from)? else {
@@ -78,8 +77,7 @@ fn receive(headers: &HeaderMap, member: &Member) -> Result<Response<Body>, Refus
     }
 }
 
-/// Sends the request to `peer`, at the first of its URLs that answers. An error: it was not
-/// reached, or did not understand the request.
+/// Sends a join request to `peer`, trying each of its URLs. Fails if it gets no usable reply.
 pub async fn send(
     (urls, dialer): (&[String], &Dialer),
     peer: NodeId,

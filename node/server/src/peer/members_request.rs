@@ -1,11 +1,9 @@
-//! How a machine that is to join a running cluster finds out who the members are, and which of them it
-//! is itself.
+//! Fetches the member list of a running cluster, in which a joining member finds its own ID.
 //!
 //! ```text
 //!   GET /quorate/members HTTP/1.1  -->  quorate-cluster: 7c21..    and the members, encoded as a
 //!                                                                  Configuration of log.proto
 //! ```
-//! Not here: whether it may take part (`join_request.rs`).
 
 use std::time::Duration;
 
@@ -38,13 +36,12 @@ pub const PATH: &str = "/quorate/members";
 const CLUSTER: HeaderName = HeaderName::from_static("quorate-cluster");
 /// The version of the cluster.
 const VERSION: HeaderName = HeaderName::from_static("quorate-cluster-version");
-/// How long a member may take to answer. Looking its name up does not count: a resolver may wait as long
-/// for its first server.
+/// The response timeout. It excludes DNS resolution, because a resolver may wait this long for its
+/// first server.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The largest answer.
 const MOST_BYTES: usize = 1 << 20;
 
-/// Answers the request of whoever reaches this port.
+/// Serves the member list to any client of the peer port.
 pub fn answer(member: &Member) -> Response<Body> {
     let (table, version) = {
         let store = member.store();
@@ -68,7 +65,7 @@ pub fn answer(member: &Member) -> Response<Body> {
     response
 }
 
-/// Asks the member at a URL.
+/// Requests the member list and cluster version from the peer at `url`.
 pub async fn send(
     url: &Url,
     dialer: &Dialer,

@@ -57,7 +57,7 @@ pub async fn download(
     post(peer, &format!("{PATH}/{owner}"), own).await
 }
 
-/// The member whose converted data a path names.
+/// Returns the member whose converted data `path` names.
 pub fn downloaded_member(path: &str) -> Option<NodeId> {
     u64::from_str_radix(path.strip_prefix(PATH)?.strip_prefix('/')?, 16).ok().map(NodeId)
 }

@@ -1,28 +1,25 @@
-//! How members talk: over plain TCP, on whichever connection between them is open.
+//! The peer transport.
 //!
 //! ```text
 //!   consensus --> link/mod.rs --> link/writer.rs ======= TCP =======> reader.rs --> inbox
-//!                    ^        writes, or queues              checks       link/frames.rs
-//!                    | which connection
-//!   core's link --> connections.rs --> dial.rs ------------> acceptor.rs
-//!                                      greets                answers      handshake.rs
+//!                    ^
+//!                    | selects the connection
+//!   core's link --> connections.rs --> dial.rs --handshake.rs--> acceptor.rs
 //!
-//!   each second: a probe <-----------> its answer                         probe.rs
-//!   a new data directory ------------> join_request.rs                    directory_headers.rs
-//!   is either of us stale? ----------> identity_check.rs                  evidence_header.rs
-//!   is either of us a running copy? -> deferral.rs
-//!   do we hold the same keys? -------> hash_request.rs
-//!   who are the members? ------------> members_request.rs
+//!   probe.rs             measures the round-trip time every second
+//!   join_request.rs      registers a new data directory (directory_headers.rs)
+//!   identity_check.rs    detects stale data directories (evidence_header.rs)
+//!   deferral.rs          holds off a second process with the same member ID
+//!   hash_request.rs      fetches keyspace hashes
+//!   members_request.rs   fetches the member list
 //! ```
-//! A connection begins as HTTP, so that whoever connects by mistake is told so, and is then
-//! upgraded to a stream of envelopes. Three members spend a fifth less CPU on a small transaction
-//! than with gRPC between them.
 //!
-//! Messages may get lost, as the core expects of a network: nothing here repeats or acknowledges
-//! them.
+//! A connection starts as HTTP, so that a misdirected client gets a readable error, and is then
+//! upgraded to a stream of envelopes. Compared with gRPC, this saves three members a fifth of their
+//! CPU time on a small transaction.
 //!
-//! Not here: the messages (core's `raft/`); when to dial, and which connection is used (core's
-//! `link/`).
+//! Messages may be lost, as Raft expects: nothing here retries or acknowledges them. The core's
+//! `link/` decides when to dial and which connection to use.
 
 pub mod acceptor;
 mod connections;

@@ -1,8 +1,6 @@
-//! Reads from a connection between members: decodes envelopes and hands them to consensus.
+//! Decodes envelopes from a peer connection and passes them to consensus.
 //!
-//! Bytes that are no valid message of this peer end the connection, and it is told why.
-//!
-//! Not here: how a stream is cut into envelopes (`link/frames.rs`), how many may wait (core's `Inbox`).
+//! An invalid message closes the connection, and the peer is sent the reason.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,34 +20,34 @@ use crate::link::frames::{self, Frame, Frames, Probe, Refused};
 use crate::link::writer::Writer;
 use crate::member::Member;
 
-/// Reads what one peer sends on one connection.
+/// The receiving side of a peer connection.
 pub struct Reader<'a> {
     member: &'a Member,
     link: &'a Link,
-    /// Whether envelopes go both ways: so it is from protocol 3 on.
+    /// Whether envelopes flow in both directions, as they do since protocol 3.
     two_way: bool,
     frames: Frames,
 }
 
-/// Why a connection ended, if the peer has not just closed it.
+/// Why a connection closed, other than by a plain end of stream.
 #[derive(Debug)]
 enum Ended {
-    /// The peer has sent something that is not allowed by the protocol.
+    /// The peer violated the protocol.
     Invalid(String),
-    /// The peer has closed it and said why.
+    /// The peer closed it with a reason.
     Farewell(String),
     /// The connection broke.
     Broken(io::Error),
 }
 
 impl<'a> Reader<'a> {
-    /// Reads from the peer of `link`. The bytes in `said` have come already.
+    /// Creates a reader that starts with the bytes already received.
     pub fn new(member: &'a Member, link: &'a Link, two_way: bool, said: &[u8]) -> Self {
         Self { member, link, two_way, frames: Frames::new(two_way, said) }
     }
 
-    /// Receives envelopes until the connection ends; returns why it has ended. `heard` is set
-    /// whenever bytes come.
+    /// Receives envelopes until the connection closes, and returns the reason. Sets `heard`
+    /// whenever bytes arrive.
     pub async fn listen(
         &mut self,
         mut stream: impl AsyncRead + Unpin,
@@ -65,7 +63,7 @@ impl<'a> Reader<'a> {
             Err(Ended::Invalid(what)) => {
                 self.link.metrics.received.dropped.add(1);
                 tracing::warn!(peer = %self.link.peer, "closed a peer stream: {what}");
-                // For the peer's log. If this is dropped, it still sees that the connection ends.
+                // This is only for the peer's log output, so it may be dropped.
                 let _ = writer.send(frames::farewell(&what, self.two_way));
                 what
             }
@@ -76,7 +74,7 @@ impl<'a> Reader<'a> {
     pub async fn read_reason(&mut self, stream: impl AsyncRead + Unpin) -> String {
         let mut reason = self.frames.rest().to_vec();
         let result = stream.take(REASON as u64).read_to_end(&mut reason).await;
-        // If a reason came before the connection broke, it is the better answer.
+        // Prefer a reason that arrived before the connection failed.
         match result {
             Ok(_) if reason.is_empty() => "connection closed".to_owned(),
             Err(error) if reason.is_empty() => describe(&error),
@@ -95,7 +93,7 @@ impl<'a> Reader<'a> {
         let (own, peer, mut is_first) = (self.member.identity.member, self.link.peer, true);
         let (sent, counted) = (&self.link.metrics.sent, &self.link.metrics.received);
         let mut envelopes = Vec::new();
-        // Some bytes may have come together with the greeting.
+        // Some bytes may have arrived with the handshake.
         let mut received = self.frames.rest().len();
         loop {
             // The first bytes may decide which connection is used. Later ones are reported with the
@@ -113,7 +111,7 @@ impl<'a> Reader<'a> {
                     }
                     Frame::Beat(beat) => tell(link::Input::Beat(id, beat)),
                     Frame::Probe(Probe::Question(time)) => {
-                        // Without an answer, this measurement is left out.
+                        // If this is dropped, the peer only misses one measurement.
                         let _ = writer.send(frames::probe(Probe::Answer(time)));
                     }
                     Frame::Probe(Probe::Answer(time)) => {

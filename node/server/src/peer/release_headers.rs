@@ -6,8 +6,6 @@
 //! ```
 //! Both sides of a handshake send them. A member that omits one is accepted until the log contains
 //! an entry that it cannot apply.
-//!
-//! Not here: who may take part (core's `version.rs` and `feature.rs`).
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use quorate_common::version;
@@ -31,7 +29,7 @@ pub fn write(headers: &mut HeaderMap) {
     }
 }
 
-/// Reads what the other side runs; none if it does not say.
+/// Reads the peer's release, if it reports one.
 fn read(headers: &HeaderMap) -> Result<Option<Release>, Refusal> {
     let Some(value) = headers.get(RELEASE) else { return Ok(None) };
     match value.to_str().ok().and_then(Release::parse) {

@@ -1,4 +1,4 @@
-//! What other members say before and between envelopes.
+//! Fuzzes the handshake and frame parsers.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use quorate_core::startup::{Earlier, Incarnation, Introduction, Start};
@@ -12,7 +12,7 @@ use crate::link::frames::{self, Frame, Frames, Probe, Refused};
 
 const US: Identity = Identity { cluster: ClusterId(7), member: NodeId(2) };
 
-/// A header in each line.
+/// Formats one header per line.
 fn text(headers: &HeaderMap) -> Vec<u8> {
     let line = |(name, value): (&HeaderName, &HeaderValue)| {
         [name.as_str().as_bytes(), b": ", value.as_bytes(), b"\n"].concat()
@@ -59,7 +59,7 @@ fn fuzz_greetings() {
     });
 }
 
-/// What comes out does not depend on where the stream is cut.
+/// The decoded frames must not depend on where the stream is split.
 #[test]
 fn fuzz_frames() {
     let envelope = [&4_u32.to_be_bytes()[..], b"\x08\x01\x10\x02"].concat();

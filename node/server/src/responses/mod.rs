@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   Reservation --reserve, wait--> Ticket --held by--> the body and its unsent frames
-//!   every second: ask each body whether its client has stalled --> cancel it, or release its pin
+//!   every second: check each body for a stalled client --> cancel it, or release its pin
 //! ```
 
 mod body;

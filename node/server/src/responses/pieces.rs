@@ -104,7 +104,8 @@ impl Drop for Pieces {
             report.add_load_time(time.get());
             self.member.calls().note_call(&report);
         }
-        // What a client has left unread must not hold up a thread that serves others.
+        // Free a large unread message on a blocking thread, so that it does not delay other
+        // clients.
         if self.message.len() > LARGE_DROP_BYTES
             && let Ok(runtime) = Handle::try_current()
         {

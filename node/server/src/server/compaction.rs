@@ -1,6 +1,4 @@
-//! Compacts history from time to time, if the flags ask for that.
-//!
-//! Not here: when, and up to which revision (core's `AutoCompaction`).
+//! Drives the core's `AutoCompaction`, which decides when and how far to compact.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,7 +14,7 @@ use tokio::time::sleep;
 
 use crate::member::Member;
 
-/// Does so for as long as the runtime runs.
+/// Runs auto-compaction until the runtime shuts down.
 pub async fn compact_history(member: Arc<Member>, retention: Retention) {
     let mut machine = AutoCompaction::new(retention, None);
     let mut input = CompactionInput::Tick(Ticks(0));
@@ -38,7 +36,7 @@ pub async fn compact_history(member: Arc<Member>, retention: Retention) {
     }
 }
 
-/// Returns whether history is compacted up to there.
+/// Compacts up to `revision`, and returns whether history is now compacted that far.
 async fn compact(member: &Member, revision: i64) -> bool {
     let request = Request::Compact(CompactionRequest { revision, physical: false });
     match member.calls().call(Call { caller: Caller::System, request }).await {

@@ -1,7 +1,5 @@
-//! Compares the keys of the members, if the flags ask for that.
-//!
-//! Not here: when, and who is wrong (core's `Comparison`), how others are asked
-//! (`peer/hash_request.rs`).
+//! Drives the core's `Comparison`, which detects corruption by comparing the members' keyspace
+//! hashes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,10 +23,11 @@ use crate::member::Member;
 use crate::peer::hash_request;
 use crate::supervisor::fail;
 
-/// How often the core is told the time.
+/// The interval between ticks of the state machine.
 const STEP: Duration = Duration::from_millis(200);
 
-/// Does so for as long as the runtime runs.
+/// Runs the periodic checks until the runtime shuts down, and raises a CORRUPT alarm for each
+/// mismatch.
 pub async fn compare_members(member: Arc<Member>, peers: Arc<Peers>, when: Comparisons) {
     let comparison = Comparison::new(everybody(&member, &peers), when);
     let mut comparison = Running::new(member, peers, comparison);
@@ -46,8 +45,8 @@ pub async fn compare_members(member: Arc<Member>, peers: Arc<Peers>, when: Compa
     }
 }
 
-/// Compares this member with the others once, before it takes part. If its keys are wrong, the process
-/// ends.
+/// Runs the initial corruption check before this member participates. Stops the member if its
+/// keyspace differs.
 pub async fn compare_at_start(member: &Arc<Member>, peers: &Arc<Peers>) {
     let revision = member.store().revision();
     let comparison = Comparison::once(everybody(member, peers), revision);
@@ -69,15 +68,15 @@ fn everybody(member: &Member, peers: &Peers) -> Vec<NodeId> {
     peers.links().keys().copied().chain([member.identity.member]).collect()
 }
 
-/// The machine, with what it needs to ask members.
+/// The state machine and its hash requests.
 struct Running {
     member: Arc<Member>,
     peers: Arc<Peers>,
     machine: Comparison,
     clock: Interval,
-    /// Up to when time was handed in.
+    /// The time up to which ticks have been delivered.
     last: Instant,
-    /// The questions of the present comparison. They end with it, since a hash is much work.
+    /// The requests of the current check. They are canceled with it, because hashing is expensive.
     asking: JoinSet<(HashQuestion, Option<KvHash>)>,
 }
 
@@ -87,7 +86,7 @@ impl Running {
         Self { member, peers, machine, clock, last, asking: JoinSet::new() }
     }
 
-    /// Waits for the end of a comparison. Returns the members whose keys are wrong.
+    /// Waits for a check to finish, and returns the members whose keyspace differs.
     async fn next(&mut self) -> Vec<NodeId> {
         let (mut out, mut wrong) = (Vec::new(), Vec::new());
         loop {

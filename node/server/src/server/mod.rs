@@ -5,9 +5,7 @@
 //!          connections to other members; clients; name and URLs; "ready to serve client requests"
 //!   stop:  leadership transfer; GOAWAY to clients; last responses; ports; threads (threads/mod.rs)
 //! ```
-//! A killed process loses nothing either. Only its next start takes longer.
-//!
-//! Not here: the threads (`member/threads/`), loading and joining (`startup/`).
+//! A killed process loses no data, but its next startup takes longer.
 
 mod compaction;
 mod corruption_check;
@@ -57,7 +55,7 @@ use crate::startup::{self, existing};
 use crate::transport::sockets::{Addresses, Ports, Runtimes};
 use crate::transport::{Apis, ClientPort, PagesPort, PeerPort};
 
-/// How long these may take to finish their requests when the member stops.
+/// How long client connections may take to finish their requests at shutdown.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Runs a member until it has stopped and released everything. Sends its addresses to `opened` once
@@ -196,7 +194,7 @@ fn serve(
     served
 }
 
-/// Serves until the member is told to stop, and then until the last response is sent.
+/// Serves until shutdown begins, and then until the last response is sent.
 async fn serve_ports(
     ports: Ports,
     runtime: &Runtime,
@@ -206,8 +204,7 @@ async fn serve_ports(
     supervisor: &Supervisor,
 ) -> Result<(), Error> {
     let (stop, stopped) = watch::channel(false);
-    // Connections between members never end by themselves, so there is no time to wait for
-    // them.
+    // Peer connections never close on their own, so do not wait for them.
     let end = (stopped.clone(), Duration::ZERO);
     let shares = descriptors::shares();
     let connections = limits::Connections::of_members(shares.members, None);
@@ -265,7 +262,7 @@ async fn deliver_answers(member: Arc<Member>, wakeup: Wakeup) {
     member.waiters.deliver(wakeup).await;
 }
 
-/// Wakes the hub whenever a leader is lost or found: some clients want their streams to end then.
+/// Wakes the hub on each leader change, so that it can close the streams that require a leader.
 async fn wake_hub_for_leader(member: Arc<Member>) {
     let mut leader = member.status.leader();
     while leader.changed().await.is_ok() {

@@ -1,8 +1,6 @@
-//! What the log says first: how this member is set up, and who it is.
+//! Logs a member's configuration and identity at startup.
 //!
-//! Fields have the names of etcd's flags, or of the fields in its log.
-//!
-//! Not here: that the member is ready (`publish.rs`).
+//! Field names match etcd's flags or log fields.
 
 use std::time::Duration;
 
@@ -17,7 +15,7 @@ use tracing::field::display;
 
 use crate::config::{Config, texts};
 
-/// Says what the flags come to.
+/// Logs the effective configuration.
 pub fn configuration(config: &Config) {
     let wal_dir = config.wal_dir.as_deref().map(|path| display(path.display()));
     tracing::info!(
@@ -50,7 +48,7 @@ pub fn configuration(config: &Config) {
     }
 }
 
-/// Says who the member is, after its data was read.
+/// Logs the member's identity, once its data is loaded.
 pub fn identity(identity: Identity, members: &[Member], version: ClusterVersion) {
     let own = members.iter().find(|member| member.id == identity.member.0);
     tracing::info!(
@@ -58,7 +56,7 @@ pub fn identity(identity: Identity, members: &[Member], version: ClusterVersion)
         "cluster-id" = %identity.cluster,
         "cluster-version" = version.release.whole(),
         members = members.len(),
-        // Those of the flags count only when a cluster is founded.
+        // Use the stored URLs, because the flag takes effect only at bootstrap.
         "advertise-peer-urls" = own.map(|own| own.peer_ur_ls.join(",")),
         "read the data directory"
     );

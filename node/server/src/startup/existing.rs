@@ -1,13 +1,12 @@
-//! A machine that looks for its running cluster: who the members are, and which of them it is.
+//! Finds a running cluster's members, and identifies this one among them.
 //!
 //! ```text
-//!   --initial-cluster --> URLs of others --GET /quorate/members--> who has my peer URLs?
-//!       nobody does yet        core's `Search` says whom to ask next, and when to give up;
-//!                              meanwhile the ports say what it waits for (waiting.rs)
+//!   --initial-cluster --> peer URLs --GET /quorate/members--> which member has our peer URLs?
+//!       none yet: the core's `Search` picks the next peer or gives up,
+//!                 while the ports report the wait (waiting.rs)
 //! ```
-//! The ids come from the cluster, not from the flags: that of an added member is random.
 //!
-//! Not here: whether it may take part with its data directory (`join.rs`).
+//! The IDs come from the cluster rather than the flags, because an added member's ID is random.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,13 +31,13 @@ use crate::link::Peers;
 use crate::peer::http_request::is_etcd;
 use crate::peer::members_request;
 
-/// Between two questions about who counts.
+/// The interval between requests for the current voters.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// This member's IDs, and the cluster that lists it.
 pub type Joining = (Identity, RunningCluster);
 
-/// Asks the other members until one of them lists this one.
+/// Queries the peers until one of them lists this member.
 pub async fn find(
     config: &Config,
     dialer: &Dialer,
@@ -128,7 +127,7 @@ fn no_member(config: &Config, own: Option<Identity>) -> String {
     )
 }
 
-/// Tells who counts in the cluster, again and again, until nobody wants to know any more.
+/// Polls the peers for the current voters and publishes them, until the receiver is dropped.
 pub async fn follow_voters(peers: Arc<Peers>, own: ClusterId, told: Sender<BTreeSet<NodeId>>) {
     while !told.is_closed() {
         sleep(PAUSE).await;
@@ -147,7 +146,7 @@ pub async fn follow_voters(peers: Arc<Peers>, own: ClusterId, told: Sender<BTree
     }
 }
 
-/// The URLs of the other members in `--initial-cluster`.
+/// Returns the URLs of the other members in `--initial-cluster`.
 pub fn others(config: &Config) -> Vec<&Url> {
     let others = config.founders.iter().filter(|(name, _)| **name != config.listed_as);
     others.flat_map(|(_, urls)| urls).collect()

@@ -142,7 +142,7 @@ impl From<StorageError> for BackendError {
     }
 }
 
-/// The message for a backend that cannot be opened or written.
+/// Formats the error for a backend that cannot be opened or written.
 pub fn write_error(data: &DataDir, error: &StorageError) -> String {
     format!("cannot open the backend in {}: {error}", data.store().display())
 }

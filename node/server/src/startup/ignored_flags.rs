@@ -8,7 +8,7 @@ use quorate_core::types::NodeId;
 
 use crate::config::Config;
 
-/// Names the flags about founding and joining a cluster that have no effect, since the member has data.
+/// Logs the ignored flags, as a warning if they contradict the stored configuration.
 pub fn name_ignored_flags(config: &Config, root: &Path, own: NodeId, members: &[Member]) {
     let other = other_flags(config, own, members);
     let state = (!config.may_found).then_some("--initial-cluster-state=existing");
@@ -27,8 +27,8 @@ pub fn name_ignored_flags(config: &Config, root: &Path, own: NodeId, members: &[
     }
 }
 
-/// The flags that say something else than the data. The cluster's id need not follow from them: that of a
-/// restored cluster does not.
+/// Returns the flags that contradict the stored membership. The cluster ID is not compared, because
+/// a restored cluster's does not derive from the flags.
 fn other_flags(config: &Config, own: NodeId, members: &[Member]) -> Vec<&'static str> {
     if !config.founders_given {
         return Vec::new();
@@ -40,14 +40,14 @@ fn other_flags(config: &Config, own: NodeId, members: &[Member]) -> Vec<&'static
     };
     let is_own = config.founders().identity(&by_flags).member == own;
     if urls(&by_flags) != urls(members) {
-        // After a change of address the ids are still those of the flags.
+        // After a peer URL update, the IDs still match the flags.
         return if is_own && ids(&by_flags) == ids(members) {
             vec![]
         } else {
             vec!["--initial-cluster"]
         };
     }
-    // Ids are made of the URLs and the token; that of an added member is random.
+    // An initial member's ID derives from its URLs and the token. An added member's is random.
     if config.may_found && !is_own { vec!["--initial-cluster-token"] } else { Vec::new() }
 }
 

@@ -19,17 +19,17 @@ use crate::peer::acceptor::{Acceptor, OnceJoined};
 use crate::peer::error::RequestError;
 use crate::peer::join_request;
 
-/// How often the core is told the time.
+/// The interval between ticks of the state machine.
 const STEP: Ticks = Ticks(5);
-/// If joining takes longer, the log says which members it waits for.
+/// How long joining may take before a warning lists the awaited peers.
 const SILENCE: Duration = Duration::from_secs(2);
 /// How long a rejected member waits for its handshake response to leave before it exits.
 const LAST_RESPONSE: Duration = Duration::from_millis(50);
 
-/// Joins, unless the member has joined in an earlier start; then keeps connections to the other members,
-/// for as long as the runtime runs.
+/// Joins the cluster unless an earlier start has, and then maintains the peer connections until the
+/// runtime shuts down.
 ///
-/// `voters` are those of the running cluster that it was added to, if it was; they may change meanwhile.
+/// For a member that was added to a running cluster, `voters` tracks that cluster's voters.
 pub async fn join(
     member: Arc<Member>,
     peers: Arc<Peers>,
@@ -65,7 +65,7 @@ async fn wait_for_admission(
 ) {
     let (answers, mut answered) = mpsc::unbounded_channel();
     let mut clock = interval(TICK * u32::try_from(STEP.0).unwrap_or(1));
-    // Time in which this thread did not run is not time in which it listened.
+    // Time during which this thread did not run must not count as time spent listening.
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut elapsed = Ticks(0); // The first tick is immediate.
     let mut log = JoinLog::new();
@@ -90,7 +90,7 @@ async fn wait_for_admission(
             tokio::spawn(async move {
                 let urls = peers.urls(peer).unwrap_or_default();
                 let answer = join_request::send((&urls, &peers.dialer), peer, &directory).await;
-                // An error: the decision was made without this response.
+                // This fails only if the decision was made without this reply.
                 let _ = answers.send((peer, answer));
             });
         }

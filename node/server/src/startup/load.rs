@@ -21,8 +21,8 @@ use crate::diagnostics::waiting::NEEDS_STORE;
 use crate::error::{Classify, Error, ErrorKind};
 use crate::member::threads::{DurableState, fresh};
 
-/// The size of a WAL segment, which is preallocated: enough for some ten thousand small puts, and
-/// not too much for a member that holds next to nothing.
+/// The size of a preallocated WAL segment: enough for tens of thousands of small puts, yet
+/// acceptable for a nearly empty member.
 const SEGMENT_BYTES: u64 = 8 << 20;
 pub const LAYOUT: Layout = Layout { segment_size: SEGMENT_BYTES, planted: None };
 
@@ -38,7 +38,7 @@ pub fn load_or_found(
     load(config, data, cluster, explain).inspect_err(|_| data.founding().undo())
 }
 
-/// The same on a scratch directory, to which the recovery steps for a member do not apply.
+/// Loads a scratch directory. Errors omit the recovery steps, which apply only to a real member.
 pub fn load_scratch(
     config: &Config,
     data: &DataDir,
@@ -119,7 +119,7 @@ fn options(config: &Config) -> Options {
     options
 }
 
-/// Adds the recovery steps for data that cannot be put back.
+/// Formats a startup error with the recovery steps for lost or corrupt data.
 fn explain(config: &Config, files: &Files<'_>, error: &StartError) -> String {
     // Intact segments that do not belong together cannot be salvaged.
     let is_mixed_up = error.kind == startup::ErrorKind::StateLost
@@ -150,7 +150,8 @@ fn explain(config: &Config, files: &Files<'_>, error: &StartError) -> String {
     format!("{error}. {}", with_peers(config, files, &advice, &alone))
 }
 
-/// Puts the steps that use peers before those for a member that is `alone`, unless it has none.
+/// Prepends the recovery steps that use peers to the single-member steps in `alone`, unless the
+/// member has no peers.
 fn with_peers(config: &Config, files: &Files<'_>, advice: &Advice, alone: &str) -> String {
     // The flags of the first member of a cluster that has grown name no peer.
     let has_met_none =

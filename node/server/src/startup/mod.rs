@@ -1,10 +1,10 @@
-//! How a process becomes a member: from flags and a data directory to a member that takes part.
+//! Member startup: from flags and a data directory to a member that participates in its cluster.
 //!
 //! ```text
-//!   announce.rs            says in the log what was asked for, and who the member is
-//!   security.rs            reads certificates, or makes them
+//!   announce.rs            logs the configuration and the member's identity
+//!   security.rs            loads or generates certificates
 //!   load.rs                drives the startup planner      files.rs    executes its operations
-//!   existing.rs, peers.rs  ask the peers for the running cluster
+//!   existing.rs, peers.rs  query the peers for the running cluster
 //!   waiting.rs             what clients get while a startup waits for peers
 //!   ignored_flags.rs       logs the flags that the data overrides
 //!   join.rs                drives the admission

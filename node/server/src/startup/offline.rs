@@ -63,7 +63,7 @@ pub fn read_stopped(data: &DataDir) -> Result<(Store, Option<LogId>), String> {
     Ok((replayed(keyspace.store, &wal), wal.promised))
 }
 
-/// Reads the key space of a stopped member alone, whatever has become of its log.
+/// Reads a stopped member's keyspace from its backend only, ignoring the WAL.
 pub fn read_without_log(data: &DataDir) -> Result<Store, String> {
     let found = Recovery::read(&data.store()).map_err(|error| read_error(data, error))?;
     let store = found.load(SMALL_CACHE).map_err(|error| read_error(data, error))?;
@@ -73,8 +73,8 @@ pub fn read_without_log(data: &DataDir) -> Result<Store, String> {
     Ok(store)
 }
 
-/// Gives the room of what was deleted back to the file system, while the member does not run. Only the log could tell
-/// whether a flaw does harm, so a key space that has one is left as it is.
+/// Defragments a stopped member's backend. A backend with a missing or torn file is left unchanged,
+/// because only the WAL could show whether data is lost.
 pub fn defragment_stopped(data: &DataDir) -> Result<(), String> {
     let found = Recovery::read(&data.store()).map_err(|error| read_error(data, error))?;
     if let Some(flaw) = found.flaw() {
@@ -84,11 +84,11 @@ pub fn defragment_stopped(data: &DataDir) -> Result<(), String> {
         return Ok(());
     }
     let (free, tables) = (|| measure(&data.store()).free, found.table_bytes());
-    // The records are only counted where that matters.
+    // Load the records to measure them only if space is tight.
     let store = (free() < tables).then(|| found.load(SMALL_CACHE)).transpose();
     let in_use = store.map_err(|error| read_error(data, error))?.map(|store| store.size_in_use());
     let storage = found.open().map_err(|error| write_error(data, &error))?;
-    // To open it has removed what earlier merges had left.
+    // Opening the backend has removed the leftovers of earlier merges.
     check_room_for_merge(in_use.unwrap_or(0).min(tables), free())?;
     storage.defragment().map_err(|error| write_error(data, &error))
 }

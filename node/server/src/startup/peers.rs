@@ -1,6 +1,4 @@
-//! What a start may ask the other members, before there is a member that is connected to them.
-//!
-//! Not here: the questions themselves (`existing.rs`, `discovery/`).
+//! Lets startup query the peers before the member has connections to them.
 
 use quorate_common::url::Url;
 use quorate_core::migration::Status;
@@ -16,22 +14,22 @@ use crate::discovery;
 use crate::error::{Error, ErrorKind};
 use crate::supervisor::{Phase, Supervisor};
 
-/// The other members, as a start sees them.
+/// Locates a starting member's cluster.
 pub trait Others {
-    /// Finds those with whom this member founds a cluster, if the flags only say where they are found.
-    /// Returns the flags as if they had named them.
+    /// Runs discovery, if it is configured, and returns the configuration with the discovered
+    /// initial members.
     fn discover(&self) -> Result<Option<Config>, Error> {
         Ok(None)
     }
 
-    /// Finds the running cluster of this member: the one that it was added to, or, if it knows who it is,
-    /// the one that it has always belonged to. Meanwhile its ports say `what` it waits for.
+    /// Finds the running cluster that this member was added to or, if `own` is known, already
+    /// belongs to. Meanwhile its ports report `what` as the reason for waiting.
     fn find(&self, own: Option<Identity>, what: &'static str) -> Result<Joining, Error>;
 }
 
-/// Those that `--initial-cluster` names, or that are found as the flags say.
+/// Locates the cluster through `--initial-cluster` or discovery.
 pub struct NamedOthers<'a> {
-    /// Has their URLs, and tells clients meanwhile what this member waits for.
+    /// The configuration, and the ports that report the wait to clients.
     pub doors: Doors<'a>,
     pub supervisor: &'a Supervisor,
     /// The record of a migration from etcd, which names peers that the flags may lack.
@@ -65,7 +63,7 @@ impl Others for NamedOthers<'_> {
     }
 
     fn find(&self, own: Option<Identity>, what: &'static str) -> Result<Joining, Error> {
-        // A registry is for those who found a cluster. It may be gone by now.
+        // A discovery service is only for bootstrap, and may no longer exist.
         let is_in_dns = matches!(self.doors.config.discovery, Some(Discovery::Domain(_)));
         let found = if own.is_none() || is_in_dns { self.discover()? } else { None };
         let config = &mut found.unwrap_or_else(|| self.doors.config.clone());

@@ -1,7 +1,6 @@
-//! The first and the last thing that a running member does for others: it publishes its name and
-//! URLs, and before it stops it hands leadership over.
+//! Publishes a member's name and URLs after startup, and transfers leadership before shutdown.
 //!
-//! Not here: when it asks, how often, and for how long it waits (core's `Publish` and `Resign`).
+//! The core's `Publish` and `Resign` decide the retries and timeouts.
 
 use std::future::pending;
 use std::pin::pin;
@@ -25,9 +24,8 @@ use crate::datadir::quarantine;
 use crate::member::Member;
 use crate::supervisor::{Phase, Supervisor};
 
-/// Publishes this member's name and client URLs through the log, and again whenever the store does
-/// not list them. When they are applied for the first time and the member has caught up, it is
-/// ready.
+/// Publishes this member's name and client URLs through Raft, and repeats that whenever the store
+/// does not list them. The member becomes ready once they are first applied and it has caught up.
 pub async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, config: Config) {
     let (name, urls) = (config.name.clone(), texts(&config.advertise_client));
     let mut machine = Publish::new(None);
@@ -77,7 +75,7 @@ async fn becomes_ready(member: &Member) -> bool {
     }
 }
 
-/// Lets another member lead, if this one does.
+/// Transfers leadership to another member, if this one is the leader.
 pub async fn resign(member: &Member) {
     let leads = || member.status.view().role == RoleKind::Leader;
     let mut machine = Resign::new(None);
@@ -88,7 +86,7 @@ pub async fn resign(member: &Member) {
     let resigned = loop {
         input = match machine.step(input) {
             ResignStep::Stop(resigned) => break resigned,
-            // The request leaves when its answer is waited for.
+            // The request is sent when its future is first polled.
             ResignStep::Ask => ResignInput::Tick(Ticks(0)),
             ResignStep::Wait(time) => tokio::select! {
                 biased;
@@ -108,7 +106,7 @@ pub async fn resign(member: &Member) {
     }
 }
 
-/// Waits for this time and returns it; for ever, if there is none.
+/// Sleeps for `time` and returns it. Never completes if it is `None`.
 async fn wait(time: Option<Ticks>) -> Ticks {
     let Some(time) = time else { return pending().await };
     sleep(TICK * u32::try_from(time.0).unwrap_or(u32::MAX)).await;
@@ -118,6 +116,8 @@ async fn wait(time: Option<Ticks>) -> Ticks {
 fn reason(failure: Failure) -> Unavailable {
     match failure {
         Failure::Unavailable(why) => why,
-        Failure::Refused(refusal) => unreachable!("the store was not asked: {refusal:?}"),
+        Failure::Refused(refusal) => {
+            unreachable!("a resignation never reaches the store: {refusal:?}")
+        }
     }
 }

@@ -1,15 +1,16 @@
-//! Makes the data directory of a member that goes on from a backup.
+//! Creates a member's data directory from a backup.
 //!
 //! ```text
-//!   <data-dir>/member.new/  wal/    begins behind the entry at which the store stands
+//!   <data-dir>/member.new/  wal/    starts after the store's applied entry
 //!                           store/  all keys
-//!   whole and synced  -->   <data-dir>/member/
+//!   complete and synced --> <data-dir>/member/
 //! ```
-//! So a directory that a crash has left half made never looks like a member. A start refuses it, and the
-//! next attempt removes it.
 //!
-//! The member has promised nothing, and asks the others before it votes, as one that founds a
-//! cluster. The cluster's id tells from which backup it comes.
+//! A directory that a crash left incomplete therefore never looks like a member's. Startup rejects
+//! it, and the next restore removes it.
+//!
+//! Like a bootstrapping member, a restored one has never voted or acknowledged entries, and
+//! contacts its peers before it votes. The cluster ID identifies the backup.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{self, Path, PathBuf};
@@ -34,12 +35,12 @@ use crate::member::threads::fresh;
 pub struct Target {
     /// The data directory.
     pub data: PathBuf,
-    /// The directory of the log, if it is elsewhere.
+    /// The WAL directory, if it is outside the data directory.
     pub wal: Option<PathBuf>,
 }
 
 impl Target {
-    /// Refuses directories that hold something.
+    /// Rejects a data directory that is not empty, or a WAL directory that exists.
     pub fn check(&self) -> Result<(), String> {
         let data = self.data.display();
         let is_no_data = |file: fs::DirEntry| {
@@ -60,8 +61,8 @@ impl Target {
         }
     }
 
-    /// Makes the directory of the member that `founders` describes. `store` is one that
-    /// [`Store::restore`] has made.
+    /// Creates the data directory of the local member in the given initial cluster. `store` must
+    /// come from [`Store::restore`].
     pub fn make(&self, founders: &Founders<'_>, store: &Store) -> Result<Identity, String> {
         let founded = founders.identity(store.members());
         let cluster = restored_cluster_id(founded.cluster, store.state_hash());
@@ -83,7 +84,8 @@ impl Target {
         result.unwrap_or_else(|failure| resume_unwind(failure))
     }
 
-    /// Where the log is written. One that is to be below `member` is below the draft until then.
+    /// Returns where to write the WAL. A path under `member` is mapped into `draft`, which is
+    /// renamed later.
     fn wal_beside(&self, draft: &Path, member: &Path) -> PathBuf {
         let Some(wal) = &self.wal else { return draft.join("wal") };
         let below = || {

@@ -1,10 +1,7 @@
-//! Prepares TLS for the ports of a member and for its connections to others.
+//! Sets up TLS for a member's ports and its connections to peers.
 //!
-//! Files that the flags name are read before the data directory is touched, so that a start that
-//! fails for one of them has changed nothing. Certificates that the member makes for itself are kept
-//! in that directory, and come later.
-//!
-//! Not here: what the flags mean (`config/tls.rs`), TLS itself (`node/common/src/tls/`).
+//! Configured files are read before the data directory is touched, so an error in one changes
+//! nothing. Generated certificates are stored in that directory, and are loaded later.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,19 +14,19 @@ use quorate_common::url::Url;
 use crate::config::{Config, PortTls};
 use crate::error::{Classify, Error, ErrorKind};
 
-/// What begins TLS; none where no URL asks for it.
+/// A member's TLS endpoints. Each is `None` if no URL needs it.
 pub struct Security {
-    /// With clients.
+    /// Accepts client connections.
     pub clients: Option<SharedServer>,
-    /// With members that connect.
+    /// Accepts peer connections.
     pub members: Option<SharedServer>,
-    /// With members that this one connects to.
+    /// Dials peers.
     pub to_members: Option<SharedClient>,
 }
 
 impl Security {
-    /// Reads all files that the flags name. What is wrong with them but does not keep the member
-    /// from serving is logged.
+    /// Reads all configured key and certificate files. Problems that do not prevent serving are
+    /// only logged.
     pub fn read(config: &Config) -> Result<Self, Error> {
         if let Some(jwt) = &config.auth.jwt {
             jwt.check().or_kind(ErrorKind::Tls)?;
@@ -49,7 +46,7 @@ impl Security {
             Ok(None)
         };
         let mut others = config.founders.iter().filter(|(name, _)| **name != config.listed_as);
-        // Members may be added later. Their URLs are like those of this one.
+        // Members that are added later are assumed to use this member's scheme.
         let dials = config.advertise_peer.iter().any(Url::is_secure)
             || others.any(|(_, urls)| urls.iter().any(Url::is_secure));
         let reads = dials && !config.peer_tls.makes_certificate();
@@ -61,8 +58,8 @@ impl Security {
         })
     }
 
-    /// Adds what needs the data directory: certificates that the member makes for itself, and the
-    /// URLs of the other members.
+    /// Finishes the setup that depends on the data directory: generated certificates and the stored
+    /// peer URLs.
     pub fn complete<'a>(
         mut self,
         config: &Config,

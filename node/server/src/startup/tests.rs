@@ -1,10 +1,10 @@
-//! Damage of any file of a data directory: the start holds everything that was acknowledged, or it
-//! is refused with the path of that file and has changed nothing, so that whoever puts the file
-//! right again has everything back. With another member at hand, a damaged key space is replaced by its.
+//! Corrupts each file of a data directory. Startup must either recover every acknowledged write, or
+//! fail with that file's path and change nothing, so that restoring the file recovers everything.
+//! If a peer is available, it replaces a corrupt backend.
 //!
 //! ```text
-//!   at rest      identity, log, tables, journal
-//!   installing   the same with a received snapshot, behind which the log has begun anew
+//!   idle         identity, WAL, tables, journal
+//!   installing   the same, plus a received snapshot after which the WAL has restarted
 //! ```
 
 use std::ffi::OsString;
@@ -39,10 +39,10 @@ use crate::error::{Classify, Error, ErrorKind};
 use crate::member::threads::DurableState;
 
 const SEED: u64 = 11;
-/// Entries before the log's head goes, and at the end.
+/// The number of entries that are truncated from the WAL, and the total.
 const HEAD: u64 = 60;
 const ENTRIES: u64 = 90;
-/// Bits that are flipped in each file, unless the variable `FLIPS` says otherwise.
+/// The number of bit flips per file, unless the `FLIPS` environment variable is set.
 const FLIPS: u64 = 4;
 
 fn config(root: &Path) -> Box<Config> {
@@ -53,7 +53,7 @@ fn config(root: &Path) -> Box<Config> {
     }
 }
 
-/// A member that works without its threads.
+/// A member that is driven directly, without threads.
 struct Member {
     recovered: Recovered,
     store: Store,
@@ -63,8 +63,8 @@ struct Member {
     writes: u64,
 }
 
-/// The other members: which member this one is to them, and the store that they would give. None: there
-/// are none.
+/// A fake cluster: this member's IDs in it, and the store that it would send. `None` if there are
+/// no peers.
 type Given = Option<(Identity, Store)>;
 
 impl Others for Given {
@@ -95,7 +95,7 @@ impl Member {
         receipt.synced();
     }
 
-    /// Takes entries up to this one into the log, the store and its copy.
+    /// Writes the entries up to `last` to the WAL, the store and the backend.
     fn go_on(&mut self, last: u64) {
         for index in self.store.applied().index.0 + 1..=last {
             let entry = entry(SEED, index, &self.store);
@@ -107,7 +107,7 @@ impl Member {
         }
     }
 
-    /// Its state, as other members would get it.
+    /// Returns the snapshot that a peer would receive.
     fn snapshot(&self) -> (LogId, Vec<u8>) {
         let mut capture = self.store.capture(self.recovered.identity.cluster);
         let (snapshot, mut bytes) = (capture.id(), Vec::new());
@@ -119,7 +119,7 @@ impl Member {
         (snapshot, bytes)
     }
 
-    /// A snapshot of a later state came, and the log begins behind it. The copy is as it was.
+    /// Receives a later snapshot and restarts the WAL after it, without updating the backend.
     fn receive_snapshot(&mut self, snap: &Path) {
         for index in self.store.applied().index.0 + 1..=2 * ENTRIES {
             self.store.apply(&[entry(SEED, index, &self.store)]);
@@ -130,7 +130,7 @@ impl Member {
     }
 }
 
-/// A data directory as a kill leaves it, what it holds, and what another member would give.
+/// Returns a killed member's data directory, the hash of its store, and peers with the same state.
 fn killed(installing: bool) -> (TempDir, u64, Given) {
     let directory = scratch();
     let root = directory.path().join("data");
@@ -147,20 +147,20 @@ fn killed(installing: bool) -> (TempDir, u64, Given) {
     let (hash, given) =
         (member.store.full_hash(), (member.recovered.identity, member.store.clone()));
     drop(member);
-    // The room that the engine keeps ahead would only be copied again and again.
+    // Drop the journal's preallocated space, which every test case would copy.
     let journal = data.store().join("0.jnl");
     let used = written(&fs::read(&journal).unwrap());
     File::options().write(true).open(journal).unwrap().set_len(used as u64 + 1).unwrap();
     (directory, hash, Some(given))
 }
 
-/// The state that a start comes to, once all of the log is applied again.
+/// Runs startup, replays the WAL and returns the store's hash.
 fn start(root: &Path, others: &Given) -> Result<u64, String> {
     let data = DataDir::open(root, None).map_err(|error| error.to_string())?;
     let Started { wal: recovered, mut store, lacks_store, .. } =
         load_or_found(&config(root), &data, others).map_err(|error| error.to_string())?.started;
     if let Some((_, given)) = others.as_ref().filter(|_| lacks_store) {
-        assert!(given.applied().index >= recovered.base.index, "a state that is of no use");
+        assert!(given.applied().index >= recovered.base.index, "the peer's snapshot is too old");
         store = given.clone();
     }
     let applied = store.applied().index;
@@ -169,7 +169,8 @@ fn start(root: &Path, others: &Given) -> Result<u64, String> {
     Ok(store.full_hash())
 }
 
-/// It has ended while it caught up: its log has the founding entry, but not the one that adds it.
+/// The member exited while catching up. Its log has the bootstrap entry, but not the one that adds
+/// it.
 #[test]
 fn an_added_member_that_its_own_log_does_not_list_asks_the_others() {
     let (_other, _, given) = killed(false);
@@ -215,8 +216,8 @@ impl Damage {
     }
 }
 
-/// Starts from a copy of the directory in which one file is damaged. Says whether it was refused,
-/// or what went wrong.
+/// Starts from a copy of the directory with one corrupt file. Returns whether startup was rejected,
+/// or an error if it misbehaved.
 fn try_with(
     whole: &[(PathBuf, Bytes)],
     path: &Path,
@@ -237,7 +238,7 @@ fn try_with(
     }
     let file = root.join(path);
     damage.make(&file, &fs::read(&file).unwrap());
-    // Where a directory lost its only file, nobody knows what that was called.
+    // If a directory lost its only file, startup cannot know that file's name.
     let directory = file.parent().unwrap();
     let is_mark = |file: fs::DirEntry| file.file_name().as_encoded_bytes().starts_with(b"cluster-");
     let is_empty = fs::read_dir(directory).unwrap().flatten().all(is_mark);
@@ -252,8 +253,8 @@ fn try_with(
     }
 }
 
-/// Damages each file in some ways. Calls `check` with the path of each and whether the start was
-/// refused.
+/// Corrupts each file in several ways, and calls `check` with its path and whether startup was
+/// rejected.
 fn damage_all(installing: bool, with_others: bool, mut check: impl FnMut(&Path, bool)) {
     let (directory, hash, given) = killed(installing);
     let others = given.filter(|_| with_others);
@@ -280,7 +281,7 @@ fn a_damaged_file_does_no_harm_or_is_named() {
     for installing in [false, true] {
         let mut refused = 0;
         damage_all(installing, false, |_, was_refused| refused += usize::from(was_refused));
-        assert!(refused > 20, "only {refused} were refused");
+        assert!(refused > 20, "only {refused} were rejected");
     }
 }
 
@@ -296,7 +297,7 @@ fn a_damaged_key_space_is_replaced_by_that_of_another_member() {
                 started += 1;
             }
         });
-        assert!(started > 20, "only {started} files of the key space");
+        assert!(started > 20, "only {started} backend corruptions were tested");
     }
 }
 
@@ -343,7 +344,7 @@ fn a_key_space_with_a_flaw_is_not_defragmented() {
     assert_eq!(start(&root, &None), Ok(hash));
 }
 
-/// It may have filled the disk.
+/// The partial snapshot may have filled the disk.
 #[test]
 fn half_a_snapshot_is_removed_before_the_key_space_is_read() {
     let (directory, ..) = killed(false);
@@ -369,7 +370,7 @@ fn removing_unlisted_tables_spares_listed_tables_and_stray_files() {
     assert_eq!(start(&root, &None), Ok(hash));
 }
 
-/// A directory in its place stands for wrong rights, which do not hold root back.
+/// A directory in place of the file simulates a permission error, even for root.
 #[test]
 fn a_snapshot_that_cannot_be_read_is_not_given_up_like_one_that_is_cut_short() {
     let (directory, _, given) = killed(true);
@@ -386,7 +387,7 @@ fn a_snapshot_that_cannot_be_read_is_not_given_up_like_one_that_is_cut_short() {
     assert_eq!(lacks_store(), Ok(true));
 }
 
-/// The flag may stay where it is, while the cluster grows again.
+/// Operators may leave the flag set while the cluster grows again.
 #[test]
 fn a_new_cluster_that_was_forced_earlier_keeps_no_key_space_from_being_replaced() {
     let (directory, _, given) = killed(false);

@@ -1,12 +1,12 @@
-//! A start that needs other members, and what this one tells meanwhile.
+//! Serves a member's ports while its startup waits for peers.
 //!
 //! ```text
-//!   ports are bound --> the start asks other members .. .. .. --> the member runs
-//!                       after half a second, the ports say why    the ports serve
+//!   ports are bound --> startup queries the peers .. .. .. .. --> the member runs
+//!                       after 500 ms, the ports report why        the ports serve
 //! ```
-//! Whoever connects earlier waits, as before any other start: most of them are over by then.
 //!
-//! Not here: whom the start asks (`existing.rs`), what the ports answer (`transport/starting.rs`).
+//! Earlier connections simply wait, because most startups finish by then. `transport/starting.rs`
+//! has the responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,34 +28,31 @@ use crate::error::Error;
 use crate::transport::sockets::{Ports, Runtimes};
 use crate::transport::starting::{StartingPort, Whose};
 
-/// How long nobody is told anything.
+/// The delay before the ports start reporting the wait.
 const SILENCE: Duration = Duration::from_millis(500);
-/// How long connections may take to end when the member serves.
+/// How long these connections may take to close once startup continues.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// The ports, and what it takes to serve on them before there is a member.
+/// The bound ports, and what is needed to serve them before the member exists.
 pub struct Doors<'a> {
-    /// They are bound.
     pub ports: &'a Ports,
-    /// In which they are served.
     pub runtimes: &'a Runtimes,
-    /// How.
     pub config: &'a Config,
-    /// Has the certificates that were read.
+    /// The certificates loaded so far.
     pub security: &'a Security,
 }
 
-/// Has the ports tell what the start waits for, until it is dropped.
+/// Keeps the ports reporting the wait until it is dropped.
 pub struct Telling(#[expect(dead_code, reason = "the ports wait for its end")] watch::Sender<bool>);
 
 impl Doors<'_> {
-    /// Begins to tell it on all ports.
+    /// Starts reporting the wait on all ports.
     pub fn tell(&self, waiting: &Arc<Waiting>) -> Result<Telling, Error> {
         let peers = StartingPort::new(Arc::clone(waiting), Whose::Members, &self.config.origins);
         self.open(waiting, peers, SILENCE)
     }
 
-    /// Begins to tell it to clients, and serves the peer port with `peers` at once.
+    /// Starts reporting the wait to clients, and immediately serves the peer port with `peers`.
     pub fn tell_clients(
         &self,
         waiting: &Arc<Waiting>,
@@ -64,7 +61,7 @@ impl Doors<'_> {
         self.open(waiting, peers, Duration::ZERO)
     }
 
-    /// How to connect to peers. `needs_tls`: whether any of their URLs requires it.
+    /// Returns a dialer for peers. `needs_tls` says whether any of their URLs requires TLS.
     pub fn dialer(&self, needs_tls: bool) -> Result<Dialer, Error> {
         let mut tls = self.security.to_members.clone();
         if needs_tls && tls.is_none() {
@@ -119,7 +116,7 @@ async fn serve(
 ) {
     tokio::select! {
         () = sleep(delay) => {}
-        // Its sender is gone: the start goes on.
+        // The guard was dropped, so startup has continued.
         _ = stopped.changed() => return,
     }
     let connections = limits::Connections::of_clients(max_connections);

@@ -18,10 +18,10 @@ use super::ClientPort;
 use crate::http::gateway::requests::{self, JsonRequests};
 use crate::http::gateway::{paths, responses};
 
-/// What stands before the name of a header of gRPC.
+/// Prefix of the HTTP headers that are forwarded as gRPC metadata.
 const METADATA: &str = "grpc-metadata-";
 
-/// Carries out a request under one of the gateway's paths.
+/// Serves a gateway request, over HTTP or a websocket.
 pub async fn answer(
     port: ClientPort,
     request: Request<Incoming>,
@@ -37,7 +37,7 @@ pub async fn answer(
         remote = remote.without_certificate();
     }
     if websocket::is_wanted(headers) {
-        // A browser lets any script read from a websocket, whatever the headers of the response.
+        // Browsers do not apply CORS to websockets, so the server must check the origin.
         if headers.get(ORIGIN).is_some_and(|origin| !port.allows(origin)) {
             let text = "--cors does not allow this origin to use the gateway";
             return responses::failure(&Status::permission_denied(text), false);
@@ -57,7 +57,7 @@ pub async fn answer(
     call(&port, method, metadata, (body, length), &remote).await
 }
 
-/// Calls a method with the text of a body, whose length may be known.
+/// Calls `method` with a JSON body. `length` is the content length, if known.
 async fn call(
     port: &ClientPort,
     method: &'static Method,
@@ -74,7 +74,7 @@ async fn call(
     *call.uri_mut() = Uri::from_static(method.path);
     *call.headers_mut() = metadata;
     let response = async {
-        // There are no errors of this type.
+        // The error type is `Infallible`.
         let Ok(response) = port.call(call, remote).await;
         responses::answer(response, method, due).await
     };
@@ -86,7 +86,7 @@ async fn call(
     }
 }
 
-/// When a client does not wait any more; none if it waits for ever.
+/// Returns the deadline set by `grpc-timeout`, if any.
 fn due(metadata: &HeaderMap) -> Result<Option<Instant>, Status> {
     let Some(text) = metadata.get(&TIMEOUT).filter(|text| !text.is_empty()) else {
         return Ok(None);
@@ -98,11 +98,11 @@ fn due(metadata: &HeaderMap) -> Result<Option<Instant>, Status> {
         );
         return Err(Status::invalid_argument(text));
     };
-    // What is too far away to be told never comes.
+    // Treat a deadline that overflows as no deadline.
     Ok(Instant::now().checked_add(timeout))
 }
 
-/// What a gRPC client would send: its token, how long it waits, and whatever is marked as such.
+/// Extracts the gRPC metadata: the token, the timeout and all `grpc-metadata-` headers.
 fn metadata(headers: &HeaderMap) -> HeaderMap {
     let mut metadata = HeaderMap::new();
     for (name, value) in headers {

@@ -1,4 +1,4 @@
-//! The two ports: which path leads to which service.
+//! Routes requests on the client and peer ports to their services.
 //!
 //! ```text
 //!   client port   /etcdserverpb.KV/...   gRPC      grpc/
@@ -12,10 +12,7 @@
 //!                 /members, /version     HTTP/1    http/peer.rs
 //! ```
 //!
-//! A member without its key space serves nobody: what its ports say until it has one, and before there is a
-//! member, is in `starting.rs`.
-//!
-//! Not here: connections (`node/common/src/net/listener.rs`).
+//! Until the member has started and has a keyspace, `starting.rs` handles requests instead.
 
 mod json;
 pub mod sockets;
@@ -71,10 +68,10 @@ use crate::peer::acceptor::{self, OnceJoined};
 use crate::peer::{handshake, hash_request, join_request, members_request, migration_request};
 use crate::responses::{Client, supervise_if_marked};
 
-/// The service that needs to know where a client is.
+/// The only service that always needs the client's address.
 const AUTH: &str = "etcdserverpb.Auth";
 
-/// The calls of generated services whose responses may be large.
+/// Methods of generated services whose responses may be large.
 const LARGE_RESPONSES: [&str; 3] = [
     "/etcdserverpb.Lease/LeaseTimeToLive",
     "/etcdserverpb.Lease/LeaseLeases",
@@ -83,16 +80,16 @@ const LARGE_RESPONSES: [&str; 3] = [
 
 const METRICS: &str = "/metrics";
 
-/// The parts of the API that can be switched off.
+/// The optional APIs that are enabled.
 #[derive(Clone, Copy, Debug)]
 pub struct Apis {
     /// The JSON gateway.
     pub gateway: bool,
-    /// Version 2.
+    /// The v2 API.
     pub v2: bool,
 }
 
-/// The port of clients.
+/// The request handler of the client port.
 #[derive(Clone)]
 pub struct ClientPort(Arc<ClientServices>);
 
@@ -107,10 +104,10 @@ struct ClientServices {
     keyspace: KeyspaceServer<Keyspace>,
     pages: Arc<web::Pages>,
     apis: Apis,
-    /// Bytes that a message of a client may have.
+    /// Maximum size of a request message, in bytes.
     limit: usize,
     received: AllReceived,
-    /// What a member says that has lost its key space.
+    /// Set if the member started without a keyspace.
     without_store: Option<WithoutStore>,
 }
 
@@ -119,11 +116,11 @@ struct WithoutStore {
     port: StartingPort,
 }
 
-/// A port with nothing but metrics and the pages about health.
+/// The request handler of the metrics port, which serves only metrics and health endpoints.
 #[derive(Clone)]
 pub struct PagesPort(Arc<ClientServices>);
 
-/// The port of other members.
+/// The request handler of the peer port.
 #[derive(Clone)]
 pub struct PeerPort(Arc<PeerServices>);
 
@@ -134,21 +131,21 @@ struct PeerServices {
     connections: Arc<Connections>,
 }
 
-/// A response to come. The generated services box theirs, so all others are boxed, too.
+/// A pending response. Always boxed, because the generated services box their futures.
 pub struct ResponseFuture {
     response: BoxFuture<Response<Body>, Infallible>,
-    /// Bytes that the request may have had.
+    /// Maximum size of the request, in bytes.
     limit: usize,
-    /// None if it is no call of gRPC, or has ended.
+    /// Tracks the call's metrics. `None` if the request is not gRPC, or once it has completed.
     call: Option<Call>,
-    /// Held until the response is there.
+    /// The request's share of the large-request budget, held until the response is ready.
     _share: Option<Share>,
-    /// For the log, if the response takes too long.
+    /// The client's address, for logging slow requests.
     remote: Option<SocketAddr>,
 }
 
 impl ClientPort {
-    /// The services of this member. `limit` is in bytes of one message.
+    /// Creates the client services of `member`. `limit` is the maximum message size in bytes.
     pub fn new(
         member: &Arc<Member>,
         peers: Arc<Peers>,
@@ -184,17 +181,17 @@ impl ClientPort {
         }))
     }
 
-    /// A place among the large requests. It takes no room yet.
+    /// Returns an empty share of the memory budget for large requests.
     pub fn share(&self) -> Share {
         self.0.received.share()
     }
 
-    /// Bytes that a message of a client may have.
+    /// Returns the maximum size of a request message, in bytes.
     pub fn limit(&self) -> usize {
         self.0.limit
     }
 
-    /// Whether the scripts of a web site may read the responses.
+    /// Returns whether the CORS policy allows `origin`.
     pub fn allows(&self, origin: &HeaderValue) -> bool {
         self.0.pages.allows(origin)
     }
@@ -218,7 +215,7 @@ impl ClientPort {
         requests::follow(logged, response)
     }
 
-    /// Carries out a request, which may have come as JSON.
+    /// Dispatches a gRPC request, which may come from the JSON gateway, to its service.
     pub fn call(&self, mut request: Request<Source>, remote: &Arc<Remote>) -> ResponseFuture {
         let services = &self.0;
         let manages_users = service_of(request.uri().path()) == Some(AUTH);
@@ -294,7 +291,8 @@ impl Handler for ClientPort {
             return ResponseFuture::of(ready(unprocessed()));
         }
         if !is_json || request.method() == Method::OPTIONS {
-            // Nothing else is a call: any web page can have a browser post text, with the certificate of its user.
+            // Require the gRPC content type: any web page can make a browser POST plain text with
+            // the user's client certificate.
             if request.method() == Method::POST && is_grpc(request.headers()) {
                 return self.call(request.map(Source::Grpc), remote);
             }
@@ -313,7 +311,8 @@ impl Handler for ClientPort {
 }
 
 impl ClientServices {
-    /// Who answers while the member has no key space. Its metrics are there all the same.
+    /// Returns the handler to use while the member has no keyspace. Metrics are still served
+    /// normally.
     fn starting(&self, path: &str) -> Option<&StartingPort> {
         let member = &self.pages.member;
         let WithoutStore { waiting, port } =
@@ -324,7 +323,7 @@ impl ClientServices {
 }
 
 impl PagesPort {
-    /// The pages that the port of clients has.
+    /// Creates a handler that shares the HTTP endpoints of `port`.
     pub fn of(port: &ClientPort) -> Self {
         Self(Arc::clone(&port.0))
     }
@@ -349,7 +348,7 @@ impl Handler for PagesPort {
 }
 
 impl ResponseFuture {
-    /// One that is no call of gRPC itself.
+    /// Wraps a response that is not tracked as a gRPC call.
     fn of(response: BoxFuture<Response<Body>, Infallible>) -> Self {
         Self { response, limit: usize::MAX, call: None, _share: None, remote: None }
     }
@@ -374,7 +373,7 @@ impl Future for ResponseFuture {
 }
 
 impl PeerPort {
-    /// The port of this member. Until `acceptor` is set, greetings are refused.
+    /// Creates the handler. It rejects handshakes until `acceptor` is set.
     pub fn new(
         member: &Arc<Member>,
         peers: Arc<Peers>,
@@ -395,7 +394,7 @@ impl Handler for PeerPort {
 }
 
 impl PeerServices {
-    /// Answers a request that has come over the connection of this number.
+    /// Routes a peer's request by its path.
     async fn answer(&self, request: Request<Incoming>, number: u64) -> Response<Body> {
         let Self { member, peers, connections, acceptor } = self;
         member.store_is_free().await;
@@ -418,7 +417,7 @@ impl PeerServices {
     }
 }
 
-/// Whether another member answers a call as well as this one.
+/// Returns whether any other member could serve this method equally well.
 fn is_any_members(path: &str) -> bool {
     let services = ["etcdserverpb.KV", "etcdserverpb.Lease", "etcdserverpb.Cluster", AUTH];
     service_of(path).is_some_and(|service| services.contains(&service))
@@ -428,7 +427,7 @@ fn ready(response: Response<Body>) -> BoxFuture<Response<Body>, Infallible> {
     Box::pin(std::future::ready(Ok(response)))
 }
 
-/// The service in `/package.Service/Method`.
+/// Returns the service part of `/package.Service/Method`.
 fn service_of(path: &str) -> Option<&str> {
     path.strip_prefix('/')?.split_once('/').map(|(service, _)| service)
 }

@@ -9,15 +9,14 @@ use tokio::runtime::Runtime;
 use crate::config::{Config, texts};
 use crate::error::{Classify, Error, ErrorKind};
 
-/// The runtimes that serve connections. Members have one of their own, with a single thread:
-/// several ones would wake each other for every message, and between members one message follows
-/// the other.
+/// The runtimes that serve connections. Peer traffic has its own single-threaded runtime: its
+/// messages are sequential, so multiple threads would only wake each other for every message.
 pub struct Runtimes {
     pub clients: Runtime,
     pub members: Runtime,
 }
 
-/// The ports of clients and of members.
+/// The bound client, metrics and peer ports.
 pub struct Ports {
     pub clients: Port,
     pub metrics: Port,

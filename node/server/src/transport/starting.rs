@@ -1,15 +1,14 @@
-//! The ports of a member whose start waits for others: they say why it does not serve.
+//! Handles requests while startup waits for other members, and reports why this one is unavailable.
 //!
 //! ```text
-//!   /livez, /version           good: a restart would not help
-//!   /health, /readyz           bad, with the reason
-//!   /metrics                   the process, and how far the state of another member has come
-//!   Maintenance/Status         the reason, in the field for errors
-//!   other calls of gRPC        not processed; and the reason, if the client knows no other member
-//!   everything else            503 with the reason
+//!   /livez, /version     succeed, because a restart would not help
+//!   /health, /readyz     fail with the reason
+//!   /metrics             process metrics and snapshot transfer progress
+//!   Maintenance/Status   the reason, in `errors`
+//!   other gRPC calls     refused as unprocessed, or with the reason if the client
+//!                        has no other endpoint (see `TurningAway`)
+//!   everything else      503 with the reason
 //! ```
-//! Not here: what the reason is (`startup/waiting.rs`), and when a client is told it (core's
-//! `TurningAway`).
 
 use std::convert::Infallible;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -41,34 +40,32 @@ use crate::http::{gateway, metrics};
 use crate::metrics::server::Check;
 
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
-/// Bytes of a request that are compared with those of another one.
+/// Maximum size of a request body that is hashed to recognize retries.
 const COMPARED: usize = 64 << 10;
 
-/// Who connects to a port.
+/// The kind of traffic that a port serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Whose {
-    /// Clients.
     Clients,
-    /// Those who read the pages about health and the metrics.
+    /// Metrics and health endpoints only.
     Pages,
-    /// Other members.
     Members,
 }
 
-/// A port of a member that cannot serve yet.
+/// The request handler of a member that is not ready to serve.
 #[derive(Clone)]
 pub struct StartingPort(Arc<State>);
 
 struct State {
     waiting: Arc<Waiting>,
     whose: Whose,
-    /// The web sites whose scripts may read the pages; if there are none, all.
+    /// Allowed CORS origins. Empty allows all.
     origins: Vec<String>,
     calls: Mutex<TurningAway>,
 }
 
 impl StartingPort {
-    /// A port that says what the start waits for.
+    /// Creates a handler that reports what startup is waiting for.
     pub fn new(waiting: Arc<Waiting>, whose: Whose, origins: &[String]) -> Self {
         let (origins, calls) = (origins.to_vec(), Mutex::default());
         Self(Arc::new(State { waiting, whose, origins, calls }))
@@ -91,19 +88,19 @@ impl Handler for StartingPort {
 }
 
 impl State {
-    /// The answer to a call of gRPC.
+    /// Rejects a gRPC call, unless it is `Status`.
     async fn call(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Response<Body> {
         let path = request.uri().path().to_owned();
         if path == STATUS {
             return self.status();
         }
         let explained = || Status::unavailable(self.waiting.detailed_reason()).into_http();
-        // The libraries of their clients open them anew, with another member.
+        // Client libraries reopen failed streams on another member.
         if STREAMS.contains(&&*path) {
             return explained();
         }
         let mut digest = DefaultHasher::new();
-        // A connection has one `Remote`.
+        // The address of the `Remote` identifies the connection.
         (Arc::as_ptr(remote) as usize, path).hash(&mut digest);
         if let Ok(body) = Limited::new(request.into_body(), COMPARED).collect().await {
             body.to_bytes().hash(&mut digest);
@@ -170,8 +167,8 @@ impl State {
         response
     }
 
-    /// `/livez` leaves out its check, since a restart would only begin everything again; `/readyz`
-    /// fails all.
+    /// Serves `/livez` and `/readyz`. Liveness checks are reported as excluded, since a restart
+    /// would only start the wait over. All readiness checks fail.
     fn checks(
         &self,
         is_live: bool,

@@ -1,6 +1,4 @@
-//! How much room the file systems of a member have: that of its key space, and that of its log, which may be the same.
-//!
-//! Not here: how much of that clients get (core's `router/room.rs`).
+//! Measures the free space on the file systems of the backend and the WAL, which may be the same.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -11,45 +9,43 @@ use rustix::fs::statvfs;
 
 use crate::backend::Tables;
 
-/// More bytes than clients write between two looks.
+/// More bytes than clients can write between two measurements.
 const AMPLE: u64 = 1 << 30;
 /// How long a file system may take to count the blocks of removed tables as free.
 const FREEING: Duration = Duration::from_secs(2);
 
-/// A directory on each.
+/// A directory on each of the member's disks.
 pub struct Directories {
-    /// Beside the key space.
+    /// A directory on the backend's disk.
     pub data: PathBuf,
-    /// That of the log.
+    /// The WAL directory.
     pub log: PathBuf,
 }
 
-/// Both, and how they were at the last look.
+/// The member's disks, with their latest measurement.
 pub struct Disks {
     pub directories: Directories,
     last: Mutex<Look>,
 }
 
-/// How they were at some moment.
+/// The usage of both disks at one point in time.
 #[derive(Clone, Copy)]
 pub struct Look {
-    /// That of the key space.
     pub data: DiskRoom,
-    /// That of the log.
     pub log: DiskRoom,
     at: Instant,
-    /// When a merge was last seen to take as much as `data` says.
+    /// When the value of `data.merging` was last observed.
     merged: Instant,
 }
 
 impl Disks {
-    /// Looks at them for the first time.
+    /// Takes the first measurement.
     pub fn new(directories: Directories, tables: &Tables) -> Self {
         let last = Mutex::new(directories.look(tables));
         Self { directories, last }
     }
 
-    /// How they were no longer ago than `age`.
+    /// Returns the latest measurement, or takes a new one if it is older than `age`.
     pub fn look(&self, tables: &Tables, age: Duration) -> Look {
         let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let before = *last();
@@ -60,7 +56,7 @@ impl Disks {
         if now.data.merging < before.data.merging && before.merged.elapsed() < FREEING {
             (now.data.merging, now.merged) = (before.data.merging, before.merged);
         }
-        // Others may have looked meanwhile.
+        // Another thread may have stored a newer measurement.
         let mut last = last();
         if last.at <= now.at {
             *last = now;
@@ -72,7 +68,7 @@ impl Disks {
 impl Directories {
     fn look(&self, tables: &Tables) -> Look {
         let (at, mut data, log) = (Instant::now(), measure(&self.data), measure(&self.log));
-        // It takes a system call for each table to know that, so it is only asked where it may matter.
+        // This costs a system call per table, so skip it while space is ample.
         if data.left(u64::MAX) < AMPLE {
             data.merging = tables.bytes_of_merge();
         }
@@ -80,7 +76,7 @@ impl Directories {
     }
 }
 
-/// The room on the file system of a directory. One that does not tell has all that is needed.
+/// Measures the file system of `directory`. One that reports no size is treated as unlimited.
 pub fn measure(directory: &Path) -> DiskRoom {
     let disk = statvfs(directory).ok().filter(|disk| disk.f_blocks > 0);
     let room = disk.map(|disk| (disk.f_frsize * disk.f_blocks, disk.f_frsize * disk.f_bavail));

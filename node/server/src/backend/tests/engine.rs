@@ -1,4 +1,4 @@
-//! What fjall leaves to whoever uses it: the pace of writes, the size of journals, the count of batches.
+//! Tests the workarounds for fjall: backpressure, journal rotation and sequence numbers.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -23,12 +23,11 @@ fn without_worker(path: &Path, options: KeyspaceCreateOptions) -> Storage {
     Storage { path: path.into(), database, rows, progress: Default::default(), cleared: None }
 }
 
-/// T2.
 #[test]
 fn no_write_leaves_a_full_memtable_to_the_worker() {
     let directory = scratch();
     let storage = Storage::open(directory.path()).unwrap();
-    // The worker stands still in the first flush.
+    // Block the worker in its first flush.
     let _busy = storage.rows.tree.get_flush_lock();
     for _ in 0..3 {
         storage.write(row(200 << 10)).unwrap();
@@ -49,7 +48,7 @@ fn a_journal_ends_though_only_large_batches_empty_the_memtable() {
     assert!(!newest.ends_with("0.jnl"), "{} bytes", fs::metadata(newest).unwrap().len());
 }
 
-/// T3. A process ends just after it has removed all rows. The next one begins another journal, and ends.
+/// One process exits right after a clear. The next starts another journal and exits too.
 #[test]
 fn batches_are_counted_on_after_all_rows_were_removed() {
     let directory = scratch();
@@ -63,7 +62,6 @@ fn batches_are_counted_on_after_all_rows_were_removed() {
     assert_eq!(open().rows.get("key").unwrap().as_deref(), Some(&[1, 1][..]));
 }
 
-/// T3
 #[test]
 fn rows_replace_those_of_the_tables_after_the_journals_and_the_lock_were_lost() {
     let directory = scratch();
@@ -91,7 +89,7 @@ fn a_batch_with_the_highest_number_counts_as_torn() {
     open().write(row(2)).unwrap();
 }
 
-/// T4. Without a worker, the fourth full memtable would halt the writer for ever.
+/// Without a worker, the fourth sealed memtable would halt the writer forever.
 #[test]
 fn writes_go_on_while_the_worker_does_not_flush() {
     let directory = scratch();
@@ -103,7 +101,7 @@ fn writes_go_on_while_the_worker_does_not_flush() {
     }
 }
 
-/// The storage thread has just begun a flush, so the memtable that takes writes is empty.
+/// The storage thread has just started a flush, so the active memtable is empty.
 #[test]
 fn a_merge_takes_in_removals_that_are_on_their_way_to_a_table() {
     let directory = scratch();
@@ -163,7 +161,7 @@ fn tables_that_a_merge_has_replaced_count_as_its_room_until_they_are_released() 
     assert_eq!(in_tables(), 0);
 }
 
-/// T5. A write that waited would merge the tables (T6).
+/// A blocked writer would merge the tables, so their number shows that none was blocked.
 #[test]
 fn small_and_large_batches_go_on_beside_a_long_merge_and_are_found_after_it() {
     let directory = scratch();
@@ -179,7 +177,6 @@ fn small_and_large_batches_go_on_beside_a_long_merge_and_are_found_after_it() {
     assert_eq!(storage.rows.get("key").unwrap().unwrap().len(), 41);
 }
 
-/// T6.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn who_waits_for_a_merge_that_nobody_begins_does_it() {
@@ -191,7 +188,8 @@ fn who_waits_for_a_merge_that_nobody_begins_does_it() {
     assert_eq!(storage.rows.get("key").unwrap().unwrap().len(), 30);
 }
 
-/// The bytes that this thread reads from files to find one row of 20,000 in a merged table, after a start.
+/// Returns the bytes read from disk to look up one of 20,000 rows in a merged table, after a
+/// restart.
 #[cfg(target_os = "linux")]
 fn bytes_for_one_row(options: KeyspaceCreateOptions) -> u64 {
     let directory = scratch();

@@ -1,4 +1,4 @@
-//! Journals and lists of tables that fjall has not written.
+//! Fuzzes the journal and manifest parsers.
 
 use quorate_reached::fuzz::Fuzz;
 use xxhash_rust::xxh3::xxh3_64;
@@ -7,7 +7,7 @@ use super::scratch;
 use crate::backend::check::read_list;
 use crate::backend::journal::Journal;
 
-/// A batch with these changes, and what checks them. The first byte is their number.
+/// Frames `input` as a batch with a valid checksum. Its first byte is the number of changes.
 fn batch(input: &[u8]) -> Vec<u8> {
     let Some((count, changes)) = input.split_first() else { return Vec::new() };
     let head = [&[1, *count, 0, 0, 0][..], &7_u64.to_le_bytes()].concat();

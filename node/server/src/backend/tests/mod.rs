@@ -1,7 +1,6 @@
-//! The real engine, killed and cut off from power, held against what the simulator assumes of it
-//! (`sim/src/env/backend.rs`): the copy comes back as it was after some batch. After a kill that is the
-//! last one, after a power cut none before the last sync, whichever of the pages that were not
-//! synced are lost.
+//! Checks that fjall behaves as the simulator assumes (`sim/src/env/backend.rs`): the backend
+//! recovers to a batch boundary. After a kill, that is the last batch. After a power failure, it is
+//! no earlier than the last sync, whichever unsynced pages are lost.
 //!
 //! ```text
 //!   writer (a process of its own)   batches, syncs, snapshots, and a kill in the middle
@@ -9,7 +8,7 @@
 //!        v                                          v
 //!   store/, synced/ (the journal at its last sync) --lose pages--> Recovery --> equal to the model
 //! ```
-//! Entries follow from a seed, so every store that ever was can be made again.
+//! Entries are derived from a seed, so the expected store can be rebuilt for any index.
 
 mod engine;
 mod foreign;
@@ -32,14 +31,14 @@ use super::{Recovery, Storage, journal};
 
 const PAGE: usize = 4096;
 
-/// A directory for a test. What a crash takes is decided here and not by a disk, so none is waited
-/// for.
+/// Creates a temporary directory, in memory if possible. The tests simulate data loss themselves,
+/// so they need not wait for a disk.
 pub fn scratch() -> TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }.unwrap()
 }
 
-/// Bytes up to the zeros at the end, which may be many.
+/// Returns the length without trailing zeros.
 pub fn written(bytes: &[u8]) -> usize {
     let Some(last) = bytes.chunks(PAGE).rposition(|page| page != &[0; PAGE][..page.len()]) else {
         return 0;
@@ -48,7 +47,7 @@ pub fn written(bytes: &[u8]) -> usize {
     last * PAGE + page.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1)
 }
 
-/// Every file with its content.
+/// Reads all files under `root`.
 pub fn files(root: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(root).unwrap() {
@@ -62,7 +61,7 @@ pub fn files(root: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// Of the pages of the newest journal that were written since its last sync, some are lost.
+/// Drops random unsynced pages of the newest journal, and returns their number.
 fn lose_pages(writer: &Writer, random: &mut Random) -> usize {
     let path = journal::list(&writer.store()).unwrap().pop().unwrap();
     let written = fs::read(&path).unwrap();
@@ -82,7 +81,7 @@ fn lose_pages(writer: &Writer, random: &mut Random) -> usize {
             end = end.max(at + page.len());
         }
     }
-    // A file may have grown on the disk before its pages came, or not at all.
+    // The new file size may or may not have reached the disk.
     if random.below(2) == 0 {
         left.truncate(end.max(1));
     }
@@ -90,7 +89,7 @@ fn lose_pages(writer: &Writer, random: &mut Random) -> usize {
     lost
 }
 
-/// What must hold after every crash.
+/// Checks the state recovered after a crash.
 fn check(writer: &Writer, progress: Progress, power: bool) {
     let what = || format!("{writer:?} {progress:?} power={power}");
     let before = files(&writer.store());
@@ -108,7 +107,7 @@ fn check(writer: &Writer, progress: Progress, power: bool) {
         }
     }
     drop(found);
-    assert_eq!(before, files(&writer.store()), "looking changed a file: {}", what());
+    assert_eq!(before, files(&writer.store()), "recovery changed a file: {}", what());
 }
 
 #[test]
@@ -128,7 +127,7 @@ fn a_crash_takes_the_newest_batches_and_nothing_synced() {
     assert!(lost > 20 && lives > 20, "only {lost} pages were lost in {lives} lives");
 }
 
-/// A store at rest, whose newest journal has what no table has.
+/// Creates a stopped backend whose newest journal has rows that no table has.
 fn at_rest() -> Writer {
     let writer = Writer::new(100);
     for life in 0.. {
@@ -140,8 +139,8 @@ fn at_rest() -> Writer {
     writer
 }
 
-/// Whether the store ends earlier without its newest journal. The kill may have come when that had just begun,
-/// when all of it was in tables, or while a snapshot replaced everything.
+/// Whether the newest journal advances the backend's position. It does not if the kill came when it
+/// was new or fully flushed, or during a snapshot installation.
 fn ends_in_journal(store: &Path) -> bool {
     let end = || Recovery::read(store).and_then(|found| found.position()).unwrap();
     let newest = journal::list(store).unwrap().pop().unwrap();
@@ -171,11 +170,11 @@ fn a_store_that_is_refused_is_left_as_it_is() {
             let damaged = files(&store);
             match Recovery::read(&store).and_then(|found| found.load(u64::MAX)) {
                 Err(_) => refused += 1,
-                // The log has what a journal lost.
+                // The WAL has the entries that a journal lost.
                 Ok(found) if found.applied() != whole.applied() => shorter += 1,
                 Ok(found) => assert_eq!(found.full_hash(), whole.full_hash(), "{path:?} at {at}"),
             }
-            assert_eq!(damaged, files(&store), "{path:?} at {at}: looking changed a file");
+            assert_eq!(damaged, files(&store), "{path:?} at {at}: recovery changed a file");
             file.write_all_at(&[bytes[at]], at as u64).unwrap();
         }
     }
@@ -227,7 +226,7 @@ fn the_tables_that_a_snapshot_replaces_leave_the_disk() {
     assert_eq!(fs::read_dir(&tables).unwrap().count(), 0);
 }
 
-/// Without fjall's worker, which ends with the database, a merge would wait for ever.
+/// fjall's worker exits with the database, and a merge would wait for it forever.
 #[test]
 fn tables_that_are_closed_are_not_merged() {
     let directory = scratch();
@@ -238,8 +237,8 @@ fn tables_that_are_closed_are_not_merged() {
     assert!(tables.merge().unwrap_err().to_string().contains("the member is shutting down"));
 }
 
-/// If a process is killed while it creates the database, the next one starts with an empty one. Nor
-/// do the temporary files of a killed start do any harm.
+/// After a kill during creation, the next process starts with an empty database. Leftover temporary
+/// files are harmless.
 #[test]
 fn a_database_that_was_never_made_whole_is_made_anew() {
     let made = ["lock", "0.jnl", "version", "keyspaces/0/v0", "keyspaces/1/v0"];

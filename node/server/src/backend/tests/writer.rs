@@ -1,4 +1,4 @@
-//! A process that writes to a store until it is killed, by itself.
+//! A child process that writes to a backend and then exits abruptly.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
@@ -26,25 +26,25 @@ const SEED: &str = "QUORATE_TEST_SEED";
 const LIFE: &str = "QUORATE_TEST_LIFE";
 const CLUSTER: ClusterId = ClusterId(7);
 
-/// Where it writes, and what.
+/// The directory and seed of a writer process.
 pub struct Writer {
     root: tempfile::TempDir,
     pub seed: u64,
 }
 
-/// How far it came, by indexes of the log.
+/// A writer's progress, as log indexes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Progress {
-    /// Synced for certain, written for certain, and begun to be written.
+    /// The last indexes that were synced, fully written, and partly written.
     pub synced: u64,
     pub written: u64,
     pub newest: u64,
-    /// Whether a snapshot was taking the place of everything.
+    /// Whether a snapshot was being installed.
     pub refills: bool,
 }
 
 impl Progress {
-    /// The oldest state that may come back.
+    /// Returns the lowest index that recovery may return.
     pub fn oldest(&self, power: bool) -> u64 {
         if power { self.synced } else { self.written }
     }
@@ -63,12 +63,12 @@ impl Writer {
         self.root.path().join("store")
     }
 
-    /// The newest journal as of its last sync.
+    /// Returns the directory with a copy of the newest journal as of its last sync.
     pub fn synced(&self) -> PathBuf {
         self.root.path().join("synced")
     }
 
-    /// One life of the process.
+    /// Runs the process once, until it crashes.
     pub fn live(&self, life: u64) -> Progress {
         let mut process = Process::new(env::current_exe().unwrap());
         process.args(["backend::tests::writer::live", "--exact", "--ignored", "--nocapture"]);
@@ -106,14 +106,14 @@ impl fmt::Debug for Writer {
     }
 }
 
-/// The store after an entry.
+/// Builds the expected store as of entry `index`.
 pub fn store_at(seed: u64, index: u64) -> Store {
     let mut store = Store::new();
     (1..=index).for_each(|index| drop(store.apply(&[entry(seed, index, &store)])));
     store
 }
 
-/// An entry, which follows from the seed and those before it.
+/// Generates entry `index` from the seed and the current store.
 pub fn entry(seed: u64, index: u64, store: &Store) -> Entry {
     let mut random = Random::new(seed << 32 | index);
     let key = Bytes::from(format!("key {}", random.below(40)));
@@ -133,7 +133,7 @@ pub fn entry(seed: u64, index: u64, store: &Store) -> Entry {
     Entry { index: Index(index), term: Term(1), command }
 }
 
-/// How a process ends that ends itself at once, without any destructor.
+/// The exit code of a simulated kill, which runs no destructors.
 const KILLED: i32 = 137;
 
 #[test]
@@ -168,13 +168,13 @@ impl Life {
         assert_eq!(
             load(&storage).full_hash(),
             store.full_hash(),
-            "fjall comes back with another store"
+            "fjall recovered a different store"
         );
         writeln!(notes, "back {}", store.applied().index.0).unwrap();
         fs::read_dir(root.join("snap"))
             .unwrap()
             .for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
-        // Half of them end wherever they are.
+        // Half of the runs exit at a random time.
         if random.below(2) == 0 {
             let after = Duration::from_micros(random.below(60_000));
             thread::spawn(move || {
@@ -190,7 +190,8 @@ impl Life {
     }
 
     fn run(mut self) {
-        // Behind a snapshot, tables are not written past the journal for a long time.
+        // After a snapshot, tables cannot bypass the journal for a long time, so some seeds install
+        // none.
         let refills = self.seed.is_multiple_of(2);
         for _ in 0..self.random.below(60) {
             match self.random.below(20) {
@@ -204,7 +205,7 @@ impl Life {
 
     fn note(&mut self, what: &str) {
         let at = self.store.applied().index.0;
-        // At once and whole, or not at all.
+        // Use a single write, so that a kill cannot leave a partial line.
         self.notes.write_all(format!("{what} {at}\n").as_bytes()).unwrap();
     }
 
@@ -241,7 +242,7 @@ impl Life {
         self.note("synced");
     }
 
-    /// A snapshot of a later state takes the place of everything.
+    /// Installs a snapshot of a later state.
     fn refill(&mut self) {
         self.apply(30);
         self.image.clear();
@@ -287,7 +288,7 @@ fn install(root: &Path, storage: &mut Storage, file: &Path) {
     for_each_refill_step(CLUSTER, file, run).unwrap();
 }
 
-/// What a start does with a store that was being replaced: the snapshot is still there.
+/// Finishes an interrupted snapshot installation, as startup does.
 fn resume(root: &Path, storage: &mut Storage) -> Store {
     let Some(file) = fs::read_dir(root.join("snap")).unwrap().next() else { return Store::new() };
     let file = file.unwrap().path();
@@ -299,7 +300,7 @@ fn resume(root: &Path, storage: &mut Storage) -> Store {
     store
 }
 
-/// The rows as fjall itself shows them.
+/// Loads the store through fjall's own API.
 fn load(storage: &Storage) -> Store {
     let mut loader = Loader::new();
     for guard in storage.rows.range::<&[u8], _>(..) {

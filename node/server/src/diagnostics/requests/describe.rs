@@ -1,4 +1,4 @@
-//! Describes a request for the request log: its keys and arguments, but no value or secret (RL1).
+//! Describes a request for the request log: its keys and arguments, but no value or secret.
 //!
 //! Keys and names are quoted and escaped, so a client cannot forge a line.
 

@@ -10,8 +10,7 @@
 //! ready, or when the client gives up, because a write may be applied even then. A request that is
 //! not logged allocates nothing.
 //!
-//! Invariants:
-//! - RL1. A line contains no value, password, password hash or token.
+//! Invariant: a line contains no value, password, password hash or token.
 
 mod describe;
 mod outcome;
@@ -262,7 +261,8 @@ impl Line {
         if level == Level::INFO { write_at!(Level::INFO) } else { write_at!(Level::DEBUG) }
     }
 
-    /// A token is looked up last, because this member may not have known it when the request came.
+    /// Resolves the user. A token is looked up only now, because this member may not have known it
+    /// when the request arrived.
     fn user(&self, credentials: &Credentials) -> Option<Arc<str>> {
         match credentials {
             Credentials::Token(token) => self.member.auth.find(token).map(|login| login.user),

@@ -31,7 +31,7 @@ pub struct Effect {
     pub deleted: Option<i64>,
     /// The ID of a granted lease.
     pub lease: Option<i64>,
-    /// Its cause is omitted, because it quotes values (RL1).
+    /// Its cause is omitted, because it quotes values, which must not be logged.
     pub v2_error: Option<V2Reason>,
     is_write: bool,
 }
@@ -41,8 +41,8 @@ impl Outcome {
         Self::of_code(Code::Cancelled)
     }
 
-    /// The error of a request that could not be decoded is omitted, because it may quote the
-    /// request (RL1).
+    /// Reads the gRPC status. Omits the error of an undecodable request, because it may quote
+    /// values.
     pub fn of_grpc(headers: &HeaderMap, was_decoded: bool) -> Self {
         match Status::from_header_map(headers) {
             None => Self::of_code(Code::Ok),

@@ -1,17 +1,15 @@
-//! Lines in the log about what takes too long, with etcd's texts.
+//! Logs slow operations, with etcd's messages.
 //!
 //! ```text
-//!   a sync of the log        "slow fdatasync"                 above 1 s
-//!   an entry, a read         "apply request took too long"    above --warning-apply-duration
-//!   a client's request       "request stats"                  above --warning-unary-request-duration
+//!   WAL fsync        "slow fdatasync"                above 1 s
+//!   apply or read    "apply request took too long"   above --warning-apply-duration
+//!   client request   "request stats"                 above --warning-unary-request-duration
 //! ```
-//! When a disk hangs, every request is slow, and a line for each would make it worse. So there are at
-//! most 10 lines of a kind in a second, and the next one says how many are missing.
 //!
-//! While nothing is slow, a request costs a few looks at the clock and a copy of its key's beginning.
+//! When a disk stalls, every request is slow, and logging each would make it worse. Each kind is
+//! therefore limited to 10 lines per second, and the next line reports how many were suppressed.
 //!
-//! Not here: what is shown of a request (`summary.rs`), and the histograms of such times
-//! (`metrics/server.rs`).
+//! A fast request costs only a few clock reads and a copy of its key's prefix.
 
 mod summary;
 
@@ -33,19 +31,19 @@ use time::OffsetDateTime;
 
 pub use self::summary::Summary;
 
-/// A sync that takes longer is slow.
+/// The threshold for a slow fsync.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
-/// Lines of a kind in a second.
+/// The rate limit for each kind of warning.
 const LINES: u64 = 10;
 const SECOND: Duration = Duration::from_secs(1);
 
 thread_local! {
-    /// The client whose response this thread is working at.
+    /// The address of the client that this thread is serving.
     static REMOTE: Cell<Option<SocketAddr>> = const { Cell::new(None) };
 }
 
-/// Does a piece of work at the response to this client, which the log names if the request was slow. So
-/// nobody has to hand the address through all the layers between.
+/// Runs `work` on behalf of a client, so that a slow request can be logged with its address without
+/// passing that through every layer.
 pub fn serving<T>(remote: Option<SocketAddr>, work: impl FnOnce() -> T) -> T {
     let before = REMOTE.replace(remote);
     let done = work();
@@ -53,25 +51,25 @@ pub fn serving<T>(remote: Option<SocketAddr>, work: impl FnOnce() -> T) -> T {
     done
 }
 
-/// What takes longer than this is slow.
+/// The durations above which operations are logged as slow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Thresholds {
-    /// For an entry that is applied, and for a read.
+    /// For applying an entry or serving a read.
     pub apply: Duration,
     /// For a client's request as a whole.
     pub request: Duration,
 }
 
-/// What is slow at one member.
+/// A member's log of slow operations.
 pub struct SlowLog {
     thresholds: Thresholds,
-    /// Entries and reads that were slow.
+    /// The number of slow applies and reads.
     pub applies: Counter,
     apply_lines: Lines,
     request_lines: Lines,
 }
 
-/// How many lines there were in the present second.
+/// Limits the number of log lines per second.
 #[derive(Default)]
 struct Lines(Mutex<Option<Second>>);
 
@@ -81,7 +79,7 @@ struct Second {
     missing: u64,
 }
 
-/// How long the parts of a call have taken so far.
+/// Measures the time spent in each phase of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Stopwatch {
     begin: Instant,
@@ -89,44 +87,43 @@ pub struct Stopwatch {
     parts: [Duration; 4],
 }
 
-/// A part of a call.
+/// A phase of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Part {
-    /// Until consensus has answered: a command is applied, or a read may look at the store.
+    /// Waiting until a command is applied or a read may proceed.
     Consensus,
     /// Reading the store.
     Store,
-    /// The check of a password.
+    /// Verifying a password.
     Password,
     /// Waiting for response memory.
     Memory,
 }
 
-/// What the log says about a finished call.
+/// The details of a finished request.
 pub struct Report {
     watch: Stopwatch,
     summary: Summary,
     remote: Option<SocketAddr>,
     /// The number of ranges, if it is a read-only transaction.
     ranges: Option<usize>,
-    /// The key-values that it has read or deleted, and the size of the response.
+    /// The number of key-values read or deleted, and the size of the response.
     size: Option<(usize, usize)>,
     failure: Option<Failure>,
 }
 
-/// Notes which entries of a group are slow, while they are applied.
+/// Times the entries of an apply batch, and collects the slow ones.
 pub struct ApplyClock {
     limit: Duration,
-    /// When the group began to wait for the store.
+    /// When the batch started waiting for the store's lock.
     begin: Instant,
-    /// How long it did.
+    /// How long it waited for the lock.
     waited: Duration,
     last: Instant,
     slow: Vec<(Entry, Duration)>,
 }
 
-/// Says that a sync of the log was slow, if it was. They come one after the other, so there is no more
-/// than a line in a second.
+/// Logs a slow WAL fsync. Fsyncs are sequential, so this needs no rate limit.
 pub fn note_sync(took: Duration) {
     if took > SLOW_SYNC {
         tracing::warn!(?took, "expected-duration" = ?SLOW_SYNC, "slow fdatasync");
@@ -134,7 +131,6 @@ pub fn note_sync(took: Duration) {
 }
 
 impl SlowLog {
-    /// With these limits.
     pub fn new(thresholds: Thresholds) -> Self {
         Self {
             thresholds,
@@ -144,14 +140,14 @@ impl SlowLog {
         }
     }
 
-    /// A clock for a group of entries that is about to wait for the store.
+    /// Starts timing a batch that is about to lock the store.
     pub fn apply_clock(&self) -> ApplyClock {
         let now = Instant::now();
         let (limit, waited) = (self.thresholds.apply, Duration::ZERO);
         ApplyClock { limit, begin: now, waited, last: now, slow: Vec::new() }
     }
 
-    /// Logs the slow entries of a group, when others can use the store again.
+    /// Logs the slow entries of a batch. Call it after unlocking the store.
     pub fn note_applied(&self, clock: &mut ApplyClock) {
         for (entry, took) in clock.slow.drain(..) {
             self.applies.add(1);
@@ -262,7 +258,7 @@ impl Report {
         self.failure = failure;
     }
 
-    /// Adds a page of so many key-values and bytes.
+    /// Adds a page's key-value count and size.
     pub fn add_page(&mut self, pairs: usize, bytes: usize) {
         let (count, size) = self.size.unwrap_or_default();
         self.size = Some((count + pairs, size + bytes));
@@ -279,7 +275,7 @@ impl Report {
             .then_some((&self.watch, self.failure.is_none()))
     }
 
-    /// Of key-values, only their number and size.
+    /// Describes the response by count and size, without its contents.
     fn describe(&self) -> String {
         match (&self.failure, self.ranges, self.size) {
             (Some(failure), ..) => failure.status().1.to_string(),
@@ -293,7 +289,7 @@ impl Report {
 }
 
 impl Lines {
-    /// Whether there may be a line now: then how many were left out before it.
+    /// Returns the number of suppressed lines if another may be logged now, or `None`.
     fn next(&self, now: Instant) -> Option<u64> {
         let mut second = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let present = second.get_or_insert(Second { begin: now, shown: 0, missing: 0 });
@@ -310,13 +306,13 @@ impl Lines {
 }
 
 impl Stopwatch {
-    /// Begins now.
+    /// Starts timing.
     pub fn new() -> Self {
         let now = Instant::now();
         Self { begin: now, last: now, parts: [Duration::ZERO; 4] }
     }
 
-    /// What has passed since the last call belongs to this part. Returns how long that was.
+    /// Attributes the time since the last lap to a phase, and returns it.
     pub fn lap(&mut self, part: Part) -> Duration {
         let now = Instant::now();
         let took = now - self.last;
@@ -329,20 +325,20 @@ impl Stopwatch {
         self.parts.iter().sum()
     }
 
-    /// How long a part has taken so far.
+    /// Returns the time spent in a phase.
     pub fn part(&self, part: Part) -> Duration {
         self.parts[part as usize]
     }
 }
 
 impl ApplyClock {
-    /// The store is locked, and the first entry begins.
+    /// Records that the store's lock was acquired.
     pub fn locked(&mut self) {
         self.last = Instant::now();
         self.waited = self.last - self.begin;
     }
 
-    /// An entry is applied. Returns how long that took.
+    /// Records that an entry was applied, and returns how long that took.
     pub fn applied(&mut self, entry: &Entry) -> Duration {
         let now = Instant::now();
         let took = now - self.last;
@@ -358,7 +354,7 @@ fn name(method: Option<Method>) -> &'static str {
     method.map_or("", |method| METHODS[method as usize].1)
 }
 
-/// The pairs that a request has read or deleted, and the bytes of the answer; none without keys.
+/// Returns the number of key-values read or deleted and the response size, for a KV request.
 fn measure(outcome: &Result<Response, Failure>) -> Option<(usize, usize)> {
     match outcome {
         Ok(Response::Range(found)) => {

@@ -1,9 +1,7 @@
-//! What a request is about, as the log may show it: no value, and no more than the beginning of a key.
+//! Summarizes a request for the slow log, with key prefixes but no values.
 //!
-//! It is noted when the request comes, because the request itself is gone when its answer is there. So it
-//! copies a few bytes, and allocates nothing.
-//!
-//! Not here: when it is shown (`mod.rs`).
+//! The summary is taken on arrival, because the request is consumed before its response is ready.
+//! It therefore copies only a few bytes and does not allocate.
 
 use std::fmt;
 
@@ -15,41 +13,40 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::router::Request;
 use quorate_core::store::command_target;
 
-/// Bytes of a key that are shown.
+/// The maximum number of key bytes logged.
 const SHOWN: usize = 64;
 
-/// What a request is about.
+/// The loggable parts of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Summary {
-    /// The call; none for commands of the cluster itself, and for calls that have no keys.
+    /// `None` for internal commands and for some requests without keys.
     pub method: Option<Method>,
-    /// Bytes of the request; none if it has no keys.
+    /// The encoded size of the request, if it has keys.
     pub size: Option<usize>,
     key: Cut,
     end: Cut,
     detail: Detail,
 }
 
-/// What is known besides the keys.
+/// Method-specific details.
 #[derive(Clone, Copy, Debug)]
 enum Detail {
     None,
-    /// Bytes of the value.
+    /// The size of the value.
     Value(usize),
-    /// Compares, and operations if they hold and if they do not.
+    /// The numbers of comparisons, success operations and failure operations.
     Txn([usize; 3]),
 }
 
-/// The beginning of a key.
 #[derive(Clone, Copy, Debug)]
 struct Cut {
     bytes: [u8; SHOWN],
-    /// Bytes of the whole key.
+    /// The length of the full key.
     len: usize,
 }
 
 impl Summary {
-    /// That of a call.
+    /// Summarizes a client request.
     pub fn of_call(request: &Request) -> Self {
         match request {
             Request::Range(range) | Request::RangeStream(range) => Self::of_range(range),
@@ -91,7 +88,7 @@ impl Summary {
         }
     }
 
-    /// That of a command in the log.
+    /// Summarizes a command from the Raft log.
     pub fn of_command(action: &Action) -> Self {
         match action {
             Action::Put(put) => Self::of_put(put),
@@ -113,7 +110,7 @@ impl Summary {
         Self::new(Method::DeleteRange, delete, (&delete.key, &delete.range_end), Detail::None)
     }
 
-    /// The key is that of the first operation.
+    /// Uses the keys of the first operation.
     fn of_txn(txn: &TxnRequest) -> Self {
         let lists = [txn.compare.len(), txn.success.len(), txn.failure.len()];
         let first = txn.success.iter().chain(&txn.failure).find_map(|op| op.request.as_ref());

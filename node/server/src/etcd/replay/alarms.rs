@@ -29,7 +29,7 @@ pub struct Checks {
 }
 
 impl Checks {
-    /// Those of a process that starts from this store.
+    /// Returns the checks of a process that starts from `store`.
     pub fn restarted(store: &Store) -> Self {
         let raised = store.alarms(0).iter().map(|it| (it.alarm, it.member_id)).collect();
         let mut checks = Self { raised, ..Self::default() };
@@ -37,7 +37,7 @@ impl Checks {
         checks
     }
 
-    /// Those of a process that applied the log up to index `applied` without a restart.
+    /// Returns the checks of a process that applied the log up to `applied` without restarting.
     pub fn uninterrupted(store: &Store, log: &Log, applied: u64, release: &Release) -> Self {
         let mut checks = Self::restarted(store);
         // The database of etcd 3.4 can have alarm changes from after its consistent index.

@@ -1,8 +1,8 @@
 //! Applies the requests in etcd's WAL to a store, with the results that they have in etcd.
 //!
-//! etcd's rules decide whether a request is admitted, and the store only executes it. If the answer
-//! depends on something that etcd does not record, the request is executed to see whether that
-//! matters: it blocks the conversion only if it changes the store.
+//! etcd's rules decide whether a request is admitted, and the store only executes it. If admission
+//! depends on something that etcd does not record, the request is executed anyway, and blocks the
+//! conversion only if it changes the store.
 
 mod alarms;
 mod auth_changes;

@@ -1,17 +1,14 @@
-//! JSON as encoded messages: etcd's reading of it, straight into the bytes of the request.
+//! Transcodes a JSON request directly to protobuf, following etcd's parsing rules.
 //!
 //! ```text
 //!   {"key":"Zm9v","rangeEnd":"Zm9w","limit":"5"}  -->  0a 03 66 6f 6f | 12 03 66 6f 70 | 18 05
 //! ```
-//! Both spellings of a name count, numbers may be in quotes, and bytes are in either alphabet of base64.
-//! Fields and names of enums that nobody knows are passed over, `null` is what was not given, and no
-//! field may come twice.
+//! Field names may be in snake or camel case, numbers may be quoted, and bytes may use either
+//! base64 alphabet. Unknown fields and enum names are ignored, `null` means absent, and duplicate
+//! fields are errors.
 //!
-//! Invariants:
-//! - J2. A message has at most four times the bytes of its text, and no more depth than `serde_json`
-//!   allows.
-//!
-//! Not here: where a text ends (`requests.rs`).
+//! Invariant: a message is at most four times the size of its JSON, and no deeper than `serde_json`
+//! allows.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -25,7 +22,7 @@ use serde_json::value::RawValue;
 
 use super::integer;
 
-/// Letters of a value that an error repeats.
+/// The maximum number of characters of a value quoted in an error.
 const SHOWN: usize = 40;
 
 const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
@@ -34,23 +31,23 @@ const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
 const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
 const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT);
 
-/// Encodes the one object in `text` behind what is in `out`.
+/// Transcodes the single object in `text`, and appends it to `out`.
 pub fn decode(text: &[u8], message: &'static Message, out: &mut Vec<u8>) -> serde_json::Result<()> {
     let mut json = serde_json::Deserializer::from_slice(text);
     Object { message, out }.deserialize(&mut json)?;
     json.end()
 }
 
-/// An object that becomes a message.
+/// Transcodes a JSON object to a message.
 struct Object<'a> {
     message: &'static Message,
     out: &'a mut Vec<u8>,
 }
 
-/// The name of a field, which becomes its place in the message.
+/// Resolves a field name to its index in the message.
 struct Name(&'static Message);
 
-/// The value of a field, or one of its list. It becomes whether there is one.
+/// Transcodes a field's value or one list element, and returns whether it was present.
 struct Value<'a> {
     field: &'static Field,
     in_list: bool,
@@ -144,7 +141,7 @@ impl Value<'_> {
         E::custom(format_args!("invalid value for field {name}, which is {list}{kind}: {value}"))
     }
 
-    /// The kind, if a single value may stand here.
+    /// Returns the field's type, or `None` where a list is required.
     fn kind(&self) -> Option<Kind> {
         (self.field.is_list == self.in_list).then_some(self.field.kind)
     }
@@ -168,7 +165,7 @@ impl Value<'_> {
     }
 
     fn number<E: Error>(self, number: i128, shown: impl Display) -> Result<bool, E> {
-        // As `prost` does it: numbers of 32 bits are encoded in 64, with their sign.
+        // As in `prost`, 32-bit integers are sign-extended to 64 bits.
         let encoded = match self.kind() {
             Some(Kind::Int32 | Kind::Enum(_)) => {
                 i32::try_from(number).ok().map(|number| i64::from(number) as u64)
@@ -272,7 +269,7 @@ impl<'de> Visitor<'de> for Value<'_> {
     }
 }
 
-/// Text in an error: its beginning, in quotes.
+/// Quotes and truncates a string for an error message.
 struct Quoted<'a>(&'a str);
 
 impl Display for Quoted<'_> {
@@ -282,7 +279,8 @@ impl Display for Quoted<'_> {
     }
 }
 
-/// Base64 of either alphabet, over several lines, and with all of the signs at its end or none.
+/// Decodes base64 in either alphabet. Line breaks are allowed, and padding must be complete or
+/// absent.
 fn bytes_of(text: &str) -> Option<Vec<u8>> {
     if text.contains(['\n', '\r']) {
         return bytes_of(&text.replace(['\n', '\r'], ""));

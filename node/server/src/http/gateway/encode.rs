@@ -1,20 +1,17 @@
-//! Encoded messages as JSON, while they pass.
+//! Transcodes protobuf responses to JSON incrementally.
 //!
 //! ```text
 //!   flag, length | header | kv | kv | k      pieces of a gRPC response, of any size
 //!                  {"header":{..},"kvs":[{"key":"Zm9v",..},{..}
 //! ```
-//! The answer to a range may be as large as the key space. So no message is built: each field is written
-//! as soon as it is there, bytes even before they are all there.
+//! A range response can be as large as the keyspace, so no message is materialized. Each field is
+//! written as it arrives, and `bytes` fields are written in parts.
 //!
-//! As etcd's gateway writes it: names of the `.proto` files, numbers of 64 bits in quotes, bytes in
-//! base64, enums by name. What the encoded message leaves out, because it is zero, is left out.
+//! The format matches etcd's gateway: `.proto` field names, quoted 64-bit integers, base64 bytes,
+//! enums by name, and no default values.
 //!
-//! Invariants:
-//! - J1. The bytes are those that this server has encoded: fields that the tables have, those of a list
-//!   together.
-//!
-//! Not here: the other direction (`decode.rs`).
+//! The input must come from this server: every field is in the schema, and the elements of a
+//! repeated field are adjacent.
 
 use std::io::Write as _;
 
@@ -25,46 +22,45 @@ use prost::encoding::decode_varint;
 use quorate_common::grpc::framing::PREFIX;
 use quorate_common::grpc::schema::{Field, Kind, Message, Method};
 
-/// The wire type of what has a length.
+/// The length-delimited wire type.
 const DELIMITED: u64 = 2;
 
-/// Bytes that are written at once: groups of three, so that the letters go on behind them.
+/// The bytes converted to base64 at once. A multiple of three avoids padding inside a value.
 const GROUPS: usize = 3 << 13;
 
 /// Writes the responses of one call.
 pub struct Encoder {
     method: &'static Method,
-    /// What has come and is not written.
+    /// Input that has not been transcoded yet.
     input: Bytes,
-    /// Bytes of the present message that are written.
+    /// The offset in the current top-level message.
     at: usize,
-    /// The messages that are open, each in the one before.
+    /// The stack of unfinished messages, outermost first.
     open: Vec<Open>,
-    /// How many bytes are missing of a value in base64 that has begun.
+    /// The remaining length of a partly written `bytes` field.
     missing: Option<usize>,
 }
 
-/// A message of which a part is written.
+/// A partly written message.
 struct Open {
     message: &'static Message,
-    /// Where it ends in the outermost one.
+    /// Its end offset in the top-level message.
     end: usize,
-    /// What was written last.
+    /// The last field written.
     last: Option<&'static Field>,
 }
 
 impl Encoder {
-    /// Nothing has come yet.
     pub fn new(method: &'static Method) -> Self {
         Self { method, input: Bytes::new(), at: 0, open: Vec::new(), missing: None }
     }
 
-    /// Whether all that has come is written, and no message is open.
+    /// Whether all input is written and no message is unfinished.
     pub fn is_idle(&self) -> bool {
         self.open.is_empty() && self.input.is_empty()
     }
 
-    /// More of the response has come.
+    /// Appends input.
     pub fn push(&mut self, bytes: Bytes) {
         if self.input.is_empty() {
             self.input = bytes;
@@ -76,8 +72,8 @@ impl Encoder {
         self.input = joined.freeze();
     }
 
-    /// Writes what has come, until there are `enough` bytes, or a message of a stream ends: some clients
-    /// take each part of a body for one message.
+    /// Transcodes input until `out` reaches the limit or a stream message ends. Some clients treat
+    /// each body chunk as one message.
     pub fn write(&mut self, enough: usize, out: &mut Vec<u8>) {
         while out.len() < enough && self.step(out).is_some() {
             if self.method.is_stream && self.open.is_empty() {
@@ -86,7 +82,8 @@ impl Encoder {
         }
     }
 
-    /// Writes the next field, or how a message begins or ends; none: there is not enough of it.
+    /// Writes the next field, or the start or end of a message. Returns `None` if more input is
+    /// needed.
     fn step(&mut self, out: &mut Vec<u8>) -> Option<()> {
         if let Some(missing) = self.missing {
             return self.bytes(missing, out);
@@ -99,8 +96,10 @@ impl Encoder {
         let mut rest = &self.input[..];
         let key = decode_varint(&mut rest).ok()?;
         let number = u32::try_from(key >> 3).ok();
-        let field = number.and_then(|number| open.message.field(number)).expect("J1: a field");
-        // The number itself, or how long the value is.
+        let field = number
+            .and_then(|number| open.message.field(number))
+            .expect("the field is in the schema");
+        // Either an integer value or a length.
         let number = decode_varint(&mut rest).ok()?;
         let length = usize::try_from(number).unwrap_or(usize::MAX);
         let inner = if let Kind::Message(place) = field.kind {
@@ -115,10 +114,11 @@ impl Encoder {
             let mut value = rest.get(..length)?;
             match field.kind {
                 Kind::String => write_text(open.name(field, out), value),
-                // A list of numbers, one behind the other.
+                // A packed repeated field.
                 kind => {
                     while !value.is_empty() {
-                        let number = decode_varint(&mut value).expect("J1: whole numbers");
+                        let number =
+                            decode_varint(&mut value).expect("packed varints are complete");
                         write_number(open.name(field, out), kind, number);
                     }
                 }
@@ -138,7 +138,7 @@ impl Encoder {
         Some(())
     }
 
-    /// Goes on with a value in base64.
+    /// Continues a base64 value.
     fn bytes(&mut self, missing: usize, out: &mut Vec<u8>) -> Option<()> {
         let count = missing.min(GROUPS).min(self.input.len());
         let count = if count < missing { count - count % 3 } else { count };
@@ -177,7 +177,7 @@ impl Encoder {
 }
 
 impl Open {
-    /// Writes what stands before the next value.
+    /// Writes the separator and field name that precede the next value.
     fn name<'a>(&mut self, field: &'static Field, out: &'a mut Vec<u8>) -> &'a mut Vec<u8> {
         match self.last.replace(field) {
             Some(last) if last.number == field.number && field.is_list => {
@@ -195,7 +195,7 @@ impl Open {
 }
 
 fn write_number(out: &mut Vec<u8>, kind: Kind, number: u64) {
-    // Numbers of 32 bits are encoded in 64, with their sign.
+    // 32-bit integers are sign-extended to 64 bits.
     let (signed, short) = (number as i64, number as i32);
     // Writing to memory does not fail.
     let _ = match kind {
@@ -208,12 +208,12 @@ fn write_number(out: &mut Vec<u8>, kind: Kind, number: u64) {
         },
         Kind::Int32 => write!(out, "{short}"),
         Kind::Uint32 => write!(out, "{number}"),
-        Kind::String | Kind::Bytes | Kind::Message(_) => unreachable!("J1: it has a length"),
+        Kind::String | Kind::Bytes | Kind::Message(_) => unreachable!("not a varint type"),
     };
 }
 
 fn write_text(out: &mut Vec<u8>, text: &[u8]) {
-    let text = std::str::from_utf8(text).expect("J1: text is UTF-8");
+    let text = std::str::from_utf8(text).expect("strings are UTF-8");
     serde_json::to_writer(out, text).expect("writing to memory does not fail");
 }
 
@@ -221,5 +221,5 @@ fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     let begin = out.len();
     out.resize(begin + bytes.len().div_ceil(3) * 4, 0);
     let written = STANDARD.encode_slice(bytes, &mut out[begin..]);
-    assert_eq!(written, Ok(out.len() - begin), "base64 has four letters for three bytes");
+    assert_eq!(written, Ok(out.len() - begin), "base64 has four characters for three bytes");
 }

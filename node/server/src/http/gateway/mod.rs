@@ -1,20 +1,18 @@
-//! The JSON gateway: etcd's API for whoever speaks HTTP and no gRPC.
+//! The JSON gateway, which serves etcd's v3 API to HTTP clients.
 //!
 //! ```text
 //!   POST /v3/kv/put   {"key":"Zm9v",..}  --requests.rs-->  /etcdserverpb.KV/Put   the same service,
 //!                     {"header":{..}}   <--responses.rs--  message                limits and metrics
 //! ```
-//! A request becomes the gRPC call that it stands for, inside of this process, and so everything that
-//! holds for that call holds for it. No method and no field is named here but in the table of the paths.
+//! Each request is transcoded to an in-process gRPC call, and so behaves exactly like one. Only the
+//! path table names individual methods.
 //!
-//! `Grpc-Timeout` says how long the client waits: there is a response by then, and a call that waits for others
-//! gives up. A stream that goes on until then ends with a failure.
+//! `Grpc-Timeout` sets a deadline, by which the client gets a response. A call that is still
+//! waiting for other clients is canceled, and an open stream fails.
 //!
-//! **Departure**: etcd refuses clients with a certificate that names a user, because its gateway would lose
-//! the name. Here it counts as with gRPC, unless a web site asks (`Origin`): a browser may send the
-//! certificate of its user along with the request of any site.
-//!
-//! Not here: what a call does (`grpc/`), which web sites may read the responses (`http/mod.rs`).
+//! Difference from etcd: etcd rejects client certificates that name a user, because its gateway
+//! would lose the name. Here they authenticate as with gRPC, unless the request has an `Origin`
+//! header: a browser may attach its user's certificate to any site's request.
 
 mod decode;
 mod encode;
@@ -31,7 +29,7 @@ use tonic::body::Body;
 
 pub use self::paths::is_of_gateway;
 
-/// The response of a member that carries out no request.
+/// Builds the error response of a member that cannot serve requests.
 pub fn refusal(why: &Status) -> Response<Body> {
     responses::failure(why, false)
 }

@@ -1,12 +1,11 @@
-//! The paths of etcd's gateway. A method that is not written yet has its path, too, and is found under it
-//! as soon as there is one.
+//! Maps the paths of etcd's JSON gateway to gRPC methods.
 
 use quorate_common::grpc::schema::Method;
 
-/// Earlier releases of etcd had the same calls under these names.
+/// The path prefixes, including those of earlier etcd releases.
 const VERSIONS: [&str; 3] = ["/v3/", "/v3beta/", "/v3alpha/"];
 
-/// What stands behind the version, and the methods.
+/// Each path without its version prefix, and its gRPC method.
 const PATHS: [(&str, &str); 51] = [
     ("kv/range", "/etcdserverpb.KV/Range"),
     ("kv/put", "/etcdserverpb.KV/Put"),
@@ -61,12 +60,12 @@ const PATHS: [(&str, &str); 51] = [
     ("election/resign", "/v3electionpb.Election/Resign"),
 ];
 
-/// Whether the gateway answers under this path, if only that there is no such call.
+/// Whether `path` has a gateway prefix, even if it names no method.
 pub fn is_of_gateway(path: &str) -> bool {
     call_of(path).is_some()
 }
 
-/// The method behind a path.
+/// Returns the gRPC method for a path.
 pub fn method(path: &str) -> Option<&'static Method> {
     let call = call_of(path)?;
     let (_, method) = PATHS.iter().find(|(path, _)| *path == call)?;

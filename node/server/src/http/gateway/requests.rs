@@ -1,17 +1,15 @@
-//! The body of a JSON request, as the messages of a gRPC one.
+//! Transcodes the body of a JSON request to gRPC messages.
 //!
 //! ```text
 //!   {"create_request":{..}} {"cancel_re..     pieces of text, of any size
 //!                          |                  where an object ends, it is decoded
 //!   flag, length | message |                  what the service reads
 //! ```
-//! A call with one message takes the first object, and an empty text for `{}`. What comes behind it is
-//! not read, as with etcd.
+//! A unary call uses the first object, and treats an empty body as `{}`. As in etcd, the rest is
+//! ignored.
 //!
-//! A large text takes room like a large gRPC message, from the moment on that it is seen to be large, and
-//! must have come as soon.
-//!
-//! Not here: what the text means (`decode.rs`).
+//! Once an object is known to be large, it reserves memory and gets a receive deadline, like a
+//! large gRPC message.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -31,10 +29,10 @@ use tonic::{Code, Status};
 
 use super::decode::decode;
 
-/// How many letters a message may take for each of its bytes.
+/// The JSON bytes allowed per byte of the encoded message.
 const LETTERS: usize = 4;
 
-/// The longest text of a message up to `limit` bytes.
+/// Returns the JSON size limit for messages of up to `limit` bytes.
 pub const fn letters(limit: usize) -> usize {
     limit.saturating_mul(LETTERS)
 }
@@ -53,20 +51,20 @@ enum State {
 struct Reader {
     body: Body,
     method: &'static Method,
-    /// What has come and is not decoded. Taking an object from its beginning moves nothing.
+    /// Received JSON that is not decoded yet. Consuming an object does not move the rest.
     text: BytesMut,
     scan: Scan,
-    /// How long a text may be, and how long this one will be if its client has said so.
+    /// The JSON size limit, and the body's length if the client declared it.
     limit: usize,
     length: Option<usize>,
-    /// The room for large requests.
+    /// The memory reservation for large requests.
     share: Option<Share>,
-    /// When the present object must be whole, if it is large.
+    /// The deadline for receiving the current object, if it is large.
     due: Option<Instant>,
     has_read: bool,
 }
 
-/// Looks for the end of an object, and sees each byte once.
+/// Finds the end of an object, visiting each byte once.
 #[derive(Default)]
 pub(super) struct Scan {
     at: usize,
@@ -76,7 +74,7 @@ pub(super) struct Scan {
 }
 
 impl JsonRequests {
-    /// Reads a body of so many bytes, if they are known. `limit` is in bytes of an encoded message.
+    /// Wraps a body whose `length` may be known. `limit` is the maximum size of an encoded message.
     pub fn new(body: Body, method: &'static Method, limit: usize, length: Option<usize>) -> Self {
         Self(State::Idle(Box::new(Reader {
             body,
@@ -129,7 +127,7 @@ impl Reader {
         if self.has_read && !self.method.takes_stream {
             return None;
         }
-        self.share.iter().for_each(Share::leave); // The message before is handled.
+        self.share.iter().for_each(Share::leave); // The previous message is done.
         loop {
             if let Some(end) = self.scan.end(&self.text) {
                 return Some(self.message(end));
@@ -161,7 +159,7 @@ impl Reader {
         }
     }
 
-    /// Waits for room if so many more bytes make the text a large one.
+    /// Enforces the size limit, and waits for memory if `more` bytes make the request large.
     async fn make_room(&mut self, more: usize) -> Result<(), Status> {
         let length = self.text.len() + more;
         if length > self.limit {
@@ -179,7 +177,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Decodes the object that ends there.
+    /// Transcodes the object that ends at `end`.
     fn message(&mut self, end: usize) -> Result<Bytes, Status> {
         let mut out = vec![0; PREFIX];
         decode(&self.text[..end], self.method.request, &mut out)
@@ -193,7 +191,7 @@ impl Reader {
         Ok(out.into())
     }
 
-    /// The text has ended without the end of an object.
+    /// Handles the end of the body when no complete object is buffered.
     fn rest(&mut self) -> Message {
         if !self.text.iter().all(u8::is_ascii_whitespace) {
             return Some(self.message(self.text.len()));
@@ -206,8 +204,8 @@ impl Reader {
 }
 
 impl Scan {
-    /// Where the first object ends; none: it goes on. What is no object ends with the text, so that the
-    /// decoder can say what is wrong with it.
+    /// Returns the end of the first object, or `None` if it is incomplete. Anything else extends to
+    /// the end of `text`, so that the decoder reports the error.
     pub(super) fn end(&mut self, text: &[u8]) -> Option<usize> {
         while let Some(byte) = text.get(self.at) {
             self.at += 1;
@@ -233,7 +231,7 @@ mod tests {
 
     use super::*;
 
-    /// Else a message of many small objects would cost the square of its length.
+    /// Moving it would take quadratic time for a body of many small objects.
     #[tokio::test]
     async fn the_text_behind_an_object_stays_where_it_is() {
         let body = Body::new(Full::new(Bytes::from("{}".repeat(100))));

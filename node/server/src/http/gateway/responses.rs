@@ -1,17 +1,15 @@
-//! gRPC responses as those of HTTP with JSON.
+//! Transcodes gRPC responses to HTTP with JSON.
 //!
 //! ```text
-//!   one message, short     {"header":{..}}              with its length
-//!   one message, long      {"header":{..},"kvs":[..     in pieces, as the client reads them
-//!   a stream               {"result":{..}}              a line for each message, at once
-//!                          {"error":{..}}               if it fails after the first one
-//!   a failure              {"code":3,"message":".."}    with a status of HTTP
+//!   unary, small   {"header":{..}}              with a Content-Length
+//!   unary, large   {"header":{..},"kvs":[..     in chunks, as the client reads
+//!   stream         {"result":{..}}              one line per message, sent immediately
+//!                  {"error":{..}}               if it fails after the first message
+//!   error          {"code":3,"message":".."}    with an HTTP status
 //! ```
-//! A stream also fails when its client does not wait any more. What has one message is passed on whole.
 //!
-//! As with etcd, a stream answers nothing, not even a status, before its first message.
-//!
-//! Not here: the fields of a message (`encode.rs`).
+//! A stream fails at the client's deadline, but a unary response is always sent in full. As in
+//! etcd, a stream sends nothing, not even a status, before its first message.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -30,23 +28,24 @@ use tonic::{Code, Status};
 
 use super::encode::Encoder;
 
-/// Bytes of text that are made at once, or a little more.
+/// The approximate size of a JSON chunk.
 const PIECE: usize = 64 << 10;
 
-/// The messages of a response, as text.
+/// A gRPC response body, transcoded to JSON.
 struct Text {
     body: Body,
     encoder: Encoder,
     is_stream: bool,
-    /// Until when its client waits for a stream.
+    /// The deadline of a stream.
     due: Option<Pin<Box<Sleep>>>,
-    /// The first piece, which was waited for before there was a response.
+    /// The first chunk, which was read before the response headers were sent.
     first: Option<Bytes>,
     has_begun: bool,
     has_ended: bool,
 }
 
-/// Waits for the beginning of a response, and passes it on as JSON. A stream ends when it is `due`.
+/// Waits for the start of a response, and transcodes it to JSON. A stream fails at the deadline
+/// `due`.
 pub async fn answer(
     response: Response<Body>,
     method: &'static Method,
@@ -77,7 +76,7 @@ pub async fn answer(
     )
 }
 
-/// A response that says why there is no other.
+/// Builds an error response.
 pub fn failure(status: &Status, is_stream: bool) -> Response<Body> {
     let what = describe(status);
     let what = if is_stream { json!({ "error": what }) } else { what };
@@ -92,7 +91,7 @@ fn failure_in(headers: &http::HeaderMap) -> Option<Status> {
     Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)
 }
 
-/// The status of HTTP that etcd's gateway has for a code of gRPC.
+/// Maps a gRPC code to an HTTP status, as etcd's gateway does.
 const fn http_status(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,
@@ -114,7 +113,7 @@ const fn http_status(code: Code) -> StatusCode {
 }
 
 impl Text {
-    /// The line that ends a stream; an error, if nothing of a response is there yet.
+    /// Returns the error line that closes a started stream, or else the error itself.
     fn fail(&mut self, status: Status) -> Result<Frame<Bytes>, Status> {
         self.has_ended = true;
         if !self.has_begun || !self.is_stream {

@@ -1,4 +1,4 @@
-//! Texts that etcd's gateway reads and writes, then random and broken ones.
+//! Tests the JSON format against etcd's, and with malformed input.
 
 use prost::Message as _;
 use quorate_common::grpc::framing::PREFIX;
@@ -21,7 +21,7 @@ const RANGE: &str = "/etcdserverpb.KV/Range";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
-/// Messages of a method's response as they are written when they come in pieces of `size` bytes.
+/// Transcodes response messages that arrive in chunks of `size` bytes.
 fn written(path: &str, messages: &[Vec<u8>], size: usize) -> String {
     let frame = |message: &Vec<u8>| {
         let length = u32::try_from(message.len()).unwrap().to_be_bytes();
@@ -40,7 +40,7 @@ fn written(path: &str, messages: &[Vec<u8>], size: usize) -> String {
     String::from_utf8(text).unwrap()
 }
 
-/// What a method's request is, or why it is none.
+/// Parses a JSON request for the method at `path`.
 fn read<M: prost::Message + Default>(path: &str, text: &str) -> Result<M, String> {
     let mut bytes = vec![0; PREFIX];
     let request = Method::at(path).unwrap().request;
@@ -183,7 +183,7 @@ fn broken_text_is_a_small_message_or_an_error() {
         }
         let mut bytes = Vec::new();
         let result = decode(&text, Method::at(TXN).unwrap().request, &mut bytes);
-        assert!(bytes.len() <= 4 * text.len(), "J2");
+        assert!(bytes.len() <= 4 * text.len(), "the message exceeds four times its JSON");
         if result.is_ok() {
             good += 1;
             TxnRequest::decode(&bytes[..]).unwrap();
@@ -207,7 +207,7 @@ fn a_deep_text_is_refused_and_one_as_deep_as_messages_may_be_is_not() {
     assert!(error.contains("recursion limit exceeded"), "{error}");
 }
 
-/// The first byte says which method's request it is.
+/// The first byte selects the method.
 #[test]
 fn fuzz_json() {
     let all: Vec<&Method> = methods().collect();
@@ -226,7 +226,7 @@ fn fuzz_json() {
         }
         let mut bytes = Vec::new();
         let result = decode(text, method.request, &mut bytes);
-        assert!(bytes.len() <= 4 * text.len(), "J2");
+        assert!(bytes.len() <= 4 * text.len(), "the message exceeds four times its JSON");
         if result.is_ok() && method.path == TXN {
             TxnRequest::decode(&bytes[..]).unwrap();
         }

@@ -1,6 +1,4 @@
-//! Ends the keys whose time is up.
-//!
-//! Not here: when, and which member does so (core's `V2Expiry`).
+//! Expires v2 keys. The core's `V2Expiry` decides when, and on which member.
 
 use std::sync::Arc;
 
@@ -14,7 +12,7 @@ use tokio::time::timeout;
 
 use crate::member::Member;
 
-/// Does so for as long as the runtime runs.
+/// Proposes expirations until the member stops.
 pub async fn end_keys(member: Arc<Member>) {
     let mut changes = member.v2_changes.subscribe();
     let mut lost = false;

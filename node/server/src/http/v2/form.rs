@@ -1,6 +1,6 @@
-//! The parameters of a request: in its path, in its query, and in a form that is its body.
+//! Parses request parameters from the query string and form body.
 //!
-//! As in etcd, the form comes before the query, and the first of several values counts.
+//! As in etcd, the form takes precedence over the query, and the first of several values wins.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use quorate_core::limits::RECEIVING_TIME;
 use super::Asked;
 use crate::config::bool_of;
 
-/// The parameters that mean something. Others take no memory.
+/// The known parameters. Others are not stored.
 const NAMES: [&str; 14] = [
     "dir",
     "noValueOnSuccess",
@@ -33,10 +33,10 @@ const NAMES: [&str; 14] = [
     "waitIndex",
 ];
 
-/// The value of each of them that counts.
+/// The effective value of each known parameter.
 pub struct Form(BTreeMap<&'static str, String>);
 
-/// Reads a body when there is room for it. An error: the status of the response, and its text.
+/// Reads a body once memory is available. An error is the status and text of the response.
 pub async fn read(
     headers: &HeaderMap,
     body: Incoming,
@@ -76,13 +76,13 @@ pub fn is_json(headers: &HeaderMap) -> bool {
     kind.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"))
 }
 
-/// A text in which `%2F` stands for a slash.
+/// Decodes percent-encoding.
 pub fn decoded(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 impl Form {
-    /// The parameters of a request.
+    /// Parses the parameters of a request.
     pub fn of(asked: &Asked) -> Self {
         let has_form = matches!(asked.method, Method::PUT | Method::POST) && !asked.is_json;
         let body = String::from_utf8_lossy(if has_form { &asked.body } else { &[] });
@@ -99,18 +99,18 @@ impl Form {
         Self(values)
     }
 
-    /// A parameter as it was given.
+    /// Returns a parameter's value.
     pub fn text(&self, name: &str) -> Option<&str> {
-        assert!(NAMES.contains(&name), "{name} is not kept");
+        assert!(NAMES.contains(&name), "{name} is not a known parameter");
         self.0.get(name).map(String::as_str)
     }
 
-    /// A number; none if the parameter was not given. An error: it is none.
+    /// Parses an optional integer parameter.
     pub fn number(&self, name: &str) -> Result<Option<u64>, ()> {
         self.text(name).map(|text| text.parse().map_err(drop)).transpose()
     }
 
-    /// Yes or no.
+    /// Parses an optional boolean parameter.
     pub fn truth(&self, name: &str) -> Result<Option<bool>, ()> {
         self.text(name).map(|text| bool_of(text).map_err(drop)).transpose()
     }

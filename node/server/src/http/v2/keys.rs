@@ -1,6 +1,4 @@
-//! `/v2/keys`: what a request asks for, and how its answer looks.
-//!
-//! Not here: what it does (core's `store/v2`), requests that wait (`wait.rs`).
+//! Parses `/v2/keys` requests and formats their responses.
 
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use quorate_common::clock::now;
@@ -20,22 +18,22 @@ use super::form::Form;
 use super::{Asked, Session, not_allowed, wait};
 use crate::member::Member;
 
-/// The codes of a request that is malformed, with their texts.
+/// The error codes and messages for malformed requests.
 const PREVIOUS_VALUE: (u16, &str) = (201, "PrevValue is Required in POST form");
 const TTL: (u16, &str) = (202, "The given TTL in POST form is not a number");
 const INDEX: (u16, &str) = (203, "The given index in POST form is not a number");
 const FIELD: (u16, &str) = (209, "Invalid field");
 const REFRESH_VALUE: (u16, &str) = (211, "Value provided on refresh");
 const REFRESH_TTL: (u16, &str) = (212, "A TTL must be provided on refresh");
-/// Those of a request that got no answer.
+/// The errors for requests that could not be executed.
 const UNAUTHORIZED: (u16, &str) = (110, "The request requires user authentication");
 const INTERNAL: (u16, &str) = (300, "Raft Internal Error");
 
-/// What a request asks for.
+/// A parsed request.
 #[derive(Clone, PartialEq, Debug)]
 enum Request {
     Call(RouterRequest),
-    /// With `stream`, every change is told, and not only the next one.
+    /// A watch. With `stream` set, it reports every change instead of only the next.
     Wait(V2Wait, bool),
 }
 
@@ -86,7 +84,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Answers a request about a key.
+/// Serves a request for `key`.
 pub async fn answer(session: Session, asked: &Asked, key: &str) -> Response<Body> {
     let methods = [Method::HEAD, Method::GET, Method::PUT, Method::POST, Method::DELETE];
     if !methods.contains(&asked.method) {
@@ -117,7 +115,7 @@ pub async fn answer(session: Session, asked: &Asked, key: &str) -> Response<Body
     response
 }
 
-/// Reads what is asked for, and whether the answer leaves the keys out.
+/// Parses a request. Also returns whether its response omits the nodes (`noValueOnSuccess`).
 fn read(
     method: &Method,
     path: String,
@@ -170,16 +168,16 @@ fn read(
         }
     };
     let change = V2Change { path, change: Some(change) };
-    // A deleted key is told in any case.
+    // A deletion always returns its node.
     let quiet = quiet && method != Method::DELETE;
     Ok((Request::Call(RouterRequest::V2Change(change)), quiet))
 }
 
-/// The response with an answer.
+/// Builds the HTTP response for a result.
 fn shown(member: &Member, answer: &V2Answer, quiet: bool) -> Response<Body> {
     let event = match &answer.outcome {
         Ok(Some(event)) => event,
-        Ok(None) => unreachable!("only who waits gets no event"),
+        Ok(None) => unreachable!("only a wait can return no event"),
         Err(refusal) => return refused(refusal, answer.index),
     };
     let is_new = matches!(
@@ -194,7 +192,7 @@ fn shown(member: &Member, answer: &V2Answer, quiet: bool) -> Response<Body> {
     response
 }
 
-/// Adds how far the member is.
+/// Adds the v2 index, Raft index, term and cluster ID headers.
 pub fn add_headers(response: &mut Response<Body>, member: &Member, index: u64) {
     let (view, headers) = (member.status.view(), response.headers_mut());
     for (name, value) in
@@ -208,7 +206,7 @@ pub fn add_headers(response: &mut Response<Body>, member: &Member, index: u64) {
     }
 }
 
-/// The response to a call that was refused.
+/// Builds the response to a request that the v2 store rejected.
 pub fn refused(refusal: &V2Refusal, index: u64) -> Response<Body> {
     let status = match refusal.reason {
         V2Reason::KeyNotFound => StatusCode::NOT_FOUND,
@@ -222,14 +220,14 @@ pub fn refused(refusal: &V2Refusal, index: u64) -> Response<Body> {
     error_of(status, (refusal.reason.code(), &message), &refusal.cause, index)
 }
 
-/// The response to a call that got no answer.
+/// Builds the response to a request that could not be executed.
 pub fn failure(why: &Failure, index: u64) -> Response<Body> {
     let (code, text) = why.status();
     if *why == Failure::Refused(Refusal::TooLarge) {
         return error_of(StatusCode::PAYLOAD_TOO_LARGE, FIELD, text, index);
     }
     match code {
-        // The last one is about those who name nobody, or have a wrong password.
+        // `InvalidArgument` covers a missing user name and a wrong password.
         Code::PermissionDenied | Code::Unauthenticated | Code::InvalidArgument => {
             error_of(StatusCode::UNAUTHORIZED, UNAUTHORIZED, text, index)
         }
@@ -251,7 +249,7 @@ fn error_of(
     response
 }
 
-/// An event as a line of JSON.
+/// Formats an event as one line of JSON.
 pub fn json(event: &V2Event) -> String {
     let now = now();
     let event = EventJson {
@@ -280,10 +278,10 @@ fn node_json(node: &V2Node, now: i64) -> NodeJson {
     }
 }
 
-/// A moment as `2026-12-21T05:08:00.123Z`.
+/// Formats a Unix time as `2026-12-21T05:08:00.123Z`.
 pub fn moment(millis: i64) -> String {
     let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(millis) * 1_000_000);
-    // A year that has more than four digits.
+    // The year has more than four digits.
     let Ok(time) = time else { return "9999-12-31T23:59:59Z".to_owned() };
     let (date, (hour, minute, second, milli)) = (time.date(), time.to_hms_milli());
     let (year, month, day) = (date.year(), u8::from(date.month()), date.day());
@@ -310,7 +308,8 @@ mod tests {
     use super::*;
     use crate::http::v2::basic;
 
-    /// The lines: a method, a path, a query, a header; then the body.
+    /// The input has one line each for the method, path, query and `Authorization`, and then the
+    /// body.
     #[test]
     fn fuzz_v2_requests() {
         let seeds = [

@@ -1,6 +1,4 @@
 //! `/v2/members` and `/v2/machines`.
-//!
-//! Not here: which changes are refused (core's `store/members.rs`).
 
 use http::{Method, Response, StatusCode};
 use quorate_common::http::response::{JSON, TEXT, with_type};
@@ -16,14 +14,14 @@ use super::keys::add_headers;
 use super::{Asked, Session, not_allowed};
 use crate::grpc::cluster::{addition, change_of, check_urls};
 
-/// What a member is added or changed with.
+/// The body of a request to add or update a member.
 #[derive(Deserialize)]
 struct Urls {
     #[serde(rename = "peerURLs", alias = "PeerURLs")]
     peer_urls: Vec<String>,
 }
 
-/// Answers a request about the members, or about one of them.
+/// Serves `/v2/members` and `/v2/members/ID`.
 pub async fn answer(session: &Session, asked: &Asked, id: &str) -> Response<Body> {
     let answered = match (&asked.method, id) {
         (&Method::GET, "") => session.members().await.map(|members| {
@@ -43,7 +41,7 @@ pub async fn answer(session: &Session, asked: &Asked, id: &str) -> Response<Body
     response
 }
 
-/// The URLs of all members for clients.
+/// Lists the client URLs of all members.
 pub async fn machines(session: &Session, asked: &Asked) -> Response<Body> {
     if !matches!(asked.method, Method::GET | Method::HEAD) {
         return not_allowed("GET, HEAD");
@@ -58,13 +56,13 @@ pub async fn machines(session: &Session, asked: &Asked) -> Response<Body> {
     }
 }
 
-/// A status of HTTP, and why.
+/// An HTTP error status and its message.
 type Refused = (StatusCode, String);
 
 impl Session {
-    /// All members, as this one knows them.
+    /// Returns this member's view of the membership.
     async fn members(&self) -> Result<Vec<Listed>, Refused> {
-        // Also the list is only for root while users are checked.
+        // With authentication enabled, even listing requires root.
         self.permit().await?;
         match self.call(RouterRequest::Members { linearizable: false }).await {
             Ok(RouterResponse::Members(members)) => Ok(members.members),
@@ -73,7 +71,7 @@ impl Session {
         }
     }
 
-    /// Whether the client may use this API.
+    /// Checks that the client may use the v2 API.
     pub(super) async fn permit(&self) -> Result<(), Refused> {
         let request = RouterRequest::Permit(quorate_core::api::Method::V2Keys);
         self.call(request).await.map(drop).map_err(|why| refused(&why))

@@ -1,17 +1,16 @@
-//! Version 2 of etcd's API, for clients of its time and for the discovery of founding members.
+//! etcd's v2 API, for legacy clients and v2 discovery.
 //!
 //! ```text
 //!   /v2/keys/PATH       GET PUT POST DELETE    a key or a directory                      keys.rs
-//!                       GET ?wait=true         answered with its next change             wait.rs
-//!   /v2/members[/ID]    GET POST PUT DELETE    the members                               members.rs
-//!   /v2/machines        GET                    the URLs of clients, separated by commas
+//!                       GET ?wait=true         waits for the next change                 wait.rs
+//!   /v2/members[/ID]    GET POST PUT DELETE    the membership
+//!   members.rs
+//!   /v2/machines        GET                    comma-separated client URLs
 //!   /v2/stats/..        GET                    self, leader, store                       stats.rs
 //! ```
-//! Its keys have nothing to do with those of version 3. While users are checked, only root may use all
-//! this: the rights of users are about keys of version 3. A client shows a token as with the JSON gateway, or
-//! a name and a password.
-//!
-//! Not here: what happens to the keys (core's `store/v2`), when they end (core's `actors/v2_expiry`).
+//! v2 keys are separate from v3 keys. Permissions cover only v3 keys, so with authentication
+//! enabled only root may use this API. A client sends a token, as for the JSON gateway, or uses
+//! basic authentication.
 
 mod expiry;
 mod form;
@@ -40,13 +39,13 @@ use crate::member::Member;
 
 pub use self::expiry::end_keys;
 
-/// The API of one member, for the client of one request.
+/// The member and client credentials of one request.
 struct Session {
     member: Arc<Member>,
     credentials: Credentials,
 }
 
-/// A request with its body, as text.
+/// A fully received HTTP request.
 struct Asked {
     method: Method,
     path: String,
@@ -60,7 +59,7 @@ pub fn is_of_v2(path: &str) -> bool {
     path == "/v2" || path.starts_with("/v2/")
 }
 
-/// Answers a request. Its body has `limit` bytes at most, and waits until there is room for it.
+/// Serves a request. Its body may have up to `limit` bytes, and is read once memory is available.
 pub async fn answer(
     (member, peers): (Arc<Member>, Arc<Peers>),
     request: Request<Incoming>,
@@ -104,7 +103,7 @@ impl Session {
     }
 }
 
-/// Who asks. A name and a password are checked now; they give no token.
+/// Identifies the client. Basic authentication is verified immediately, and issues no token.
 async fn credentials(
     member: &Member,
     headers: &HeaderMap,
@@ -123,7 +122,7 @@ async fn credentials(
             other => crate::grpc::unexpected("log-in", &other),
         };
     }
-    // A browser sends the certificate of its user along with the request of any site.
+    // A browser attaches its user's certificate to any site's request.
     let is_from_site = headers.contains_key(ORIGIN);
     let remote = if is_from_site { remote.without_certificate() } else { remote };
     let mut extensions = Extensions::new();
@@ -131,7 +130,7 @@ async fn credentials(
     Ok(member.auth.credentials(headers, &extensions))
 }
 
-/// The name and the password in a header.
+/// Parses the user and password from a basic `Authorization` header.
 fn basic(value: &HeaderValue) -> Option<(String, String)> {
     let (kind, login) = value.to_str().ok()?.split_once(' ')?;
     let login =
@@ -141,7 +140,7 @@ fn basic(value: &HeaderValue) -> Option<(String, String)> {
     Some((user.to_owned(), password.to_owned()))
 }
 
-/// The response to a method that a path does not have.
+/// Builds a 405 response that lists the allowed `methods`.
 fn not_allowed(methods: &'static str) -> Response<Body> {
     let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
     response.headers_mut().insert(http::header::ALLOW, HeaderValue::from_static(methods));

@@ -1,6 +1,6 @@
-//! `/v2/stats`: what a member has counted.
+//! The `/v2/stats` endpoints.
 //!
-//! Latencies are those of the probes between members, in milliseconds.
+//! Latencies are the round-trip times of peer probes, in milliseconds.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::keys::moment;
 use super::{Asked, Session, not_allowed};
 use crate::link::Peers;
 
-/// Answers with one of the pages.
+/// Serves the `self`, `leader` or `store` statistics.
 pub async fn answer(
     session: &Session,
     peers: &Peers,
@@ -81,7 +81,7 @@ fn followers(session: &Session, peers: &Peers) -> Value {
     json!({ "leader": session.member.identity.member.to_string(), "followers": followers })
 }
 
-/// A time as Go prints it, in whole seconds.
+/// Formats a duration in Go's style, in whole seconds.
 fn go(time: Duration) -> String {
     let seconds = time.as_secs();
     format!("{}h{}m{}s", seconds / 3600, seconds / 60 % 60, seconds % 60)

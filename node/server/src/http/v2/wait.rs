@@ -1,10 +1,8 @@
-//! Requests that wait for a change: `GET /v2/keys/PATH?wait=true`.
+//! Long polling for changes: `GET /v2/keys/PATH?wait=true`.
 //!
-//! The head of the response is sent at once, with the present index, so that a client knows that it will
-//! miss nothing. The change follows when it comes; after five minutes the response ends without one, and the
-//! client asks again.
-//!
-//! Not here: which changes count (core's `store/v2/history.rs`).
+//! The headers are sent immediately with the current index, so the client knows that it will miss
+//! nothing. The event follows when it occurs. After five minutes, the response ends without one and
+//! the client retries.
 
 use std::time::Duration;
 
@@ -25,26 +23,26 @@ use super::Session;
 use super::keys::{add_headers, failure, json, refused};
 use crate::metrics::v2;
 
-/// As long as etcd keeps such a request open.
+/// Matches etcd's limit.
 const LONGEST: Duration = Duration::from_secs(300);
 
 struct Waiter {
     session: Session,
     wait: V2Wait,
-    /// Told whenever something may have changed; true: nothing will any more.
+    /// Signaled whenever a key may have changed. `true` means that no further changes will come.
     changes: Receiver<bool>,
-    /// What the last look has found, if it was not told yet.
+    /// The result of the last check, if it has not been sent yet.
     found: Option<V2Answer>,
     until: Instant,
-    /// Whether more is told than one change.
+    /// Whether to continue after the first event.
     is_stream: bool,
     has_ended: bool,
     _counted: v2::Waiting,
 }
 
-/// Answers such a request.
+/// Serves a request with `wait=true`.
 pub async fn answer(session: Session, wait: V2Wait, is_stream: bool) -> Response<Body> {
-    // Before the first look: what comes between the two is noticed.
+    // Subscribe before the first check, so that no change is missed.
     let changes = session.member.v2_changes.subscribe();
     let _counted = session.member.v2_counts.begin_wait();
     let until = Instant::now() + LONGEST;
@@ -70,7 +68,7 @@ pub async fn answer(session: Session, wait: V2Wait, is_stream: bool) -> Response
 }
 
 impl Waiter {
-    /// Looks for the next event. The caller's rights are checked each time.
+    /// Checks for the next event. Permissions are verified each time.
     async fn look(&mut self) -> Result<V2Answer, Failure> {
         match self.session.call(RouterRequest::V2Wait(self.wait.clone())).await? {
             RouterResponse::V2(answer) => {
@@ -81,7 +79,7 @@ impl Waiter {
         }
     }
 
-    /// The next event as text; none if the response is to end.
+    /// Returns the next event as JSON, or `None` to end the response.
     async fn next(&mut self) -> Option<Bytes> {
         while !self.has_ended {
             let answer = match self.found.take() {
@@ -94,7 +92,8 @@ impl Waiter {
                     self.look().await.ok()?
                 }
             };
-            // An error: the client was too slow for the events that are kept, and must begin anew.
+            // An error means that the client lagged beyond the retained history, and must start
+            // over.
             if let Some(event) = answer.outcome.ok()? {
                 self.has_ended = !self.is_stream;
                 // There may be more already.

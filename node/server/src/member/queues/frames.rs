@@ -1,32 +1,28 @@
-//! Messages to a watcher as the bytes of its stream: gRPC frames, one behind the other.
+//! Encodes watch responses as chunks of a gRPC stream.
 //!
 //! ```text
 //!   flag, length | head | event | event || flag, length | head |    | event |
 //!   one chunk: copied together                                      a long event: shared
 //! ```
-//! Short events are copied into one chunk, which takes one write. The bytes of a long event are
-//! those that the core has encoded, shared by all streams.
-//!
-//! Not here: what is in a message (core's `watch/message.rs`), how much may wait (`stream.rs`).
+//! Small events are copied into one chunk, which takes one write. A large event keeps the bytes
+//! that the core encoded, which all streams share.
 
 use bytes::{BufMut, Bytes};
 use prost::Message as _;
 use quorate_core::watch::Message;
 
-/// From so many bytes on an event is shared between streams and not copied. It then takes a write
-/// of its own, which short ones are not worth.
+/// The size from which an event is shared instead of copied. Sharing costs a separate write.
 const LONG: usize = 16 << 10;
-/// What gRPC puts before a message: a flag and the length.
+/// The size of gRPC's message prefix: a flag and the length.
 const PREFIX: usize = 5;
 
-/// Bytes on their way, and how many of them the hub counts.
+/// A part of a stream that is written at once.
 #[derive(Debug)]
 pub struct Chunk {
-    /// What goes to the client.
     pub content: Content,
-    /// What the hub counts: all but the prefixes of gRPC.
+    /// The size for the hub's flow control, which excludes gRPC prefixes.
     pub weight: usize,
-    /// How many events end in it.
+    /// The number of events that end in this chunk.
     pub events: usize,
 }
 
@@ -38,7 +34,7 @@ pub enum Content {
     Lazy(Box<Message>),
 }
 
-/// Messages as gRPC frames.
+/// Encodes messages as gRPC frames.
 pub fn chunks<'a>(messages: impl Iterator<Item = &'a Message> + Clone) -> Vec<Chunk> {
     let size = |message: &Message| {
         let long = |event: &&Bytes| event.len() >= LONG;
@@ -57,9 +53,9 @@ struct Chunks {
     done: Vec<Chunk>,
     /// The bytes of the next chunk.
     open: Vec<u8>,
-    /// How many of them are prefixes of gRPC.
+    /// The bytes of gRPC prefixes in the next chunk.
     prefixes: usize,
-    /// How many events are in them.
+    /// The number of events in the next chunk.
     events: usize,
 }
 

@@ -1,36 +1,34 @@
-//! How threads hand each other work: many senders, one receiver that takes everything at once.
+//! A multi-producer queue whose single receiver takes all items at once.
 //!
-//! A sender wakes the receiver only if it sleeps, so a burst costs one wake, and the receiver gets
-//! the burst as one batch: that is what makes group commit and batched apply happen by themselves.
+//! A sender wakes the receiver only if it is asleep, so a burst costs one wakeup and arrives as one
+//! batch. This is what produces group commit and batched apply.
 //!
 //! ```text
-//!   offer  refused when `limit` items wait   (clients)
-//!   push   never refused                     (answers to what the receiver asked, other members)
+//!   offer  rejected while `limit` items wait   (client requests)
+//!   push   never rejected                      (completions, peer messages)
 //! ```
-//! Pushed items need no limit of their own: each answers something that the receiver has asked for,
-//! and what it asks for comes from offered items. Messages of other members are bounded by core's
-//! `Inbox`.
 //!
-//! Waking a thread often costs more than the work that it is woken for, so the receiver says which
-//! items shall wake it ([`WakeOn`]):
+//! Pushed items need no limit here. Completions result from offered items, and the core's `Inbox`
+//! bounds peer messages.
 //!
-//! | urgency | wakes the receiver |
+//! A wakeup often costs more than the work, so the receiver selects which items wake it
+//! ([`WakeOn`]):
+//!
+//! | Urgency | Wakes the receiver |
 //! |---|---|
 //! | immediate | always |
-//! | batched | unless it gathers a larger batch, while the disk is busy with the one before |
-//! | deferred | only if it waits for such items; else they are taken with the next ones |
+//! | batched | unless it is collecting a batch while the disk writes the previous one |
+//! | deferred | only if it waits for such items; otherwise they join the next batch |
 //!
-//! Often the sender could do the receiver's work itself in less time than it takes to wake it. So a
-//! sender may stand in ([`Sleeper`]): the receiver goes on sleeping, and the others find it awake.
+//! For the same reason, a sender may do the work inline ([`Sleeper`]). The receiver stays asleep,
+//! but other senders treat it as awake.
 //!
 //! ```text
-//!                 an item that wakes it            done, and there is nothing more
-//!   Asleep ------------------------------> StoodIn --------------------------------> Asleep
-//!     \            without a stand-in         |  time is up, there is more, it is to wake
-//!      +---------> Awake <-------------------+
+//!               a sender takes over                      no work is left
+//!   Asleep ------------------------------> Inline --------------------------------> Asleep
+//!     \            woken normally             |  timeout, or the sender hands over
+//!      +---------> Awake <--------------------+
 //! ```
-//!
-//! Not here: priorities. A receiver that needs an order makes it itself.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -61,43 +59,42 @@ struct Offered {
     batched: usize,
 }
 
-/// What the receiver does.
+/// The state of the receiver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Receiver {
-    /// It looks for items before it sleeps again.
+    /// It will check for items before it sleeps again.
     Awake,
-    /// It sleeps, until that moment at the latest, and this wakes it.
+    /// It sleeps until a matching item arrives or the deadline passes.
     Asleep(WakeOn, Option<Instant>),
-    /// The same, but a sender does its work.
+    /// It sleeps while a sender does its work.
     StoodIn(Option<Instant>),
 }
 
-/// Which items wake the receiver, beside immediate ones.
+/// Which items wake the receiver, in addition to immediate ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WakeOn {
-    /// Batched ones. If not, they stay in the inbox until the time of [`Inbox::take`] is up.
+    /// If false, batched items stay queued until [`Inbox::take`] times out.
     pub batched: bool,
-    /// Deferred ones.
     pub deferred: bool,
 }
 
 impl WakeOn {
-    /// Any item does.
+    /// Wakes on every item.
     pub const ANY: Self = Self { batched: true, deferred: true };
 }
 
-/// A receiver that sleeps although there is work for it. Whoever holds this does the work, and then
-/// calls [`Sleeper::leave`], or [`Sleeper::wake`].
+/// The duty to do a sleeping receiver's work. The holder must finish with [`Sleeper::leave`] or
+/// [`Sleeper::wake`].
 #[must_use]
 pub struct Sleeper<'a, T>(&'a Inbox<T>);
 
 impl<T> Sleeper<'_, T> {
-    /// Lets it sleep on until then, or until something of `wake_on` comes. Returns false if there
-    /// already is more to do.
+    /// Lets the receiver keep sleeping until `until` or an item in `wake_on`. Returns false if
+    /// there is already more work.
     #[must_use]
     pub fn leave(&self, until: Instant, wake_on: WakeOn) -> bool {
         let mut state = self.0.lock();
-        // It may have woken by itself.
+        // It may have timed out meanwhile.
         let Receiver::StoodIn(present) = state.receiver else { return true };
         if state.wakes(wake_on) {
             return false;
@@ -110,7 +107,7 @@ impl<T> Sleeper<'_, T> {
         true
     }
 
-    /// Wakes it.
+    /// Wakes the receiver to do the remaining work.
     pub fn wake(self) {
         self.0.wake(self.0.lock());
     }
@@ -128,7 +125,7 @@ impl<T> State<T> {
         }
     }
 
-    /// Whether there is something for which the receiver is to wake.
+    /// Whether the receiver has a reason to wake up.
     fn wakes(&self, wake_on: WakeOn) -> bool {
         self.closed
             || self.immediate.len() > self.deferred
@@ -140,7 +137,6 @@ impl<T> State<T> {
 /// Whether the receiver can expect more items.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InboxState {
-    /// It can.
     Open,
     /// The inbox was closed, and all items are taken.
     Closed,
@@ -151,7 +147,7 @@ pub enum InboxState {
 pub struct Refused;
 
 impl<T> Inbox<T> {
-    /// An empty inbox that refuses offers while `limit` offered items wait.
+    /// Creates an inbox that rejects offers while `limit` offered items are queued.
     pub fn new(limit: usize) -> Self {
         let (immediate, batched) = (Vec::new(), Vec::new());
         let receiver = Receiver::Awake;
@@ -166,7 +162,7 @@ impl<T> Inbox<T> {
         Self { state: Mutex::new(state), arrived: Condvar::new(), limit }
     }
 
-    /// Sends an item for a client. It may be refused.
+    /// Queues a client's item, unless the inbox is full or closed.
     pub fn offer(&self, item: T, urgency: Urgency) -> Result<(), Refused> {
         if self.offer_quietly(item, urgency)? {
             self.overdue().into_iter().for_each(Sleeper::wake);
@@ -174,7 +170,8 @@ impl<T> Inbox<T> {
         Ok(())
     }
 
-    /// The same without a wakeup. Returns whether one is due: then the sender must call [`Inbox::overdue`].
+    /// Like `offer`, but without a wakeup. If it returns true, the sender must call
+    /// [`Inbox::overdue`].
     pub fn offer_quietly(&self, item: T, urgency: Urgency) -> Result<bool, Refused> {
         let mut state = self.lock();
         if state.closed || state.offered.immediate + state.offered.batched >= self.limit {
@@ -188,12 +185,12 @@ impl<T> Inbox<T> {
         Ok(matches!(state.receiver, Receiver::Asleep(wake_on, _) if state.wakes(wake_on)))
     }
 
-    /// The receiver, if it sleeps although there are items that wake it.
+    /// Claims the receiver's work, if it is asleep despite items that should wake it.
     pub fn overdue(&self) -> Option<Sleeper<'_, T>> {
         self.stand_in(self.lock())
     }
 
-    /// Sends an immediate item. It is never refused, but dropped if the inbox is closed.
+    /// Queues an immediate item regardless of the limit. Drops it if the inbox is closed.
     pub fn push(&self, item: T) {
         let mut state = self.lock();
         if !state.closed {
@@ -202,7 +199,7 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Sends several items at once, by a sender that can stand in for the receiver.
+    /// Queues items, and claims the receiver's work instead of waking it.
     pub fn push_awake(
         &self,
         items: impl IntoIterator<Item = (T, Urgency)>,
@@ -215,7 +212,7 @@ impl<T> Inbox<T> {
         self.stand_in(state)
     }
 
-    /// Sends several immediate items with one wake.
+    /// Queues several immediate items with one wakeup.
     pub fn push_all(&self, mut items: Vec<T>) {
         if items.is_empty() {
             return;
@@ -227,16 +224,16 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Takes no more items. Those that wait can still be taken out.
+    /// Stops accepting items. Queued ones can still be taken.
     pub fn close(&self) {
         let mut state = self.lock();
         state.closed = true;
         self.wake(state);
     }
 
-    /// Sleeps until an item of `wake_on` comes, the inbox is closed or it is `until`; then takes
-    /// all items. Batched ones stay if they were not to wake the receiver and there is time left.
-    /// `into` must be empty; its memory is used for the next batch.
+    /// Sleeps until an item in `wake_on` arrives, the inbox closes or `until` passes, and takes all
+    /// items. Batched items stay queued unless `wake_on` includes them or the wait timed out.
+    /// `into` must be empty; its allocation is reused for the next batch.
     pub fn take(&self, into: &mut Vec<T>, until: Option<Instant>, wake_on: WakeOn) -> InboxState {
         let (state, timed_out) = self.sleep(until, wake_on);
         Self::empty(state, into, wake_on.batched || timed_out)
@@ -247,13 +244,13 @@ impl<T> Inbox<T> {
         drop(self.sleep(until, wake_on));
     }
 
-    /// Takes what is there, batched items only if they are asked for.
+    /// Takes the queued items without waiting, including batched ones if `batched` is set.
     pub fn take_present(&self, into: &mut Vec<T>, batched: bool) -> InboxState {
         Self::empty(self.lock(), into, batched)
     }
 
     fn empty(mut state: MutexGuard<'_, State<T>>, into: &mut Vec<T>, batched: bool) -> InboxState {
-        assert!(into.is_empty(), "a batch was not worked off");
+        assert!(into.is_empty(), "the previous batch was not consumed");
         std::mem::swap(into, &mut state.immediate);
         (state.deferred, state.offered.immediate) = (0, 0);
         if batched || state.closed {
@@ -263,7 +260,7 @@ impl<T> Inbox<T> {
         if state.closed && into.is_empty() { InboxState::Closed } else { InboxState::Open }
     }
 
-    /// Returns also whether it was woken by the time alone.
+    /// Waits for a wakeup. Also returns whether the wait timed out.
     fn sleep(&self, until: Option<Instant>, wake_on: WakeOn) -> (MutexGuard<'_, State<T>>, bool) {
         let mut state = self.lock();
         if state.wakes(wake_on) {
@@ -287,8 +284,8 @@ impl<T> Inbox<T> {
         (state, false)
     }
 
-    /// Notifying a condition variable is a system call even if nobody waits. So only who finds the
-    /// receiver asleep notifies it.
+    /// Wakes the receiver only if it is asleep, because notifying a condition variable is a system
+    /// call even without waiters.
     fn wake(&self, mut state: MutexGuard<'_, State<T>>) {
         if state.receiver != Receiver::Awake {
             state.receiver = Receiver::Awake;

@@ -1,11 +1,9 @@
 //! The queues between threads, and between threads and clients.
 //!
 //! ```text
-//!   clients, members --inbox--> threads --answers, waiters--> clients
-//!                               hub     --stream------------> watching clients
+//!   clients, peers --inbox--> threads --waiters, responses--> clients
+//!                             hub     --stream--------------> watch clients
 //! ```
-//!
-//! Not here: the threads (`member/threads/`).
 
 mod frames;
 pub mod inbox;

@@ -1,18 +1,16 @@
-//! How a few answers get from the member's threads into the runtime: with one wakeup.
+//! Passes results from the member's threads into the async runtime with a single wakeup.
 //!
 //! ```text
-//!   threads --answers--> queue --+
-//!      \------a byte---> pipe ---+--> a task of the runtime --> clients' tasks
+//!   threads --results--> queue --+
+//!      \------a byte---> pipe ---+--> delivery task --> client tasks
 //! ```
-//! Waking a task of tokio from another thread is dear: the task goes into the queue that all
-//! workers share, and the worker that is woken for it wakes a second one to look for more work,
-//! which finds none. A byte in a pipe avoids that: it wakes the one worker that waits for events of
-//! the system, and the tasks that get the answers run on that same worker.
 //!
-//! With many answers it is the other way round: the workers are busy and look for events only now
-//! and then, and a second worker finds work. `waiters.rs` chooses.
+//! Waking a tokio task from another thread is expensive. The task enters the global queue, and the
+//! worker woken for it wakes a second one, which finds no work. Writing to a pipe wakes only the
+//! worker that is waiting for I/O, and the client tasks then run on it.
 //!
-//! Not here: who waits for what (`waiters.rs`).
+//! Under load, direct wakeups are better: busy workers poll I/O only occasionally, and a second
+//! worker does find work. `waiters.rs` chooses between the two.
 
 use std::io::{self, PipeReader, PipeWriter, Write};
 use std::mem;
@@ -27,39 +25,38 @@ use super::waiters::Reply;
 use crate::error::ErrorKind;
 use crate::supervisor::fail_with;
 
-/// An answer, and who gets it.
+/// A result and its recipient.
 type Delivery = (oneshot::Sender<Reply>, Reply);
 
-/// Answers that a task of the runtime is to deliver.
+/// The results waiting for the delivery task.
 pub struct AnswerQueue {
     deliveries: Mutex<Vec<Delivery>>,
     wakeup: PipeWriter,
 }
 
-/// The end of the pipe at which that task waits.
+/// The delivery task's end of the pipe.
 pub struct Wakeup(PipeReader);
 
 impl AnswerQueue {
-    /// An empty queue.
     pub fn new() -> io::Result<(Self, Wakeup)> {
         let (reader, wakeup) = io::pipe()?;
         Ok((Self { deliveries: Mutex::default(), wakeup }, Wakeup(reader)))
     }
 
-    /// Adds answers. Only who finds the queue empty writes a byte: the task takes all answers at
-    /// once, so the byte that woke it for the first one stands for all of them.
+    /// Queues results. Writes a byte only if the queue was empty, because the task takes them all
+    /// at once.
     pub fn put(&self, answers: Vec<Delivery>) {
         let mut deliveries = self.lock();
         let was_empty = deliveries.is_empty() && !answers.is_empty();
         deliveries.extend(answers);
         drop(deliveries);
-        // The next byte comes only after the task has emptied the queue, so the pipe has room.
+        // No further byte is written until the task empties the queue, so the pipe never fills.
         if was_empty && let Err(error) = (&self.wakeup).write_all(&[0]) {
             fail_with(ErrorKind::System.wrap("cannot wake the tasks waiting for responses", error));
         }
     }
 
-    /// Delivers the answers, for as long as the runtime runs.
+    /// Delivers results until the runtime shuts down.
     pub async fn deliver(&self, wakeup: Wakeup) {
         let mut wakeup = Receiver::from_owned_fd(wakeup.0.into()).unwrap_or_else(|error| {
             fail_with(ErrorKind::System.wrap("cannot wait for responses", error));
@@ -67,7 +64,7 @@ impl AnswerQueue {
         loop {
             wait_for_byte(&mut wakeup).await;
             for (waiter, answer) in mem::take(&mut *self.lock()) {
-                // An error: the caller has gone in the meantime.
+                // This fails only if the caller has given up.
                 let _ = waiter.send(answer);
             }
         }
@@ -78,8 +75,8 @@ impl AnswerQueue {
     }
 }
 
-/// Reads into more room than there are bytes: tokio learns from a short read that the pipe is
-/// empty, without another system call.
+/// Waits for a wakeup. The buffer is oversized, so that the short read shows tokio that the pipe is
+/// empty without another system call.
 async fn wait_for_byte(wakeup: &mut Receiver) {
     let mut bytes = [0; 16];
     let mut bytes = ReadBuf::new(&mut bytes);
@@ -114,7 +111,7 @@ mod tests {
     async fn everybody_gets_an_answer_and_the_pipe_never_fills_up() {
         let (answers, wakeup) = AnswerQueue::new().unwrap();
         let mut waiting = asked(&answers, 0);
-        // A byte for each of them would be more than the pipe has room for.
+        // One byte per reply would overflow the pipe.
         (0..100_000).for_each(|_| waiting.extend(asked(&answers, 1)));
         let answers = Arc::new(answers);
         let other = Arc::clone(&answers);

@@ -1,16 +1,14 @@
-//! The queue of one watch stream: what the hub has put in and the client has not taken yet.
+//! The queue of unsent responses on a watch stream.
 //!
 //! ```text
 //!   hub thread --put--> [ chunk | chunk | ... | end ] --poll_frame--> HTTP/2 --> client
 //!        ^                                                |
 //!        +--------- bytes taken, if there were many ------+
 //! ```
-//! The hub and the client's task never wait for each other. The hub must know how much is waiting,
-//! because it holds events back when that is too much. It learns what was taken when it puts the
-//! next chunk in. Only from `PRESSED` waiting bytes on it is told by a message of its own: below
-//! that it holds nothing back.
-//!
-//! Not here: how much may wait, and what happens then (core's hub); the bytes (`frames.rs`).
+//! The hub and the client's task never wait for each other. For flow control, the hub must know how
+//! much the client has read. It normally learns that when it queues the next chunk. It gets a
+//! separate notification only once `PRESSED` bytes are queued, because below that it withholds no
+//! events.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -35,26 +33,26 @@ use crate::member::Member;
 use crate::member::threads::hub::{HubTask, LEAST_QUEUE};
 use crate::responses::{Failing, Pieces, Ticket, framed};
 
-/// From so many waiting bytes on, the hub is told at once what was taken.
+/// The queue size from which the hub is notified as the client reads.
 const PRESSED: usize = LEAST_QUEUE / 2;
 
 /// The queue of one stream.
 pub struct StreamQueue {
     state: Mutex<State>,
-    /// The events that wait in all queues, for the metrics.
+    /// The number of events in all queues, for metrics.
     pending: Arc<Gauge>,
 }
 
 #[derive(Default)]
 struct State {
     chunks: VecDeque<Chunk>,
-    /// Weight of the chunks.
+    /// The total weight of the chunks.
     waiting: usize,
-    /// Weight that was taken and not told to the hub.
+    /// The weight that was read but not reported to the hub yet.
     taken: usize,
-    /// Comes behind the chunks and ends the stream.
+    /// The status that closes the stream after the chunks.
     end: Option<Status>,
-    /// Whether that was sent.
+    /// Whether the trailers were sent.
     ended: bool,
     waker: Option<Waker>,
     /// The pins of the messages that are being sent.
@@ -62,14 +60,14 @@ struct State {
 }
 
 impl StreamQueue {
-    /// An empty queue. Its events count in `pending` while they wait.
+    /// Creates an empty queue that counts its events in `pending`.
     pub fn new(pending: Arc<Gauge>) -> Self {
         Self { state: Mutex::default(), pending }
     }
 
-    /// Puts messages in and wakes the client's task; returns the weight taken since the last time.
+    /// Queues messages and wakes the client's task. Returns the weight read since the last report.
     pub fn put<'a>(&self, messages: impl Iterator<Item = &'a Message> + Clone) -> usize {
-        // Made before the lock is taken: the client's task may be about to take something out.
+        // Encode before locking, to avoid blocking the client's task.
         let chunks = frames::chunks(messages);
         self.pending.add(events(&chunks));
         let mut state = self.lock();
@@ -82,7 +80,7 @@ impl StreamQueue {
         taken
     }
 
-    /// Ends the stream behind the chunks that are in the queue. The first reason counts.
+    /// Closes the stream after the queued chunks. The first status wins.
     pub fn end(&self, status: Status) {
         let mut state = self.lock();
         state.end.get_or_insert(status);
@@ -133,7 +131,7 @@ impl State {
         messages
     }
 
-    /// There is no chunk: the end of the stream, or nothing yet.
+    /// Polls an empty queue for the end of the stream.
     fn poll_end(
         &mut self,
         context: &Context<'_>,
@@ -150,7 +148,7 @@ impl State {
     }
 }
 
-/// Releases the lock, then wakes the client's task: it takes the same lock at once.
+/// Unlocks before waking the client's task, which needs the same lock immediately.
 fn wake(mut state: MutexGuard<'_, State>) {
     let waker = state.waker.take();
     drop(state);
@@ -228,7 +226,7 @@ impl WatchBody {
         state.waiting -= weight;
         state.taken += weight;
         let eased = pressed && state.waiting < PRESSED;
-        // Not for each chunk: the hub would run as often for a client that is far behind.
+        // Batch the notifications, or a lagging client would wake the hub for every chunk.
         let tell = pressed && (eased || state.taken >= PRESSED);
         let taken = if tell { std::mem::take(&mut state.taken) } else { 0 };
         drop(state);
@@ -281,10 +279,10 @@ impl Drop for WatchBody {
     }
 }
 
-/// The end of a stream, as gRPC sends it.
+/// Encodes a status as gRPC trailers.
 pub fn trailers(status: &Status) -> http::HeaderMap {
     let mut trailers = http::HeaderMap::new();
-    // It fails only for a text that no header can hold: then the code must do.
+    // If the message is not a valid header value, send only a code.
     if let Err(status) = status.add_header(&mut trailers) {
         trailers.insert("grpc-status", http::HeaderValue::from(status.code() as i32));
     }

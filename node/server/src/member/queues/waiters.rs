@@ -1,9 +1,7 @@
-//! The requests that wait for an answer: core's table of them, shared between threads.
+//! A thread-safe wrapper of the core's table of pending requests.
 //!
-//! Each request is answered once, by whoever takes its id out of the table. A caller that goes away
-//! takes out its own id; its request may still take effect.
-//!
-//! Not here: how many may wait, and for how long (core's `Waiters`).
+//! Each request is completed once, by the thread that removes its ID from the table. A caller that
+//! gives up removes its own ID, but the request may still take effect.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,13 +16,13 @@ use tokio::sync::{oneshot, watch};
 
 use super::responses::{AnswerQueue, Wakeup};
 
-/// With so few waiting requests, answers take the way through the queue (`responses.rs`).
+/// With at most this many pending requests, results go through the queue in `responses.rs`.
 const FEW: usize = 4;
 
-/// Who answers.
+/// The context in which a request is completed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum By {
-    /// A client's task: it wakes others of its kind without a system call.
+    /// A client's task, which can wake other tasks without a system call.
     Client,
     /// Any other thread.
     Thread,
@@ -35,19 +33,19 @@ pub type Reply = (Answer, Option<Box<OmittedPairs>>);
 
 type Table = router::Waiters<oneshot::Sender<Reply>>;
 
-/// The table.
+/// The pending requests of one member process.
 pub struct Waiters {
     table: Mutex<Table>,
-    /// The member and its start, as the table has them.
+    /// The member ID and boot number in this process's request IDs.
     process: (NodeId, u64),
-    /// A copy of what the table says, which can be read without the lock.
+    /// A lock-free copy of the table's readiness.
     ready: AtomicBool,
     answers: AnswerQueue,
-    /// Whether the member stops, for streams that have no request in the table.
+    /// Signals shutdown to streams that have no pending request.
     stopping: watch::Sender<bool>,
 }
 
-/// A request in the table. Dropped without an answer, it leaves the table.
+/// A pending request. Dropping it removes it from the table.
 pub struct PendingRequest<'a> {
     id: RequestId,
     answered: bool,
@@ -58,7 +56,7 @@ pub struct PendingRequest<'a> {
 }
 
 impl Waiters {
-    /// An empty table for one start of a member; `boot` is its number.
+    /// Creates an empty table. `boot` identifies this start of the member.
     pub fn new(member: NodeId, boot: u64, answers: AnswerQueue) -> Self {
         let table = Mutex::new(Table::new(member, boot, WaitLimits::REAL));
         Self {
@@ -70,12 +68,13 @@ impl Waiters {
         }
     }
 
-    /// The first request for consensus: how far this member must apply to be ready.
+    /// Returns the first input for consensus, which determines how far this member must apply to be
+    /// ready.
     pub fn catch_up(&self) -> Option<Input> {
         self.lock().catch_up()
     }
 
-    /// Whether a request came to this process.
+    /// Whether this process received the request.
     pub fn is_own(&self, id: RequestId) -> bool {
         (id.member, id.boot) == self.process
     }
@@ -85,12 +84,12 @@ impl Waiters {
         self.ready.load(Ordering::Relaxed)
     }
 
-    /// How many more requests may wait.
+    /// Returns how many more requests the table accepts.
     pub fn room(&self) -> usize {
         self.lock().room()
     }
 
-    /// Puts a request with a command of so many bytes into the table, if there is room.
+    /// Registers a request with a command of `bytes` bytes. Fails if the table is full.
     pub fn begin(&self, bytes: usize) -> Result<PendingRequest<'_>, Unavailable> {
         let (sender, answer) = oneshot::channel();
         let mut table = self.lock();
@@ -100,7 +99,7 @@ impl Waiters {
         Ok(PendingRequest { id, answered: false, answer, omitted: None, all: self })
     }
 
-    /// Waits until the member is ready, if there is room to wait.
+    /// Waits until the member is ready. Fails if too many requests are waiting.
     pub async fn ready(&self) -> Result<(), Unavailable> {
         let Some(mut pending) = self.begin_until_ready()? else { return Ok(()) };
         match pending.answer().await {
@@ -118,7 +117,7 @@ impl Waiters {
         self.answer(rejections);
     }
 
-    /// Puts somebody who waits until the member is ready into the table; none if it is ready.
+    /// Registers a waiter for readiness, or returns `None` if the member is ready.
     fn begin_until_ready(&self) -> Result<Option<PendingRequest<'_>>, Unavailable> {
         let (sender, answer) = oneshot::channel();
         let mut table = self.lock();
@@ -129,17 +128,17 @@ impl Waiters {
         Ok(Some(PendingRequest { id, answered: false, answer, omitted: None, all: self }))
     }
 
-    /// Answers the requests that are in the table. Others were given up, or another member's.
+    /// Completes pending requests. Unknown IDs were abandoned or belong to another member.
     pub fn answer(&self, answers: Vec<(RequestId, Answer)>) {
         self.answer_by(By::Thread, answers);
     }
 
-    /// The same, where it matters who does it.
+    /// Completes pending requests from the given context.
     pub fn answer_by(&self, by: By, answers: Vec<(RequestId, Answer)>) {
         self.answer_omitting(by, answers, Vec::new());
     }
 
-    /// The same for results that omit key-values.
+    /// Completes pending requests whose results may omit key-values.
     pub fn answer_omitting(
         &self,
         by: By,
@@ -162,32 +161,32 @@ impl Waiters {
             return self.answers.put(found);
         }
         for (waiter, answer) in found {
-            // An error: the caller has gone in the meantime.
+            // This fails only if the caller has given up.
             let _ = waiter.send(answer);
         }
     }
 
-    /// Delivers the answers that take the way through the queue, for as long as the runtime runs.
+    /// Delivers queued results until the runtime shuts down.
     pub async fn deliver(&self, wakeup: Wakeup) {
         self.answers.deliver(wakeup).await;
     }
 
-    /// How many requests wait.
+    /// Returns the number of pending requests.
     pub fn count(&self) -> usize {
         self.lock().len()
     }
 
-    /// Takes no more requests, and answers those that wait: the member stops.
+    /// Rejects new requests and fails the pending ones, at shutdown.
     pub fn stop(&self) {
         let waiting = self.lock().stop();
-        // `PendingRequest::answer` takes a dropped sender for this answer.
+        // `PendingRequest::answer` reports a dropped sender as `Stopped`.
         waiting.for_each(drop);
         self.stopping.send_replace(true);
     }
 
-    /// Waits until the member stops. For streams, whose clients may ask nothing for a long time.
+    /// Waits until the member stops. Streams need this, because they may be idle for a long time.
     pub async fn stopped(&self) {
-        // An error: there is no member any more.
+        // This fails only if the member was dropped.
         let _ = self.stopping.subscribe().wait_for(|stopping| *stopping).await;
     }
 
@@ -197,12 +196,11 @@ impl Waiters {
 }
 
 impl PendingRequest<'_> {
-    /// The id of the request.
     pub fn id(&self) -> RequestId {
         self.id
     }
 
-    /// Waits for the answer, which comes once. The future may be dropped and made anew.
+    /// Waits for the result, which arrives once. This is cancel-safe.
     pub async fn answer(&mut self) -> Answer {
         let answer = (&mut self.answer).await;
         self.answered = true;

@@ -1,26 +1,24 @@
-//! The apply thread: it changes the store.
+//! The apply thread, which executes committed entries against the store.
 //!
 //! ```text
-//!   committed entries, in steps ---> lock; apply; unlock --> changes  --> hub
-//!                                                        --> answers  --> clients
+//!   committed entries, in steps ---> lock; apply; unlock --> events   --> hub
+//!                                                        --> results  --> clients
 //!                                                        --> index    --> consensus
-//!                                                        --> rows, gathered --> storage thread
+//!                                                        --> rows     --> storage thread
 //! ```
-//! Readers get the lock between steps, even within a large entry. The few evicted values that
-//! an entry's result depends on are loaded there too.
 //!
-//! To wake the thread takes longer than to apply a put. So while it sleeps, whoever drives consensus applies
-//! brief entries in its place (core's `are_brief`).
+//! Readers get the lock between steps, even within a large entry. The few evicted values that an
+//! entry's result depends on are also loaded between steps.
 //!
-//! Rows are gathered for some seconds, or until there are many, and handed over as one atomic batch. A
-//! crash may lose them: the log still has their entries.
+//! Waking this thread takes longer than applying a put. While it sleeps, the thread that drives
+//! consensus therefore applies small entries inline (the core's `are_brief`).
 //!
-//! What a compaction gave up is removed between them: in bounded steps, with pauses in which
-//! others can use the store (KV-29). Pairs that were replaced leave the memory in the same way. A
-//! received snapshot replaces the whole store, also between two entries; the storage thread then
-//! replaces the durable copy.
+//! Changed rows accumulate for a few seconds or until the batch is full, and are then written
+//! atomically. A crash may lose them, but the WAL still has their entries.
 //!
-//! Not here: what an entry does to the store, what is removed, and how a batch becomes durable.
+//! Compacted history is removed between entries, in bounded steps with pauses for readers (KV-29).
+//! Superseded values are evicted the same way. A received snapshot also replaces the store between
+//! entries, and the storage thread then replaces the backend.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -52,34 +50,33 @@ use crate::member::{Member, StoreMut, etcd_log};
 use crate::metrics::{Op, Outcome};
 use crate::supervisor::PanicGuard;
 
-/// Entries that are applied while the store is locked once.
+/// The maximum number of entries applied per acquisition of the store's lock.
 const CHUNK: usize = 64;
-/// Keys, or KiB of values, that are processed meanwhile.
+/// The number of keys, or KiB of values, processed per step.
 const STEP: usize = 1000;
 /// The bytes of cached values that the response to an entry holds, and its events. Their clients
 /// load the others, so apply never waits for them.
 const INLINE_BYTES: usize = 32 << 10;
 /// Bounds the references of one response, far above the 4 GiB that gRPC can send.
 const RESPONSE_BYTES: usize = (u32::MAX as usize).saturating_mul(4);
-/// How long rows are gathered into a batch, if they do not fill it before.
+/// The maximum time that rows accumulate before they are written.
 const BATCH_AGE: Duration = Duration::from_secs(3);
 
-/// Changes that one step of archiving looks at.
+/// The number of changes visited per eviction step.
 const ARCHIVE: usize = 1000;
-/// Between two such steps, while no entries are applied.
+/// The pause between eviction steps while no entries are being applied.
 const ARCHIVE_PAUSE: Duration = Duration::from_millis(1);
 
-/// What the thread works with. One thread at a time does.
+/// The apply state, which one thread at a time uses.
 pub struct ApplyThread {
-    /// Rows that are gathered for the next batch.
+    /// The rows of the next backend batch.
     pub image: Image,
-    /// Its store is changed, and its clients are answered.
     pub member: Arc<Member>,
-    /// What is to be applied, in order.
+    /// The incoming work, in order.
     pub work: Arc<Inbox<Work>>,
     /// Received snapshots.
     pub snapshots: Snapshots,
-    /// When the gathered rows are old enough, if there are any.
+    /// When the accumulated rows must be written, if there are any.
     pub rows_due: Option<Instant>,
     /// Removes compacted history.
     pub compactor: Compactor,
@@ -95,37 +92,37 @@ pub struct ApplyThread {
     pub snap: PathBuf,
     /// The capacity of the value cache.
     pub cache_bytes: u64,
-    /// When the next replaced pairs are archived.
+    /// When the next eviction step is due.
     pub archiving: Option<Instant>,
-    /// To the storage thread. When it cannot keep up, applying waits.
+    /// The queue to the storage thread. Apply blocks while it is full.
     pub tasks: SyncSender<Task>,
 }
 
-/// What changes the store.
+/// A task for the apply thread.
 pub enum Work {
     /// Committed entries.
     Apply(Vec<Entry>),
-    /// A received snapshot, which replaces all of it.
+    /// A received snapshot, which replaces the store.
     Install(LogId),
-    /// There are replaced pairs that the durable copy has, too.
+    /// Values have reached the backend and may be evicted.
     Archive,
 }
 
-/// The apply thread, as consensus sees it.
+/// The handle through which consensus submits work.
 pub struct Applier {
     work: Arc<Inbox<Work>>,
-    /// Weak, so that the storage thread ends when the apply thread has.
+    /// Weak, so that the storage thread exits after the apply thread.
     thread: Weak<Mutex<ApplyThread>>,
 }
 
 impl Applier {
-    /// That of a thread which is still to [`run`].
+    /// Creates the handle for a thread that has yet to [`run`].
     pub fn of(thread: &Arc<Mutex<ApplyThread>>) -> Self {
         let work = Arc::clone(&thread.lock().unwrap_or_else(PoisonError::into_inner).work);
         Self { work, thread: Arc::downgrade(thread) }
     }
 
-    /// Hands over the work of one round of consensus. The snapshot comes before the entries behind it.
+    /// Submits the work of one consensus round. A snapshot is installed before the entries.
     pub fn hand_over(&self, install: Option<LogId>, entries: Vec<Entry>, by: By) {
         if install.is_none() && !entries.is_empty() && are_brief(&entries) {
             return self.apply_brief(entries, by);
@@ -134,7 +131,8 @@ impl Applier {
         self.work.push_all(install.map(Work::Install).into_iter().chain(entries).collect());
     }
 
-    /// They go through the inbox, too: so they stay behind earlier work, and are not lost if the thread wakes.
+    /// Applies small entries inline. They still pass through the inbox, so they follow earlier work
+    /// and are not lost if the thread wakes.
     fn apply_brief(&self, entries: Vec<Entry>, by: By) {
         let work = [(Work::Apply(entries), Urgency::Immediate)];
         let Some(sleeper) = self.work.push_awake(work) else { return };
@@ -144,13 +142,13 @@ impl Applier {
         }
     }
 
-    /// There will be no more work.
+    /// Signals that no more work will come.
     pub fn close(&self) {
         self.work.close();
     }
 }
 
-/// Runs until the inbox is closed and empty; then hands over the rows that are left.
+/// Runs until the inbox is closed and empty, then flushes the remaining rows.
 pub fn run(thread: &Mutex<ApplyThread>) {
     let lock = || thread.lock().unwrap_or_else(PoisonError::into_inner);
     let work = Arc::clone(&lock().work);
@@ -166,7 +164,7 @@ pub fn run(thread: &Mutex<ApplyThread>) {
 }
 
 impl ApplyThread {
-    /// When there is something to do, even without more work.
+    /// Returns when the thread must run even without new work.
     fn until(&self) -> Option<Instant> {
         let unfinished = (!self.queue.is_empty()).then(Instant::now);
         [unfinished, self.rows_due, self.compactor.due(), self.archiving]
@@ -175,8 +173,8 @@ impl ApplyThread {
             .min()
     }
 
-    /// Applies brief entries while the thread sleeps, unless somebody reads the store. Returns until when the
-    /// thread may sleep on; none if it is to wake. What may take long, or wait, is left to it.
+    /// Runs one step in place of the sleeping thread, unless the store is locked. Returns how long
+    /// the thread may keep sleeping, or `None` to wake it for work that may be slow or block.
     fn stand_in(&mut self, by: By) -> Option<Instant> {
         let member = Arc::clone(&self.member);
         let store = member.try_store_mut()?;
@@ -203,7 +201,7 @@ impl ApplyThread {
         state
     }
 
-    /// Does the work that waits.
+    /// Processes all queued work.
     fn work_off(&mut self) -> InboxState {
         let _guard = PanicGuard;
         let state = self.take_work();
@@ -246,8 +244,8 @@ impl ApplyThread {
         self.rows_due = self.hand_over(self.rows_due);
     }
 
-    /// Replaces the store, and drops the gathered rows of the former one. The backlog of the hub is
-    /// closed, so its watchers catch up from the new store, or learn that it is compacted (WA-21).
+    /// Replaces the store, and drops the old one's unwritten rows. Closing the hub's backlog makes
+    /// watchers catch up from the new store, or learn that it is compacted (WA-21).
     fn install(&mut self, snapshot: LogId) {
         self.member.metrics.server.installing.set(1);
         let mut ready = self.snapshots.take_ready(snapshot);
@@ -271,9 +269,9 @@ impl ApplyThread {
         self.member.catching_up.installed();
         self.image.clear();
         self.member.inbox.push(told);
-        // An error: the storage thread has failed, and the member is stopping.
+        // This fails only if the storage thread has failed and the member is stopping.
         let _ = self.tasks.send(Task::Refill { snapshot, history });
-        // Last of all, and without the lock: it may take long.
+        // Freeing the old store is slow, so do it last and without the lock.
         drop(former);
     }
 
@@ -344,7 +342,7 @@ impl ApplyThread {
             self.member.metrics.alarms.note(alarms);
         }
         self.member.auth.learn(effects.log_ins);
-        // First: whoever has lost a right must not see the changes behind that.
+        // Send this first, so that a client sees no change made after it lost a permission.
         if let Some(auth) = auth {
             self.member.watchers.inbox.push(HubTask::Input(auth));
         }
@@ -375,11 +373,12 @@ impl ApplyThread {
         }
     }
 
-    /// Takes one step of removal; returns when the next one is due.
+    /// Runs one removal step, and returns when the next is due.
     fn sweep(&mut self) -> Option<Instant> {
         let step = self.compactor.step(&self.member, &mut self.image);
         if let Step::Swept { removed, left } = step {
-            // Also without rows, and though nobody waits yet: a defragmentation may come when nothing is written any more.
+            // Persist the finished removal even without rows or waiters: a later defragmentation
+            // waits for it, and no further write may come.
             if left == Left::Nothing && !self.member.update_held(|held| held.is_durable(removed)) {
                 self.send();
             } else {
@@ -389,7 +388,7 @@ impl ApplyThread {
         step.pause().map(|pause| Instant::now() + pause)
     }
 
-    /// Takes one step of archiving, and notes when the next one is due.
+    /// Runs one eviction step and schedules the next.
     fn archive(&mut self) {
         let mut store = self.member.store_mut();
         let visited = store.archive(ARCHIVE);
@@ -397,7 +396,8 @@ impl ApplyThread {
         self.archiving = (visited == ARCHIVE).then(|| Instant::now() + ARCHIVE_PAUSE);
     }
 
-    /// Sends the rows now if an answer waits until the removal up to `removed` is durable.
+    /// Sends the rows now if a response is waiting for the removal up to `removed` to become
+    /// durable.
     fn send_if_awaited(&mut self, removed: Option<i64>) {
         if self.member.update_held(|held| held.would_release(removed)) {
             self.send();
@@ -412,7 +412,7 @@ impl ApplyThread {
         }
     }
 
-    /// Sends the rows if their batch is old enough or full; else returns when it will be old enough.
+    /// Sends the batch if it is full or old enough. Otherwise returns its deadline.
     fn hand_over(&mut self, due: Option<Instant>) -> Option<Instant> {
         if self.image.is_full() {
             self.send();
@@ -437,7 +437,7 @@ impl ApplyThread {
     fn send(&mut self) {
         let batches = self.image.take(&self.member.store());
         for batch in batches {
-            // An error: the storage thread has failed, and the member is stopping.
+            // This fails only if the storage thread has failed and the member is stopping.
             let _ = self.tasks.send(Task::Write(batch));
         }
     }

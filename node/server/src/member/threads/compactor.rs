@@ -8,20 +8,21 @@ use quorate_core::store::{Image, Left, Store};
 
 use crate::member::{Member, etcd_log};
 
-/// Changes that one step of removal looks at, while the store is locked once.
+/// The number of changes visited per step of removing compacted history.
 const SWEEP: usize = 1000;
-/// Between two steps of removal.
+/// The pause between removal steps.
 const SWEEP_PAUSE: Duration = Duration::from_millis(10);
-/// Between two steps of the hash that precedes removal. It visits every key but writes nothing.
+/// The pause between steps of the hash that precedes removal. It visits every key but writes
+/// nothing.
 const HASH_PAUSE: Duration = Duration::from_millis(1);
-/// Between two steps while all that is left to remove is still being read.
+/// The pause while readers pin all history that remains to be removed.
 const PINNED_PAUSE: Duration = Duration::from_millis(100);
 
 /// The progress and schedule of a compaction.
 pub struct Compactor {
     /// When the next step of removal is due.
     sweep_due: Option<Instant>,
-    /// When the removal began that is under way.
+    /// When the current removal started.
     sweeping: Option<Instant>,
     /// The origin of the times that [`store::Held`] gets.
     ///

@@ -1,19 +1,18 @@
-//! The consensus thread: it drives core's `Consensus`, and owns the clock.
+//! The consensus thread, which drives the core's `Consensus` and owns the clock.
 //!
 //! ```text
-//!   clients, members --> inbox --> all inputs --> one round --> writes   --> log thread
-//!   other threads ---------^                                --> messages --> peers
-//!                                                           --> entries  --> apply thread
-//!                                                           --> orders   --> snapshot thread
-//!                                                           --> answers  --> waiters
+//!   clients, peers --> inbox --> all inputs --> one round --> writes   --> WAL thread
+//!   other threads -------^                                --> messages --> peers
+//!                                                         --> entries  --> apply thread
+//!                                                         --> tasks    --> snapshot thread
+//!                                                         --> results  --> waiters
 //! ```
-//! All inputs that wait go into one round, and ticks come last: if the thread was held up, a
-//! heartbeat that came in the meantime counts before the election timer runs out.
 //!
-//! To wake the thread takes longer than most rounds. So who brings something while it sleeps does
-//! the round itself: a client's task, a connection of a member, the log thread with a receipt.
+//! A round consumes all queued inputs, with ticks last. If the thread was delayed, a heartbeat that
+//! arrived meanwhile is therefore handled before the election timer expires.
 //!
-//! Not here: any decision.
+//! Waking the thread takes longer than most rounds. While it sleeps, the sender of an input runs
+//! the round inline: a client's task, a peer connection, or the WAL thread with a receipt.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -37,17 +36,17 @@ use crate::member::queues::inbox::{Inbox, InboxState, Refused, Sleeper, WakeOn};
 use crate::member::queues::waiters::By;
 use crate::supervisor::{self, PanicGuard};
 
-/// With so many waiting requests, proposals are gathered into larger batches,
+/// The number of pending requests from which proposals are delayed to form larger batches.
 const GATHER_FROM: usize = 32;
-/// for this long after the write before.
+/// How long after the previous write they are delayed.
 const GATHER_TIME: Duration = Duration::from_millis(1);
 
-/// Rounds that a thread does in the place of the consensus thread before it wakes that.
+/// The number of rounds that a sender runs inline before it wakes the consensus thread.
 const ROUNDS: usize = 4;
 
-/// The threads that carry out what consensus asks for.
+/// The threads that execute the outputs of consensus.
 pub struct Next {
-    /// The log thread.
+    /// The WAL thread.
     pub writes: Arc<Inbox<Write>>,
     /// The apply thread.
     pub apply: Applier,
@@ -55,7 +54,7 @@ pub struct Next {
     pub orders: Arc<Inbox<Order>>,
 }
 
-/// Core's `Consensus`, and who gets what it asks for. One thread at a time drives it.
+/// Runs the core's `Consensus` and dispatches its outputs. One thread at a time uses it.
 pub struct Driver {
     consensus: Consensus,
     next: Next,
@@ -70,7 +69,7 @@ pub struct Driver {
     disks: DiskHealth,
 }
 
-/// Runs until the inbox is closed and empty, then closes the inboxes of the next threads.
+/// Runs until the inbox is closed and empty, then closes the downstream inboxes.
 pub fn run(member: &Member, driver: &Mutex<Driver>) {
     let _close = CloseOnDrop(driver);
     loop {
@@ -82,8 +81,8 @@ pub fn run(member: &Member, driver: &Mutex<Driver>) {
     }
 }
 
-/// Does what the consensus thread sleeps through, if nobody else does it already: that takes less
-/// time than to wake it.
+/// Runs rounds in place of the sleeping consensus thread. Wakes it if the driver is busy or work
+/// remains.
 pub fn stand_in(member: &Member, driver: &Mutex<Driver>, thread: Sleeper<'_, Input>, by: By) {
     let Ok(mut driver) = driver.try_lock() else { return thread.wake() };
     for _ in 0..ROUNDS {
@@ -102,26 +101,25 @@ pub fn report_down(driver: &Mutex<Driver>, peer: NodeId) {
     lock(driver).consensus.report_down(peer);
 }
 
-/// The round that a client's request has made due, if the consensus thread sleeps through it. Dropped, it wakes
-/// that thread.
+/// The duty to run a round for a client's request while the consensus thread sleeps. Dropping it
+/// wakes that thread instead.
 #[must_use]
 #[derive(Default)]
 pub struct DueRound<'a>(Option<&'a Member>);
 
 impl<'a> DueRound<'a> {
-    /// Hands consensus a client's request, and wakes nobody yet.
+    /// Queues a client's request without waking the consensus thread.
     pub fn offer(member: &'a Member, input: Input) -> Result<Self, Refused> {
         let urgency = Urgency::of(&input);
         Ok(Self(member.inbox.offer_quietly(input, urgency)?.then_some(member)))
     }
 
-    /// Takes over the round of another request: one round serves both.
+    /// Merges another request's round into this one.
     pub fn join(&mut self, mut other: Self) {
         self.0 = other.0.take().or(self.0);
     }
 
-    /// Does the round when the requests that came together with this one have joined it, unless somebody else
-    /// has done it by then.
+    /// Lets concurrent requests join, then runs the round unless another thread already has.
     pub async fn run(mut self) {
         if let Some(member) = self.0 {
             after_other_requests().await;
@@ -158,7 +156,7 @@ impl Drop for Driver {
 }
 
 impl Driver {
-    /// Drives a member that was just started.
+    /// Creates the driver of a newly started member.
     pub fn new(
         id: NodeId,
         consensus: Consensus,
@@ -172,14 +170,14 @@ impl Driver {
         Self { consensus, next, peers, heartbeat, clock, gathering, inputs, logged, disks }
     }
 
-    /// Until when nothing has to be done, unless one of these inputs comes.
+    /// Returns the next deadline, and which inputs should wake the thread before then.
     fn sleep(&self) -> (Instant, WakeOn) {
         let wait = self.gathering.wait(self.clock.now);
         let wake_on = WakeOn { batched: wait.is_none(), deferred: self.consensus.awaits_store() };
         (self.clock.until(wait), wake_on)
     }
 
-    /// Consumes the inputs that wait, and the ticks that have passed.
+    /// Processes the queued inputs and elapsed ticks.
     fn round(&mut self, member: &Member, by: By) -> InboxState {
         supervisor::check();
         let _guard = PanicGuard;
@@ -213,8 +211,8 @@ impl Driver {
         self.next.orders.close();
     }
 
-    /// Tells the metrics the time. A leader that was held up for more than a heartbeat's time has
-    /// sent the next ones too late.
+    /// Updates the metrics clock, and counts late heartbeats if the leader was delayed for more
+    /// than a heartbeat interval.
     fn count_time(&self, member: &Member, elapsed: Option<Ticks>) {
         let metrics = &member.metrics;
         metrics.clock.set(u64::try_from(self.clock.now.as_millis()).unwrap_or(u64::MAX));
@@ -224,9 +222,8 @@ impl Driver {
         }
     }
 
-    /// Hands out what a round asks for. The disk takes longest, so it gets its work first. The
-    /// status is published before the entries are handed over: nobody sees them applied before he
-    /// can see them committed.
+    /// Dispatches a round's outputs. The WAL is slowest, so it goes first. The status is published
+    /// before apply, so that no client sees an entry as applied but not committed.
     fn hand_out(&mut self, member: &Member, round: Round, by: By) {
         log_round(&round);
         self.next.writes.push_all(round.writes);
@@ -240,12 +237,12 @@ impl Driver {
     }
 }
 
-/// Counts whole ticks of a clock that never goes back.
+/// Converts monotonic time to whole ticks.
 struct Clock {
     start: Instant,
     /// The time since `start`, as of the last call of `elapsed`.
     now: Duration,
-    /// When the present tick ends, since `start`.
+    /// The end of the current tick, relative to `start`.
     next: Duration,
 }
 
@@ -254,7 +251,7 @@ impl Clock {
         Self { start: Instant::now(), now: Duration::ZERO, next: TICK }
     }
 
-    /// When the next round is due, even without any input.
+    /// Returns when the next round is due without any input.
     fn until(&self, wait: Option<Wait>) -> Instant {
         self.start
             + match wait {
@@ -263,7 +260,7 @@ impl Clock {
             }
     }
 
-    /// The ticks since the last call, if there were any.
+    /// Returns the ticks since the last call, if any.
     fn elapsed(&mut self) -> Option<Ticks> {
         self.now = self.start.elapsed();
         let late = self.now.checked_sub(self.next)?;
@@ -273,7 +270,7 @@ impl Clock {
     }
 }
 
-/// Leaves out ticks: they would fill the log.
+/// Logs inputs at the debug level, except ticks, which are too frequent.
 fn log_inputs(inputs: &[Input]) {
     if tracing::enabled!(tracing::Level::DEBUG) {
         for input in inputs.iter().filter(|input| !matches!(input, Input::Tick(_))) {

@@ -1,16 +1,14 @@
-//! The hub thread: it drives core's `Watching`, which tells watchers what has changed.
+//! The hub thread, which drives the core's `Watching` to deliver watch events.
 //!
 //! ```text
 //!   watch service --requests--> inbox --> Watching --> messages --by stream--> queues --> clients
 //!   apply thread --changes----->  ^                                               |
 //!                                 +---- taken, closed ----------------------------+
 //! ```
-//! The thread takes new tasks only after it has finished the ones before: the rest waits in the
-//! inbox, which is bounded.
+//! The thread takes new tasks only after finishing the previous ones, so the rest wait in the
+//! bounded inbox.
 //!
-//! All messages of a round for one stream go into its queue together, and wake its task once.
-//!
-//! Not here: what is sent to whom (core's `watch/`), and as which bytes (`member/queues/frames.rs`).
+//! A round's messages for one stream are queued together, and wake its task once.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -35,56 +33,55 @@ use crate::member::Member;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::member::queues::stream::StreamQueue;
 
-/// Requests of clients that may wait for the hub.
+/// The maximum number of client requests queued for the hub.
 const INBOX: usize = 65_536;
-/// Bytes of the longest message that clients of gRPC take.
+/// The largest message that gRPC clients accept.
 const LONGEST: usize = i32::MAX as usize;
-/// Bytes that may wait in a stream before the hub holds back its events.
+/// The queue size at which the hub withholds a stream's events.
 const QUEUE: usize = 2 << 20;
-/// The same for all streams together.
+/// The combined limit of all stream queues.
 const ALL_QUEUES: usize = 64 << 20;
-/// The smallest part of that for one stream, however many there are.
+/// The minimum limit per stream, however many there are.
 pub const LEAST_QUEUE: usize = 32 << 10;
-/// Requests that a client may send without reading the answers. Then its stream ends.
+/// The number of requests that a client may send without reading responses before its stream is
+/// closed.
 const REQUESTS: usize = 16_384;
-/// Bytes of a message with events of several revisions. Many clients take no more than 4 MiB.
+/// The target size of a message with several revisions. Many clients accept at most 4 MiB.
 const MESSAGE: usize = 256 << 10;
-/// Changes, and KiB, that are read while the store is locked once, for watchers that catch up.
+/// The changes, and KiB, of history read per acquisition of the store's lock.
 const FETCH: usize = 1000;
-/// Bytes of previous values that such a read holds. Each stream loads the others for itself.
+/// The bytes of previous values in one fetch. Each stream loads the others itself.
 const FETCH_PREVIOUS: usize = 2 << 20;
-/// Watchers that catch up together, with the same changes.
+/// The number of unsynced watchers served from one fetch.
 const WATCHERS_PER_STEP: usize = 512;
 
-/// What the hub thread is to do.
+/// A task for the hub thread.
 #[derive(Clone)]
 pub enum HubTask {
-    /// Open a stream, whose messages go into this queue. The flag: its client needs a leader.
+    /// Opens a stream with its queue, whether it requires a leader, and its client.
     Open(StreamId, Arc<StreamQueue>, bool, Subject),
-    /// Hand this to the hub.
+    /// An input for the hub.
     Input(WatchInput),
     /// The previous values that the next published changes omit.
     Omitted(OmittedPrevious),
-    /// Look at leader and store: they may have changed.
+    /// Rechecks the leader and the store, which may have changed.
     Wake,
 }
 
-/// The side of the hub that other threads use.
+/// The hub's interface for other threads.
 pub struct Watchers {
-    /// To the hub thread.
     pub inbox: Inbox<HubTask>,
     backlog: Mutex<Backlog>,
-    /// Events that were sent.
+    /// The number of events sent.
     pub events: AtomicU64,
-    /// Events that wait for clients to read.
+    /// The number of events that clients have not read yet.
     pub pending: Arc<Gauge>,
-    /// How many streams and watchers there are, and how many watchers are behind.
+    /// The numbers of streams, watchers and slow watchers.
     pub counts: [AtomicUsize; 3],
     last: AtomicU64,
 }
 
 impl Watchers {
-    /// Before the first stream.
     pub fn new() -> Self {
         Self {
             inbox: Inbox::new(INBOX),
@@ -96,23 +93,23 @@ impl Watchers {
         }
     }
 
-    /// A number for a new stream.
+    /// Allocates a stream ID.
     pub fn number(&self) -> StreamId {
         StreamId(self.last.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
-    /// The applied changes that wait for the hub. Lock order: first the store, then this.
+    /// Locks the backlog of applied changes. Lock order: the store first, then this.
     pub fn backlog(&self) -> MutexGuard<'_, Backlog> {
         self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends all streams and refuses new ones.
+    /// Closes all streams and rejects new ones.
     pub fn stop(&self) {
         self.inbox.push(HubTask::Input(WatchInput::Stop));
     }
 }
 
-/// The limits of the hub. Messages of `fragment` bytes and more are sent in fragments (WA-13).
+/// Returns the hub's settings. Messages of at least `fragment` bytes may be fragmented (WA-13).
 pub fn settings(
     identity: Identity,
     progress: Ticks,
@@ -138,7 +135,7 @@ pub fn settings(
     }
 }
 
-/// What the thread owns.
+/// The state of the hub thread.
 pub struct HubThread {
     watching: Watching,
     member: Arc<Member>,
@@ -152,7 +149,6 @@ pub struct HubThread {
 }
 
 impl HubThread {
-    /// A hub without streams.
     pub fn new(settings: Settings, member: Arc<Member>) -> Self {
         let store = member.store();
         let hub = Hub::new(settings, store.revision(), store.compact_revision());
@@ -174,12 +170,13 @@ impl HubThread {
         let inbox = &member.watchers.inbox;
         let (mut tasks, mut more, mut has_rest) = (Vec::new(), false, false);
         loop {
-            // Only what a drain has left keeps tasks waiting. Watchers that catch up cause new inputs with each piece.
+            // Only a drain's leftovers may delay new tasks, because watchers that catch up add
+            // inputs with every chunk.
             let until = self.until(more || !self.inputs.is_empty());
             if !has_rest && inbox.take(&mut tasks, until, WakeOn::ANY) == InboxState::Closed {
                 break;
             }
-            // First, for whether a stream that needs a leader may open depends on the present one.
+            // Update the leader first, because it decides whether a new stream may open.
             self.note_time_and_leader();
             tasks.drain(..).for_each(|task| self.accept(task));
             if let Some(values) = self.loader.take() {
@@ -199,7 +196,7 @@ impl HubThread {
         }
     }
 
-    /// How long to wait for tasks: not at all if there is `more` to do.
+    /// Returns when to stop waiting for tasks, which is now if there is `more` to do.
     fn until(&self, more: bool) -> Option<Instant> {
         if more {
             return Some(Instant::now());
@@ -208,7 +205,7 @@ impl HubThread {
         Some(self.clock + TICK * rest.max(1))
     }
 
-    /// Tells the hub the time and the leader, if they have changed.
+    /// Queues inputs for elapsed ticks and leader changes.
     fn note_time_and_leader(&mut self) {
         let ticks = passed(&mut self.clock);
         if ticks > Ticks(0) {
@@ -238,7 +235,7 @@ impl HubThread {
         }
     }
 
-    /// Has the apply thread hand over changes while there are streams, and only then.
+    /// Makes the apply thread forward changes only while there are streams.
     fn update_backlog(&mut self, taken: Load) {
         let watchers = &self.member.watchers;
         let mut backlog = watchers.backlog();
@@ -257,7 +254,7 @@ impl HubThread {
         for of_stream in messages.chunk_by(|(a, _), (b, _)| a == b) {
             events += of_stream.iter().map(|(_, message)| message.event_count()).sum::<usize>();
             let stream = of_stream[0].0;
-            // None: the client has gone in the meantime.
+            // The client may have disconnected.
             let Some(queue) = self.queues.get(&stream) else { continue };
             let sent = of_stream.iter().map(|(_, message)| message);
             let too_long = sent.clone().position(|message| message.encoded_len() > LONGEST);

@@ -1,14 +1,12 @@
-//! The threads of a member, and what goes from one to the other.
+//! Starts a member's threads and connects them.
 //!
 //! ```text
-//!   inbox --> consensus --> writes  --> log -------------------------+
+//!   inbox --> consensus --> writes  --> WAL -------------------------+
 //!     ^           +-------> entries --> apply --> batches --> storage
 //!     |           |                       +-----> changes --> hub    |
 //!     |           +-------> orders  --> snapshots -------------------+
 //!     +--- receipts, applied and stored indexes, parts of snapshots -+
 //! ```
-//!
-//! Not here: the runtimes' threads, which serve connections (`server/mod.rs`).
 
 pub mod apply;
 pub mod closer;
@@ -63,10 +61,10 @@ use crate::member::etcd_log::Checkpoints;
 use crate::member::{Member, MemberParts};
 use crate::supervisor::spawn;
 
-/// Batches of rows that may wait for the storage thread. Then applying waits.
+/// The number of batches that may be queued for the storage thread before apply blocks.
 const BATCHES: usize = 1;
 
-/// How often the leader puts the remaining time of long leases into the log (LE-14).
+/// How often the leader checkpoints the remaining TTL of long leases (LE-14).
 const LEASE_CHECKPOINT: Ticks = Ticks::from_millis(300_000);
 
 /// Stops the threads when dropped: each finishes the work that the previous one has left. The
@@ -139,7 +137,7 @@ impl Threads {
     }
 }
 
-/// What the threads will own.
+/// The state that is moved into the threads.
 struct Parts {
     consensus: Consensus,
     heartbeat: Ticks,
@@ -172,7 +170,7 @@ impl Parts {
             snapshotter,
         } = self;
         let (id, share) = (member.identity.member, || Arc::clone(member));
-        // No limit: consensus itself bounds how much it has under way.
+        // These take only pushes, because consensus bounds its own work in flight.
         let writes = Arc::new(Inbox::new(0));
         let work = Arc::new(Inbox::new(0));
         let orders = Arc::new(Inbox::new(0));
@@ -254,14 +252,14 @@ fn settings(config: &Config, state: &DurableState, boot: u64) -> MemberConfig {
     }
 }
 
-/// A random number that is not 0. With 64 bits, it was never used before.
+/// Returns a random nonzero ID. With 64 bits, collisions are negligible.
 pub fn fresh() -> u64 {
     RandomState::new().build_hasher().finish().max(1)
 }
 
 /// A member's state, and the open files that hold it.
 pub struct DurableState {
-    /// What the planner has read and decided.
+    /// The result of the core's startup planner.
     pub started: Started,
     /// The backend.
     pub storage: Storage,

@@ -1,9 +1,6 @@
-//! The thread that creates the log's next file while the log still writes to the present one.
+//! The thread that preallocates the next WAL segment, as the core's `wal/preallocate.rs` plans it.
 //!
-//! It executes the planner's operations in order and reports the result. If a file cannot be made,
-//! the member goes on: the log thread tries again when it needs the file.
-//!
-//! Not here: when a file is made ahead and what it is called (core's `wal/preallocate.rs`).
+//! Failing to create the file is not fatal: the WAL thread retries when it needs the segment.
 
 use std::path::Path;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -14,7 +11,7 @@ use crate::disk::Disk;
 use crate::error::{Error, ErrorKind};
 use crate::supervisor::{self, fail_with, spawn};
 
-/// The log's side of the thread.
+/// The WAL thread's handle to the preallocator.
 #[derive(Debug)]
 pub struct Preallocator {
     orders: Sender<Preallocation>,
@@ -22,7 +19,7 @@ pub struct Preallocator {
 }
 
 impl Preallocator {
-    /// Starts the thread for the log in this directory. It ends with its owner.
+    /// Starts the thread for a WAL directory. It exits when the handle is dropped.
     pub fn start(directory: &Path) -> Result<Self, Error> {
         let (orders, received) = channel();
         let (finished, results) = channel();
@@ -38,19 +35,19 @@ impl Preallocator {
         Ok(Self { orders, results })
     }
 
-    /// Hands an order over.
+    /// Queues a job.
     pub fn order(&self, order: Preallocation) {
         let sent = self.orders.send(order);
         supervisor::check();
-        assert!(sent.is_ok(), "the preallocate thread lives as long as the log");
+        assert!(sent.is_ok(), "the preallocate thread lives as long as the WAL thread");
     }
 
-    /// The result of an order, if there is one by now.
+    /// Returns a finished job's result without waiting.
     pub fn try_result(&self) -> Option<Preallocated> {
         self.results.try_recv().ok()
     }
 
-    /// Waits for the result of an order.
+    /// Waits for a job's result.
     pub fn wait_for_result(&self) -> Option<Preallocated> {
         let result = self.results.recv().ok();
         supervisor::check();

@@ -1,9 +1,7 @@
-//! The thread that gives back the room of compacted history without being asked.
+//! The thread that automatically frees the disk space of compacted history.
 //!
-//! It looks at the sizes once after each removal of history has become durable: before that, a merge would
-//! keep the rows. A merge takes long, so the storage thread does not do it.
-//!
-//! Not here: whether a merge is worth it (core's `maintenance/auto_defrag.rs`), the merge (`backend/tables.rs`).
+//! It checks whether to merge after each removal becomes durable, because an earlier merge would
+//! keep the rows. Merging is too slow for the storage thread.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -12,9 +10,9 @@ use crate::error::Error;
 use crate::member::Member;
 use crate::supervisor::spawn;
 
-/// The storage thread's side of it.
+/// The storage thread's handle to the reclaim thread.
 pub struct Reclaimer {
-    /// The compact revision of the last removal that the thread was told of.
+    /// The compact revision of the last reported removal.
     removed: Option<i64>,
     wakeups: SyncSender<()>,
 }
@@ -28,10 +26,10 @@ impl Reclaimer {
         Ok(Self { removed: None, wakeups })
     }
 
-    /// The removal up to this compact revision is durable.
+    /// Reports that the removal up to this compact revision is durable.
     pub fn note(&mut self, removed: Option<i64>) {
         if std::mem::replace(&mut self.removed, removed) != removed {
-            // An error: a wakeup is waiting already.
+            // This fails if a wakeup is already pending.
             let _ = self.wakeups.try_send(());
         }
     }

@@ -1,16 +1,13 @@
-//! The snapshot thread: it reads outgoing snapshots from the store and writes incoming ones to
-//! disk.
+//! The snapshot thread, which reads outgoing snapshots from the store and persists incoming ones.
 //!
 //! ```text
-//!   consensus --orders--> core's Snapshotter --> outgoing: a part of the store  --> consensus
-//!                                           \--> incoming: a part, synced to snap/ --> consensus
+//!   consensus --tasks--> Snapshotter --> outgoing: a chunk of the store     --> consensus
+//!                                   \--> incoming: a chunk, synced to snap/ --> consensus
 //! ```
-//! The store is locked for a quarter of a megabyte at a time, so that a snapshot does not hold up
-//! others. When an incoming snapshot is whole, the apply thread puts it in the place of the store
-//! (`apply.rs`), and the storage thread in the place of the durable copy
-//! (`backend/`).
 //!
-//! Not here: when a snapshot is sent, kept or installed.
+//! The store is locked for one chunk at a time, so a snapshot does not block other work. Once an
+//! incoming snapshot is complete, the apply thread replaces the store with it, and the storage
+//! thread the backend.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -30,20 +27,19 @@ use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::metrics::peers::{Received, Sent};
 use crate::supervisor::fail_with;
 
-/// Bytes of rows in a part of a snapshot.
+/// The bytes of rows in a snapshot chunk.
 pub const PART_BYTES: usize = 256 << 10;
 
-/// Core's snapshotter, shared with the apply thread.
+/// The core's snapshotter, shared with the apply thread.
 #[derive(Clone)]
 pub struct Snapshots(Arc<Mutex<Snapshotter>>);
 
 impl Snapshots {
-    /// Shares a snapshotter.
     pub fn new(snapshotter: Snapshotter) -> Self {
         Self(Arc::new(Mutex::new(snapshotter)))
     }
 
-    /// Takes the store that was made of a whole incoming snapshot.
+    /// Takes the store that was built from a complete incoming snapshot.
     pub fn take_ready(&self, snapshot: LogId) -> Store {
         self.lock().take_ready(snapshot)
     }
@@ -53,21 +49,20 @@ impl Snapshots {
     }
 }
 
-/// What the thread owns.
+/// The state of the snapshot thread.
 pub struct SnapshotThread {
-    /// The snapshots that are under way.
+    /// The snapshots in progress.
     pub snapshots: Snapshots,
     /// The files of incoming snapshots.
     pub disk: Disk,
-    /// From consensus.
+    /// The tasks from consensus.
     pub orders: Arc<Inbox<Order>>,
-    /// Its store is read, and its inbox gets the results.
     pub member: Arc<Member>,
-    /// The other members, for whose metrics snapshots count.
+    /// The peer links, for their snapshot metrics.
     pub peers: Arc<Peers>,
-    /// When each outgoing snapshot has begun.
+    /// When each outgoing snapshot started.
     pub outgoing: BTreeMap<OutgoingId, Instant>,
-    /// The incoming snapshot that is not whole yet.
+    /// The snapshot being received.
     pub incoming: Option<Incoming>,
 }
 
@@ -76,7 +71,7 @@ pub struct Incoming {
     from: NodeId,
     snapshot: LogId,
     begin: Instant,
-    /// How long its parts took to be kept.
+    /// The time spent persisting its chunks.
     kept: Duration,
 }
 
@@ -150,7 +145,7 @@ impl SnapshotThread {
         self.execute(&ops);
         if let Some(incoming) = &mut self.incoming {
             incoming.kept += begin.elapsed();
-            // Not for the parts that were under way behind a refused one.
+            // This skips the chunks that were in flight after a rejected one.
             log(piece, refusal.as_ref(), &self.member);
         }
         let catching_up = &self.member.catching_up;
@@ -166,7 +161,7 @@ impl SnapshotThread {
         self.member.inbox.push(unkept.done());
     }
 
-    /// Counts the end of the incoming snapshot, if there is one.
+    /// Records the outcome of the incoming snapshot, if any, in the metrics.
     fn end_incoming(&mut self, is_whole: bool) {
         let Some(Incoming { from, begin, kept, .. }) = self.incoming.take() else { return };
         self.count_received(from, |received| received.end_snapshot(begin, is_whole));
@@ -204,8 +199,8 @@ impl SnapshotThread {
     }
 }
 
-/// Logs each snapshot that is whole or refused. That is never often: the sender of a refused one
-/// makes a pause before it tries again.
+/// Logs a completed or rejected snapshot. This needs no rate limit, because the sender backs off
+/// after a rejection.
 fn log(Piece { from, chunk, .. }: &Piece, refusal: Option<&SnapshotRefusal>, member: &Member) {
     let (snapshot, bytes) = (chunk.snapshot, chunk.end());
     match refusal {

@@ -1,11 +1,8 @@
-//! The storage thread: it writes the durable copy. A second thread monitors fjall.
+//! The storage thread, which writes the backend, and a monitor thread for fjall.
 //!
-//! A write to fjall waits while fjall's own worker thread is behind. If that has ended, for example
-//! because the disk is full, the write waits for ever and reports nothing. The monitor finds that
-//! out and stops the member. It also frees what that worker has replaced (`backend/tables.rs`).
-//!
-//! Not here: the database (`mod.rs`), when rows are handed over (`apply.rs`), the room of
-//! removed history (`reclaim.rs`).
+//! A write blocks while fjall's worker is lagging. If the worker has exited, for example on a full
+//! disk, the write blocks forever without an error. The monitor detects that and stops the member.
+//! It also frees what the worker has replaced (`backend/tables.rs`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,46 +24,45 @@ use crate::member::etcd_log::Checkpoints;
 use crate::member::queues::inbox::Inbox;
 use crate::supervisor::{fail_with, spawn};
 
-/// The rows that fjall replays from its journal are a second copy of the store's. From so many bytes on, they
-/// are worth a table.
+/// Rows replayed from fjall's journal duplicate the store's in memory, so startup flushes them once
+/// they reach this size.
 const REPLAYED_BYTES: u64 = 1 << 20;
-/// A start writes that table only to a disk with so much room: the member may have ended on a full one.
+/// The free space that this flush requires, because the member may have exited on a full disk.
 const ROOM: u64 = 256 << 20;
 /// How often the monitor checks fjall.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the thread owns.
+/// The state of the storage thread.
 pub struct StorageThread {
-    /// The database.
     pub storage: Storage,
-    /// What the store reads again from it.
+    /// The source from which the store reloads evicted values.
     pub history: Arc<History>,
-    /// How many rows are only in its journal and in memory.
+    /// The number of rows written since the last flush.
     pub unflushed: usize,
-    /// To the apply thread.
+    /// The apply thread's inbox.
     pub work: Arc<Inbox<Work>>,
-    /// The last entry in it at the start.
+    /// The backend's applied index at startup.
     pub loaded: Index,
-    /// Logs some of the syncs.
+    /// Logs periodic checkpoints in etcd's format.
     pub checkpoints: Checkpoints,
-    /// From the apply thread.
+    /// The tasks from the apply thread.
     pub tasks: Receiver<Task>,
     /// The directory of received snapshots.
     pub snap: PathBuf,
-    /// Its consensus is told what is durable.
     pub member: Arc<Member>,
 }
 
-/// A change of the durable copy.
+/// A change to the backend.
 pub enum Task {
     /// Write these rows.
     Write(Batch),
-    /// Replace it by this received snapshot, from whose file `history` reads until then.
+    /// Replace the backend with a received snapshot. Until then, `history` reads from the snapshot
+    /// file.
     Refill { snapshot: LogId, history: Arc<History> },
 }
 
 impl StorageThread {
-    /// Runs until the apply thread has ended.
+    /// Runs until the apply thread exits.
     pub fn run(mut self) {
         let _monitor = self.monitor();
         let mut reclaimer = Reclaimer::start(&self.member).unwrap_or_else(|error| fail_with(error));
@@ -89,7 +85,7 @@ impl StorageThread {
         }
     }
 
-    /// Makes durable what an earlier process has written, before the log may be shortened for it.
+    /// Makes an earlier process's writes durable before allowing the WAL to be truncated.
     fn renew(&self) {
         let renewed = self.storage.renew();
         renewed.unwrap_or_else(|error| give_up(&self.storage.path, &error));
@@ -106,7 +102,8 @@ impl StorageThread {
         self.member.metrics.disk.store_writes.observe(begin.elapsed());
         self.note(revision);
         self.sync(applied, removed);
-        // In fjall's memory a row takes 200 bytes besides its own, and keeps what the store has archived.
+        // A memtable row has 200 bytes of overhead, and keeps alive a value that the store has
+        // evicted.
         let most = self.member.store().batch_rows();
         if self.unflushed >= most {
             self.flush();
@@ -118,13 +115,13 @@ impl StorageThread {
         self.storage.flush().unwrap_or_else(|error| give_up(&self.storage.path, &error));
     }
 
-    /// Tells the store that it has all rows up to this revision.
+    /// Records that the backend has all rows up to `revision`.
     fn note(&self, revision: i64) {
         self.history.note(revision);
         self.let_go();
     }
 
-    /// Lets the apply thread archive, if it is time for that.
+    /// Wakes the apply thread if it has values to evict.
     fn let_go(&self) {
         if self.member.store().has_to_archive() {
             self.work.push(Work::Archive);
@@ -155,7 +152,7 @@ impl StorageThread {
         self.member.space.note_tables(|| self.member.store());
     }
 
-    /// The thread runs until the returned sender is dropped.
+    /// Starts the monitor thread, which runs until the returned sender is dropped.
     fn monitor(&self) -> Sender<()> {
         let (end, ended) = channel();
         let (path, database) = (self.storage.path.clone(), self.storage.database.clone());
@@ -163,7 +160,7 @@ impl StorageThread {
         let thread = spawn("engine", move || {
             while ended.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 check_engine(&path, &database, &tables);
-                // Somebody else may have filled the disk, or made room.
+                // Another process may have used or freed disk space.
                 member.space.note_tables(|| member.store());
             }
         });

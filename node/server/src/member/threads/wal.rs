@@ -1,10 +1,7 @@
-//! The log thread: it writes and syncs the write-ahead log.
+//! The WAL thread, which writes and syncs the write-ahead log.
 //!
-//! It takes all writes that wait, has the core plan them as one batch, executes the plan and hands
-//! the receipt back. The longer a sync takes, the more writes share the next one (group commit).
-//!
-//! Not here: the plan (core's `wal/`), the file operations (`disk.rs`), the files made ahead
-//! (`preallocate.rs`).
+//! It takes all queued writes, has the core plan them as one batch, executes the plan and returns
+//! the receipt. The longer an fsync takes, the more writes share the next one (group commit).
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -21,19 +18,19 @@ use crate::member::Member;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::supervisor::{self, fail_with};
 
-/// What the thread owns.
+/// The state of the WAL thread.
 pub struct WalThread {
     /// The planner.
     pub wal: Wal,
     /// The files.
     pub disk: Disk,
-    /// Creates the next file ahead.
+    /// Creates the next segment in the background.
     pub preallocator: Preallocator,
-    /// Frees the room of removed ones.
+    /// Frees removed segments in the background.
     pub closer: Closer,
     /// Writes to be made durable.
     pub writes: Arc<Inbox<Write>>,
-    /// Whose log it is: receipts go to its inbox.
+    /// The member whose inbox gets the receipts.
     pub member: Arc<Member>,
 }
 
@@ -55,7 +52,7 @@ impl WalThread {
                 self.preallocator.order(order);
             }
             self.member.tell(Input::Persisted(receipt));
-            // Nobody waits for the receipt any more while old files go.
+            // Remove old segments after the receipt, so that they do not delay it.
             for op in removals {
                 let removed = self.disk.open_removed_by(&op);
                 self.execute(&op);
@@ -68,8 +65,7 @@ impl WalThread {
         }
     }
 
-    /// Tells the planner what became of the file that is made ahead. Waits for it if `batch` needs
-    /// that file.
+    /// Passes preallocation results to the planner. Waits for the segment if `batch` needs it.
     fn note_preallocated(&mut self, batch: &[Write]) {
         while let Some(result) = self.preallocator.try_result() {
             self.wal.preallocated(&result);

@@ -82,7 +82,7 @@ impl Fixture {
         }
     }
 
-    /// A stopped member with a random history.
+    /// Creates a stopped member with a random history.
     pub fn random(seed: u64) -> Self {
         let (mut member, mut random) = (Self::new(), Random::new(seed));
         let has_auth = !seed.is_multiple_of(3);

@@ -1,4 +1,4 @@
-//! What wakes the receiver, who stands in for it, and that nothing is lost between them.
+//! Tests wakeups and inline execution, and that neither loses an item.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -121,13 +121,13 @@ fn a_sender_stands_in_for_who_sleeps() {
     let mut taken = Vec::new();
     let sleeper = inbox.push_awake([(1, Urgency::Immediate)]).unwrap();
     let second = inbox.push_awake([(2, Urgency::Immediate)]);
-    assert!(second.is_none(), "one stands in already");
+    assert!(second.is_none(), "the work is already claimed");
     assert!(!sleeper.leave(Instant::now() + 2 * LONG, PRESSING), "there is more to do");
     inbox.take_present(&mut taken, true);
     assert_eq!(taken, [1, 2]);
     assert!(sleeper.leave(Instant::now() + 2 * LONG, WakeOn::ANY));
     assert!(!thread.is_finished(), "it sleeps on");
-    // What wakes it is what the sender has said last.
+    // The wake condition is the one that the last sender set.
     let sleeper = inbox.push_awake([(3, Urgency::Deferred)]).unwrap();
     assert!(!sleeper.leave(Instant::now(), WakeOn::ANY));
     sleeper.wake();
@@ -197,7 +197,7 @@ fn nothing_is_left_lying_between_those_who_stand_in() {
         })
     });
     let begin = Instant::now();
-    // The last items may be done by a sender: then nothing wakes this thread.
+    // A sender may process the last items, in which case nothing wakes this thread.
     while done.lock().unwrap().len() < 60_000 {
         inbox.wait(Some(Instant::now() + Duration::from_millis(100)), WakeOn::ANY);
         work(&inbox, &mut done.lock().unwrap());
