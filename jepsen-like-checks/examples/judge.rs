@@ -1,8 +1,8 @@
-//! Judges a history file: `cargo run -p quorate-checks --example judge -- [--wgl] FILE`.
+//! Checks a history file: `cargo run -p quorate-checks --example judge -- [--wgl] FILE`.
 //!
-//! Prints what was checked, or explains what is wrong. `--wgl` asks the judge that searches for an
-//! order by trial, and no other. Exit code 0: legal; 1: illegal; 2: undecided, or no history to
-//! judge. The code is the same if nobody reads the words to their end.
+//! Prints what was checked, or explains the violation. `--wgl` runs only the WGL linearizability
+//! search. The exit code is 0 for a valid history, 1 for a violation, and 2 if the check was
+//! inconclusive or the history could not be read. A closed stdout does not change it.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -47,7 +47,7 @@ fn code(verdict: &Verdict) -> ExitCode {
     }
 }
 
-/// `head` has seen enough after ten lines: that is no reason to complain.
+/// Prints `text` and returns `code`. A broken pipe, as with `| head`, is not an error.
 fn say(text: impl Display, code: ExitCode) -> ExitCode {
     let mut out = io::stdout().lock();
     match write!(out, "{text}").and_then(|()| out.flush()) {

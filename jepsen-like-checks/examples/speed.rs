@@ -1,11 +1,12 @@
-//! How fast the guided judge is: a million operations by a hundred clients, made up and judged.
+//! Benchmarks the guided checker on a generated history, by default a million operations from 100
+//! clients.
 //!
-//! `cargo run --release -p quorate-checks --example speed [OPERATIONS] [CLIENTS] [UNKNOWN] [SEED]`,
-//! where UNKNOWN are the operations of unknown outcome out of a thousand. It judges two mixes:
-//! puts, deletes and reads only, and one with transactions, leases and compactions. A large history
-//! is judged by two threads in part: the first time is that on the wall, the second that of all
-//! threads on the processors. The memory is the most that the process ever held, made-up history
-//! included (`/proc/self`, Linux only).
+//! `cargo run --release -p quorate-checks --example speed [OPERATIONS] [CLIENTS] [UNKNOWN] [SEED]`
+//!
+//! UNKNOWN is the number of indeterminate operations per thousand. One workload has only puts,
+//! deletes and reads; the other adds transactions, leases and compactions. Large histories are
+//! partly checked on two threads, so both elapsed and CPU time are reported. Peak memory includes
+//! the generated history (`/proc/self`, Linux only).
 
 use std::time::Instant;
 
@@ -55,11 +56,11 @@ fn measure(name: &str, shape: Shape, seed: u64) {
     println!("peak memory: {} MiB", resident().unwrap_or(0));
 }
 
-/// How long all threads of this process have been running so far, those that ended included, in
-/// seconds; Linux counts in hundredths.
+/// Returns the CPU time of all threads, including exited ones, in seconds. Linux reports
+/// hundredths.
 fn on_processors() -> Option<f64> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The command's name may hold anything, so count from behind it.
+    // The command name may contain any character, so count the fields after it.
     let (_, numbers) = stat.rsplit_once(')')?;
     let mut numbers = numbers.split_whitespace().skip(11);
     let user: u64 = numbers.next()?.parse().ok()?;
@@ -67,7 +68,7 @@ fn on_processors() -> Option<f64> {
     Some((user + system) as f64 / 100.0)
 }
 
-/// The most memory that this process has held so far, in MiB.
+/// Returns the peak resident memory of this process, in MiB.
 fn resident() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find(|line| line.starts_with("VmHWM:"))?;

@@ -1,5 +1,5 @@
-//! A rejected history, told so that a newcomer can follow: the shortest beginning of it that cannot
-//! be, the two facts that exclude each other, and who did and saw what, in columns.
+//! Explains a violation with the shortest failing prefix of the history, the two facts that
+//! contradict each other, and a timeline with a column per client.
 //!
 //! ```text
 //! It cannot be: a read returned stale data.
@@ -15,11 +15,9 @@
 //! B      40 |                        | '- 2: nothing, at revision 1
 //! ```
 //!
-//! A history that is illegal stays so, whatever comes after. So its shortest failing beginning is
-//! found by bisection: cut it at a moment, take what was not answered by then as unknown, and ask
-//! the judge again.
-//!
-//! Not here: finding that something is wrong at all (`linearizable/`, `watch/`, `lease/`).
+//! Extending an illegal history never makes it legal, so bisection finds the shortest failing
+//! prefix: truncate the history, treat pending operations as indeterminate, and run the checker
+//! again.
 
 use std::fmt;
 
@@ -38,14 +36,14 @@ use facts::Facts;
 use rows::Topic;
 use table::Table;
 
-/// What a judge found wrong.
+/// A violation found by the linearizability, watch or lease checker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Finding {
-    /// No order explains the answers.
+    /// No order of the operations is consistent with the responses.
     Order(Box<Rejection>),
     /// A watch broke a guarantee.
     Watch(Box<watch::Fault>),
-    /// A lease broke a rule of time, which were held with these bounds.
+    /// A lease violated a rule, checked with these timing bounds.
     Lease(Box<lease::Fault>, Bounds),
 }
 
@@ -61,14 +59,13 @@ impl fmt::Display for Finding {
 
 impl std::error::Error for Finding {}
 
-/// What any judge found wrong. Programs may match [`Finding`] to its end, so what newer judges find
-/// is here.
+/// A violation found by any checker. [`Finding`] is exhaustive, so it cannot gain variants.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum AnyFinding {
-    /// With the order of requests, a watch or a lease.
+    /// A linearizability, watch or lease violation.
     Finding(Finding),
-    /// With a lock.
+    /// A lock violation.
     Lock(Box<lock::Fault>),
 }
 
@@ -89,20 +86,20 @@ impl From<Finding> for AnyFinding {
     }
 }
 
-/// A finding with all that is needed to follow it. Its `Display` is a page to read.
+/// A violation with its context. `Display` prints a multi-line report.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Explanation<F = Finding> {
-    /// The contradiction, as the shortest illegal beginning of the history shows it.
+    /// The violation as it appears in the shortest failing prefix.
     pub finding: F,
-    /// Where that beginning ends.
+    /// The time at which the prefix ends.
     pub until: Micros,
-    /// How many operations and watches that beginning has, and how many the whole history.
+    /// The number of operations and watches in the prefix, and in the whole history.
     pub kept: (usize, usize),
     facts: Facts,
     table: Table,
 }
 
-/// Explains what a judge found wrong with a history.
+/// Explains a violation that was found in `history`.
 #[must_use]
 pub fn explain(history: &History, finding: &Finding) -> Explanation {
     let (prefix, until, finding) = prefix::shortest(history, finding, again);
@@ -111,7 +108,7 @@ pub fn explain(history: &History, finding: &Finding) -> Explanation {
     Explanation { finding, until, kept: (size(&prefix), size(history)), facts, table }
 }
 
-/// As [`explain`], for what any judge found.
+/// Like [`explain`], but accepts a violation from any checker.
 #[must_use]
 pub fn explain_any(history: &History, finding: &AnyFinding) -> Explanation<AnyFinding> {
     match finding {
@@ -134,7 +131,7 @@ fn size(history: &History) -> usize {
     history.operations().len() + history.watches().len()
 }
 
-/// What the same judge finds wrong with another history.
+/// Runs the checker that produced `finding` on another history.
 fn again(history: &History, finding: &Finding) -> Option<Finding> {
     match finding {
         Finding::Order(_) => match crate::judge(history) {

@@ -1,34 +1,32 @@
-//! What clients asked of a store, when, and what they were told: the input of every judge.
+//! The record of client requests and responses that every checker takes as input.
 //!
-//! A history is a list of operations. Each has the moment it was invoked and, if an answer came,
-//! the moment it returned, both on one clock that all clients share. Only these moments say
-//! what happened before what:
+//! Each operation has an invocation time and, if a response arrived, a return time, on a clock
+//! shared by all clients. These times alone define the real-time order:
 //!
 //! ```text
-//! client 1   [--- put a=1 ---]                        1 returned before 3 began, so 3 must see it
-//! client 2          [--- put a=2 ---]                 overlaps 1: either may come first
-//! client 1                              [- get a -]   3
-//! client 3     [--- put a=3 ............              no answer: it may take effect at any time
-//! ```                                                 after its invocation, once, or never
+//! client 1   [--- put a=1 ---]                        returns before the get starts
+//! client 2          [--- put a=2 ---]                 concurrent: either put may come first
+//! client 1                              [- get a -]   ordered after both
+//! client 3     [--- put a=3 ............              no response: indeterminate
+//! ```
 //!
-//! An operation ends in one of three ways. *Ok*: the answer is on record and is held against
-//! the specification. *Refused*: the store said no and promised that nothing happened. *Unknown*:
-//! a timeout or a broken connection; a client that calls this "failed" finds bugs that are none.
+//! An operation has one of three outcomes:
 //!
-//! Besides operations a history holds *watches*, which see many revisions and take effect at none,
-//! and facts that no client asked for, like the end of a lease.
+//! - `Ok`: the response is recorded, and checked against the specification.
+//! - `Refused`: the store rejected the request, and guarantees that it had no effect.
+//! - `Unknown`: after a timeout or connection failure, the request may take effect once, at any
+//!   time after its invocation, or never. Recording this as a failure causes false positives.
 //!
-//! Invariants (H4 and H5 are those of `history/watch.rs`):
-//! - H1. Operation numbers are unique.
-//! - H2. An operation does not return before it was invoked.
-//! - H3. A response is of its request's kind.
-//! - H6. A revision is revealed once, with its own events.
+//! A history also contains *watches*, and optional server-side facts such as lease expirations.
 //!
-//! Everything a store said is kept as it said it, negative counts included: nonsense is for the
-//! judges to reject, not for the reader.
+//! Invariants (`history/watch.rs` has those for watches):
+//! - Operation numbers are unique.
+//! - An operation does not return before it was invoked.
+//! - A response has the same kind as its request.
+//! - A revision has at most one `Revealed` record, whose events all belong to that revision.
 //!
-//! Not here: the messages (`history/message.rs`), the text form (`history/json.rs`), what a
-//! correct answer is (`model/`).
+//! Responses are stored verbatim, even with invalid values such as negative counts. Rejecting those
+//! is the checkers' job.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -72,18 +70,18 @@ pub use watch::{
     EventKind, StreamId, Watch, WatchEnd, WatchEvent, WatchMessage, WatchNumber, WatchRequest,
 };
 
-/// The name of one operation. Numbers need not be dense or in order, only unique.
+/// Identifies an operation. Numbers must be unique, but need not be consecutive or ordered.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct OpNumber(pub u64);
 
-/// One session: a caller that waits for an answer before it asks again. A program with several
-/// calls in flight is several clients.
+/// Identifies a session, which has one request in flight at a time. Concurrent requests need
+/// separate IDs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClientId(pub u64);
 
-/// A moment, in microseconds on the clock that all clients share.
+/// A timestamp in microseconds, on the clock shared by all clients.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Micros(pub u64);
@@ -91,47 +89,47 @@ pub struct Micros(pub u64);
 /// One client operation, from its invocation to its outcome.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Operation {
-    /// Its name in every report.
+    /// Identifies the operation in reports.
     pub number: OpNumber,
-    /// Who asked.
+    /// The client that sent the request.
     pub client: ClientId,
-    /// Which member was asked, if that is known.
+    /// The member that the request was sent to, if known.
     pub endpoint: Option<Arc<str>>,
     /// When the request left the client.
     pub invoked: Micros,
-    /// What was asked.
+    /// The request.
     pub request: Request,
-    /// What came of it.
+    /// The result, as the client saw it.
     pub outcome: Outcome,
 }
 
-/// What came of an operation.
+/// The result of an operation, as the client saw it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// The store answered.
+    /// The request succeeded.
     Ok {
-        /// When the answer reached the client.
+        /// When the response reached the client.
         returned: Micros,
-        /// What it said.
+        /// The response.
         response: Response,
     },
-    /// The store said no: the request had no effect and never will.
+    /// The store rejected the request, which had no effect and never will.
     Refused {
-        /// When the refusal reached the client.
+        /// When the error reached the client.
         returned: Micros,
-        /// The reason given.
+        /// The error.
         refusal: Refusal,
     },
-    /// No answer, or one that promises nothing. It may take effect at any later time, at most
-    /// once, or never.
+    /// Indeterminate: there was no response, or an error that guarantees nothing. The request may
+    /// take effect once, at any later time, or never.
     Unknown {
-        /// What the client saw instead: a timeout, a broken connection.
+        /// The error that the client saw, such as a timeout or a broken connection.
         why: String,
     },
 }
 
 impl Operation {
-    /// When an answer or a refusal came.
+    /// Returns the time of the response or rejection, or `None` if the outcome is unknown.
     #[must_use]
     pub fn returned(&self) -> Option<Micros> {
         match &self.outcome {
@@ -140,7 +138,7 @@ impl Operation {
         }
     }
 
-    /// The response, if the store gave one.
+    /// Returns the response, if the request succeeded.
     #[must_use]
     pub fn response(&self) -> Option<&Response> {
         match &self.outcome {
@@ -150,7 +148,7 @@ impl Operation {
     }
 }
 
-/// Records that satisfy H1 to H6, each kind in the order in which it was recorded.
+/// A validated set of records. Each kind is in the order in which it was recorded.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct History {
     operations: Vec<Operation>,
@@ -162,18 +160,18 @@ pub struct History {
 }
 
 impl History {
-    /// Checks operations one by one. In an error, the place of the first bad one.
+    /// Builds a history from operations.
     ///
     /// # Errors
-    /// One of them is malformed, or a number is used twice.
+    /// Returns the index of the first operation that is malformed or has a duplicate number.
     pub fn new(operations: Vec<Operation>) -> Result<Self, (usize, Malformed)> {
         Self::of(operations.into_iter().map(Record::Operation))
     }
 
-    /// Checks records one by one. In an error, the place of the first bad one.
+    /// Builds a history from records of any kind.
     ///
     /// # Errors
-    /// One of them is malformed, or a number is used twice.
+    /// Returns the index of the first record that is malformed or has a duplicate number.
     pub fn of(records: impl IntoIterator<Item = Record>) -> Result<Self, (usize, Malformed)> {
         let mut history = Self::default();
         let mut used = Used::default();
@@ -191,55 +189,55 @@ impl History {
         Ok(history)
     }
 
-    /// The operations, in the order in which they were recorded.
+    /// Returns the operations, in the order in which they were recorded.
     #[must_use]
     pub fn operations(&self) -> &[Operation] {
         &self.operations
     }
 
-    /// The watches, in the order in which they were recorded.
+    /// Returns the watches, in the order in which they were recorded.
     #[must_use]
     pub fn watches(&self) -> &[Watch] {
         &self.watches
     }
 
-    /// The ends of leases that are known from the store's own log.
+    /// Returns the lease expirations known from the server's log.
     #[must_use]
     pub fn lease_ends(&self) -> &[LeaseEnd] {
         &self.lease_ends
     }
 
-    /// The spans in which the cluster was well.
+    /// Returns the intervals in which the cluster was healthy.
     #[must_use]
     pub fn healthy(&self) -> &[Healthy] {
         &self.healthy
     }
 
-    /// What revisions changed, as far as it is known from the store's own log.
+    /// Returns the changes of each revision known from the server's log.
     #[must_use]
     pub fn revealed(&self) -> &[Revealed] {
         &self.revealed
     }
 
-    /// The locks that clients were granted.
+    /// Returns the locks that clients acquired.
     #[must_use]
     pub fn locks(&self) -> &[HeldLock] {
         &self.locks
     }
 
-    /// The same history with these locks.
+    /// Replaces the history's locks.
     #[must_use]
     pub fn with_locks(self, locks: Vec<HeldLock>) -> Self {
         Self { locks, ..self }
     }
 
-    /// Hands the operations back.
+    /// Consumes the history and returns its operations.
     #[must_use]
     pub fn into_operations(self) -> Vec<Operation> {
         self.operations
     }
 
-    /// Hands all records back. Locks are none: take [`History::locks`] as well.
+    /// Consumes the history and returns its records. These do not include [`History::locks`].
     #[must_use]
     pub fn into_records(self) -> Vec<Record> {
         let mut records: Vec<Record> = self.operations.into_iter().map(Record::Operation).collect();
@@ -251,7 +249,7 @@ impl History {
     }
 }
 
-/// The names that records of a history have taken (H1, H4, H6).
+/// Detects duplicate operation numbers, watch numbers and revealed revisions.
 #[derive(Default)]
 struct Used {
     operations: HashSet<OpNumber>,

@@ -1,26 +1,29 @@
-//! The time of leases: rules that the order of requests cannot tell.
+//! Checks the timing of leases, which linearizability does not cover.
 //!
 //! ```text
-//! grant, ttl 5       renewed            |<------- 5 s ------->|
-//! [----]             [--]               ^ asked for here      ^ not dead before     (K3)
-//!                                                             |<-- bound -->| dead  (K4)
+//! grant, TTL 5 s   keep-alive
+//! [----]           [--]
+//!                  |<------- 5 s ------->|<--- bound --->|
+//!                      must not expire      may expire     must have expired
 //! ```
 //!
-//! - **K3** A lease never ends before its time, and is not renewed once it is dead.
-//! - **K4** A lease that nobody renews ends in bounded time while the cluster is well.
-//! - **K5** The keys of a dead lease are gone, in one revision, and no others with them.
+//! The rules, with their labels in reports:
 //!
-//! The time counts from the *invocation* of the last grant or renewal that was acknowledged: the
-//! store may have begun to count at any moment after that. How fast and how slow the members'
-//! clocks may run is for the caller to say ([`Bounds`]).
+//! - A lease never expires early, and is never renewed after its removal (K3).
+//! - In a healthy cluster, a lease that is not renewed expires in bounded time (K4).
+//! - Removing a lease deletes exactly its keys, in one revision (K5).
 //!
-//! That a lease is dead is proven by its revoke, by the log
-//! ([`LeaseEnd`](crate::history::LeaseEnd)), and by every answer that says so: a keep-alive with 0
-//! s, a question for the time left with -1 s, a put or a revoke that is refused because there is no
-//! such lease. So do a second grant of its id, and a read that misses a key which nothing else can have removed.
+//! The earliest expiry is measured from the *invocation* of the last acknowledged grant or renewal,
+//! because the store may have started its timer at any later point. [`Bounds`] sets the allowed
+//! clock drift.
 //!
-//! Not here: the order of grants, puts and revokes (`linearizable/`), and who holds a lock
-//! (`lock.rs`).
+//! Each of these proves that a lease was removed:
+//!
+//! - a successful revocation, or a [`LeaseEnd`](crate::history::LeaseEnd) record;
+//! - a keep-alive that returns a TTL of 0, or a TTL query that returns -1;
+//! - a put or revocation that fails with "lease not found";
+//! - a second grant of the same ID;
+//! - a read that misses a key which nothing else can have deleted.
 
 use std::fmt;
 
@@ -33,37 +36,38 @@ mod vanished;
 
 use evidence::{Begun, Evidence, Latest, Restart, Restarts, Statement};
 
-/// How wrong the members' clocks may be, and how long a store may take.
+/// Tolerances for clock drift and expiry latency.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bounds {
-    /// How fast a member's clock may be, in thousandths: 100 lets a lease of 11 s end after 10 s.
+    /// How fast a member's clock may run, in thousandths: 100 lets a lease of 11 s expire after 10
+    /// s.
     pub fast: u64,
     /// How slow a member's clock may be, in thousandths.
     pub slow: u64,
-    /// How much later or earlier anything may happen, since clocks tick in steps.
+    /// The clock granularity, allowed as an error in both directions.
     pub step: Micros,
-    /// How long a store may take to end a lease whose time is over: to notice, to commit, to apply,
-    /// and for a new leader to restart the time after the cluster has become well.
+    /// How long the store may take to remove an overdue lease. This covers detecting, committing
+    /// and applying the expiry, and a new leader restarting the TTL once the cluster is healthy.
     pub end: Micros,
 }
 
 impl Default for Bounds {
     fn default() -> Self {
-        // A store looks every 0.5 s, and etcd repeats after 3 s; an election takes 1 s; the rest is
-        // to spare.
+        // Expiry is checked every 0.5 s, etcd retries after 3 s, and an election takes 1 s. The
+        // rest is margin.
         Self { fast: 0, slow: 0, step: Micros(20_000), end: Micros(10_000_000) }
     }
 }
 
 impl Bounds {
-    /// The first moment at which a lease that was asked for at `from` may end.
+    /// Returns the earliest time at which a lease that was requested at `from` may expire.
     fn earliest(self, from: Micros, ttl: i64) -> Micros {
         let real = seconds(ttl).saturating_mul(1000) / (1000 + u128::from(self.fast));
         let at = u128::from(from.0) + real;
         narrow(at.saturating_sub(u128::from(self.step.0)))
     }
 
-    /// The moment at which a lease must be dead that nobody renewed since `from`.
+    /// Returns the time by which a lease must have expired if it was last renewed at `from`.
     fn latest(self, from: Micros, ttl: i64) -> Micros {
         let real = seconds(ttl).saturating_mul(1000 + u128::from(self.slow)) / 1000;
         narrow(u128::from(from.0) + real + u128::from(self.step.0) + u128::from(self.end.0))
@@ -78,27 +82,27 @@ fn narrow(at: u128) -> Micros {
     Micros(u64::try_from(at).unwrap_or(u64::MAX))
 }
 
-/// A rule of time.
+/// The kinds of lease violation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Rule {
-    /// K3: it ended before its time.
+    /// The lease expired before its TTL had elapsed.
     EndedEarly,
-    /// K3: it was renewed when it was dead.
+    /// The lease was renewed after it had expired or been revoked.
     RenewedDead,
-    /// K4: it was alive when it should long have been dead.
+    /// The lease still existed after its expiry deadline.
     Overdue,
-    /// K5: a key of it was there when it was dead.
+    /// An attached key outlived the lease.
     KeyLeft,
-    /// K5: its end removed a key that was not attached.
+    /// Removing the lease deleted a key that was not attached to it.
     KeyTaken,
 }
 
 impl Rule {
-    /// All of them.
+    /// All rules.
     pub const ALL: [Self; 5] =
         [Self::EndedEarly, Self::RenewedDead, Self::Overdue, Self::KeyLeft, Self::KeyTaken];
 
-    /// The name in reports.
+    /// Returns the rule's name in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -117,18 +121,18 @@ impl fmt::Display for Rule {
     }
 }
 
-/// A rule that was broken: two facts that cannot both be true.
+/// A lease violation: two facts that cannot both be true.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fault {
-    /// Which.
+    /// The violated rule.
     pub rule: Rule,
     /// The lease.
     pub lease: Lease,
-    /// What came first.
+    /// The earlier fact.
     pub earlier: Witness,
-    /// What cannot be true after that.
+    /// The later fact, which contradicts the earlier one.
     pub later: Witness,
-    /// The contradiction in words.
+    /// A description of the contradiction.
     pub what: String,
 }
 
@@ -141,23 +145,22 @@ impl fmt::Display for Fault {
 
 impl std::error::Error for Fault {}
 
-/// What was really checked.
+/// Statistics that show how much was checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counters {
     /// Leases.
     pub leases: usize,
-    /// How often proof that a lease was dead was compared with its time.
+    /// Removals that were checked against the TTL.
     pub deaths: usize,
-    /// How often a renewal was compared with proof that the lease was dead.
+    /// Renewals that were checked against earlier removals.
     pub renewals: usize,
-    /// How often proof that a lease was alive was compared with the moment at which it must be
-    /// dead.
+    /// Observations of a live lease that were checked against its expiry deadline.
     pub lives: usize,
-    /// Leases whose time ran out while the cluster was well.
+    /// Leases that were due to expire while the cluster was healthy.
     pub overdue: usize,
-    /// Reads that would have shown a key of a dead lease.
+    /// Observations of attached keys that were checked against earlier removals.
     pub reads: usize,
-    /// Ends whose removals the log shows.
+    /// Removals whose deleted keys were checked against the server's log.
     pub removals: usize,
 }
 
@@ -182,7 +185,7 @@ impl fmt::Display for Counters {
 /// Checks all leases of a history.
 ///
 /// # Errors
-/// A rule was broken: the first, in the order of lease ids.
+/// Returns the first violation, in order of lease ID.
 pub fn check(history: &History, bounds: Bounds) -> Result<Counters, Box<Fault>> {
     let mut counters = Counters::default();
     for (lease, evidence) in evidence::of_leases(history) {
@@ -198,7 +201,7 @@ pub fn check(history: &History, bounds: Bounds) -> Result<Counters, Box<Fault>> 
     Ok(counters)
 }
 
-/// One lease with all that the history says of it.
+/// Checks the evidence about one lease.
 struct LeaseCheck<'e, 'h> {
     lease: Lease,
     evidence: &'e Evidence<'h>,
@@ -218,7 +221,7 @@ impl LeaseCheck<'_, '_> {
         Box::new(Fault { rule, lease: self.lease, earlier, later, what })
     }
 
-    /// K3: nothing shows it dead before its time, unless it was revoked.
+    /// Checks that the lease does not disappear before its TTL has elapsed, unless it was revoked.
     fn check_not_early(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
         let acknowledged = Latest::of(&self.evidence.acknowledged);
         let revokes = Begun::of(&self.evidence.revokes);
@@ -228,7 +231,7 @@ impl LeaseCheck<'_, '_> {
             if let Some(given) = acknowledged.before(death) {
                 counters.deaths += usize::from(check_time(given, death)?);
             }
-            // One that was under way came before the end, or has renewed what was dead.
+            // A concurrent renewal succeeded, so it must have taken effect before the removal.
             if let Some(renewal) = renewals.before_end_of(death).next()
                 && !renewal.ended_before(death)
                 && !self.grants.any_between(death, renewal)
@@ -236,7 +239,7 @@ impl LeaseCheck<'_, '_> {
                 check_time(renewal, death)?;
             }
         }
-        // An id is granted only if it is free.
+        // A grant proves that the previous lease with this ID was removed.
         for grant in self.evidence.acknowledged.iter().filter(|given| !given.renewal) {
             if let Some(given) = acknowledged.before(grant) {
                 check_time(given, grant)?;
@@ -245,7 +248,8 @@ impl LeaseCheck<'_, '_> {
         Ok(())
     }
 
-    /// The time that was given is over when something shows it dead. Returns false if a revoke may explain that.
+    /// Checks that the TTL of a grant or renewal had elapsed when a removal was observed. Returns
+    /// false if a revocation could explain the removal.
     fn check_time(
         &self,
         given: &Statement<'_>,
@@ -266,7 +270,7 @@ impl LeaseCheck<'_, '_> {
         Ok(true)
     }
 
-    /// K3: it is not renewed once it is dead, unless it was granted again.
+    /// Checks that a removed lease is not renewed, unless it was granted again.
     fn check_not_renewed(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
         let deaths = Latest::of(&self.evidence.deaths);
         for renewal in self.evidence.acknowledged.iter().filter(|given| given.renewal) {
@@ -283,7 +287,7 @@ impl LeaseCheck<'_, '_> {
         Ok(())
     }
 
-    /// K4: nothing shows it alive after the moment at which it must be dead.
+    /// Checks that the lease is not observed after its expiry deadline.
     fn check_not_overdue(
         &self,
         history: &History,
@@ -293,7 +297,7 @@ impl LeaseCheck<'_, '_> {
         let at_last = restarts.before(Micros(u64::MAX));
         counters.overdue += at_last.map_or(0, |last| self.deadlines(history, last).count());
         for sign in &self.evidence.alive {
-            // A later renewal does not bring back a lease that is dead; a grant does.
+            // A later renewal cannot revive an expired lease, but a grant can.
             let Some(restart) = restarts.before(sign.invoked) else { continue };
             let Some(deadline) = self.deadlines(history, restart).min() else { continue };
             counters.lives += 1;
@@ -311,8 +315,9 @@ impl LeaseCheck<'_, '_> {
         Ok(())
     }
 
-    /// When it must be dead if nobody renews it again, by each span in which the cluster was well for long enough. An
-    /// attempt without an answer may restart its time at any later moment.
+    /// Returns the expiry deadline for each healthy interval that is long enough, assuming no
+    /// further renewal. There is none after an indeterminate attempt, which may restart the TTL at
+    /// any time.
     fn deadlines(
         &self,
         history: &History,
@@ -324,7 +329,8 @@ impl LeaseCheck<'_, '_> {
         })
     }
 
-    /// K5: no read that begins after its end shows a key attached to it, and no put attaches one.
+    /// Checks that after the lease's removal, no read returns an attached key and no put attaches
+    /// one.
     fn check_no_key_left(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
         let deaths = Latest::of(&self.evidence.deaths);
         for read in &self.evidence.reads {

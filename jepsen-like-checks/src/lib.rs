@@ -1,43 +1,44 @@
-//! Judges what clients saw of an etcd-compatible store, and knows nothing of how the store works.
+//! Black-box consistency checkers for client histories of an etcd-compatible store.
 //!
-//! # What a history is
+//! # Histories
 //!
-//! Let some clients work on a store while things go wrong, and write down every request: when it
-//! was sent, when the answer came, what it said. That is a [`history`]. It may come from a
-//! simulation, from a real cluster under torment, or from any other store that speaks the protocol.
-//! The one thing it must get right is the third kind of outcome: a request whose answer never came
-//! is neither done nor failed. It may take effect a minute later, once, or never.
+//! A [`history`] records every request that clients made: when it was sent, when the response
+//! arrived, and what it contained. It may come from a simulation, from a real cluster under fault
+//! injection, or from any other store that implements the protocol. A request without a response
+//! must be recorded as *indeterminate*, not as failed: it may take effect once, at any later time,
+//! or never.
 //!
-//! Beside requests there are *watches*, each with all the messages that it was sent, and facts that
-//! no client asked for: that a lease ended, what a revision changed, when the cluster was well.
-//! None of these facts is needed; a driver that can look into the store tells what it knows.
+//! A history also records *watches* with all their messages. A driver that can inspect the store
+//! may add optional facts: when a lease expired, what a revision changed, and when the cluster was
+//! healthy.
 //!
-//! # What a judge asks
+//! # Linearizability
 //!
-//! The store promises to behave as if it were one machine that serves one request at a time, each
-//! at some moment between its sending and its answer. The [`model`] is that one machine. A history
-//! is *linearizable* if the model, fed in some order that agrees with the times, gives every answer
-//! on record. A lost update, a stale read, a write that was refused and shows up anyway: whatever a
-//! cluster can do wrong to a client, no order explains it.
+//! The store must behave like a single machine that executes each request atomically, at some point
+//! between its invocation and its response. The [`model`] is that machine. A history is
+//! *linearizable* if some order of its operations is consistent with real time and makes the model
+//! return every recorded response. No such order exists after a lost update, a stale read, or a
+//! rejected write that took effect.
 //!
-//! # Which judge to use
+//! # Choosing a checker
 //!
-//! * [`examine_all`] for everything: it asks all of the following and says what was really checked.
-//!   [`examine`] leaves out locks.
-//! * [`judge`] for the order of requests: the rules of a session (`revision`), then the
-//!   [guided judge](linearizable::guided), which takes the order from the revisions in the answers
-//!   and judges a million operations in about a second.
-//! * [`linearizable::wgl`] to doubt that one: it searches for an order by trial, so it is slow, and
-//!   gives up where many operations overlap, but the two share no idea that could be wrong in both.
-//! * [`watch::check`] for what watches were told, guarantee by guarantee.
-//! * [`lease::check`] for the time of leases: no end too early, none too late, no key left behind.
-//! * [`lock::check`] for locks: one holder, and nothing written under a lock that was lost.
-//! * [`revision::endpoints`] for members that answer stale reads, if the history says when each was
-//!   restarted.
+//! * [`examine_all`] checks linearizability, watches, leases and locks, and reports how much it
+//! checked. [`examine`] omits locks.
+//! * [`judge`] checks session guarantees (`revision`), and then runs the [guided
+//! checker](linearizable::guided). That derives the order from the revisions in the responses, and
+//! checks a million operations in about a second.
+//! * [`linearizable::wgl`] is an independent cross-check. It searches for an order by backtracking,
+//! so it is slow, and gives up when many operations overlap.
+//! * [`watch::check`] checks each watch guarantee.
+//! * [`lease::check`] checks that leases expire neither early nor late, and that their keys are
+//! deleted.
+//! * [`lock::check`] checks mutual exclusion, and that no write succeeds under a lost lock.
+//! * [`revision::endpoints`] checks members that serve serializable reads, if the history records
+//! their restarts.
 //!
-//! A [`Verdict`] is legal with counters, illegal with the conflicting operations, or
-//! unknown, which is an honest "I gave up" and no hint. Whatever is found wrong, [`explain`] cuts
-//! the history down to its shortest failing beginning and shows it in words and columns.
+//! A [`Verdict`] is linearizable (with counters), illegal (with the conflicting operations), or
+//! unknown if the checker gave up. For any violation, [`explain`] finds the shortest failing prefix
+//! of the history, and describes it in text and a timeline.
 //!
 //! ```
 //! use quorate_checks::{history::History, judge, linearizable::Verdict};
@@ -56,7 +57,7 @@
 //! );
 //! ```
 //!
-//! Not here: authentication and members. Their requests cannot be written down.
+//! Histories cannot represent authentication or membership requests.
 
 #![forbid(unsafe_code)]
 
@@ -75,7 +76,7 @@ use history::History;
 use lease::Bounds;
 use linearizable::{Budget, Verdict, guided};
 
-/// Judges a history by all rules that hold for every store: sessions, then linearizability.
+/// Checks session guarantees and then linearizability.
 #[must_use]
 pub fn judge(history: &History) -> Verdict {
     match revision::sessions(history) {
@@ -84,14 +85,14 @@ pub fn judge(history: &History) -> Verdict {
     }
 }
 
-/// What all judges say of a history that none of them found wrong.
+/// The results of the checkers for a history in which they found no violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Report {
-    /// Of the order of requests: legal, or given up.
+    /// The linearizability verdict: linearizable or unknown.
     pub order: Verdict,
-    /// What was checked of watches.
+    /// Statistics of the watch checker.
     pub watches: watch::Counters,
-    /// What was checked of leases.
+    /// Statistics of the lease checker.
     pub leases: lease::Counters,
 }
 
@@ -101,14 +102,14 @@ impl std::fmt::Display for Report {
     }
 }
 
-/// What all judges say of a history that none of them found wrong, locks included. Programs may
-/// build and take apart a [`Report`], so what newer judges say is here.
+/// A [`Report`] plus the results of the other checkers. `Report` is exhaustive, so it cannot gain
+/// fields.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct FullReport {
-    /// Of the order of requests, watches and leases.
+    /// The results for linearizability, watches and leases.
     pub report: Report,
-    /// What was checked of locks.
+    /// Statistics of the lock checker.
     pub locks: lock::Counters,
 }
 
@@ -120,20 +121,20 @@ impl std::fmt::Display for FullReport {
     }
 }
 
-/// Asks all judges: of the order of requests, of watches, of leases, of locks.
+/// Checks linearizability, watches, leases and locks.
 ///
 /// # Errors
-/// One of them found something wrong.
+/// Returns the first violation found.
 pub fn examine_all(history: &History, bounds: Bounds) -> Result<FullReport, AnyFinding> {
     let report = examine(history, bounds)?;
     let locks = lock::check(history).map_err(AnyFinding::Lock)?;
     Ok(FullReport { report, locks })
 }
 
-/// Asks the judges of the order of requests, of watches, and of leases.
+/// Checks linearizability, watches and leases.
 ///
 /// # Errors
-/// One of them found something wrong.
+/// Returns the first violation found.
 pub fn examine(history: &History, bounds: Bounds) -> Result<Report, Finding> {
     let order = match judge(history) {
         Verdict::Illegal(rejection) => return Err(Finding::Order(rejection)),

@@ -1,22 +1,23 @@
-//! Mutual exclusion: a lock has one holder, and nobody else changes anything under it.
+//! Checks mutual exclusion and fencing for locks.
 //!
 //! ```text
-//! revision      5        9        12                15
-//! client 1      granted                             put: relies on a lock that it has lost (K2)
-//! client 2               waits    granted: no older key is there from here on
+//! revision      5          9        12          15
+//! client 1      acquires                        put under the lost lock: a violation
+//! client 2                 waits    acquires
 //! ```
-//! - **K1** When a lock is granted, its key is there, and from then on no older one is.
-//! - **K2** Nothing is written under a lock after the next holder has it.
 //!
-//! Where a history shows the put of a lock's key, K1 is also held against what later revisions are
-//! proven to have changed. One whose changes are unknown may have removed the key, unless a
-//! later read shows it.
+//! The rules, with their labels in reports:
 //!
-//! No lock can keep a client from *believing* that it holds it: a client may be paused for longer
-//! than its lease lives. So no rule speaks of time. The revisions say what happened in which order,
-//! and a client whose writes ask for its fencing token cannot break K2.
+//! - When a lock is acquired, its key exists, and from then on no older key of that lock does (K1).
+//! - A holder writes nothing under a lock after the next holder has acquired it (K2).
 //!
-//! Not here: how long the lease of a lock lives (`lease.rs`).
+//! If the history contains the put of a lock's key, the first rule is also checked against the
+//! known changes of later revisions. A revision with unknown changes may have deleted the key,
+//! unless a later read returns it.
+//!
+//! A client that is paused beyond its lease's TTL may still *believe* that it holds the lock. So
+//! the rules use revisions instead of time. A client that guards its writes with its fencing token
+//! cannot violate the second rule.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,21 +28,21 @@ use crate::history::{
 use crate::linearizable::Witness;
 use crate::watch::proven_changes::{ProvenChanges, RevisionChanges};
 
-/// A rule of locks. More may come.
+/// The kinds of lock violation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum Rule {
-    /// K1: two held a lock, or somebody whose key was gone.
+    /// The lock had two holders, or was acquired with a deleted key.
     OneHolder,
-    /// K2: something was written under a lock that the next one held.
+    /// A former holder wrote after the next one had acquired the lock.
     Fenced,
 }
 
 impl Rule {
-    /// All of them.
+    /// All rules.
     pub const ALL: &'static [Self] = &[Self::OneHolder, Self::Fenced];
 
-    /// The name in reports.
+    /// Returns the rule's name in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -57,19 +58,19 @@ impl fmt::Display for Rule {
     }
 }
 
-/// A rule that was broken: two facts that cannot both be true.
+/// A lock violation: two facts that cannot both be true.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Fault {
-    /// Which.
+    /// The violated rule.
     pub rule: Rule,
-    /// The lock whose holder broke it.
+    /// The lock acquisition that violates the rule.
     pub lock: HeldLock,
-    /// What came first.
+    /// The earlier fact.
     pub earlier: Witness,
-    /// What cannot be true after that.
+    /// The later fact, which contradicts the earlier one.
     pub later: Witness,
-    /// The contradiction in words.
+    /// A description of the contradiction.
     pub what: String,
 }
 
@@ -82,13 +83,13 @@ impl fmt::Display for Fault {
 
 impl std::error::Error for Fault {}
 
-/// What was really checked.
+/// Statistics that show how much was checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Counters {
     /// Locks.
     pub locks: usize,
-    /// Writes under a lock that were held against the next holder.
+    /// Writes under a lock that were checked against the next holder.
     pub fenced: usize,
 }
 
@@ -102,7 +103,7 @@ impl fmt::Display for Counters {
 /// Checks all locks of a history.
 ///
 /// # Errors
-/// A rule was broken.
+/// Returns the first violation found.
 pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
     let mut counters = Counters::default();
     if history.locks().is_empty() {
@@ -126,7 +127,7 @@ pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
     Ok(counters)
 }
 
-/// Holds each holder against the first grant to somebody behind it in the queue.
+/// Checks each holder of one lock against the earliest acquisition with a higher fencing token.
 fn check_name(
     locks: &[&HeldLock],
     operations: &BTreeMap<OpNumber, &Operation>,
@@ -147,7 +148,7 @@ fn check_name(
     Ok(())
 }
 
-/// K1: grants with the same number are of one contender, who has asked again.
+/// Checks that acquisitions with the same token have the same key, as when a holder locks again.
 fn check_one_key(holders: &[&HeldLock]) -> Result<(), Box<Fault>> {
     let Some([one, other]) = holders.array_windows().find(|[one, other]| one.key != other.key)
     else {
@@ -187,7 +188,7 @@ fn check_holder(
     Ok(())
 }
 
-/// K1: its key was not deleted before the grant.
+/// Checks that the lock's key was not deleted before the acquisition.
 fn check_not_removed(lock: &HeldLock, changes: &ProvenChanges<'_>) -> Result<(), Box<Fault>> {
     let mut before = changes.between(after(lock.created), lock.revision);
     let removal = before.find(|(_, proven)| changes_key(proven, lock, EventKind::Delete));
@@ -200,7 +201,7 @@ fn check_not_removed(lock: &HeldLock, changes: &ProvenChanges<'_>) -> Result<(),
     Err(fault(Rule::OneHolder, lock, witness(lock), witness(lock), what))
 }
 
-/// K1: some revision may have removed its key before the next grant.
+/// Checks that some revision may have deleted the lock's key before the next acquisition.
 fn check_removed(
     lock: &HeldLock,
     next: &HeldLock,
@@ -223,7 +224,7 @@ fn check_removed(
     Err(fault(Rule::OneHolder, lock, witness(lock), witness(next), what))
 }
 
-/// For the key of each lock and the revision that created it: the newest state in which a read shows it.
+/// The latest read that returned each lock key, by key and create revision.
 type Shown<'h> = BTreeMap<(&'h [u8], Revision), Option<(Revision, &'h Operation)>>;
 
 fn last_shown(history: &History) -> Shown<'_> {
@@ -246,7 +247,7 @@ fn last_shown(history: &History) -> Shown<'_> {
     shown
 }
 
-/// K1: no read shows its key as of the next grant or later.
+/// Checks that no read returns the lock's key at or after the next acquisition.
 fn check_not_shown(lock: &HeldLock, next: &HeldLock, shown: &Shown<'_>) -> Result<(), Box<Fault>> {
     let last = shown[&(&lock.key[..], lock.created)];
     let Some((at, read)) = last.filter(|(at, _)| *at >= next.revision) else { return Ok(()) };
@@ -287,7 +288,7 @@ fn witness(lock: &HeldLock) -> Witness {
     }
 }
 
-/// When leases have ended, and their keys with them.
+/// The revisions at which each lease expired or was revoked.
 struct Ends(BTreeMap<Lease, Vec<(Revision, Witness)>>);
 
 impl Ends {
@@ -308,7 +309,7 @@ impl Ends {
         Self(all)
     }
 
-    /// K1: it was not granted after its key had gone with its lease.
+    /// Checks that the lock was not acquired after its key had been deleted with its lease.
     fn check(&self, lock: &HeldLock) -> Result<(), Box<Fault>> {
         let ends = self.0.get(&lock.lease).into_iter().flatten();
         let mut before = ends.filter(|(end, _)| lock.created < *end && *end <= lock.revision);

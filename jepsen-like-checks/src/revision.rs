@@ -1,38 +1,30 @@
-//! Rules on revisions that need no model: revisions only grow.
+//! Checks that revisions never decrease, without using the model.
 //!
-//! ```text
-//! sessions    what one client was told never goes back
-//! real_time   an operation that began after another returned is not answered from before it
-//! endpoints   one member never goes back, stale reads included
-//! ```
+//! - `sessions`: among the operations of one client.
+//! - `real_time`: between any operation and one that was invoked after it returned.
+//! - `endpoints`: among the responses of one member, including serializable reads.
 //!
 //! Serializable reads may be stale, so the first two rules do not check their revisions. But these
 //! revisions existed, so later operations are checked against them.
 //!
-//! The third rule checks serializable reads, too: a member may be behind the others, never behind
-//! itself. That holds until it restarts or loads a snapshot: then it may be further behind. So a
-//! history that is to be checked by this rule names a member anew after each of these, as another
-//! endpoint.
+//! The third rule holds only until a member restarts or loads a snapshot. To use it, a history must
+//! give the member a new endpoint name after each of these events.
 //!
-//! The guided judge includes the rule of real time. By itself the rule also suits a history with
-//! requests that no model knows.
+//! The guided checker includes the real-time rule. On its own, that rule also works for requests
+//! that the model does not support.
 //!
-//! Invariants:
-//! - V1. Two operations of one client in the same microsecond are in the order of their numbers.
-//!   Between clients, operations that touch only at their ends are not ordered.
-//!
-//! Not here: what the answers show (`linearizable/`).
+//! Operations of one client in the same microsecond are ordered by number. Operations of different
+//! clients that meet in the same microsecond are concurrent.
 
 use std::collections::BTreeMap;
 
 use crate::history::{History, Micros, OpNumber, Operation, Response, Revision};
 use crate::linearizable::{OrderFault, Rejection, Scope, Witness};
 
-/// Checks the order of each client's operations. Returns how many answers it compared with an
-/// earlier one.
+/// Checks each client's operations. Returns the number of responses compared with an earlier one.
 ///
 /// # Errors
-/// Some client's revisions went back.
+/// A client saw the revision decrease.
 pub fn sessions(history: &History) -> Result<usize, Box<Rejection>> {
     let mut clients: BTreeMap<_, Vec<&Operation>> = BTreeMap::new();
     for operation in history.operations() {
@@ -41,20 +33,21 @@ pub fn sessions(history: &History) -> Result<usize, Box<Rejection>> {
     clients.values().map(|operations| sweep(operations, Scope::Session)).sum()
 }
 
-/// Checks the order of all operations. Returns how many answers it compared with an earlier one.
+/// Checks all operations in real-time order. Returns the number of responses compared with an
+/// earlier one.
 ///
 /// # Errors
-/// The store's revision went back.
+/// The store's revision decreased.
 pub fn real_time(history: &History) -> Result<usize, Box<Rejection>> {
     let operations: Vec<&Operation> = history.operations().iter().collect();
     sweep(&operations, Scope::RealTime)
 }
 
-/// Checks the order of what each endpoint answered. Returns how many answers it compared with an
-/// earlier one. Operations without an endpoint are left out.
+/// Checks each endpoint's responses, skipping operations without an endpoint. Returns the number of
+/// responses compared with an earlier one.
 ///
 /// # Errors
-/// Some endpoint's revision went back.
+/// An endpoint's revision decreased.
 pub fn endpoints(history: &History) -> Result<usize, Box<Rejection>> {
     let mut endpoints: BTreeMap<_, Vec<&Operation>> = BTreeMap::new();
     for operation in history.operations() {
@@ -65,15 +58,14 @@ pub fn endpoints(history: &History) -> Result<usize, Box<Rejection>> {
     endpoints.values().map(|operations| sweep(operations, Scope::Endpoint)).sum()
 }
 
-/// An answer, with what orders it.
+/// A successful operation.
 struct Answer<'h> {
     operation: &'h Operation,
     returned: Micros,
     revision: Revision,
 }
 
-/// Goes through the operations in the order of time, and remembers the highest revision that
-/// returned.
+/// Compares each operation with the highest revision that had returned before its invocation.
 fn sweep(operations: &[&Operation], scope: Scope) -> Result<usize, Box<Rejection>> {
     let mut begins: Vec<Answer<'_>> = operations.iter().filter_map(|op| answer(op)).collect();
     let mut ends: Vec<&Answer<'_>> = Vec::with_capacity(begins.len());
@@ -106,7 +98,8 @@ fn answer(operation: &Operation) -> Option<Answer<'_>> {
     Some(Answer { operation, returned: operation.returned()?, revision })
 }
 
-/// Whether one answer returned before another operation began (V1).
+/// Whether `one` returned before `other` was invoked. Within a session, operation numbers break
+/// ties.
 fn is_before(one: &Answer<'_>, other: &Answer<'_>, scope: Scope) -> bool {
     let begun: (Micros, OpNumber) = (other.operation.invoked, other.operation.number);
     match scope {

@@ -6,12 +6,8 @@
 //! suffix minimum  2   2   4   4
 //! ```
 //!
-//! Rules of time ask for it: of all that begins after a moment, what returns first?
-//!
-//! Invariants:
-//! - A1. Keys never fall, nor do the minima.
-//!
-//! Not here: what the keys and values stand for.
+//! The checkers use it for queries such as "of the operations invoked after this time, which
+//! returns first?". Both the keys and the minima are nondecreasing.
 
 /// Sorted keys, each with the smallest value of it and all later ones.
 pub(crate) struct SuffixMin<K, V>(Vec<(K, V)>);
@@ -27,12 +23,12 @@ impl<K: Ord, V: Ord + Copy> SuffixMin<K, V> {
         Self(pairs)
     }
 
-    /// The smallest value from a key on.
+    /// Returns the smallest value at or after `key`.
     pub(crate) fn from(&self, key: &K) -> Option<V> {
         self.at(self.0.partition_point(|(other, _)| other < key))
     }
 
-    /// The smallest value behind a key.
+    /// Returns the smallest value strictly after `key`.
     pub(crate) fn after(&self, key: &K) -> Option<V> {
         self.at(self.0.partition_point(|(other, _)| other <= key))
     }

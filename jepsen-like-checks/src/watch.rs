@@ -1,21 +1,20 @@
-//! The guarantees of watches, each checked by itself.
+//! Checks the guarantees of watches.
 //!
-//! A watch is compared with the sequence of revisions, as far as the history proves it: answers of
-//! writes say what they changed, reads show what some revision wrote, the log may be revealed, and
-//! other watches were told of the same revisions.
+//! Each watch is compared with what the history proves about each revision: the responses to writes
+//! and reads, the server's log if it is available, and the events of other watches.
 //!
 //! ```text
 //! revision   2      3      4      5      6      7
-//! proven     a=1    ?      b=2    del a  ?      a=3       ?: nobody says what it changed
-//! watch a           [ from 3      del a         a=3 ]     must show 5 and 7, may show 3 and 6
+//! proven     a=1    ?      b=2    del a  ?      a=3       ?: the changes are unknown
+//! watch a           [ from 3      del a         a=3 ]     must have 5 and 7, may have 3 and 6
 //! watch a, b        [ from 3  b=2 del a         a=3 ]     must agree with the other on 3 and 6
 //! ```
 //!
-//! Where nobody says what a revision changed, no change can be missing. The counters say how many
-//! such revisions there are: a history of which most are unknown proves little.
+//! A missing event cannot be detected in a revision whose changes are unknown. The counters report
+//! how many such revisions there are.
 //!
-//! Not here: when a message must come at all. A watch that shows nothing breaks no rule, but a
-//! progress message says that everything before it was shown.
+//! Liveness is not checked, so a watch that receives nothing is valid. But a progress notification
+//! promises that all earlier events were delivered.
 
 use std::fmt;
 
@@ -31,41 +30,43 @@ pub(crate) mod proven_changes;
 
 use proven_changes::ProvenChanges;
 
-/// What a watch promises.
+/// A guarantee of the watch API.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Guarantee {
-    /// The first message says that the watch exists, and nothing comes before it (WA-2).
+    /// The first message confirms the watch's creation (WA-2).
     Created,
-    /// It is told only of the keys and kinds of events that it asked for.
+    /// Events match the requested key range and filters.
     Filter,
-    /// Events come in the order of revisions, and inside one in the order of its changes.
+    /// Events are ordered by revision, and within a revision by the order of its changes.
     Ordered,
-    /// No event comes twice.
+    /// No event is delivered twice.
     Unique,
     /// All changes of a revision come in one message, or in its fragments.
     Atomic,
-    /// After a progress message of revision R, nothing up to R is still to come.
+    /// A progress notification at revision R means that all events up to R were delivered.
     Bookmarkable,
-    /// From the start revision on nothing is left out, and nothing below it comes.
+    /// Delivery begins exactly at the start revision.
     Resumable,
-    /// Between two events that are shown, nothing is left out.
+    /// No event is missing between two delivered events.
     Reliable,
-    /// A put says that it created the key exactly if it did.
+    /// A put event reports creating the key if and only if it did.
     IsCreate,
-    /// The pair before an event is what the key held until then.
+    /// `prev_kv` is the key-value immediately before the event.
     PrevKv,
     /// An event is a change that its revision made.
     Content,
-    /// Fragments come only if asked for; all but the last say so, and nothing comes between them.
+    /// Fragments are sent only on request, are consecutive, and have `fragment` set on all but the
+    /// last.
     Fragment,
-    /// A watch ends only on request or with a reason, and nothing comes after that.
+    /// A watch is canceled only on request or with a reason, and receives nothing afterward.
     Cancel,
-    /// A watch that needs compacted revisions ends and names the compact revision; no other does.
+    /// Compaction cancels exactly the watches that need a compacted revision, and reports the
+    /// compact revision.
     Compaction,
 }
 
 impl Guarantee {
-    /// All of them, in the order in which they are explained.
+    /// All guarantees, in declaration order.
     pub const ALL: [Self; 14] = [
         Self::Created,
         Self::Filter,
@@ -83,7 +84,7 @@ impl Guarantee {
         Self::Compaction,
     ];
 
-    /// The name in reports.
+    /// Returns the guarantee's name in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -111,37 +112,37 @@ impl fmt::Display for Guarantee {
     }
 }
 
-/// A guarantee that was broken: what a watch was told, and what cannot be true beside it.
+/// A watch violation: a message, and the evidence that contradicts it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fault {
     /// The guarantee.
     pub guarantee: Guarantee,
-    /// The watch that it was broken for.
+    /// The affected watch.
     pub watch: WatchNumber,
-    /// The message that shows it, by its place from 0.
+    /// The index of the offending message.
     pub message: usize,
-    /// When that message came.
+    /// When that message arrived.
     pub at: Micros,
     /// What contradicts it.
     pub evidence: Evidence,
-    /// The contradiction in words.
+    /// A description of the contradiction.
     pub what: String,
 }
 
 /// What a message of a watch contradicts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Evidence {
-    /// What was asked for.
+    /// The watch's create request.
     Request,
-    /// A message of the same watch, maybe the very one that shows the fault.
+    /// A message of the same watch, possibly the offending one itself.
     Message(usize),
     /// A message of another watch.
     Watch(WatchNumber, usize),
-    /// The answer of an operation.
+    /// The response to an operation.
     Operation(OpNumber),
-    /// What the log reveals of this revision.
+    /// The server's log of this revision.
     Log(Revision),
-    /// All compactions of the history together: none of them is the reason.
+    /// The history's compactions, none of which explains the message.
     Compactions,
 }
 
@@ -159,38 +160,38 @@ impl fmt::Display for Fault {
 
 impl std::error::Error for Fault {}
 
-/// What was really checked. A history of which half these numbers are zero proves little.
+/// Statistics that show how much was checked. If many are zero, the history proves little.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counters {
     /// Watches.
     pub watches: usize,
-    /// Those of them that asked for a revision to start from.
+    /// Watches with a start revision.
     pub resumed: usize,
     /// Messages.
     pub messages: usize,
     /// Events.
     pub events: usize,
-    /// Revisions, from 2 to the newest that is shown anywhere, of which all changes are proven.
+    /// Revisions, from 2 to the highest observed, whose changes are completely known.
     pub revisions_known: usize,
-    /// The others of these revisions.
+    /// The remaining revisions in that range.
     pub revisions_unknown: usize,
-    /// Events that were compared with the answer of an operation, or with the log.
+    /// Events that were compared with a response or the server's log.
     pub confirmed: usize,
-    /// Changes that a watch had to show, and did.
+    /// Known changes that a watch had to receive, and did.
     pub required: usize,
-    /// Events that were compared with what another watch was told.
+    /// Events that were compared with those of another watch.
     pub agreed: usize,
     /// Progress messages.
     pub bookmarks: usize,
-    /// Puts whose create revision and version were compared with what the key held before.
+    /// Puts whose create revision and version were checked against the key's previous state.
     pub creations: usize,
-    /// Pairs before an event that were compared with what the key held before.
+    /// `prev_kv` fields that were checked.
     pub prev_kvs: usize,
-    /// Messages that were cut into parts.
+    /// Responses that were split into fragments.
     pub fragmented: usize,
-    /// Watches that ended with a message.
+    /// Watches that received a cancellation.
     pub cancels: usize,
-    /// Those of them that ended because of a compaction.
+    /// Cancellations that were caused by a compaction.
     pub compacted: usize,
 }
 
@@ -224,7 +225,7 @@ impl fmt::Display for Counters {
 /// Checks all watches of a history.
 ///
 /// # Errors
-/// A guarantee was broken: the first, in the order of watches.
+/// Returns the first violation found.
 pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
     let mut counters = Counters { watches: history.watches().len(), ..Counters::default() };
     if history.watches().is_empty() {

@@ -1,7 +1,7 @@
 //! Generates the client side of the API from its `.proto` files, without `protoc` on the machine.
 //!
-//! The files are all that is shared with the server: messages and clients are made anew, so that a
-//! fault in the server's own encoding is not repeated here.
+//! Only these files are shared with the server. The messages and clients are generated separately,
+//! so that a bug in the server's encoding is not repeated here.
 
 const PROTO: &str = "../../core/proto";
 

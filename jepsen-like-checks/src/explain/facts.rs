@@ -1,6 +1,4 @@
-//! A finding as two facts, and the reason why both cannot be true.
-//!
-//! Not here: the finding in one sentence (`linearizable/words.rs`, `watch.rs`, `lease.rs`).
+//! Describes a violation as two facts and the reason why they contradict each other.
 
 use super::{Finding, phrases};
 use crate::history::{History, KeyRange, OpNumber, Operation, Outcome, Request, TxnOperation};
@@ -8,11 +6,11 @@ use crate::linearizable::{ContentFault, OrderFault, Rejection, Witness};
 use crate::watch::{Evidence, Fault, Guarantee};
 use crate::{lease, lock};
 
-/// What cannot be, and why.
+/// The text of an explanation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Facts {
     pub(super) title: String,
-    /// One or two; they get the letters A and B.
+    /// One or two facts, printed as (A) and (B).
     pub(super) facts: Vec<String>,
     pub(super) why: String,
 }
@@ -21,7 +19,7 @@ fn facts(title: &str, facts: &[String], why: &str) -> Facts {
     Facts { title: title.to_owned(), facts: facts.to_vec(), why: why.to_owned() }
 }
 
-/// The facts of a finding, which was made on this very history.
+/// Describes a violation. It must have been found in `history`.
 pub(super) fn of(history: &History, finding: &Finding) -> Facts {
     match finding {
         Finding::Order(rejection) => of_rejection(history, rejection),
@@ -59,7 +57,7 @@ fn find(history: &History, number: OpNumber) -> Option<&Operation> {
     history.operations().iter().find(|operation| operation.number == number)
 }
 
-/// The operation or lease end behind a fact, as a sentence.
+/// Describes the operation, lock or lease expiration that a witness refers to.
 fn sentence(history: &History, witness: &Witness) -> String {
     match witness.number.and_then(|number| find(history, number)) {
         Some(operation) => of_operation(operation),
@@ -71,7 +69,7 @@ fn sentence(history: &History, witness: &Witness) -> String {
     }
 }
 
-/// A lock that was granted: it has a client, but no number.
+/// Describes a lock acquisition, whose witness has a client but no operation number.
 fn of_lock(witness: &Witness) -> String {
     let Witness { client, asked, invoked, returned, revision, .. } = witness;
     let client = client.map_or(0, |client| client.0);
@@ -95,8 +93,8 @@ fn of_operation(operation: &Operation) -> String {
     format!("client {} sent at {} us: {asked}; {answer} [operation {number}]", client.0, invoked.0)
 }
 
-/// The newest answered write of the keys that a wrong answer is about. It is shown beside that
-/// answer if the fault names no other operation.
+/// Returns the latest acknowledged write to the keys of an incorrect response. It is shown next to
+/// that response if the violation names no other operation.
 pub(super) fn last_writer(history: &History, fault: &ContentFault) -> Option<OpNumber> {
     let looking = find(history, fault.op.number?)?;
     let looked: Vec<KeyRange<'_>> = ranges(&looking.request);
@@ -113,7 +111,7 @@ pub(super) fn last_writer(history: &History, fault: &ContentFault) -> Option<OpN
     before.max().map(|(_, number)| number)
 }
 
-/// All keys that a request names.
+/// Returns all key ranges in a request.
 pub(super) fn ranges(request: &Request) -> Vec<KeyRange<'_>> {
     match request {
         Request::Txn(txn) => {
@@ -132,7 +130,7 @@ pub(super) fn ranges(request: &Request) -> Vec<KeyRange<'_>> {
     }
 }
 
-/// The keys that a request may change.
+/// Returns the key ranges that a request may modify.
 fn written(request: &Request) -> Vec<KeyRange<'_>> {
     match request {
         Request::Put(_) | Request::DeleteRange(_) => request.keys().into_iter().collect(),
@@ -251,7 +249,7 @@ fn of_watch(history: &History, fault: &Fault) -> Facts {
     facts(title, &list, &format!("Guarantee: {why}"))
 }
 
-/// The title for a broken guarantee, and what the guarantee promises.
+/// Returns the title for a violation of `guarantee`, and the guarantee's definition.
 fn promise(guarantee: Guarantee) -> (&'static str, &'static str) {
     match guarantee {
         Guarantee::Created => (
@@ -329,7 +327,7 @@ fn of_lease(history: &History, fault: &lease::Fault) -> Facts {
     facts(title, &list, &format!("Lease {}: {}", fault.lease, fault.what))
 }
 
-/// The facts of a fault of locks, which was found in this very history.
+/// Describes a lock violation. It must have been found in `history`.
 pub(super) fn of_lock_fault(history: &History, fault: &lock::Fault) -> Facts {
     let title = match fault.rule {
         lock::Rule::OneHolder => "a lock was granted to a client that could not hold it",

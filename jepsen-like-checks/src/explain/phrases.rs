@@ -1,13 +1,11 @@
-//! Requests and answers in the few words that fit into a cell.
-//!
-//! Not here: whole sentences (`facts.rs`).
+//! Formats requests and responses briefly enough for a table cell.
 
 use crate::history::{
     Compare, Comparison, EventKind, KeyValue, Outcome, Request, Response, Target, TxnOperation,
     TxnRequest, TxnResult, Watch, WatchEnd, WatchEvent, WatchMessage, changed,
 };
 
-/// A request: `put "a" = "x"`.
+/// Formats a request: `put "a" = "x"`.
 pub(super) fn asked(request: &Request) -> String {
     match request {
         Request::Put(put) => {
@@ -37,7 +35,7 @@ pub(super) fn asked(request: &Request) -> String {
     }
 }
 
-/// A transaction: `if "a" has version = 0 then put "a" = "x" else get "a"`.
+/// Formats a transaction: `if "a" has version = 0 then put "a" = "x" else get "a"`.
 fn transaction(txn: &TxnRequest) -> String {
     let list = |branch: &[TxnOperation]| {
         let all: Vec<String> = branch.iter().map(inside).collect();
@@ -77,7 +75,7 @@ fn compared(compare: &Compare) -> String {
     format!("{} has {what} {sign} {given}", compare.keys())
 }
 
-/// An outcome: `wrote revision 2`.
+/// Formats an outcome: `wrote revision 2`.
 pub(super) fn came(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Ok { response, .. } => told(response),
@@ -123,7 +121,7 @@ fn inner(responses: &[TxnResult]) -> String {
     seen.map(|seen| format!(", read {seen}")).collect()
 }
 
-/// Pairs: `"a" = "x" (2)`, with the revision of the newest put.
+/// Formats key-values with their mod revisions: `"a" = "x" (2)`.
 pub(super) fn pairs(pairs: &[KeyValue]) -> String {
     if pairs.is_empty() {
         return "nothing".to_owned();
@@ -132,12 +130,11 @@ pub(super) fn pairs(pairs: &[KeyValue]) -> String {
     pairs.iter().map(pair).collect::<Vec<_>>().join(", ")
 }
 
-/// The request of a watch.
 pub(super) fn watched(watch: &Watch) -> String {
     watch.request.to_string()
 }
 
-/// A message of a watch: `2: put "a" = "x", 4: delete "a"`, by revision.
+/// Formats a watch response, with each event's revision: `2: put "a" = "x", 4: delete "a"`.
 pub(super) fn message(message: &WatchMessage) -> String {
     let header = message.revision.0;
     if message.canceled {
@@ -165,7 +162,7 @@ fn event(event: &WatchEvent) -> String {
     }
 }
 
-/// How a watch ended, if it did without a message.
+/// Describes how a watch ended, if no response shows it.
 pub(super) fn ended(end: &WatchEnd) -> Option<String> {
     match end {
         WatchEnd::Running | WatchEnd::Canceled { .. } => None,

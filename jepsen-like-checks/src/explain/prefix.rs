@@ -1,19 +1,16 @@
-//! The shortest beginning of a history that is still illegal.
+//! Finds the shortest prefix of a history that is still illegal.
 //!
 //! ```text
-//! cut here                    |
-//! client 1  [--- put ---]     |                 kept as it is
-//! client 2        [--- get ---|---]             not answered by then: unknown
-//! client 3                    |  [--- put ---]  left out
+//! end of the prefix           |
+//! client 1  [--- put ---]     |                 unchanged
+//! client 2        [--- get ---|---]             still pending: indeterminate
+//! client 3                    |  [--- put ---]  omitted
 //! ```
-//!
-//! Not here: the judges that say what is illegal.
 
 use crate::history::{History, Micros, Operation, Outcome, Record, Watch, WatchEnd};
 
-/// The shortest beginning in which the judge still finds something wrong, its end, and what that
-/// is. The whole history if there is none: the judge may give up on shorter ones. `again` says what
-/// the same judge finds wrong with another history.
+/// Returns the shortest prefix in which `again` finds a violation, its end time, and that
+/// violation. Falls back to the whole history, because the checker may give up on shorter ones.
 pub(super) fn shortest<F: Clone>(
     history: &History,
     finding: &F,
@@ -37,7 +34,8 @@ pub(super) fn shortest<F: Clone>(
     best.unwrap_or_else(|| (history.clone(), end, finding.clone()))
 }
 
-/// When answers, messages and ends of leases came, in order.
+/// Returns the sorted times of all responses, watch messages, lease expirations and lock
+/// acquisitions.
 fn moments(history: &History) -> Vec<Micros> {
     let mut moments: Vec<Micros> =
         history.operations().iter().filter_map(Operation::returned).collect();
@@ -50,7 +48,8 @@ fn moments(history: &History) -> Vec<Micros> {
     moments
 }
 
-/// What was known of a history at a moment. What the log reveals is always known.
+/// Returns the history as it was known at time `at`. Records from the server's log are all
+/// retained.
 fn cut(history: &History, at: Micros) -> History {
     let operations = history.operations().iter().filter(|operation| operation.invoked <= at);
     let watches = history.watches().iter().filter(|watch| watch.invoked <= at);
@@ -62,7 +61,7 @@ fn cut(history: &History, at: Micros) -> History {
     records.extend(history.healthy().iter().copied().map(Record::Healthy));
     records.extend(history.revealed().iter().cloned().map(Record::Revealed));
     let locks = history.locks().iter().filter(|lock| lock.returned <= at);
-    let prefix = History::of(records).expect("a part of a history is one");
+    let prefix = History::of(records).expect("a prefix of a valid history is valid");
     prefix.with_locks(locks.cloned().collect())
 }
 

@@ -1,13 +1,8 @@
-//! Which rows the table of a finding has: those that have to do with it, and not too many.
+//! Selects the rows for the timeline of a violation.
 //!
-//! ```text
-//! operations   those of the two facts; others that name the same keys or lease
-//! watches      the one of the finding, and the one that contradicts it
-//! ```
-//!
-//! If too many operations are left, the newest stay: the contradiction is at the end.
-//!
-//! Not here: how the rows are drawn (`table.rs`).
+//! The timeline shows the operations and watches of the two facts, and other operations on the same
+//! keys or lease. If there are too many, it shows the latest, because the contradiction is at the
+//! end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +17,9 @@ use crate::linearizable::Witness;
 use crate::lock;
 use crate::watch::Evidence;
 
-/// The most operations that are shown.
 const MOST: usize = 16;
 
-/// What a finding is about.
+/// The records, keys and leases involved in a violation. A `char` is a fact's label, A or B.
 #[derive(Default)]
 pub(super) struct Topic {
     operations: BTreeMap<OpNumber, char>,
@@ -36,11 +30,11 @@ pub(super) struct Topic {
     end: Option<char>,
     /// Names of locks.
     locks: BTreeSet<Vec<u8>>,
-    /// Locks that the two facts speak of, by who asked and when.
+    /// The lock acquisitions among the two facts, by client and invocation time.
     grants: BTreeMap<(ClientId, Micros), char>,
 }
 
-/// Whose column a row is in.
+/// A column of the timeline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Who {
     Client(ClientId),
@@ -48,7 +42,7 @@ enum Who {
     Store,
 }
 
-/// The rows that have to do with a topic.
+/// Builds the timeline of the records that are relevant to `topic`.
 pub(super) fn table(history: &History, mut topic: Topic) -> Table {
     topic.learn(history);
     let mut rows: Vec<(Micros, u8, Who, String, Option<char>)> = Vec::new();
@@ -111,13 +105,14 @@ fn draw(rows: Vec<(Micros, u8, Who, String, Option<char>)>, hidden: usize) -> Ta
 }
 
 impl Topic {
-    /// What a finding is about, which was made on this very history.
+    /// Returns the topic of a violation, which must have been found in `history`.
     pub(super) fn of(history: &History, finding: &Finding) -> Self {
         let mut topic = Self::default();
         match finding {
             Finding::Order(rejection) => {
                 let mut witnesses = rejection.witnesses();
-                // A content fault names the answer first, the facts name it last.
+                // A content violation lists the incorrect response first, but the facts list it
+                // last.
                 if rejection.content().is_some() {
                     witnesses.reverse();
                 }
@@ -163,7 +158,7 @@ impl Topic {
         topic
     }
 
-    /// What a fault of locks is about.
+    /// Returns the topic of a lock violation.
     pub(super) fn of_lock(fault: &lock::Fault) -> Self {
         let mut topic = Self::default();
         topic.marked(&[&fault.earlier, &fault.later]);
@@ -186,7 +181,7 @@ impl Topic {
         }
     }
 
-    /// Adds the keys and leases that the operations of the two facts name.
+    /// Adds the keys and leases that the marked operations refer to.
     fn learn(&mut self, history: &History) {
         let marked: Vec<&Operation> = history
             .operations()
@@ -199,7 +194,7 @@ impl Topic {
         }
     }
 
-    /// The operations to show, those of the two facts first, and how many are left out.
+    /// Returns the operations to show, marked ones first, and the number of omitted ones.
     fn operations<'h>(&self, history: &'h History) -> (Vec<&'h Operation>, usize) {
         let all = history.operations();
         let mut shown: Vec<&Operation> =
@@ -224,7 +219,7 @@ impl Topic {
     }
 }
 
-/// The range in the form of the wire, as its own copy.
+/// Converts a range to an owned `(key, range_end)`.
 fn owned(keys: KeyRange<'_>) -> (ByteString, ByteString) {
     match keys {
         KeyRange::One(key) => (ByteString::from(key), ByteString::default()),

@@ -1,14 +1,12 @@
-//! A table of who did what, one column for each client or watch, time downwards.
+//! Renders a timeline with one column per client or watch.
 //!
-//! Rows that belong to one of the two facts have its letter on the left:
+//! Rows that belong to one of the two facts are labeled with its letter:
 //!
 //! ```text
 //!   time us | client 1            | client 2
 //! A      20 | '- wrote revision 2 |
 //! B      30 |                     | get "a"
 //! ```
-//!
-//! Not here: which rows there are (`rows.rs`).
 
 use std::fmt;
 
@@ -18,7 +16,7 @@ use crate::history::Micros;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Row {
     pub(super) at: Micros,
-    /// The place of the column.
+    /// An index into `Table::columns`.
     pub(super) column: usize,
     pub(super) text: String,
     /// The letter of the fact that it belongs to.
@@ -30,11 +28,10 @@ pub(super) struct Row {
 pub(super) struct Table {
     pub(super) columns: Vec<String>,
     pub(super) rows: Vec<Row>,
-    /// What is not shown, in words; empty if nothing is missing.
+    /// A note about omitted operations, or empty.
     pub(super) left_out: String,
 }
 
-/// The most characters of a cell.
 const WIDE: usize = 64;
 
 impl fmt::Display for Table {
@@ -64,7 +61,7 @@ impl fmt::Display for Table {
     }
 }
 
-/// Writes the cells of one line, without blanks after the last one that has a text.
+/// Writes one line, omitting trailing empty cells.
 fn line(f: &mut fmt::Formatter<'_>, texts: &[&str], widths: &[usize]) -> fmt::Result {
     let last = texts.iter().rposition(|text| !text.is_empty()).unwrap_or(0);
     for (place, (text, width)) in texts.iter().zip(widths).enumerate().take(last + 1) {

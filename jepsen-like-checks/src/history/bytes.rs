@@ -1,8 +1,7 @@
-//! Raw bytes of a key or a value, and how they are written in a history file.
+//! Byte strings for keys and values, and their encoding in a history file.
 //!
-//! Keys and values are arbitrary bytes, but most of them are text, and a history is read by people.
-//! So text stays text and everything else is hexadecimal, told apart by the JSON type and never by
-//! a prefix that a key might happen to have:
+//! Text is written as text, for readability, and other bytes as hexadecimal. The JSON type
+//! distinguishes the two, because a prefix could also occur in a key:
 //!
 //! ```text
 //! "a/1"             the bytes of the text a/1
@@ -10,10 +9,8 @@
 //! ```
 //!
 //! Invariants:
-//! - B1. Writing and reading back gives the same bytes.
-//! - B2. The writer has one form for each value: text if it is UTF-8 without control characters.
-//!
-//! Not here: which bytes stand for which keys of a range (`history/range.rs`).
+//! - Encoding and then decoding returns the same bytes.
+//! - The encoding is canonical: text if and only if the bytes are UTF-8 without control characters.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -29,7 +26,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub struct ByteString(Arc<[u8]>);
 
 impl ByteString {
-    /// The bytes as text, if the writer would write them so.
+    /// Returns the bytes as text, if they are UTF-8 without control characters.
     fn printable(&self) -> Option<&str> {
         std::str::from_utf8(&self.0).ok().filter(|text| !text.chars().any(char::is_control))
     }
@@ -108,7 +105,7 @@ impl<'de> Deserialize<'de> for ByteString {
     }
 }
 
-/// Takes a JSON string for text and an object with the one field `hex` for anything else.
+/// Accepts a JSON string, or an object whose only field is `hex`.
 struct EitherForm;
 
 impl<'de> Visitor<'de> for EitherForm {

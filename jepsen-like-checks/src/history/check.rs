@@ -1,8 +1,5 @@
-//! Why a record cannot be part of a history.
-//!
-//! Invariants: H1 to H6, as listed in `history.rs` and `history/watch.rs`.
-//!
-//! Not here: whether what a store said is right. A history holds nonsense as it was said.
+//! Validates the structure of records against the invariants in `history.rs` and
+//! `history/watch.rs`. A well-formed record may still contain an incorrect response.
 
 use std::fmt;
 
@@ -12,26 +9,26 @@ use super::txn::TxnOperation;
 use super::watch::{Watch, WatchNumber};
 use super::{Micros, OpNumber, Operation};
 
-/// Why a record cannot be part of a history (H1 to H6).
+/// The reason why a record is structurally invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Malformed {
-    /// H1.
+    /// Two operations have this number.
     NumberUsedTwice(OpNumber),
-    /// H2.
+    /// An operation returned before it was invoked. Holds the invocation and return times.
     ReturnedBeforeInvoked(OpNumber, Micros, Micros),
-    /// H3: the kinds of the request and of the response.
+    /// The response does not match the request. Holds the kinds of the request and the response.
     WrongResponse(OpNumber, &'static str, &'static str),
     /// A range at revision 0 or below.
     NoSuchRevision(OpNumber, Revision),
-    /// H4.
+    /// Two watches have this number.
     WatchUsedTwice(WatchNumber),
-    /// H5: a moment, and the one that it must not come before.
+    /// A watch's timestamps are out of order. Holds the offending timestamp and the preceding one.
     WatchOutOfTime(WatchNumber, Micros, Micros),
-    /// A span that ends before it begins.
+    /// A healthy interval ends before it starts.
     EndsBeforeItBegins(Micros, Micros),
-    /// H6: a revision that is revealed twice.
+    /// This revision has two `Revealed` records.
     RevealedTwice(Revision),
-    /// H6: a revealed revision, and the one that its event names.
+    /// The `Revealed` record of the first revision contains an event of the second.
     RevealsAnother(Revision, Revision),
 }
 
@@ -89,7 +86,7 @@ impl fmt::Display for Malformed {
 
 impl std::error::Error for Malformed {}
 
-/// Checks what can be told from one record alone.
+/// Checks the invariants that involve only one record.
 pub(super) fn record(record: &Record) -> Result<(), Malformed> {
     match record {
         Record::Operation(operation) => self::operation(operation),
@@ -123,7 +120,7 @@ pub(super) fn operation(operation: &Operation) -> Result<(), Malformed> {
     }
 }
 
-/// The revision of a range that no request on the wire can name.
+/// Returns a read revision below 1, which a history must record as `None`.
 fn impossible(request: &Request) -> Option<Revision> {
     let of = |range: &RangeRequest| range.revision.filter(|revision| revision.0 < 1);
     match request {

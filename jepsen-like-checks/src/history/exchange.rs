@@ -1,6 +1,4 @@
-//! A request together with the answer of its kind.
-//!
-//! Not here: requests without an answer (`Outcome` in `history.rs`).
+//! Matches a request with its response, so that both have concrete types.
 
 use super::Operation;
 use super::lease::{
@@ -14,7 +12,7 @@ use super::message::{
 };
 use super::txn::{TxnOperation, TxnRequest, TxnResponse, TxnResult};
 
-/// What was asked, and what was answered.
+/// A request and its successful response.
 #[derive(Clone, Copy, Debug)]
 pub enum Exchange<'h> {
     /// A put.
@@ -27,20 +25,21 @@ pub enum Exchange<'h> {
     Txn(&'h TxnRequest, &'h TxnResponse),
     /// A compaction.
     Compact(&'h CompactRequest, &'h CompactResponse),
-    /// A grant.
+    /// A lease grant.
     LeaseGrant(&'h LeaseGrantRequest, &'h LeaseGrantResponse),
-    /// A revoke.
+    /// A lease revocation.
     LeaseRevoke(&'h LeaseRevokeRequest, &'h LeaseRevokeResponse),
     /// A keep-alive.
     LeaseKeepAlive(&'h LeaseKeepAliveRequest, &'h LeaseKeepAliveResponse),
-    /// A question for the time left.
+    /// A query for a lease's remaining TTL.
     LeaseTimeToLive(&'h LeaseTimeToLiveRequest, &'h LeaseTimeToLiveResponse),
-    /// A question for all leases.
+    /// A listing of all leases.
     LeaseLeases(&'h LeaseLeasesRequest, &'h LeaseLeasesResponse),
 }
 
 impl Operation {
-    /// The same as [`Operation::exchange`], but for a transaction the puts, ranges and deletes that it has done, in order.
+    /// Like [`Operation::exchange`], but flattens a transaction into the puts, ranges and deletes
+    /// that it executed, in order.
     pub(crate) fn parts(&self) -> impl Iterator<Item = Exchange<'_>> {
         let (mut own, mut inner) = (self.exchange(), Vec::new());
         if let Some(Exchange::Txn(asked, told)) = own {
@@ -50,7 +49,7 @@ impl Operation {
         own.into_iter().chain(inner)
     }
 
-    /// Its ranges that show the present, and cannot be older than the request.
+    /// Returns the operation's linearizable reads of the current revision.
     pub(crate) fn current_reads(&self) -> impl Iterator<Item = (&RangeRequest, &RangeResponse)> {
         let is_current = !self.request.is_serializable();
         self.parts().filter_map(move |part| {
@@ -59,7 +58,7 @@ impl Operation {
         })
     }
 
-    /// The request and its answer, if the store gave one.
+    /// Returns the request with its response, if it succeeded.
     #[must_use]
     pub fn exchange(&self) -> Option<Exchange<'_>> {
         Some(match (&self.request, self.response()?) {
@@ -85,7 +84,7 @@ impl Operation {
             (Request::LeaseLeases(asked), Response::LeaseLeases(told)) => {
                 Exchange::LeaseLeases(asked, told)
             }
-            // A history cannot hold these (H3).
+            // In a valid history, a response has the same kind as its request.
             (
                 Request::Put(_)
                 | Request::Range(_)
@@ -118,7 +117,7 @@ fn add_parts<'h>(branch: &'h [TxnOperation], told: &'h [TxnResult], parts: &mut 
             (TxnOperation::Txn(asked), TxnResult::Txn(told)) => {
                 add_parts(asked.branch(told.succeeded), &told.responses, parts);
             }
-            // An answer of another kind: the judge of order objects.
+            // The linearizability checker reports mismatched kinds.
             (
                 TxnOperation::Put(_)
                 | TxnOperation::Range(_)

@@ -1,4 +1,4 @@
-//! A history as text: JSON lines, a header first, then one record per line.
+//! The history file format: JSON Lines, with a header followed by one record per line.
 //!
 //! ```text
 //! {"format":"quorate-history","version":2}
@@ -11,18 +11,16 @@
 //! {"lease_end":{"lease":7,"at":99,"revision":3}}
 //! ```
 //!
-//! (Folded for print: a record is one line.) `returned` is absent exactly when the outcome is
-//! unknown. The header may carry further fields for people (a seed, a date); a record may not,
-//! since a field that this version does not know could change what the record means.
+//! The records above are wrapped for display. `returned` is absent if and only if the outcome is
+//! unknown. The header may have extra fields, such as a seed or a date. Records may not, because an
+//! unknown field could change their meaning.
 //!
-//! Version 1 knew puts, ranges and deletes; version 2 knows all that version 1 did, spelt alike.
+//! Version 2 is a superset of version 1, which has only puts, ranges and deletes.
 //!
 //! Invariants:
-//! - J1. What the writer wrote, the reader gives back.
-//! - J2. No input makes the reader panic or hold more than one line over the limit in memory.
-//! - J3. Every error names its line and says what would be right.
-//!
-//! Not here: how a record is spelt (`json/line.rs`), the words of errors (`json/problem.rs`).
+//! - Reading returns exactly what was written.
+//! - No input makes the reader panic, or buffer more of a line than it takes to exceed the limit.
+//! - Every error reports its line number and what was expected.
 
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read, Write};
@@ -38,7 +36,7 @@ pub use line::Kind;
 use line::{Content, Fact, Line, LockLine, WatchLine};
 pub use problem::{NoLock, Problem, ReadError};
 
-/// The longest line that a reader takes unless told otherwise, in bytes.
+/// The reader's default limit on the length of a line, in bytes.
 pub const LINE_LIMIT: usize = 64 << 20;
 
 const FORMAT: &str = "quorate-history";
@@ -57,7 +55,7 @@ pub struct Writer<W> {
 }
 
 impl<W: Write> Writer<W> {
-    /// Begins a history with its header. A buffered output is a good idea.
+    /// Creates a writer and writes the header. `output` should be buffered.
     ///
     /// # Errors
     /// The output fails.
@@ -113,7 +111,7 @@ impl<W: Write> Writer<W> {
         self.output.write_all(b"\n")
     }
 
-    /// Flushes, and hands the output back.
+    /// Flushes and returns the output.
     ///
     /// # Errors
     /// The output fails.
@@ -123,8 +121,8 @@ impl<W: Write> Writer<W> {
     }
 }
 
-/// Reads a history, record by record; ends at the first error. Locks are no records: they are kept
-/// for [`Reader::history`].
+/// Iterates over the records of a history, and stops at the first error. Locks are not records, so
+/// they are collected for [`Reader::history`].
 #[derive(Debug)]
 pub struct Reader<R> {
     input: R,
@@ -140,15 +138,15 @@ impl<R: BufRead> Reader<R> {
     /// Reads the header.
     ///
     /// # Errors
-    /// There is none, or it is that of another format or version.
+    /// The header is missing, or has an unsupported format or version.
     pub fn new(input: R) -> Result<Self, ReadError> {
         Self::with_line_limit(input, LINE_LIMIT)
     }
 
-    /// As `new`, with a limit of its own on the bytes of a line.
+    /// Like `new`, with a custom limit on the length of a line in bytes.
     ///
     /// # Errors
-    /// As `new`.
+    /// The same as for `new`.
     pub fn with_line_limit(input: R, limit: usize) -> Result<Self, ReadError> {
         let mut reader =
             Self { input, limit, line: 0, buffer: Vec::new(), failed: false, locks: Vec::new() };
@@ -156,10 +154,10 @@ impl<R: BufRead> Reader<R> {
         Ok(reader)
     }
 
-    /// Reads the rest, and checks that no number is used twice.
+    /// Reads the remaining records into a validated history.
     ///
     /// # Errors
-    /// A line is no record, or no part of one history.
+    /// A line is not a valid record, or has a duplicate number.
     pub fn history(mut self) -> Result<History, ReadError> {
         let (mut records, mut lines) = (Vec::new(), Vec::new());
         while let Some(record) = self.next() {
@@ -206,7 +204,7 @@ impl<R: BufRead> Reader<R> {
         Ok(Some(record))
     }
 
-    /// Fills the buffer with the next line. Whether there was one.
+    /// Reads the next line into the buffer. Returns false at the end of the input.
     fn advance(&mut self) -> Result<bool, Problem> {
         self.line += 1;
         self.buffer.clear();
@@ -267,7 +265,8 @@ impl History {
     }
 }
 
-/// The message of a parser that saw one line only and so calls every line the first.
+/// Formats a parse error without its line number, which is always 1 because lines are parsed
+/// separately.
 fn without_line(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let message = text.rsplit_once(" at line ").map_or(text.as_str(), |(message, _)| message);

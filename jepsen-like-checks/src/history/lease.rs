@@ -1,39 +1,34 @@
-//! Leases: spans of life to which keys are tied.
+//! Lease requests and responses.
 //!
-//! ```text
-//! grant --- keep-alive --- keep-alive --- ... silence for the TTL --- the store ends it
-//!    \
-//!     +--------------------- or a client revokes it: its keys go in one revision, in key order
-//! ```
+//! A lease expires if it gets no keep-alive for its TTL, or a client revokes it. Its keys are then
+//! deleted in one revision, in key order.
 //!
-//! Grants and revokes are ordered with all other requests. Keep-alives, and questions for the time
-//! left, are answered from the leader's own clock and show no state of the log: what they say is
-//! judged by the rules of time (`lease.rs` of this crate), not by the order of requests.
-//!
-//! Not here: the id (`message.rs`), the end of a lease, which no client asks for (`record.rs`).
+//! Grants and revocations are linearized with all other requests. Keep-alives and TTL queries are
+//! served from the leader's clock and bypass the Raft log, so the lease checker verifies them
+//! instead of the linearizability checker.
 
 use serde::{Deserialize, Serialize};
 
 use super::message::{Lease, is_false};
 use super::{ByteString, Revision};
 
-/// Asks for a lease.
+/// Creates a lease.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseGrantRequest {
-    /// The time to live, in seconds. A store may give more (LE-2).
+    /// The TTL in seconds. The store may grant a longer one (LE-2).
     #[serde(default)]
     pub ttl: i64,
-    /// The id to use; none lets the store choose.
+    /// The lease ID, or `None` to let the store choose.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease: Option<Lease>,
 }
 
-/// The answer to a grant.
+/// The response to a lease grant.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseGrantResponse {
-    /// The revision in the header: the present one, since a grant makes none.
+    /// The current revision. A grant does not create one.
     pub revision: Revision,
     /// The id of the lease.
     pub lease: Lease,
@@ -41,88 +36,90 @@ pub struct LeaseGrantResponse {
     pub ttl: i64,
 }
 
-/// Ends a lease and removes its keys.
+/// Revokes a lease and deletes its keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseRevokeRequest {
-    /// Which.
+    /// The lease to revoke.
     pub lease: Lease,
 }
 
-/// The answer to a revoke.
+/// The response to a lease revocation.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseRevokeResponse {
-    /// The revision in the header: that of the removal, or the present one if no key was attached.
+    /// The revision that deleted the keys, or the current one if no key was attached.
     pub revision: Revision,
 }
 
-/// Lets a lease begin its time anew. One record for each request on the stream.
+/// Renews a lease. Each request on a keep-alive stream is a separate operation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseKeepAliveRequest {
-    /// Which.
+    /// The lease to renew.
     pub lease: Lease,
 }
 
-/// The answer to a keep-alive.
+/// The response to a keep-alive.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseKeepAliveResponse {
-    /// The revision in the header: that of the asked member, which may lag behind.
+    /// The revision of the responding member, which may be stale.
     pub revision: Revision,
-    /// The time to live from here on, in seconds; 0 says that the lease is gone (LE-9).
+    /// The new TTL in seconds, or 0 if the lease does not exist (LE-9).
     #[serde(default)]
     pub ttl: i64,
 }
 
-/// Asks how long a lease still lives.
+/// Queries the remaining TTL of a lease.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseTimeToLiveRequest {
-    /// Which.
+    /// The lease to query.
     pub lease: Lease,
-    /// Whether the attached keys are wanted.
+    /// Whether to return the attached keys.
     #[serde(default, skip_serializing_if = "is_false")]
     pub keys: bool,
 }
 
-/// The answer to a question for the time left.
+/// The response to a TTL query.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseTimeToLiveResponse {
-    /// The revision in the header: that of the asked member, which may lag behind.
+    /// The revision of the responding member, which may be stale.
     pub revision: Revision,
-    /// The time left, in seconds; -1 with nothing granted says that the lease is gone (LE-11).
+    /// The remaining TTL in seconds. If the lease does not exist, this is -1 and `granted_ttl` is 0
+    /// (LE-11).
     #[serde(default)]
     pub ttl: i64,
     /// The time to live that was granted, in seconds.
     #[serde(default)]
     pub granted_ttl: i64,
-    /// The attached keys, if they were asked for.
+    /// The attached keys, if requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<ByteString>,
 }
 
 impl LeaseTimeToLiveResponse {
-    /// etcd also counts below zero while the end of a lease is late, and then tells what was granted.
+    /// Whether the lease does not exist. etcd also reports a negative TTL for an overdue lease, but
+    /// with its granted TTL.
     pub(crate) fn is_gone(&self) -> bool {
         self.ttl < 0 && self.granted_ttl == 0
     }
 }
 
-/// Asks for all leases.
+/// Lists all leases.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseLeasesRequest {}
 
-/// The answer to a question for all leases.
+/// The response to a lease listing.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseLeasesResponse {
-    /// The revision in the header: that of the asked member, which may lag behind.
+    /// The revision of the responding member, which may be stale.
     pub revision: Revision,
-    /// The leases that the asked member knows, in no order that counts.
+    /// The leases known to the responding member, in any order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leases: Vec<Lease>,
 }

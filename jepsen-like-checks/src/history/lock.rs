@@ -1,14 +1,14 @@
-//! Locks, and elections: that a client was told that it holds one, and what it did then.
+//! Records of acquired locks and won elections, with the operations that relied on them.
 //!
 //! ```text
 //! client 1  [-- lock --]  [- put -]                       [- put -]   too late: it was paused
 //! client 2        [--------------- lock ----------------]  [- put -]
 //! ```
-//! The key of a lock is made of its name and a lease. The revision that created that key is the
-//! holder's *fencing token*: each holder has a higher one than the last.
+//! A lock's key consists of its name and a lease ID. The key's create revision is the holder's
+//! *fencing token*, which increases with each holder.
 //!
-//! Not here: what the store does for a lock. These are puts and deletes, and operations like any
-//! other: see `docs/checker.md`.
+//! The puts and deletes that implement a lock are recorded as ordinary operations; see
+//! `docs/checker.md`.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ use super::{ByteString, ClientId, Lease, Micros, OpNumber, Revision};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HeldLock {
-    /// Who holds it.
+    /// The holder.
     pub client: ClientId,
     /// Its key: the name, a slash, and the lease in hexadecimal digits.
     pub key: ByteString,
@@ -28,11 +28,11 @@ pub struct HeldLock {
     pub created: Revision,
     /// A revision at which the key was the oldest under the name.
     pub revision: Revision,
-    /// When the client asked for it.
+    /// When the client requested the lock.
     pub invoked: Micros,
-    /// When it was told that it has it.
+    /// When the client learned that it holds the lock.
     pub returned: Micros,
-    /// What it did relying on the lock.
+    /// The operations that the client performed under the lock.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub operations: Vec<OpNumber>,
 }

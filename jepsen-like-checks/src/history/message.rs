@@ -1,7 +1,8 @@
-//! The requests of a key-value store and its answers, one type per message.
+//! Requests and responses, with one type per message.
 //!
-//! The messages are etcd's, without the fields that a judge has no use for. Absent is absent here:
-//! no limit, no lease and no old revision are `None`, where the wire has zeros.
+//! These are etcd's messages without the fields that no checker uses. An absent limit, lease or
+//! revision is `None` here and zero on the wire. The revision in the response header depends on the
+//! request:
 //!
 //! ```text
 //! Request::Put          -> Response::Put           revision of the put
@@ -11,9 +12,6 @@
 //! Request::Compact      -> Response::Compact       revision of the store
 //! Request::Lease...     -> Response::Lease...      revision of the store
 //! ```
-//!
-//! Not here: which answer is right (`model/`), the messages of transactions (`txn.rs`) and of
-//! leases (`lease.rs`).
 
 use std::num::{NonZeroI64, NonZeroU64};
 
@@ -40,46 +38,46 @@ pub struct Revision(pub i64);
 pub struct Lease(NonZeroI64);
 
 impl Lease {
-    /// Reads the wire form, where 0 means that there is none.
+    /// Converts a lease ID from the wire, where 0 means no lease.
     #[must_use]
     pub fn new(id: i64) -> Option<Self> {
         NonZeroI64::new(id).map(Self)
     }
 
-    /// The id as the wire has it.
+    /// Returns the ID as it appears on the wire.
     #[must_use]
     pub fn id(self) -> i64 {
         self.0.get()
     }
 }
 
-/// What a client asks.
+/// A client request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Request {
-    /// Writes one pair.
+    /// Writes a key.
     Put(PutRequest),
-    /// Reads pairs.
+    /// Reads a range of keys.
     Range(RangeRequest),
-    /// Removes pairs.
+    /// Deletes a range of keys.
     DeleteRange(DeleteRangeRequest),
     /// Compares, then runs one of two lists of operations.
     Txn(TxnRequest),
-    /// Gives up the past below a revision.
+    /// Discards the history before a revision.
     Compact(CompactRequest),
-    /// Asks for a lease.
+    /// Creates a lease.
     LeaseGrant(LeaseGrantRequest),
-    /// Ends a lease and removes its keys.
+    /// Revokes a lease and deletes its keys.
     LeaseRevoke(LeaseRevokeRequest),
-    /// Lets a lease begin its time anew.
+    /// Renews a lease.
     LeaseKeepAlive(LeaseKeepAliveRequest),
-    /// Asks how long a lease still lives.
+    /// Queries the remaining TTL of a lease.
     LeaseTimeToLive(LeaseTimeToLiveRequest),
-    /// Asks for all leases.
+    /// Lists all leases.
     LeaseLeases(LeaseLeasesRequest),
 }
 
-/// Writes one pair.
+/// Writes a key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PutRequest {
@@ -92,18 +90,18 @@ pub struct PutRequest {
     /// The lease to attach, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease: Option<Lease>,
-    /// Whether the pair as it was before is wanted.
+    /// Whether to return the previous key-value.
     #[serde(default, skip_serializing_if = "is_false")]
     pub prev_kv: bool,
-    /// Whether the old value is kept; there must be one, and none given here (KV-17).
+    /// Whether to keep the current value. The key must exist, and `value` must be empty (KV-17).
     #[serde(default, skip_serializing_if = "is_false")]
     pub ignore_value: bool,
-    /// Whether the old lease is kept; there must be a pair, and no lease given here (KV-17).
+    /// Whether to keep the current lease. The key must exist, and `lease` must be `None` (KV-17).
     #[serde(default, skip_serializing_if = "is_false")]
     pub ignore_lease: bool,
 }
 
-/// Reads pairs.
+/// Reads a range of keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RangeRequest {
@@ -113,54 +111,54 @@ pub struct RangeRequest {
     /// The end, in etcd's convention: see [`KeyRange`].
     #[serde(default, skip_serializing_if = "is_empty")]
     pub range_end: ByteString,
-    /// How many pairs at most; none means all.
+    /// The maximum number of keys to return, or `None` for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<NonZeroU64>,
-    /// An old revision to read at, at least 1; none means the present state.
+    /// The revision to read at (at least 1), or `None` for the current one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
-    /// Whether the asked member may answer at once from what it has, however stale.
+    /// Whether the member may respond from its local, possibly stale state.
     #[serde(default, skip_serializing_if = "is_false")]
     pub serializable: bool,
-    /// Whether only the number of keys is wanted.
+    /// Whether to return only the number of keys.
     #[serde(default, skip_serializing_if = "is_false")]
     pub count_only: bool,
-    /// Whether values are to be left empty.
+    /// Whether to omit the values.
     #[serde(default, skip_serializing_if = "is_false")]
     pub keys_only: bool,
-    /// The least modification of the pairs that are wanted (KV-13).
+    /// Omits keys with a lower mod revision (KV-13).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_mod_revision: Option<Revision>,
-    /// The greatest.
+    /// Omits keys with a higher mod revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_mod_revision: Option<Revision>,
-    /// The least creation of the pairs that are wanted.
+    /// Omits keys with a lower create revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_create_revision: Option<Revision>,
-    /// The greatest.
+    /// Omits keys with a higher create revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_create_revision: Option<Revision>,
 }
 
 impl RangeRequest {
-    /// Whether the answer has all keys of the range.
+    /// Whether the response lists every key in the range.
     pub(crate) fn is_whole(&self, told: &RangeResponse) -> bool {
         !(told.more || self.count_only || self.is_filtered())
     }
 
-    /// Whether the answer shows that a key does not exist.
+    /// Whether the response proves that `key` does not exist.
     pub(crate) fn misses(&self, told: &RangeResponse, key: &[u8]) -> bool {
         let is_shown = || told.kvs.binary_search_by(|pair| pair.key[..].cmp(key)).is_ok();
         self.is_whole(told) && self.keys().contains(key) && !is_shown()
     }
 
-    /// The keys that it speaks of.
+    /// Returns the key range to read.
     #[must_use]
     pub fn keys(&self) -> KeyRange<'_> {
         KeyRange::new(&self.key, &self.range_end)
     }
 
-    /// Whether pairs are left out by their revisions.
+    /// Whether any revision filter is set.
     #[must_use]
     pub fn is_filtered(&self) -> bool {
         self.min_mod_revision.is_some()
@@ -169,7 +167,7 @@ impl RangeRequest {
             || self.max_create_revision.is_some()
     }
 
-    /// Whether a pair with these revisions is left in.
+    /// Whether a key with these revisions passes the revision filters.
     #[must_use]
     pub fn admits(&self, create: Revision, modified: Revision) -> bool {
         self.min_mod_revision.is_none_or(|least| least <= modified)
@@ -179,7 +177,7 @@ impl RangeRequest {
     }
 }
 
-/// Removes pairs.
+/// Deletes a range of keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeleteRangeRequest {
@@ -189,132 +187,132 @@ pub struct DeleteRangeRequest {
     /// The end, in etcd's convention: see [`KeyRange`].
     #[serde(default, skip_serializing_if = "is_empty")]
     pub range_end: ByteString,
-    /// Whether the removed pairs are wanted.
+    /// Whether to return the deleted key-values.
     #[serde(default, skip_serializing_if = "is_false")]
     pub prev_kv: bool,
 }
 
 impl DeleteRangeRequest {
-    /// The keys that it speaks of.
+    /// Returns the key range to delete.
     #[must_use]
     pub fn keys(&self) -> KeyRange<'_> {
         KeyRange::new(&self.key, &self.range_end)
     }
 }
 
-/// Gives up the past below a revision.
+/// Discards the history before a revision.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CompactRequest {
     /// The oldest revision that stays readable.
     #[serde(default)]
     pub revision: Revision,
-    /// Whether the answer waits until the past is really gone (KV-26).
+    /// Whether to respond only after the history is physically removed (KV-26).
     #[serde(default, skip_serializing_if = "is_false")]
     pub physical: bool,
 }
 
-/// Why the store said no.
+/// The error with which the store rejected a request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Refusal {
     /// The gRPC code, by name or number.
     pub code: String,
-    /// The text, to the letter.
+    /// The exact error message.
     pub message: String,
 }
 
-/// What a store answers.
+/// A successful response.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Response {
-    /// To a put.
+    /// The response to `Put`.
     Put(PutResponse),
-    /// To a range.
+    /// The response to `Range`.
     Range(RangeResponse),
-    /// To a delete range.
+    /// The response to `DeleteRange`.
     DeleteRange(DeleteRangeResponse),
-    /// To a transaction.
+    /// The response to `Txn`.
     Txn(TxnResponse),
-    /// To a compaction.
+    /// The response to `Compact`.
     Compact(CompactResponse),
-    /// To a grant.
+    /// The response to `LeaseGrant`.
     LeaseGrant(LeaseGrantResponse),
-    /// To a revoke.
+    /// The response to `LeaseRevoke`.
     LeaseRevoke(LeaseRevokeResponse),
-    /// To a keep-alive.
+    /// The response to `LeaseKeepAlive`.
     LeaseKeepAlive(LeaseKeepAliveResponse),
-    /// To a question for the time left.
+    /// The response to `LeaseTimeToLive`.
     LeaseTimeToLive(LeaseTimeToLiveResponse),
-    /// To a question for all leases.
+    /// The response to `LeaseLeases`.
     LeaseLeases(LeaseLeasesResponse),
 }
 
-/// The answer to a put.
+/// The response to a put.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PutResponse {
-    /// The revision in the header: that of this put.
+    /// The revision that the put created.
     pub revision: Revision,
-    /// The pair as it was before, if it was asked for and existed.
+    /// The previous key-value, if it existed and was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prev_kv: Option<KeyValue>,
 }
 
-/// The answer to a range.
+/// The response to a range request.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RangeResponse {
-    /// The revision in the header: that of the member's store, whatever revision was asked for.
+    /// The member's current revision, regardless of the requested one.
     pub revision: Revision,
-    /// The pairs, in the order in which they came.
+    /// The key-values, in the order received.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kvs: Vec<KeyValue>,
-    /// Whether the limit cut something off.
+    /// Whether the limit truncated the result.
     #[serde(default, skip_serializing_if = "is_false")]
     pub more: bool,
-    /// How many keys the range holds, whatever the limit.
+    /// The number of keys in the range, regardless of the limit.
     #[serde(default)]
     pub count: i64,
 }
 
-/// The answer to a delete range.
+/// The response to a delete.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeleteRangeResponse {
-    /// The revision in the header: that of this delete, or the present one if nothing was removed.
+    /// The revision that the delete created, or the current one if it deleted nothing.
     pub revision: Revision,
     /// How many keys were removed.
     #[serde(default)]
     pub deleted: i64,
-    /// The removed pairs in key order, if they were asked for.
+    /// The deleted key-values in key order, if requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub prev_kvs: Vec<KeyValue>,
 }
 
-/// The answer to a compaction.
+/// The response to a compaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CompactResponse {
-    /// The revision in the header: the present one (KV-26).
+    /// The current revision (KV-26).
     pub revision: Revision,
 }
 
-/// One pair as a store reports it.
+/// A key with its value and metadata.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyValue {
     /// The key.
     pub key: ByteString,
-    /// The value; empty in an answer with keys only.
+    /// The value. Empty in a keys-only response.
     #[serde(default)]
     pub value: ByteString,
-    /// The revision of the put that began the key's present life.
+    /// The revision at which the key was last created.
     #[serde(default)]
     pub create_revision: Revision,
     /// The revision of the newest put.
     pub mod_revision: Revision,
-    /// How many puts the present life has seen.
+    /// The number of puts since the key was last created, including that one.
     #[serde(default)]
     pub version: i64,
     /// The attached lease, if any.
@@ -332,7 +330,7 @@ pub(super) fn is_empty(bytes: &ByteString) -> bool {
 }
 
 impl Request {
-    /// The name of the kind, as the history file spells it.
+    /// Returns the name of this kind of request in a history file.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -349,7 +347,7 @@ impl Request {
         }
     }
 
-    /// The keys that it speaks of, if it speaks of one range of them and nothing else.
+    /// Returns the key range of a put, range or delete.
     #[must_use]
     pub fn keys(&self) -> Option<KeyRange<'_>> {
         match self {
@@ -366,7 +364,7 @@ impl Request {
         }
     }
 
-    /// Whether the revision in the answer may be that of a member that lags behind.
+    /// Whether the response may carry the stale revision of a lagging member.
     #[must_use]
     pub fn is_serializable(&self) -> bool {
         match self {
@@ -381,7 +379,7 @@ impl Request {
         }
     }
 
-    /// Whether it may change the store, so that one without an answer has to be reckoned with.
+    /// Whether the request may modify the store, so that it matters even if its outcome is unknown.
     #[must_use]
     pub fn may_write(&self) -> bool {
         match self {
@@ -400,7 +398,7 @@ impl Request {
 }
 
 impl Response {
-    /// The name of the kind, as the history file spells it.
+    /// Returns the name of this kind of response in a history file.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -417,7 +415,7 @@ impl Response {
         }
     }
 
-    /// The revision that the request made; none if it changed nothing.
+    /// Returns the revision that a put, delete or transaction created, if it changed anything.
     pub(crate) fn made(&self) -> Option<Revision> {
         let changes = match self {
             Self::Put(_) => true,
@@ -434,7 +432,7 @@ impl Response {
         changes.then(|| self.revision())
     }
 
-    /// The revision in the header.
+    /// Returns the revision in the response header.
     #[must_use]
     pub fn revision(&self) -> Revision {
         match self {

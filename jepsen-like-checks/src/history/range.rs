@@ -1,18 +1,16 @@
-//! The keys that a request speaks of: one key, an interval, or everything from a key on.
+//! Key ranges: a single key, an interval, or all keys from a given key onward.
 //!
-//! On the wire, and in a history, all three are two byte strings (etcd's convention):
+//! The wire and history files encode all three as two byte strings, as etcd does:
 //!
 //! ```text
 //! range_end empty          the single key
 //! range_end one zero byte  every key at or after key
 //! otherwise                every key with key <= it < range_end; none if range_end <= key
 //! ```
-//!
-//! Not here: which of these keys exist (`model/kv.rs`, `linearizable/guided/store_state.rs`).
 
 use std::fmt;
 
-/// A set of neighbouring keys, borrowed from a request. Keys are ordered as unsigned bytes.
+/// A contiguous range of keys, borrowed from a request. Keys are ordered as unsigned bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyRange<'a> {
     /// Exactly this key.
@@ -24,7 +22,7 @@ pub enum KeyRange<'a> {
 }
 
 impl<'a> KeyRange<'a> {
-    /// Reads the wire form.
+    /// Converts from etcd's `key` and `range_end`.
     #[must_use]
     pub fn new(key: &'a [u8], range_end: &'a [u8]) -> Self {
         match range_end {
@@ -34,7 +32,7 @@ impl<'a> KeyRange<'a> {
         }
     }
 
-    /// The smallest key that can be in it.
+    /// Returns the start of the range.
     #[must_use]
     pub fn first(&self) -> &'a [u8] {
         match self {
@@ -52,13 +50,13 @@ impl<'a> KeyRange<'a> {
         }
     }
 
-    /// Whether some key may belong to both.
+    /// Whether the ranges may overlap.
     #[must_use]
     pub fn meets(&self, other: &Self) -> bool {
         self.contains(other.first()) || other.contains(self.first())
     }
 
-    /// Whether `key` belongs to it.
+    /// Whether `key` is in the range.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         self.first() <= key && !self.ends_before(key)

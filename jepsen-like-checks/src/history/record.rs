@@ -1,18 +1,14 @@
-//! What a history holds beside operations and watches: facts that no client asked for.
+//! Optional server-side facts that a history may contain besides operations and watches.
 //!
 //! ```text
-//! LeaseEnd   the store let a lease end, and that removed its keys in this revision
-//! Revealed   the changes of a revision, from the log itself
-//! Healthy    the cluster was well in this span: what must happen in bounded time is due in it
+//! LeaseEnd   a lease expired, and its keys were deleted in this revision
+//! Revealed   the changes of a revision, taken from the server's log
+//! Healthy    an interval in which the cluster was healthy, so deadlines apply
 //! ```
 //!
-//! None of them is needed. A lease's end is a write that nobody sent: without a record of it the
-//! judges reckon that a lease may end at any moment of its life, as they reckon that a write
-//! without an answer may take effect at any later moment. A driver that can look into the store (a
-//! simulator) may tell what it knows; the judges then have less to search, and more to hold against
-//! each other.
-//!
-//! Not here: whether a lease ended too early (`lease.rs` of this crate).
+//! A lease expiration is a write that no client sent. Without a record, the checkers assume that it
+//! may happen at any time, like an indeterminate write. A driver that can inspect the store, such
+//! as the simulator, may add these facts to shrink the search and allow more cross-checks.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,47 +19,47 @@ use super::{Micros, Operation, Revision};
 /// One line of a history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Record {
-    /// What a client asked, once.
+    /// A client request and its outcome.
     Operation(Operation),
-    /// What a client watched.
+    /// A watch and its messages.
     Watch(Watch),
-    /// A lease that the store let end.
+    /// A lease expiration.
     LeaseEnd(LeaseEnd),
-    /// A span in which the cluster was well.
+    /// An interval in which the cluster was healthy.
     Healthy(Healthy),
     /// What a revision changed.
     Revealed(Revealed),
 }
 
-/// The end of a lease that no client asked for.
+/// A lease expiration, as opposed to a revocation by a client.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseEnd {
-    /// Which lease.
+    /// The lease that expired.
     pub lease: Lease,
-    /// The first moment at which any member had applied it.
+    /// The earliest time at which any member had applied the expiration.
     pub at: Micros,
     /// The revision that removed its keys; none if no key was attached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
 }
 
-/// A span in which a quorum ran, could talk, and had a leader.
+/// An interval in which a quorum was running, was connected, and had a leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Healthy {
-    /// From here on,
+    /// The start of the interval.
     pub from: Micros,
-    /// up to here at least.
+    /// The end of the interval. The cluster may have stayed healthy for longer.
     pub until: Micros,
 }
 
-/// What a revision changed, as the log has it.
+/// The changes of a revision, according to the server's log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Revealed {
     /// The revision.
     pub revision: Revision,
-    /// Its changes in order (by sub revision), without the pairs before.
+    /// The changes in sub-revision order, without `prev_kv`.
     pub events: Vec<WatchEvent>,
 }

@@ -8,10 +8,8 @@
 //!    +-- no:  failure --+    all writes make one revision together             TX-12
 //! ```
 //!
-//! An operation may itself be a transaction. The wire gives those an empty header, so their
-//! response is a type without one.
-//!
-//! Not here: what a correct response is (`model/txn.rs`).
+//! Transactions can be nested. A nested transaction has an empty header on the wire, so its
+//! response type has no revision.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,18 +23,19 @@ use super::{ByteString, KeyRange, Revision};
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TxnRequest {
-    /// What must hold, all of it.
+    /// The conditions, which must all hold.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub compare: Vec<Compare>,
-    /// What to do if it holds.
+    /// The operations to run if the conditions hold.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub success: Vec<TxnOperation>,
-    /// What to do otherwise.
+    /// The operations to run otherwise.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failure: Vec<TxnOperation>,
 }
 
-/// A statement about every key of a range that holds a pair; about a missing pair if none does.
+/// A condition on every existing key in a range. If there is none, it is evaluated for a missing
+/// key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Compare {
@@ -45,47 +44,47 @@ pub struct Compare {
     /// The end, in etcd's convention: see [`KeyRange`].
     #[serde(default, skip_serializing_if = "is_empty")]
     pub range_end: ByteString,
-    /// How what is there must relate to what is given.
+    /// The comparison operator.
     pub result: Comparison,
-    /// What is looked at, and what it is compared with.
+    /// The field to compare, and the operand.
     pub target: Target,
 }
 
 impl Compare {
-    /// The keys that it speaks of.
+    /// Returns the key range to compare.
     #[must_use]
     pub fn keys(&self) -> KeyRange<'_> {
         KeyRange::new(&self.key, &self.range_end)
     }
 }
 
-/// How one number, or one value, must relate to another.
+/// A comparison operator.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Comparison {
-    /// What is there equals what is given.
+    /// The field equals the operand.
     Equal,
-    /// It is greater.
+    /// The field is greater than the operand.
     Greater,
-    /// It is less.
+    /// The field is less than the operand.
     Less,
-    /// It differs.
+    /// The field differs from the operand.
     NotEqual,
 }
 
-/// What of a pair is compared, and with what.
+/// The field of a key-value to compare, with the operand.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
-    /// The number of puts in the present life; 0 if there is no pair.
+    /// The key's version, or 0 if the key does not exist.
     Version(i64),
-    /// The revision that began the life; 0 if there is no pair.
+    /// The key's create revision, or 0 if the key does not exist.
     CreateRevision(Revision),
-    /// The revision of the newest put; 0 if there is no pair.
+    /// The key's mod revision, or 0 if the key does not exist.
     ModRevision(Revision),
-    /// The value. Without a pair, no comparison with a value holds (TX-5).
+    /// The key's value. The comparison always fails if the key does not exist (TX-5).
     Value(ByteString),
-    /// The id of the lease; 0 if there is no pair, or none attached.
+    /// The key's lease ID, or 0 if the key does not exist or has no lease.
     Lease(i64),
 }
 
@@ -93,21 +92,21 @@ pub enum Target {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TxnOperation {
-    /// Writes one pair.
+    /// Writes a key.
     Put(PutRequest),
-    /// Reads pairs.
+    /// Reads a range of keys.
     Range(RangeRequest),
-    /// Removes pairs.
+    /// Deletes a range of keys.
     DeleteRange(DeleteRangeRequest),
-    /// Compares, then runs one of two lists of operations.
+    /// A nested transaction.
     Txn(TxnRequest),
 }
 
-/// The answer to a transaction.
+/// The response to a transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TxnResponse {
-    /// The revision in the header: that of its writes, or the present one if nothing was written.
+    /// The revision that the transaction created, or the current one if it wrote nothing.
     pub revision: Revision,
     /// Whether the compares held.
     #[serde(default)]
@@ -117,7 +116,7 @@ pub struct TxnResponse {
     pub responses: Vec<TxnResult>,
 }
 
-/// The answer to a transaction inside another.
+/// The response to a nested transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NestedResponse {
@@ -129,28 +128,29 @@ pub struct NestedResponse {
     pub responses: Vec<TxnResult>,
 }
 
-/// The answer to one operation of a branch. The revisions in the headers are those of TX-12.
+/// The response to one operation of a branch. TX-12 defines the revisions in the headers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TxnResult {
-    /// To a put.
+    /// The response to a put.
     Put(PutResponse),
-    /// To a range.
+    /// The response to a range request.
     Range(RangeResponse),
-    /// To a delete range.
+    /// The response to a delete.
     DeleteRange(DeleteRangeResponse),
-    /// To a transaction.
+    /// The response to a nested transaction.
     Txn(NestedResponse),
 }
 
 impl TxnRequest {
-    /// The list that the compares choose.
+    /// Returns the success or failure branch.
     #[must_use]
     pub fn branch(&self, succeeded: bool) -> &[TxnOperation] {
         if succeeded { &self.success } else { &self.failure }
     }
 
-    /// All operations of both branches, at all depths, the transactions among them included.
+    /// Returns the operations of both branches recursively, including the nested transactions
+    /// themselves.
     pub fn operations(&self) -> impl Iterator<Item = &TxnOperation> {
         let mut outer = self.success.iter().chain(&self.failure);
         let mut inner: Vec<&TxnOperation> = Vec::new();
@@ -164,7 +164,7 @@ impl TxnRequest {
         })
     }
 
-    /// All compares, at all depths.
+    /// Returns all compares, including those of nested transactions.
     pub fn compares(&self) -> impl Iterator<Item = &Compare> {
         let nested = self.operations().filter_map(|operation| match operation {
             TxnOperation::Txn(nested) => Some(&nested.compare),
@@ -173,14 +173,14 @@ impl TxnRequest {
         self.compare.iter().chain(nested.flatten())
     }
 
-    /// Whether it can change nothing: it goes through no log then (KV-23).
+    /// Whether both branches contain only range requests, so that it bypasses the Raft log (KV-23).
     #[must_use]
     pub fn is_read_only(&self) -> bool {
         let reads = |operation: &TxnOperation| matches!(operation, TxnOperation::Range(_));
         self.success.iter().chain(&self.failure).all(reads)
     }
 
-    /// Whether the answer may come from a member that lags behind (KV-23).
+    /// Whether the response may come from a lagging member (KV-23).
     #[must_use]
     pub fn is_serializable(&self) -> bool {
         self.success.iter().chain(&self.failure).all(|operation| match operation {
@@ -191,7 +191,7 @@ impl TxnRequest {
 }
 
 impl TxnOperation {
-    /// The keys that it speaks of. None for a transaction, which speaks of many.
+    /// Returns the operation's key range, or `None` for a nested transaction.
     #[must_use]
     pub fn keys(&self) -> Option<KeyRange<'_>> {
         match self {
@@ -203,7 +203,7 @@ impl TxnOperation {
     }
 }
 
-/// Whether responses say that something was changed.
+/// Whether the responses of a transaction show that it changed any key.
 #[must_use]
 pub fn changed(responses: &[TxnResult]) -> bool {
     responses.iter().any(|response| match response {
@@ -215,7 +215,7 @@ pub fn changed(responses: &[TxnResult]) -> bool {
 }
 
 impl Request {
-    /// All puts that it may do, whichever branches run.
+    /// Returns all puts that the request may execute, in any branch.
     pub(crate) fn puts(&self) -> impl Iterator<Item = &PutRequest> {
         let own = if let Self::Put(put) = self { Some(put) } else { None };
         own.into_iter().chain(
@@ -224,7 +224,7 @@ impl Request {
         )
     }
 
-    /// All deletes that it may do.
+    /// Returns all deletes that the request may execute, in any branch.
     pub(crate) fn deletes(&self) -> impl Iterator<Item = &DeleteRangeRequest> {
         let own = if let Self::DeleteRange(delete) = self { Some(delete) } else { None };
         own.into_iter().chain(self.of_txn().filter_map(|it| {

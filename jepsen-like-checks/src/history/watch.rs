@@ -1,28 +1,24 @@
-//! A watch: what one watcher asked for, and every message that it was sent, in order.
+//! The record of a watch: its create request and every message that it received, in order.
 //!
-//! A watch is no operation: it has no moment at which it takes effect. It is a view of the
-//! revisions, from some revision on, that a client collects message by message:
+//! Unlike an operation, a watch does not take effect at one point. It observes the revisions from
+//! its start revision onward:
 //!
 //! ```text
-//! asked      keys [a, b) from revision 5
-//! created    watch id 3, the store is at revision 9
+//! request    keys [a, b) from revision 5
+//! created    watch ID 3, the store is at revision 9
 //! events     5: put a=1                 header 9
-//! events     7: delete a, 9: put a=2    header 10      whole revisions, in order, none twice
-//! progress   header 12                                 nothing up to 12 is still to come
-//! ended      the connection broke                      another watch goes on from 13
+//! events     7: delete a, 9: put a=2    header 10    complete revisions, in order, once each
+//! progress   header 12                               all events up to 12 were delivered
+//! end        the connection broke                    a new watch resumes at 13
 //! ```
 //!
-//! Each watcher of a stream has a record of its own. A message for the whole stream (`watch_id` -1:
-//! progress on request) is written into the record of each watcher that the stream then had, since
-//! it speaks for all of them. So is whatever carries the id of no watcher, like a refused creation:
-//! into the record of the watch that it answers.
+//! Each watcher on a stream has its own record. A response to a progress request (`watch_id` -1) is
+//! copied into the record of every watcher that was on the stream. Any other message without a
+//! watcher's ID, such as a rejected creation, is recorded with the watch that caused it.
 //!
 //! Invariants:
-//! - H4. Watch numbers are unique. (They are numbered apart from operations.)
-//! - H5. A watch's messages are in the order of their times, none before it was asked for, none
-//!   after its end.
-//!
-//! Not here: what a watcher must be shown (`watch/` of this crate).
+//! - Watch numbers are unique. They are independent of operation numbers.
+//! - A watch's request, messages and end are in chronological order.
 
 use std::sync::Arc;
 
@@ -31,12 +27,12 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::message::{KeyValue, is_empty, is_false};
 use super::{ByteString, ClientId, KeyRange, Micros, Revision};
 
-/// The name of one watch in every report.
+/// Identifies a watch within a history.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct WatchNumber(pub u64);
 
-/// One stream that carries watchers.
+/// Identifies a watch stream, which can carry several watchers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct StreamId(pub u64);
@@ -44,59 +40,59 @@ pub struct StreamId(pub u64);
 /// One watcher, from the request that created it to its end.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Watch {
-    /// Its name in every report.
+    /// Identifies the watch in reports.
     pub number: WatchNumber,
-    /// Who watches.
+    /// The client that created the watch.
     pub client: ClientId,
     /// The stream that carries it.
     pub stream: StreamId,
-    /// Which member serves it, in which of its lives, if that is known.
+    /// The member that serves the watch, distinguished across restarts, if known.
     pub endpoint: Option<Arc<str>>,
     /// When the request left the client.
     pub invoked: Micros,
-    /// What was asked.
+    /// The create request.
     pub request: WatchRequest,
-    /// What came, in order.
+    /// The messages received, in order.
     pub messages: Vec<WatchMessage>,
     /// How it ended.
     pub end: WatchEnd,
 }
 
-/// Asks for a watcher.
+/// Creates a watcher.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WatchRequest {
-    /// The first key; the empty one stands for the smallest.
+    /// The first key. An empty key means the smallest one.
     #[serde(default)]
     pub key: ByteString,
     /// The end, in etcd's convention: see [`KeyRange`].
     #[serde(default, skip_serializing_if = "is_empty")]
     pub range_end: ByteString,
-    /// The first revision of interest; none begins after the present one.
+    /// The first revision to report, or `None` to start after the current one.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "unless_zero")]
     pub start_revision: Option<Revision>,
-    /// Whether puts are of no interest.
+    /// Whether to filter out put events.
     #[serde(default, skip_serializing_if = "is_false")]
     pub no_put: bool,
-    /// Whether deletes are of no interest.
+    /// Whether to filter out delete events.
     #[serde(default, skip_serializing_if = "is_false")]
     pub no_delete: bool,
-    /// Whether the pairs as they were before are wanted.
+    /// Whether events include the previous key-value.
     #[serde(default, skip_serializing_if = "is_false")]
     pub prev_kv: bool,
-    /// Whether quiet times are to be filled with progress messages.
+    /// Whether to send periodic progress notifications while there are no events.
     #[serde(default, skip_serializing_if = "is_false")]
     pub progress_notify: bool,
-    /// Whether large messages may be cut.
+    /// Whether large responses may be split into fragments.
     #[serde(default, skip_serializing_if = "is_false")]
     pub fragment: bool,
-    /// The id to use; none lets the store choose.
+    /// The watch ID, or `None` to let the store choose.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watch_id: Option<i64>,
 }
 
 impl WatchRequest {
-    /// The keys that it speaks of.
+    /// Returns the watched key range.
     #[must_use]
     pub fn keys(&self) -> KeyRange<'_> {
         if self.key.is_empty() && self.range_end.is_empty() {
@@ -105,7 +101,7 @@ impl WatchRequest {
         KeyRange::new(&self.key, &self.range_end)
     }
 
-    /// Whether an event is among those asked for.
+    /// Whether an event matches the key range and filters.
     #[must_use]
     pub fn wants(&self, event: &WatchEvent) -> bool {
         let filtered = match event.kind {
@@ -116,7 +112,7 @@ impl WatchRequest {
     }
 }
 
-/// One message to a watcher, as the wire has it.
+/// A watch response, as received.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WatchMessage {
@@ -125,31 +121,31 @@ pub struct WatchMessage {
     /// The revision in the header; 0 where the store gives none (WA-7).
     #[serde(default)]
     pub revision: Revision,
-    /// The watcher that it speaks of; -1 for all of the stream, or for none.
+    /// The watcher's ID, or -1 if the message is for the whole stream or for no watcher.
     #[serde(default)]
     pub watch_id: i64,
-    /// Whether it answers the request.
+    /// Whether this is the response to the create request.
     #[serde(default, skip_serializing_if = "is_false")]
     pub created: bool,
-    /// Whether it is the last one.
+    /// Whether the watch was canceled, which makes this its last message.
     #[serde(default, skip_serializing_if = "is_false")]
     pub canceled: bool,
-    /// The compaction mark that ended the watch, if one did.
+    /// The compaction revision, if a compaction canceled the watch.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "unless_zero")]
     pub compact_revision: Option<Revision>,
-    /// Why it ended, to the letter.
+    /// The exact reason given for the cancellation.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cancel_reason: String,
-    /// Whether the rest of it comes in the next message.
+    /// Whether the response continues in the next message.
     #[serde(default, skip_serializing_if = "is_false")]
     pub fragment: bool,
-    /// What happened.
+    /// The events.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<WatchEvent>,
 }
 
 impl WatchMessage {
-    /// Whether it says how far the watcher has come, and nothing else (WA-15, WA-16).
+    /// Whether this is a progress notification (WA-15, WA-16).
     #[must_use]
     pub fn is_progress(&self) -> bool {
         !self.created && !self.canceled && !self.fragment && self.events.is_empty()
@@ -162,21 +158,21 @@ impl WatchMessage {
 pub struct WatchEvent {
     /// What happened to the key.
     pub kind: EventKind,
-    /// A put's whole pair; of a delete only the key and, as its modification, the revision (WA-8).
+    /// The new key-value of a put. For a delete, only `key` and `mod_revision` are set (WA-8).
     pub kv: KeyValue,
-    /// The pair as it was before, if it was asked for and is known.
+    /// The previous key-value, if it was requested and is available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prev_kv: Option<KeyValue>,
 }
 
 impl WatchEvent {
-    /// The revision that made the change.
+    /// Returns the revision of the change.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.kv.mod_revision
     }
 
-    /// Whether it says that the key's life begins (WA-8).
+    /// Whether the event creates the key (WA-8).
     #[must_use]
     pub fn is_create(&self) -> bool {
         self.kind == EventKind::Put && self.kv.create_revision == self.kv.mod_revision
@@ -199,28 +195,29 @@ pub enum EventKind {
 pub enum WatchEnd {
     /// It had not ended when the history did.
     Running,
-    /// The store said so, in the last message; whether asked to by the client.
+    /// The last message canceled the watch.
     Canceled {
-        /// When the client asked for it, if it did.
+        /// When the client requested the cancellation, if it did.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         asked: Option<Micros>,
     },
-    /// The client asked for it and looked no further.
+    /// The client canceled the watch and stopped reading.
     Dropped {
-        /// When.
+        /// When the client stopped.
         at: Micros,
     },
     /// The stream broke.
     Broken {
         /// When the client noticed.
         at: Micros,
-        /// What it saw.
+        /// The error that the client saw.
         why: String,
     },
 }
 
 impl WatchEnd {
-    /// When it ended, where that is not told by the last message.
+    /// Returns when the watch was dropped or broke. A cancellation's time is that of the last
+    /// message.
     #[must_use]
     pub fn at(&self) -> Option<Micros> {
         match self {
@@ -230,7 +227,7 @@ impl WatchEnd {
     }
 }
 
-/// A revision that is written as 0 is none, as on the wire.
+/// Deserializes revision 0 as `None`, as on the wire.
 fn unless_zero<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Revision>, D::Error> {
     Ok(Option::deserialize(input)?.filter(|revision| *revision != Revision(0)))
 }

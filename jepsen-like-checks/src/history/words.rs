@@ -1,6 +1,4 @@
-//! Requests in a few words, for reports: what was asked of which keys.
-//!
-//! Not here: values and answers.
+//! Short descriptions of requests for reports, with keys but without values.
 
 use std::fmt;
 

@@ -1,14 +1,12 @@
-//! What a history proves about each lease.
+//! Collects what a history proves about each lease.
 //!
 //! ```text
-//! acknowledged   grants and renewals with an answer: it was alive, and had this time from here on
-//! attempts       grants and renewals that were not refused: they may have restarted its time
-//! deaths         it was dead when this returned
-//! alive          it was alive at some moment of this
-//! reads          a pair attached to it was there, or was put
+//! acknowledged   successful grants and renewals, which restarted the TTL
+//! attempts       grants and renewals that were not rejected, which may have restarted the TTL
+//! removals       the lease had been removed when the operation returned
+//! alive          the lease existed at some point during the operation
+//! reads          an attached key was read or written
 //! ```
-//!
-//! Not here: the rules (`lease.rs`).
 
 use std::cmp::max_by_key;
 use std::collections::BTreeMap;
@@ -19,18 +17,17 @@ use crate::history::{
 use crate::linearizable::Witness;
 use crate::model::kv::Refused;
 
-/// One operation, or recorded end, that says something about a lease.
+/// An operation or recorded expiration that reveals something about a lease.
 pub(super) struct Statement<'h> {
     by: By<'h>,
     pub(super) invoked: Micros,
     pub(super) returned: Option<Micros>,
-    /// The time to live that it gave, in seconds; 0 if it gave none.
+    /// The granted or renewed TTL in seconds, or 0 for other statements.
     pub(super) ttl: i64,
     pub(super) renewal: bool,
-    /// Whether it is a revoke.
+    /// Whether this is a successful revocation.
     pub(super) revoke: bool,
-    /// The store's revision when it took effect, of grants and revokes: they are applied one after
-    /// the other.
+    /// The revision at which a grant or revocation was applied, which orders them.
     applied: Option<Revision>,
 }
 
@@ -64,7 +61,7 @@ impl Statement<'_> {
     }
 }
 
-/// Of some statements, finds the one that was invoked last among those that ended before another.
+/// An index that finds the latest-invoked statement among those that returned before a given one.
 pub(super) struct Latest<'s, 'h>(Vec<(Micros, &'s Statement<'h>)>);
 
 impl<'s, 'h> Latest<'s, 'h> {
@@ -84,7 +81,7 @@ impl<'s, 'h> Latest<'s, 'h> {
     }
 }
 
-/// Some statements, in the order in which they were invoked.
+/// Statements sorted by invocation time.
 pub(super) struct Begun<'s, 'h>(Vec<&'s Statement<'h>>);
 
 impl<'s, 'h> Begun<'s, 'h> {
@@ -94,7 +91,7 @@ impl<'s, 'h> Begun<'s, 'h> {
         Self(all)
     }
 
-    /// Those that were invoked before another one returned, the last one first.
+    /// Returns the statements that were invoked before `other` returned, latest first.
     pub(super) fn before_end_of(
         &self,
         other: &Statement<'_>,
@@ -108,7 +105,7 @@ impl<'s, 'h> Begun<'s, 'h> {
     }
 }
 
-/// The last of the attempts up to some moment, from whose answer the time of a lease counts at the latest.
+/// The last-returning grant or renewal so far. The TTL restarted no later than its response.
 #[derive(Clone, Copy)]
 pub(super) struct Restart<'s, 'h> {
     pub(super) last: &'s Statement<'h>,
@@ -116,7 +113,7 @@ pub(super) struct Restart<'s, 'h> {
     pub(super) ttl: i64,
 }
 
-/// The restart as of each attempt, in the order in which they were invoked.
+/// The `Restart` in effect after each attempt, sorted by invocation time.
 pub(super) struct Restarts<'s, 'h>(Vec<(Micros, Restart<'s, 'h>)>);
 
 impl<'s, 'h> Restarts<'s, 'h> {
@@ -135,7 +132,7 @@ impl<'s, 'h> Restarts<'s, 'h> {
         Self(all)
     }
 
-    /// That of the attempts which were invoked before a moment.
+    /// Returns the restart that results from the attempts invoked before `at`.
     pub(super) fn before(&self, at: Micros) -> Option<Restart<'s, 'h>> {
         let invoked = self.0.partition_point(|(invoked, _)| *invoked < at);
         self.0[..invoked].last().map(|(_, restart)| *restart)
@@ -154,7 +151,7 @@ pub(super) struct Evidence<'h> {
     pub(super) reads: Vec<Statement<'h>>,
 }
 
-/// The evidence on all leases that a grant names.
+/// Collects the evidence for every lease that appears in a grant.
 pub(super) fn of_leases(history: &History) -> BTreeMap<Lease, Evidence<'_>> {
     let mut all: BTreeMap<Lease, Evidence<'_>> = BTreeMap::new();
     for operation in history.operations() {
@@ -170,7 +167,7 @@ pub(super) fn of_leases(history: &History) -> BTreeMap<Lease, Evidence<'_>> {
         add_attached(&mut all, operation);
     }
     for (lease, read) in super::vanished::reads(history) {
-        // Of several leases with one id, the key may have gone with any.
+        // If the ID was granted more than once, any of those leases may have deleted the key.
         if let Some(evidence) = all.get_mut(&lease).filter(|evidence| evidence.grants.len() == 1) {
             evidence.deaths.push(statement(read, 0));
         }
@@ -225,7 +222,7 @@ fn statement(operation: &Operation, ttl: i64) -> Statement<'_> {
     }
 }
 
-/// The lease that a request names, if it is a single one.
+/// Returns the lease that a request refers to, if there is exactly one.
 fn named_lease(request: &Request) -> Option<Lease> {
     match request {
         Request::Put(_) | Request::Txn(_) => {
@@ -296,7 +293,8 @@ impl<'h> Evidence<'h> {
     }
 }
 
-/// Notes which leases have keys, as far as a put or an up-to-date read of the present shows them.
+/// Records the leases that have attached keys, according to a put or a linearizable read of the
+/// current revision.
 fn add_attached<'h>(all: &mut BTreeMap<Lease, Evidence<'h>>, operation: &'h Operation) {
     let shown = operation.current_reads().flat_map(|(_, told)| &told.kvs).map(|pair| pair.lease);
     let put = operation.parts().map(|part| {

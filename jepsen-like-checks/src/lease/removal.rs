@@ -1,14 +1,12 @@
-//! K5 on the log: the end of a lease removes all of its keys and no others, in one revision.
+//! Checks against the server's log that removing a lease deletes exactly its keys, in one revision.
 //!
 //! ```text
-//! revision   2          3            4       5
-//! log        put a L7   put b L7     put c   delete a, delete b     the end of lease 7
-//! attached   a          a b          a b     none                   it removed a and b, as it must
+//! revision   2          3            4       5 (lease 7 is removed)
+//! log        put a L7   put b L7     put c   delete a, delete b
+//! attached   a          a b          a b     none
 //! ```
 //!
-//! It needs the log from revision 2 on: only then is it known which keys were attached.
-//!
-//! Not here: histories without a log, where only reads can show that a key is left (`lease.rs`).
+//! Tracking the attached keys requires a log without gaps from revision 2 onward.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +14,11 @@ use super::{Counters, Fault, Rule};
 use crate::history::{EventKind, History, Lease, Request, Revealed, Revision, WatchEvent};
 use crate::linearizable::Witness;
 
-/// The end of a lease that made a revision.
+/// A lease expiration or revocation that created a revision.
 struct End {
     lease: Lease,
     witness: Witness,
-    /// Whether it surely made the revision. A revoke may have found it there.
+    /// Whether it certainly created the revision. A revocation may just report the current one.
     sure: bool,
 }
 
@@ -51,8 +49,8 @@ pub(super) fn check(history: &History, counters: &mut Counters) -> Result<(), Bo
     Ok(())
 }
 
-/// The ends of leases that made a revision: recorded ones, and revokes if no other write can have
-/// made it.
+/// Returns the removals by revision: recorded expirations, and revocations whose revision no other
+/// write can have created.
 fn ends(history: &History) -> BTreeMap<Revision, End> {
     let written: BTreeSet<Revision> =
         history.operations().iter().filter_map(|operation| operation.response()?.made()).collect();
@@ -71,8 +69,8 @@ fn ends(history: &History) -> BTreeMap<Revision, End> {
         .filter(|revealed| revealed.events.iter().all(|event| event.kind == EventKind::Delete))
         .map(|revealed| revealed.revision)
         .collect();
-    // A revoke of a lease without keys names a revision that another write made. So a revoke counts
-    // only if no answered or unanswered write can be that one.
+    // Revoking a lease without keys returns a revision that another write created. So use a
+    // revocation only if no acknowledged or indeterminate write could be that one.
     let unknown = history
         .operations()
         .iter()
@@ -90,7 +88,7 @@ fn ends(history: &History) -> BTreeMap<Revision, End> {
     ends
 }
 
-/// Checks what the end of a lease removed against the keys that were attached.
+/// Compares the events of a removal with the keys that were attached to the lease.
 fn check_removal(
     end: &End,
     ours: &BTreeSet<&[u8]>,
@@ -101,7 +99,7 @@ fn check_removal(
         Err(Box::new(Fault { rule, lease: end.lease, earlier, later, what }))
     };
     if !end.sure && events.iter().all(|event| !ours.contains(&event.kv.key[..])) {
-        return Ok(()); // The end of another lease made the revision.
+        return Ok(()); // Removing another lease created the revision.
     }
     for event in events {
         if event.kind != EventKind::Delete || !ours.contains(&event.kv.key[..]) {

@@ -1,25 +1,24 @@
-//! Leases whose end only their keys show.
+//! Infers the removal of a lease from the disappearance of its keys.
 //!
 //! ```text
 //! put a, lease 7   [--]
-//! get a                   [--] nothing     no delete of a, and no put without lease 7, can fall
-//!                                          between them: that lease is dead
+//! get a                   [--] not found
 //! ```
-//! One pass in the order of time keeps the keys that must be there while their leases live.
 //!
-//! Not here: what follows from that (`lease.rs`).
+//! If no delete of `a` and no put without lease 7 can fall between the two, the lease was removed.
+//! A chronological pass tracks the keys that must exist for as long as their leases do.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound::{Included, Unbounded};
 
 use crate::history::{Exchange, History, KeyRange, Lease, Micros, Operation, Outcome};
 
-/// What the pass does with an operation. At one moment, in this order.
+/// An event in the pass. At equal times, invocations come first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
-    /// It is invoked: from here on its writes may take effect.
+    /// The operation is invoked, so its writes may take effect from now on.
     Begin,
-    /// It has returned: its puts have taken effect, and its reads are done.
+    /// The operation has returned, so its puts and reads have taken effect.
     End,
 }
 
@@ -28,14 +27,16 @@ type Write<'h> = (KeyRange<'h>, Option<Lease>);
 
 #[derive(Default)]
 struct Pass<'h> {
-    /// Keys that nothing but the end of their lease can have removed since a put, and when that returned.
+    /// Keys that only the removal of their lease can delete, with the return time of their put.
     there: BTreeMap<&'h [u8], (Lease, Micros)>,
-    /// Writes that have begun, by their key (none: a range) and by the last moment at which they can take effect.
+    /// Invoked writes, by key (`None` for a range) and by the latest time at which they can take
+    /// effect.
     begun: HashMap<Option<&'h [u8]>, BTreeMap<Micros, Vec<Write<'h>>>>,
     missed: Vec<(Lease, &'h Operation)>,
 }
 
-/// The first read that misses each key which nothing but the end of a lease can have removed, with that lease.
+/// Returns, for each key that only a lease removal can have deleted, the lease and the first read
+/// that misses the key.
 pub(super) fn reads(history: &History) -> Vec<(Lease, &Operation)> {
     let operations = history.operations();
     if !operations.iter().flat_map(|it| it.request.puts()).any(|put| put.lease.is_some()) {
@@ -89,7 +90,7 @@ impl<'h> Pass<'h> {
         }
     }
 
-    /// Whether a write that has begun may take a key from its lease at a moment or later.
+    /// Whether an invoked write may detach `key` from `lease` at or after `from`.
     fn may_be_undone(&self, key: &'h [u8], lease: Lease, from: Micros) -> bool {
         let begun = [Some(key), None].into_iter().filter_map(|key| self.begun.get(&key));
         let mut writes = begun.flat_map(|begun| begun.range(from..)).flat_map(|(_, writes)| writes);
@@ -102,7 +103,7 @@ impl<'h> Pass<'h> {
     }
 }
 
-/// The writes that an operation may have done, in whichever branch.
+/// Returns the writes that an operation may have executed, in any branch.
 fn writes(operation: &Operation) -> impl Iterator<Item = Write<'_>> {
     let puts = operation.request.puts().filter(|put| !put.ignore_lease);
     let puts = puts.map(|put| (KeyRange::One(&put.key), put.lease));

@@ -1,40 +1,34 @@
-//! The revision-guided judge: linear where a search is exponential.
+//! The revision-guided linearizability checker, which avoids an exponential search.
 //!
-//! In general, deciding linearizability means searching for an order. A store with revisions tells
-//! the order itself: every answer says which revision it made or saw. What is left is to believe
-//! nothing else:
+//! Every response reports the revision that it created or observed, which fixes the order. It
+//! remains to verify that:
 //!
-//! ```text
-//! 1. each revision is made by one write            index.rs   sort
-//! 2. revision order agrees with real-time order    order.rs   sweep over the times
-//! 3. every revision seen has a write               gaps.rs    unanswered writes fill the gaps
-//! 4. replayed in this order, every answer is right search.rs  one state goes through all revisions
-//! ```
+//! 1. Each revision is created by at most one write (`index.rs`).
+//! 2. Revision order agrees with real-time order (`order.rs`).
+//! 3. Every observed revision has a write, with indeterminate writes filling the gaps (`gaps.rs`).
+//! 4. Replaying the writes in this order produces every response (`search.rs`).
 //!
-//! If all four hold, "writes by revision, each read behind the write whose state it shows" is an
-//! order that explains all answers; if one fails, no order can, since any order must give each
-//! write its revision. Only 3 leaves a choice, among writes whose outcome nobody knows, and only
-//! where no answer ever shows what was written.
+//! If all four hold, ordering writes by revision, with each read after the write that it observed,
+//! is a linearization. If one fails, there is none, because any linearization must give each write
+//! its revision. Only step 3 involves a choice, and only if no response shows what was written.
 //!
-//! A history must begin with an empty store and hold every write to it.
+//! The history must start with an empty store and contain every write.
 //!
-//! The files, in reading order:
+//! The modules, in reading order:
 //!
-//! ```text
-//! index  role  partial_index  keys  txn_keys        the history sorted by revision
-//! order  refusals                                   rules that need no state
-//! gaps  effects                                     revisions without an answered write
-//! search  store_state  lease_states  answers        the replay, and what it compares
-//!   state_dependent  diagnose
-//! candidate_writes  fitting  lease_timelines        what may have filled a gap
-//! lookahead  key_facts  fact_collector              what later answers say about that
-//!   uncertain_keys
-//! watched                                           which candidate the watch events suggest
-//! conflict  backjumping                             where to step back to
-//! passes  fast_map                                  speed
-//! ```
-//!
-//! Not here: the judge that tries orders (`wgl.rs`).
+//! - `index.rs`, `role.rs`, `partial_index.rs`, `keys.rs`, `txn_keys.rs`: sort the history by
+//!   revision.
+//! - `order.rs`, `refusals.rs`: check the rules that need no state.
+//! - `gaps.rs`, `effects.rs`: find revisions without an acknowledged write.
+//! - `search.rs`, `store_state.rs`, `lease_states.rs`, `answers.rs`, `state_dependent.rs`,
+//!   `diagnose.rs`: replay the writes and compare the responses.
+//! - `candidate_writes.rs`, `fitting.rs`, `lease_timelines.rs`: find the writes that can fill a
+//!   gap.
+//! - `lookahead.rs`, `key_facts.rs`, `fact_collector.rs`, `uncertain_keys.rs`: prune them using
+//!   later responses.
+//! - `watched.rs`: choose the candidate that watch events suggest.
+//! - `conflict.rs`, `backjumping.rs`: decide how far to backtrack.
+//! - `passes.rs`, `fast_map.rs`: parallelism and fast hashing.
 
 use super::{Budget, Counters, Rejection, Undecided, Verdict};
 use crate::history::History;
@@ -74,13 +68,13 @@ use watched::Watched;
 
 pub use passes::Passes;
 
-/// Judges a history by its revisions.
+/// Checks that a history is linearizable, using its revisions to order the writes.
 #[must_use]
 pub fn judge(history: &History, budget: Budget) -> Verdict {
     judge_with(history, budget, Passes::suiting(history.operations().len()))
 }
 
-/// Judges a history by its revisions. The verdict is the same however the passes are made.
+/// Like `judge`, with control over parallelism. The verdict does not depend on `passes`.
 #[must_use]
 pub fn judge_with(history: &History, budget: Budget, passes: Passes) -> Verdict {
     match decide(history, budget, passes) {

@@ -1,15 +1,10 @@
-//! Which leases a history names, and what may happen to them without a record.
+//! The leases that a history refers to, and what may happen to them without a record.
 //!
-//! ```text
-//! granted, by name                           it may expire at any moment, once for each grant
-//! no grant names it, but one without an id   that grant may have made it
-//!   was never answered
-//! no grant at all                            no request that needs it may be served
-//! no grant, revoke or end in the history     leases are not recorded: they are taken to be alive
-//! ```
-//!
-//! Not here: what the end of a lease does (`model/lease.rs`), whether it came too early (`lease.rs`
-//! of this crate).
+//! - A lease that a grant identifies may expire at any time, once per grant.
+//! - Any other lease may come from an indeterminate grant without an ID.
+//! - If there is no such grant, every request that needs the lease must fail.
+//! - If the history has no grants, revocations or expirations at all, every lease is assumed to
+//!   exist.
 
 use std::collections::BTreeSet;
 
@@ -23,12 +18,12 @@ use crate::model::kv::Refused;
 /// The leases of a history, by where they may come from.
 #[derive(Debug, Default)]
 pub(super) struct KnownLeases {
-    /// Alive from the start, because the history records no grants, revokes or ends.
+    /// Leases that are assumed to exist, because the history records no grants or removals.
     pub(super) always_alive: BTreeSet<Lease>,
-    /// Possibly made by an unanswered grant that named no id. With the moment of its invocation.
+    /// Leases that an indeterminate grant without an ID may have created, with its invocation time.
     pub(super) possibly_granted: Vec<(Lease, Micros)>,
-    /// The grants that name their lease, answered or not. A lease may expire as often as it is
-    /// here.
+    /// Every grant that may have taken effect, with its invocation time. A lease may expire once
+    /// per entry.
     pub(super) granted: Vec<(Lease, Micros)>,
 }
 
@@ -54,8 +49,8 @@ impl KnownLeases {
         known_leases
     }
 
-    /// The reason of a refusal, if it says something about the state: see the function of this
-    /// name. What a store says of leases that the history does not record says nothing.
+    /// Like the free function of the same name, but ignores "lease not found" for leases that the
+    /// history does not record.
     pub(super) fn informative_refusal(&self, operation: &Operation) -> Option<Refused> {
         let reason = informative_refusal(operation)?;
         if reason != Refused::LeaseNotFound || self.always_alive.is_empty() {
@@ -67,7 +62,7 @@ impl KnownLeases {
     }
 }
 
-/// The lease that an operation granted or may have granted, if it is named.
+/// Returns the lease that an operation may have granted, if its ID is known.
 pub(super) fn granted_by(operation: &Operation) -> Option<Lease> {
     match (&operation.request, &operation.outcome) {
         (_, Outcome::Ok { response: Response::LeaseGrant(told), .. }) => Some(told.lease),
@@ -81,7 +76,7 @@ fn granted(operations: &[Operation]) -> Vec<(Lease, Micros)> {
     operations.iter().filter_map(grant).collect()
 }
 
-/// When the first unanswered grant without an id was invoked.
+/// Returns the invocation time of the first indeterminate grant without an ID.
 fn nameless(operations: &[Operation]) -> Option<Micros> {
     let nameless = operations.iter().filter(|operation| {
         matches!(operation.request, Request::LeaseGrant(LeaseGrantRequest { lease: None, .. }))
@@ -90,14 +85,14 @@ fn nameless(operations: &[Operation]) -> Option<Micros> {
     nameless.map(|operation| operation.invoked).min()
 }
 
-/// The leases that a request needs.
+/// Returns the leases that a request may need.
 pub(super) fn used_by(request: &Request) -> impl Iterator<Item = Lease> {
     let revoked =
         if let Request::LeaseRevoke(revoke) = request { Some(revoke.lease) } else { None };
     request.puts().filter_map(|put| put.lease).chain(revoked)
 }
 
-/// The leases that a transaction needed, by its answer.
+/// Returns the leases used in the branches that a transaction executed.
 pub(super) fn used_by_txn(txn: &TxnRequest, response: &Response) -> Vec<Lease> {
     let mut leases = Vec::new();
     if let Response::Txn(told) = response {

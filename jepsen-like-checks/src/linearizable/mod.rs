@@ -1,21 +1,16 @@
-//! Linearizability: does some order of the operations, each at one moment between its invocation
-//! and its return, explain every answer?
+//! Checks linearizability: whether the operations can be ordered, each at one point between its
+//! invocation and its return, so that every response is correct.
 //!
-//! Two judges decide it, in ways that share nothing but the history:
+//! There are two independent checkers:
 //!
-//! ```text
-//! guided   each answer has a revision, so the order of writes is given: replay it    O(n log n)
-//! wgl      tries orders until one fits, remembers what failed (Wing, Gong, Lowe)     exponential
-//! ```
+//! - `guided` derives the order of writes from the revisions in the responses, and replays it in
+//!   O(n log n). Use this one.
+//! - `wgl` is the textbook backtracking search with memoization (Wing, Gong and Lowe). It takes
+//!   exponential time when many operations overlap, but is short and does not order by revision, so
+//!   it serves to cross-check `guided`.
 //!
-//! The guided judge is the one to use. The other is the textbook's search. It is slow where many
-//! operations overlap, but it is short and relies on no revision, so it serves to check the first
-//! one.
-//!
-//! Of serializable reads less is asked: they must show the state of the revision that they name,
-//! and that revision must exist by the time they return.
-//!
-//! Not here: the reasons (`rejection.rs`), the rules that need no model (`revision.rs`).
+//! Serializable reads have a weaker requirement: they must return the state at the revision in
+//! their header, and that revision must exist by the time they return.
 
 use std::fmt;
 
@@ -30,32 +25,32 @@ pub use rejection::{ContentFault, Flaw, OrderFault, Rejection, Scope, Witness};
 use crate::history::{History, Operation, Outcome, Request, Response, changed};
 use crate::model::kv::Refused;
 
-/// What a judge found.
+/// The result of a linearizability check.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// Some order explains all answers.
+    /// Some order is consistent with all responses.
     Linearizable(Counters),
-    /// No order does.
+    /// No order is consistent with all responses.
     Illegal(Box<Rejection>),
-    /// The judge gave up. It is no hint of either.
+    /// The checker gave up. The history may or may not be linearizable.
     Unknown(Undecided),
 }
 
-/// Why a judge gave up.
+/// The limit that made a checker give up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Undecided {
-    /// It took this many steps, all that its budget allowed.
+    /// The checker reached this limit on steps.
     Steps(u64),
-    /// It remembered this many states, all that its budget allowed.
+    /// The checker reached this limit on stored states.
     States(usize),
 }
 
-/// How much a judge may spend.
+/// Limits on a checker's work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Budget {
-    /// Attempts to place an operation.
+    /// The maximum number of attempts to place an operation.
     pub steps: u64,
-    /// States to remember, of some 50 bytes each. The guided judge remembers none.
+    /// The maximum number of stored states, of about 50 bytes each. The guided checker stores none.
     pub states: usize,
 }
 
@@ -65,35 +60,35 @@ impl Default for Budget {
     }
 }
 
-/// What a judge looked at. A history of which half these numbers are zero proves little.
+/// Statistics that show how much was checked. If many are zero, the history proves little.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counters {
     /// Operations in the history.
     pub operations: usize,
-    /// Answered writes that changed something.
+    /// Acknowledged writes that changed something.
     pub writes: usize,
-    /// Answered reads that must be up to date, and deletes that found nothing.
+    /// Successful linearizable reads, and deletes that found nothing.
     pub reads: usize,
-    /// Answered reads that may be stale.
+    /// Successful serializable reads.
     pub serializable: usize,
-    /// Answered transactions; they count as writes or reads too.
+    /// Successful transactions, which are also counted as writes or reads.
     pub txns: usize,
-    /// Answered compactions.
+    /// Successful compactions.
     pub compactions: usize,
-    /// Answered grants and revokes of leases.
+    /// Successful lease grants and revocations.
     pub leases: usize,
-    /// Refused operations.
+    /// Rejected operations.
     pub refused: usize,
     /// Operations of unknown outcome.
     pub unknown: usize,
-    /// Writes of unknown outcome, and ends of leases, that took effect in the order found.
+    /// Indeterminate writes and lease expirations that took effect in the order found.
     pub took_effect: usize,
-    /// Steps of the judge.
+    /// Steps that the checker took.
     pub steps: u64,
 }
 
 impl Counters {
-    /// Counts what is on record. A judge adds the numbers that only it knows.
+    /// Counts the operations by kind. The checker fills in `took_effect` and `steps`.
     fn of(history: &History) -> Self {
         let mut counters = Self { operations: history.operations().len(), ..Self::default() };
         for operation in history.operations() {
@@ -103,7 +98,7 @@ impl Counters {
         counters
     }
 
-    /// The counter of an operation's kind. A transaction is counted as such here, too.
+    /// Returns the counter for an operation's kind. Also increments `txns` for a transaction.
     fn counter(&mut self, operation: &Operation) -> Option<&mut usize> {
         let response = match &operation.outcome {
             Outcome::Refused { .. } => return Some(&mut self.refused),
@@ -130,8 +125,8 @@ impl Counters {
     }
 }
 
-/// The reason of a refusal, if it says something about the state of the store. Other refusals have
-/// reasons outside of it, or several possible ones.
+/// Returns the error of a rejected operation, if it reveals the state of the store. Other errors
+/// are independent of the state, or ambiguous.
 fn informative_refusal(operation: &Operation) -> Option<Refused> {
     let Outcome::Refused { refusal, .. } = &operation.outcome else { return None };
     let reason = Refused::of(&refusal.message)?;

@@ -1,11 +1,8 @@
-//! Why a history is illegal: which operations contradict which, and in what.
+//! Linearizability violations, as structured data that tests and shrinkers can compare.
 //!
-//! A rejection holds two facts that cannot both be true, and the operations that prove them. It is
-//! data first (tests and shrinkers compare variants and operation numbers) and words second. There
-//! are two families: faults of *order* need nothing but times and revisions, faults of *content*
-//! come from replaying the writes and comparing the state with what was shown.
-//!
-//! Not here: the words (`words.rs`).
+//! A rejection consists of two contradictory facts and the operations that prove them. *Order*
+//! violations follow from timestamps and revisions alone. *Content* violations are found by
+//! replaying the writes and comparing the state with the responses.
 
 use std::collections::BTreeSet;
 
@@ -15,21 +12,21 @@ use crate::history::{
 };
 use crate::model::kv::Refused;
 
-/// What proves a fact: an operation, or the end of a lease.
+/// The operation or lease expiration that proves a fact.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Witness {
-    /// The operation's number; a lease's end has none.
+    /// The operation's number, or `None` for a lease expiration.
     pub number: Option<OpNumber>,
-    /// Who asked, if somebody did.
+    /// The client that sent the request, if any.
     pub client: Option<ClientId>,
-    /// What was asked, in short.
+    /// A short description of the request.
     pub asked: String,
-    /// When it was invoked; for the end of a lease, when it was known.
+    /// The invocation time, or the time at which a lease expiration was observed.
     pub invoked: Micros,
-    /// When the answer came, if one did.
+    /// When the response arrived, if it did.
     pub returned: Option<Micros>,
-    /// The revision in the header of the answer; for a write without an answer, the one that it
-    /// must have made.
+    /// The revision in the response header or, for an indeterminate write, the one that it must
+    /// have created.
     pub revision: Option<Revision>,
 }
 
@@ -59,25 +56,24 @@ impl From<&LeaseEnd> for Witness {
     }
 }
 
-/// Two facts that contradict each other.
+/// The reason why a history is not linearizable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Rejection {
     /// Times and revisions contradict each other.
     Order(OrderFault),
-    /// What was shown at a revision is not what was there.
+    /// A response does not match the state at its revision.
     Content(ContentFault),
-    /// However the gaps in the sequence of revisions are filled, some answer contradicts. With the
-    /// number of writes of unknown outcome and unrecorded ends of leases, and the contradiction of
-    /// the attempt that got furthest.
+    /// Every way to fill the gaps in the revisions contradicts a response. Holds the number of
+    /// indeterminate writes and possible lease expirations, and the contradiction in the attempt
+    /// that got furthest.
     NoPlacement(usize, Box<Rejection>),
-    /// No order fits. Of so many operations that must be placed, the longest attempt placed so
-    /// many and found no place for this one.
+    /// The WGL search found no valid order.
     NoOrder {
         /// Operations that must be placed.
         required: usize,
         /// Operations that the longest attempt placed.
         placed: usize,
-        /// The one whose return it could not pass.
+        /// The operation that the longest attempt could not place before its return.
         stuck: Witness,
     },
 }
@@ -85,148 +81,146 @@ pub enum Rejection {
 /// Times and revisions that contradict each other.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OrderFault {
-    /// An answer whose header has a revision below the lowest possible one, which is given.
+    /// A response's revision is below this minimum.
     RevisionOutOfRange(Witness, Revision),
-    /// An answer to a request that every state must refuse, with the reason.
+    /// A request succeeded, although it must fail with this error in every state.
     MustBeRefused(Witness, Refused),
-    /// A read was refused because its revision were in the future, but somebody had seen that
-    /// revision.
+    /// A read failed with "future revision", although that revision had already been observed.
     UnjustRefusal {
         /// Saw that revision or a newer one, and returned before the read was invoked.
         earlier: Witness,
-        /// The refused read.
+        /// The rejected read.
         read: Witness,
     },
-    /// Two writes of one revision.
+    /// Two writes created the same revision.
     DuplicateRevision(Witness, Witness),
-    /// A write that was over before another began has the higher revision.
+    /// A write returned before another was invoked, but has the higher revision.
     WriteOrder {
         /// The write that returned first.
         earlier: Witness,
         /// The write that was invoked after that.
         later: Witness,
     },
-    /// A read answered from a revision below one that somebody had seen before it was invoked.
+    /// A read returned a revision below one that was observed before its invocation.
     StaleRead {
         /// Saw the higher revision.
         earlier: Witness,
         /// Was invoked after that one had returned.
         read: Witness,
     },
-    /// A read answered from a revision whose write was invoked only after the read had returned.
+    /// A read returned a revision whose write was invoked only after the read had returned.
     ReadFromFuture {
         /// The read that returned first.
         read: Witness,
         /// The write that was invoked after that.
         write: Witness,
     },
-    /// A revision below one that was seen before, where revisions must not go back.
+    /// The revision decreased within a scope where it must be monotonic.
     RevisionWentBack {
-        /// Between whose operations the rule holds.
+        /// The operations that the rule applies to.
         scope: Scope,
         /// Saw the higher revision.
         earlier: Witness,
         /// Was invoked after that one had returned.
         later: Witness,
     },
-    /// An answer shows that this revision exists, but no operation can have made it.
+    /// A response shows that this revision exists, but no operation can have created it.
     NobodyWrote(Revision, Witness),
-    /// The responses of a transaction are not those of the operations that it says it ran.
+    /// A transaction's responses do not match the operations of the reported branch.
     WrongShape(Witness),
-    /// A grant was answered with this lease and this time to live, which do not fit the request.
+    /// A grant returned this lease and TTL, which do not match the request.
     WrongGrant(Witness, Lease, i64),
-    /// A refusal for which there was no reason while the operation ran.
+    /// A request failed with an error that did not apply at any time while it was in flight.
     NoReason(Witness, Refused),
-    /// Two compactions in the wrong order: the compact revision of the first is the higher one, or
-    /// the same.
+    /// The second compaction succeeded, although the first had already reached its revision.
     MarkWentBack(Witness, Witness),
     /// A read of a revision that had been compacted.
     CompactedRead {
         /// The compaction.
         compaction: Witness,
-        /// The read, which should have been refused.
+        /// The read, which should have failed.
         read: Witness,
     },
 }
 
-/// Between whose operations revisions must not go back.
+/// A set of operations whose revisions must not decrease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scope {
-    /// Those of one client.
+    /// The operations of one client.
     Session,
     /// All operations.
     RealTime,
-    /// Those that one endpoint answered.
+    /// The operations that one endpoint served.
     Endpoint,
 }
 
-/// An answer that is not what the store held.
+/// A response that does not match the state of the store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ContentFault {
-    /// The operation with that answer.
+    /// The operation with the incorrect response.
     pub op: Witness,
-    /// The revision whose state its answer must show.
+    /// The revision that the response must reflect.
     pub at: Revision,
     /// What is wrong with it.
     pub flaw: Flaw,
 }
 
-/// What can be wrong with the content of an answer.
+/// The ways in which the content of a response can be wrong.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Flaw {
-    /// A pair that no put of the history wrote.
+    /// A key-value that no put in the history wrote.
     NeverWritten(KeyValue),
-    /// A pair that only a refused put could have written.
+    /// A key-value that only a rejected put could have written.
     RefusedWriteSeen(KeyValue, Witness),
-    /// It does not show this write, but an older pair or none.
+    /// The response misses this write, and has an older key-value or none.
     LostWrite(Witness, Option<KeyValue>),
-    /// It shows two pairs that were never there together: one was replaced before the other was
-    /// written.
+    /// Two key-values that never coexisted: one was replaced before the other was written.
     MixedRevisions {
-        /// The pair that was replaced.
+        /// The key-value that was replaced.
         older: KeyValue,
         /// The revision that replaced it.
         replaced: Revision,
-        /// The other pair, written at that revision or later.
+        /// The other key-value, written at that revision or later.
         newer: KeyValue,
     },
-    /// A pair that is newer than the revision whose state is shown.
+    /// A key-value that is newer than the revision that was read.
     NewerThanRevision(KeyValue),
-    /// A version or create revision is wrong: its name, what it must be, and the pair.
+    /// A wrong version or create revision. Holds the field's name, its expected value, and the
+    /// returned key-value.
     WrongAlgebra(&'static str, i64, KeyValue),
-    /// What the key held, and what is shown.
+    /// The expected and the returned key-value.
     WrongPair(Option<KeyValue>, Option<KeyValue>),
-    /// A pair whose key was not asked for.
+    /// A key outside the requested range.
     OutsideRange(KeyValue),
-    /// A pair whose key does not come after that of the pair before it.
+    /// A key that does not sort after the preceding one.
     OutOfOrder(KeyValue),
-    /// How many pairs it shows, and how many were asked for at most.
+    /// The number of returned key-values, and the limit that it exceeds.
     TooManyPairs(usize, u64),
-    /// How many keys the range held, and how many it is said to hold.
+    /// The expected and the returned `count`.
     WrongCount(i64, i64),
-    /// Whether the limit cut something off; the answer says the opposite.
+    /// The expected value of `more`.
     WrongMore(bool),
-    /// What the key held before, and what it is said to have held.
+    /// The expected and the returned `prev_kv`.
     WrongPrevKv(Option<KeyValue>, Option<KeyValue>),
-    /// How many keys there were to remove, and how many are said to have been removed.
+    /// The expected and the returned number of deleted keys.
     WrongDeleted(i64, i64),
-    /// Whether the compares of the transaction hold; the answer says the opposite.
+    /// The expected value of a transaction's `succeeded`.
     WrongBranch(bool),
-    /// The revision that the header of an operation inside a transaction must have, and has.
+    /// The expected and the returned header revision of an operation in a transaction.
     WrongHeader(Revision, Revision),
-    /// A put that keeps the old value or lease of this key, which held no pair.
+    /// A put with `ignore_value` or `ignore_lease` succeeded, but this key did not exist.
     NothingKept(ByteString),
-    /// The lease that it needs was not alive.
+    /// The operation needs this lease, which did not exist.
     DeadLease(Lease),
-    /// The lease that it begins was alive already.
+    /// The operation granted this lease, which already existed.
     AliveLease(Lease),
-    /// It ended this lease, but these keys were still attached; or it made a revision though there
-    /// were none.
+    /// These keys survived the lease's removal. If the list is empty, the removal created a
+    /// revision although the lease had no keys.
     KeysOfLease(Lease, Vec<ByteString>),
 }
 
 impl Rejection {
-    /// The numbers of the conflicting operations, in order.
+    /// Returns the numbers of the conflicting operations, sorted.
     #[must_use]
     pub fn operations(&self) -> Vec<OpNumber> {
         let numbers: BTreeSet<OpNumber> =
@@ -234,7 +228,7 @@ impl Rejection {
         numbers.into_iter().collect()
     }
 
-    /// The fault in the content of an answer, if it is one.
+    /// Returns the underlying content violation, if there is one.
     #[must_use]
     pub fn content(&self) -> Option<&ContentFault> {
         match self {
@@ -244,7 +238,7 @@ impl Rejection {
         }
     }
 
-    /// What proves the two facts.
+    /// Returns the witnesses of the contradiction.
     #[must_use]
     pub fn witnesses(&self) -> Vec<&Witness> {
         match self {
@@ -257,7 +251,7 @@ impl Rejection {
 }
 
 impl OrderFault {
-    /// What proves the two facts, the earlier one first.
+    /// Returns the witnesses of the contradiction, the earlier one first.
     #[must_use]
     pub fn witnesses(&self) -> Vec<&Witness> {
         match self {
@@ -281,7 +275,7 @@ impl OrderFault {
 }
 
 impl ContentFault {
-    /// What proves the two facts, the faulty answer first.
+    /// Returns the witnesses of the contradiction, the incorrect response first.
     #[must_use]
     pub fn witnesses(&self) -> Vec<&Witness> {
         match &self.flaw {

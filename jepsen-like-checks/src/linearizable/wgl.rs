@@ -1,8 +1,7 @@
-//! The search of Wing and Gong with Lowe's memory: try orders until one explains every answer.
+//! Wing and Gong's backtracking search for a linearization, with Lowe's memoization.
 //!
-//! The next operation in an order can only be one that was invoked before any operation still to be
-//! placed has returned. Each of these is tried on the model; if none fits, the last one placed is
-//! taken back, and the next is tried in its place:
+//! The next operation must have been invoked before any unplaced operation returned. The search
+//! tries each such candidate on the model, and backtracks if none matches:
 //!
 //! ```text
 //!   [--- 1 ---]                   first 1 or 2; not 3, since 1 returned before it was invoked
@@ -10,27 +9,25 @@
 //!                [--- 3 ---]      an order is 1 2 3, 1 3 2 or 2 1 3
 //! ```
 //!
-//! The operations still to be placed are a linked list of invocations and returns, in the order of
-//! time. Placing an operation takes it out, taking it back puts it in, both in O(1). If the same
-//! operations were placed before and led to the same state, there is nothing new to find, and the
-//! attempt is given up (Lowe).
+//! The unplaced operations form a chronological linked list of invocations and returns, so placing
+//! one and undoing that are O(1). The search prunes an attempt if the same set of operations has
+//! led to the same state before.
 //!
-//! What need not be placed:
+//! Some events are optional:
 //!
-//! - A write of unknown outcome has no return. It may be placed at any point after its invocation,
-//!   or not at all. These are tried only where no answered operation fits.
-//! - A lease may end without a record: for each grant there is an end that may be placed once.
-//! - An unanswered grant that left the id to the store may have made any lease that is used and
-//!   that no other grant can have made.
+//! - An indeterminate write may be placed anywhere after its invocation, or not at all. These are
+//!   tried after the completed operations.
+//! - A lease may expire without a record, once per grant.
+//! - An indeterminate grant without an ID may have created any lease that is used but appears in no
+//!   other grant.
 //!
-//! A serializable read may be placed where the revision that it names already exists, and must show
-//! that revision's state. A refusal that says something about the state is placed like a read.
+//! A serializable read may be placed wherever its revision already exists, and must match the state
+//! at that revision. An error that reveals the state is placed like a read. Revisions are checked
+//! as part of a response, but never used to choose the order.
 //!
 //! Invariants:
-//! - W1. An operation is never placed before one that returned before its invocation.
-//! - W2. At every placed operation the model gives the answer on record, header included.
-//!
-//! Not here: any use of revisions to find the order. They are but a part of the answer.
+//! - An operation is never placed before one that returned before its invocation.
+//! - For every placed operation, the model returns the recorded response, including its header.
 
 use std::collections::HashSet;
 
@@ -45,7 +42,7 @@ mod pending;
 
 use pending::{Entry, Event, Pending};
 
-/// Judges a history by search.
+/// Checks that a history is linearizable by searching for an order.
 #[must_use]
 pub fn judge(history: &History, budget: Budget) -> Verdict {
     let known_leases = KnownLeases::of(history);
@@ -73,7 +70,8 @@ pub fn judge(history: &History, budget: Budget) -> Verdict {
     Search::new(entries, start, budget).run(history)
 }
 
-/// What the search has to place for an operation; none if it says nothing and does nothing.
+/// Returns the entry to place for an operation, or `None` if it neither reveals nor changes the
+/// state.
 fn entry<'h>(known_leases: &KnownLeases, operation: &'h Operation) -> Option<Entry<'h>> {
     let (event, invoked) = (Event::Operation(operation), operation.invoked);
     let returned = match (&operation.request, &operation.outcome) {
@@ -82,7 +80,7 @@ fn entry<'h>(known_leases: &KnownLeases, operation: &'h Operation) -> Option<Ent
             known_leases.informative_refusal(operation)?;
             Some(*returned)
         }
-        // It made a lease that no grant on record names: see `KnownLeases::possibly_granted`.
+        // `KnownLeases::possibly_granted` covers the leases that it may have created.
         (Request::LeaseGrant(LeaseGrantRequest { lease: None, .. }), Outcome::Unknown { .. }) => {
             return None;
         }
@@ -99,14 +97,14 @@ fn entry<'h>(known_leases: &KnownLeases, operation: &'h Operation) -> Option<Ent
 struct Search<'h> {
     pending: Pending<'h>,
     state: State,
-    /// What was placed, in order, each with the state before it.
+    /// The placed entries in order, each with the state before it.
     placed: Vec<(usize, State)>,
-    /// Hash of the set of what was placed.
+    /// The Zobrist hash of the set of placed entries.
     set: u128,
     seen: HashSet<(u128, u128)>,
     budget: Budget,
     steps: u64,
-    /// How much the longest attempt had placed, and the entry whose return it could not pass.
+    /// The length of the longest attempt, and the entry that it could not place before its return.
     deepest: Option<(usize, usize)>,
 }
 
@@ -150,8 +148,8 @@ impl<'h> Search<'h> {
         (self.seen.len() >= self.budget.states).then_some(Undecided::States(self.budget.states))
     }
 
-    /// Tries an entry as the next one. Whether it fits and leads to a new combination of placed
-    /// entries and state.
+    /// Tries to place an entry next. Fails if the model disagrees, or if the same entries have led
+    /// to the same state before.
     fn place(&mut self, entry: usize) -> bool {
         let Some(after) = accepted(&self.state, self.pending.event(entry)) else {
             return false;
@@ -166,7 +164,7 @@ impl<'h> Search<'h> {
         true
     }
 
-    /// Takes the last placed entry back.
+    /// Undoes the last placement, and returns its entry.
     fn take_back(&mut self) -> Option<usize> {
         let stuck = self.pending.first_return();
         if self.deepest.is_none_or(|(placed, _)| placed < self.placed.len()) {
@@ -204,7 +202,7 @@ impl<'h> Search<'h> {
     }
 }
 
-/// The state after an event, if the model agrees with what is on record of it (W2).
+/// Returns the state after an event, if the model agrees with its recorded result.
 fn accepted(state: &State, event: Event<'_>) -> Option<State> {
     match event {
         Event::Operation(operation) => explained(state, operation),
@@ -229,8 +227,7 @@ fn explained(state: &State, operation: &Operation) -> Option<State> {
                 && asked.ttl <= MOST_TTL;
             fits.then(|| state.granted(granted.lease, granted.ttl)).flatten()
         }
-        // These show nothing of the replicated state but its revision. The rules of time check the
-        // rest.
+        // These reveal only a revision of the replicated state. The lease checker covers the rest.
         Outcome::Ok { response, .. } if is_of_the_leader(request) => {
             let seen = response.revision();
             (Revision(1) <= seen && seen <= state.revision()).then(|| state.clone())
@@ -240,7 +237,7 @@ fn explained(state: &State, operation: &Operation) -> Option<State> {
             (answer.ok().as_ref() == Some(response)).then(|| state.clone())
         }
         Outcome::Ok { response, .. } => {
-            // The model would say so, too, but it takes longer: a step makes one revision at most (S1).
+            // Fast path that avoids running the model: a step creates at most one revision.
             let (before, seen) = (state.revision(), response.revision());
             if seen < before || seen > Revision(before.0 + 1) {
                 return None;
@@ -260,7 +257,7 @@ fn explained(state: &State, operation: &Operation) -> Option<State> {
     }
 }
 
-/// Whether the answer comes from the leader's own clock.
+/// Whether this is a lease request that bypasses the Raft log.
 fn is_of_the_leader(request: &Request) -> bool {
     matches!(
         request,
@@ -268,8 +265,7 @@ fn is_of_the_leader(request: &Request) -> bool {
     )
 }
 
-/// A random-looking number for each entry (Zobrist hashing): the exclusive or of some stands for
-/// their set.
+/// Returns an entry's pseudorandom Zobrist key. A set's hash is the XOR of its entries' keys.
 fn zobrist_key(entry: usize) -> u128 {
     u128::from(mixed(2 * entry as u64)) << 64 | u128::from(mixed(2 * entry as u64 + 1))
 }

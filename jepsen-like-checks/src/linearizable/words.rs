@@ -1,6 +1,4 @@
-//! Rejections in words that a newcomer follows: who saw what, and why both cannot be.
-//!
-//! Not here: the facts themselves (`rejection.rs`).
+//! Formats linearizability violations as sentences.
 
 use std::fmt;
 
@@ -217,7 +215,7 @@ impl fmt::Display for Flaw {
     }
 }
 
-/// A pair, in one line.
+/// Formats a key-value on one line.
 struct Pair<'a>(&'a KeyValue);
 
 impl fmt::Display for Pair<'_> {
@@ -232,7 +230,7 @@ impl fmt::Display for Pair<'_> {
     }
 }
 
-/// A pair or its absence.
+/// Formats a key-value that may be absent.
 struct Held<'a>(&'a Option<KeyValue>);
 
 impl fmt::Display for Held<'_> {

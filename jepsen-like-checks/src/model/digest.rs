@@ -1,18 +1,16 @@
-//! Fingerprints of states: FNV-1a over everything that ever changed.
+//! Fingerprints of model states, using 128-bit FNV-1a.
 //!
-//! Changes of keys are fed in order, each field with its length or its presence. What has no order
-//! (which leases are alive) is one fingerprint per item, and the set is their exclusive or.
-//!
-//! Not here: what is fed (`kv.rs`, `lease.rs`).
+//! Changes to keys are hashed in order, each field with its length or presence. An unordered set,
+//! such as the existing leases, is the XOR of its items' fingerprints.
 
 use super::kv::int;
 use crate::history::{KeyValue, Lease, Revision};
 
-/// The fingerprint of nothing.
+/// The FNV offset basis.
 pub(super) const START: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
 const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
 
-/// The fingerprint after one more change of a key.
+/// Extends a fingerprint with a change to one key.
 pub(super) fn change(
     before: u128,
     revision: Revision,
@@ -30,7 +28,7 @@ pub(super) fn change(
     digest.0
 }
 
-/// The fingerprint of some numbers.
+/// Returns the fingerprint of a list of numbers.
 pub(super) fn of(numbers: &[i64]) -> u128 {
     let mut digest = Digest(START);
     numbers.iter().for_each(|number| digest.number(*number));

@@ -10,22 +10,19 @@
 //! b                                                c5 m5 v1 c5 m5 v1
 //! ```
 //!
-//! c is the create revision, m the mod revision, v the version; "-" is a tombstone. A delete that
-//! finds no key makes no revision. Nor does a compaction: it only gives up what was before the
-//! compact revision, and reads of that are refused.
+//! c is the create revision, m the mod revision, v the version, and "-" a tombstone. A delete that
+//! finds no key creates no revision. Neither does a compaction, after which reads below the compact
+//! revision fail.
 //!
-//! Beside the keys there are the leases that are alive. Their *time* is not here: a lease may end
-//! at any moment ([`State::end_lease`]), and whether that came too early is for the rules of time
-//! to say (`lease.rs` of this crate).
+//! The state also tracks which leases exist, but not their deadlines. A lease may expire at any
+//! point ([`State::end_lease`]), and the lease checker verifies the timing.
 //!
 //! Invariants:
-//! - S1. A step raises the revision by one if it changed a key, and not at all otherwise.
-//! - S2. No key has a version from above the state's revision.
-//! - S3. States with the same digest have the same past of keys, the same leases and the same
-//!   compactions (up to a chance of 2^-64 in 2^32 states).
-//! - S4. A key is attached to a lease that is alive, or to none.
-//!
-//! Not here: transactions (`txn.rs`), leases (`lease.rs`), time and concurrency (`linearizable/`).
+//! - A step increments the revision if and only if it changes a key.
+//! - No key has a version above the state's revision.
+//! - States with the same digest have the same key history, leases and compactions, except with a
+//!   probability of 2^-64 among 2^32 states.
+//! - A key is attached only to a lease that exists.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -44,15 +41,15 @@ use crate::history::{
 /// The longest time to live that a lease may be granted, in seconds (LE-2).
 pub const MOST_TTL: i64 = 9_000_000_000;
 
-/// A key's pair, or the tombstone of its newest generation.
+/// A key-value, or `None` for a tombstone.
 type Version = Option<Arc<KeyValue>>;
 
-/// The state of a store together with its whole past. Cheap to clone.
+/// The state of a store, including its entire history. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct State {
     revision: Revision,
     keys: Map<ByteString, Map<Revision, Version>>,
-    /// The TTL of each lease in seconds, while it is alive.
+    /// The TTL of each lease in seconds, or `None` once it is removed.
     pub(super) leases: Map<Lease, Option<i64>>,
     /// For each revision at which the store was compacted, the compact revision from then on.
     compactions: Map<Revision, Revision>,
@@ -79,25 +76,25 @@ impl Default for State {
 }
 
 impl State {
-    /// An empty store.
+    /// Creates an empty store.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The current revision.
+    /// Returns the current revision.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// A fingerprint of the state and its past (S3).
+    /// Returns a fingerprint of the state and its history.
     #[must_use]
     pub fn digest(&self) -> u128 {
         self.ordered_digest ^ self.unordered_digest
     }
 
-    /// The oldest revision that can still be read, once there was a compaction.
+    /// Returns the oldest readable revision, if there has been a compaction.
     #[must_use]
     pub fn compact_revision(&self) -> Option<Revision> {
         value_at(&self.compactions, self.revision).copied()
@@ -110,11 +107,11 @@ impl State {
         self.compact_revision()
     }
 
-    /// Serves one request. Returns the state after it, and the answer. A grant that leaves the id
-    /// to the store gets the lowest id that was never granted.
+    /// Executes a request, and returns the new state and the response. A grant without an ID gets
+    /// the lowest ID that was never granted.
     ///
     /// # Errors
-    /// The request must be refused; the state stays as it is.
+    /// Returns the error with which a store must reject the request.
     pub fn step(&self, request: &Request) -> Result<(Self, Response), Refused> {
         match request {
             Request::Put(put) => {
@@ -159,12 +156,11 @@ impl State {
         }
     }
 
-    /// What a member answers to a read whose store is at the revision `member`: the same as the
-    /// newest state, or a stale answer. None if the request is no read, or if no member can be at
-    /// that revision.
+    /// Executes a serializable read on a member that has applied up to the given revision. Returns
+    /// `None` if the request is not a read, or that revision does not exist.
     ///
     /// # Errors
-    /// The request must be refused by that member.
+    /// Returns the error with which that member must reject the request.
     pub fn read_as_of(
         &self,
         member: Revision,
@@ -193,8 +189,8 @@ impl State {
         }
     }
 
-    /// Whether the state has this reason to refuse a request. It may have others, too; which of
-    /// them a store finds first is up to the store.
+    /// Whether `reason` is a valid error for the request. If several errors apply, a store may
+    /// return any of them.
     #[must_use]
     pub fn refuses(&self, request: &Request, reason: Refused) -> bool {
         match (request, reason) {
@@ -206,24 +202,23 @@ impl State {
         }
     }
 
-    /// What a read of the newest state sees.
+    /// Returns a view of the current revision.
     pub(super) fn now(&self) -> View<'_> {
         View { state: self, at: self.revision, compact_revision: self.compact_revision() }
     }
 
-    /// What a read sees on a member that has applied the writes up to a revision. Compactions make
-    /// no revision, so the member may not have applied those at this very revision yet.
+    /// Returns the view of a member that has applied up to a revision. Compactions create no
+    /// revision, so it may not have applied those at that revision yet.
     fn as_of(&self, member: Revision) -> View<'_> {
         let compact_revision = value_at(&self.compactions, Revision(member.0 - 1)).copied();
         View { state: self, at: member, compact_revision }
     }
 
-    /// The revision that the next change makes.
     pub(super) fn next(&self) -> Revision {
         Revision(self.revision.0 + 1)
     }
 
-    /// Whether a put can be served.
+    /// Checks that a put is valid in the current state.
     pub(super) fn admit(&self, put: &PutRequest) -> Result<(), Refused> {
         if put.lease.is_some_and(|lease| !self.is_alive(lease)) {
             return Err(Refused::LeaseNotFound);
@@ -253,7 +248,7 @@ impl State {
         PutResponse { revision, prev_kv }
     }
 
-    /// Applies a delete. The revision is that for a put, if something is removed.
+    /// Applies a delete, at `revision` if it removes any key.
     pub(super) fn delete_range(
         &mut self,
         revision: Revision,
@@ -285,7 +280,7 @@ impl State {
         Ok((after, CompactResponse { revision: self.revision }))
     }
 
-    /// The pairs of a range at a revision, in key order.
+    /// Returns the key-values in a range at revision `at`, in key order.
     pub(super) fn pairs(&self, range: KeyRange<'_>, at: Revision) -> Vec<&KeyValue> {
         self.keys
             .range::<[u8], _>((Bound::Included(range.first()), Bound::Unbounded))
@@ -305,7 +300,10 @@ impl State {
         key: &ByteString,
         version: Option<KeyValue>,
     ) {
-        assert!(self.revision <= revision && revision.0 <= self.revision.0 + 1, "S1: {revision:?}");
+        assert!(
+            self.revision <= revision && revision.0 <= self.revision.0 + 1,
+            "{revision:?} is neither the current nor the next revision"
+        );
         self.ordered_digest = digest::change(self.ordered_digest, revision, key, version.as_ref());
         let version = version.map(Arc::new);
         if revision > self.revision {
@@ -321,7 +319,7 @@ impl State {
         }
     }
 
-    /// What the current revision changed, in order, as a watch of all keys is told.
+    /// Returns the watch events of the current revision, in order.
     #[must_use]
     pub fn events(&self) -> Vec<WatchEvent> {
         let event = |(key, version): &(ByteString, Version)| {
@@ -351,7 +349,7 @@ pub(super) struct View<'s> {
 }
 
 impl View<'_> {
-    /// Whether a range can be served.
+    /// Checks that a range request has a key and a readable revision.
     pub(super) fn admit(&self, request: &RangeRequest) -> Result<(), Refused> {
         check_key(&request.key)?;
         let at = request.revision.unwrap_or(self.at);
@@ -381,7 +379,7 @@ impl View<'_> {
     }
 }
 
-/// What is wrong with a put in every state.
+/// Validates a put independently of the state.
 pub(super) fn check_put(put: &PutRequest) -> Result<(), Refused> {
     check_key(&put.key)?;
     if put.ignore_value && !put.value.is_empty() {
@@ -397,7 +395,7 @@ pub(super) fn check_key(key: &[u8]) -> Result<(), Refused> {
     if key.is_empty() { Err(Refused::EmptyKey) } else { Ok(()) }
 }
 
-/// A pair as a range shows it.
+/// Copies a key-value for a range response.
 fn shown(pair: &KeyValue, keys_only: bool) -> KeyValue {
     let mut shown = pair.clone();
     if keys_only {
@@ -410,7 +408,7 @@ pub(super) fn int(size: usize) -> i64 {
     i64::try_from(size).unwrap_or(i64::MAX)
 }
 
-/// The latest value at or before a revision.
+/// Returns the latest value at or before a revision.
 fn value_at<V>(versions: &Map<Revision, V>, revision: Revision) -> Option<&V> {
     versions.range(..=revision).next_back().map(|(_, value)| value)
 }

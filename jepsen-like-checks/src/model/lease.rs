@@ -1,15 +1,8 @@
-//! The sequential specification of leases, without their time.
+//! The sequential specification of leases, without timing.
 //!
-//! ```text
-//! absent --- grant ---> alive --- revoke, or its end ---> absent
-//!                       |   ^     all attached keys go, in one revision, in key order (LE-6)
-//!                       +---+ put with it: attaches the key; a later put or delete detaches it
-//! ```
-//!
-//! The id may be granted again afterwards: that is another lease. A lease without keys ends without
-//! a revision.
-//!
-//! Not here: when a lease may end (`lease.rs` of this crate).
+//! A put with a lease attaches its key, and a later put or delete detaches it. Revocation or expiry
+//! deletes all attached keys in one revision, in key order (LE-6). If there are none, it creates no
+//! revision. The ID may then be granted again, as a new lease.
 
 use super::digest;
 use super::kv::{MOST_TTL, Refused, State};
@@ -26,7 +19,7 @@ impl State {
         self.ttl(lease).is_some()
     }
 
-    /// The leases that are alive, by id.
+    /// Returns the existing leases, sorted by ID.
     #[must_use]
     pub fn leases(&self) -> Vec<Lease> {
         self.leases.iter().filter_map(|(lease, ttl)| ttl.map(|_| *lease)).collect()
@@ -36,7 +29,7 @@ impl State {
         self.leases.get(&lease).copied().flatten()
     }
 
-    /// The keys that are attached to a lease, in order.
+    /// Returns the keys attached to a lease, in order.
     #[must_use]
     pub fn attached(&self, lease: Lease) -> Vec<ByteString> {
         let all = self.pairs(KeyRange::From(&[]), self.revision());
@@ -57,12 +50,13 @@ impl State {
         Ok((after, LeaseGrantResponse { revision: self.revision(), lease, ttl }))
     }
 
-    /// The least id that was never granted: a store does not use one twice by itself (LE-1).
+    /// Returns the lowest ID that was never granted, because a store does not reuse IDs
+    /// automatically (LE-1).
     fn unused_id(&self) -> Option<Lease> {
         (1..).filter_map(Lease::new).find(|lease| self.leases.get(lease).is_none())
     }
 
-    /// The state in which a lease is alive, unless it is so already.
+    /// Returns the state after granting `lease`, or `None` if it already exists.
     #[must_use]
     pub fn granted(&self, lease: Lease, ttl: i64) -> Option<Self> {
         (!self.is_alive(lease)).then(|| self.with_lease(lease, Some(ttl)))
@@ -85,7 +79,7 @@ impl State {
         Ok((after, LeaseRevokeResponse { revision }))
     }
 
-    /// The state after a lease's end, if it was alive.
+    /// Returns the state after `lease` expires or is revoked, or `None` if it does not exist.
     #[must_use]
     pub fn end_lease(&self, lease: Lease) -> Option<Self> {
         self.ttl(lease)?;

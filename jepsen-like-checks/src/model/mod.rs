@@ -1,15 +1,11 @@
-//! Sequential specifications: what a store would answer if it served one request at a time.
+//! The sequential specification: how a store responds if it executes one request at a time.
 //!
-//! A specification is the plainest program that is right. It knows no time, no members and no
-//! failures; a judge asks whether the answers on record could have come from it.
+//! The model is as simple as possible, and has no clocks, members or failures. A checker tests
+//! whether it could have produced the recorded responses.
 //!
-//! ```text
-//! kv      the state with its past; puts, reads, deletes, compactions
-//! txn     compares and branches, many changes in one revision
-//! lease   what is alive, and what goes with it
-//! ```
-//!
-//! Not here: the search for an order of the requests (`linearizable/`).
+//! - `kv.rs`: the versioned keyspace, with puts, reads, deletes and compactions.
+//! - `txn.rs`: transactions.
+//! - `lease.rs`: leases and their attached keys.
 
 mod digest;
 pub mod kv;

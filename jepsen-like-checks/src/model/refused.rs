@@ -1,11 +1,10 @@
-//! Why a request must be refused, in etcd's words.
+//! The errors that the model can return, with etcd's messages.
 //!
-//! Not here: refusals whose reason is not the state of the store, like a lack of space or of a
-//! leader. The judges take those as they come.
+//! The checkers accept any other error, such as "no leader" or "no space", at any time.
 
 use std::fmt;
 
-/// Why a request must be refused.
+/// An error with which a store must reject a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refused {
     /// A key of length zero.
@@ -14,15 +13,15 @@ pub enum Refused {
     FutureRevision,
     /// A read below the compact revision, or a compaction that is not above it.
     Compacted,
-    /// A put that keeps what is not there.
+    /// A put with `ignore_value` or `ignore_lease` on a key that does not exist.
     KeyNotFound,
-    /// A put that keeps the old value and brings one.
+    /// A put with both `ignore_value` and a value.
     ValueProvided,
-    /// A put that keeps the old lease and brings one.
+    /// A put with both `ignore_lease` and a lease.
     LeaseProvided,
-    /// A lease that is not alive.
+    /// A lease that does not exist.
     LeaseNotFound,
-    /// A grant with the id of a lease that is alive.
+    /// A grant with the ID of an existing lease.
     LeaseExists,
     /// A grant for longer than 9,000,000,000 s.
     TtlTooLarge,
@@ -31,7 +30,7 @@ pub enum Refused {
 }
 
 impl Refused {
-    /// The text that etcd gives.
+    /// Returns etcd's error message.
     #[must_use]
     pub fn text(self) -> &'static str {
         match self {
@@ -48,7 +47,7 @@ impl Refused {
         }
     }
 
-    /// The reason with this text.
+    /// Parses one of etcd's error messages.
     #[must_use]
     pub fn of(text: &str) -> Option<Self> {
         const ALL: [Refused; 10] = [

@@ -1,17 +1,13 @@
 //! The sequential specification of transactions.
 //!
-//! ```text
-//! 1. all compares on the way, nested ones too, on the state before       TX-2
-//! 2. all operations on the way are checked before one of them writes     TX-11
-//! 3. the operations in order, each on what those before it left          TX-3, TX-13
-//! 4. all writes have one revision, the next; no write, no revision       TX-12
-//! ```
+//! 1. Compares, including nested ones, are evaluated on the initial state (TX-2).
+//! 2. All operations of the chosen branches are validated before any of them writes (TX-11).
+//! 3. The operations run in order, each seeing the effects of the earlier ones (TX-3, TX-13).
+//! 4. All writes share the next revision. Without a write, there is no new revision (TX-12).
 //!
-//! The rules on duplicate keys hold for all that is written down, whether it is run or not (TX-8).
-//! They have etcd's exceptions (TX-17). A store may still reject those, as older releases do.
-//! How many operations a store takes is a matter of its configuration and not held against it.
-//!
-//! Not here: single operations (`kv.rs`).
+//! The rules on duplicate keys apply to every branch, whether or not it runs (TX-8). They have
+//! etcd's exceptions (TX-17), which a store may still reject, as older releases do. The limit on
+//! the number of operations is configurable, so it is not checked.
 
 use super::kv::{Refused, State, View, check_key, check_put};
 use crate::history::{
@@ -29,7 +25,7 @@ impl State {
         Ok((after, TxnResponse { revision, succeeded, responses }))
     }
 
-    /// Checks all that will be run, on the state before it.
+    /// Validates the operations of the chosen branches against the initial state.
     fn admit_all(&self, txn: &TxnRequest) -> Result<(), Refused> {
         let now = self.now();
         for operation in txn.branch(now.hold(&txn.compare)) {
@@ -43,7 +39,8 @@ impl State {
         Ok(())
     }
 
-    /// Runs what was checked. Compares look at the state before the whole transaction.
+    /// Runs a validated transaction. Compares use `before`, the state before the outermost
+    /// transaction.
     fn run(&mut self, before: &View<'_>, main: Revision, txn: &TxnRequest) -> NestedResponse {
         let succeeded = before.hold(&txn.compare);
         let responses = txn.branch(succeeded).iter().map(|operation| match operation {
@@ -61,7 +58,7 @@ impl State {
 }
 
 impl View<'_> {
-    /// A transaction that only reads, on whatever state is in view.
+    /// Runs a read-only transaction on this view.
     pub(super) fn read_only(&self, txn: &TxnRequest) -> Result<(bool, Vec<TxnResult>), Refused> {
         check(txn)?;
         let succeeded = self.hold(&txn.compare);
@@ -86,7 +83,7 @@ impl View<'_> {
     }
 }
 
-/// Whether a compare holds for a pair, or for the lack of one (TX-4, TX-5).
+/// Evaluates a compare on a key-value, or on a missing key (TX-4, TX-5).
 #[must_use]
 pub fn holds(compare: &Compare, pair: Option<&KeyValue>) -> bool {
     let number = |of: fn(&KeyValue) -> i64| pair.map_or(0, of);
@@ -108,10 +105,10 @@ pub fn holds(compare: &Compare, pair: Option<&KeyValue>) -> bool {
     }
 }
 
-/// What is wrong with a transaction in every state.
+/// Validates a transaction independently of the state.
 ///
 /// # Errors
-/// Every state must refuse it.
+/// The transaction must be rejected in every state.
 pub fn check(txn: &TxnRequest) -> Result<(), Refused> {
     for compare in txn.compares() {
         check_key(&compare.key)?;
@@ -128,7 +125,7 @@ pub fn check(txn: &TxnRequest) -> Result<(), Refused> {
     written(&txn.failure).map(|_| ())
 }
 
-/// The keys that some transaction may have both put and deleted (TX-17).
+/// Returns the keys that some transaction may have both put and deleted (TX-17).
 pub(crate) fn repeated_keys(operations: &[Operation]) -> impl Iterator<Item = &[u8]> {
     let lists =
         operations.iter().filter_map(|operation| match (&operation.request, &operation.outcome) {
@@ -139,7 +136,7 @@ pub(crate) fn repeated_keys(operations: &[Operation]) -> impl Iterator<Item = &[
     lists.flatten().filter_map(|list| written(list).ok()).flat_map(|written| written.repeated)
 }
 
-/// What one list writes. The flags mark the writes of nested transactions.
+/// The writes of one branch. The flags mark those of nested transactions.
 #[derive(Default)]
 struct Written<'t> {
     puts: Vec<(&'t PutRequest, bool)>,
@@ -147,8 +144,8 @@ struct Written<'t> {
     repeated: Vec<&'t [u8]>,
 }
 
-/// TX-8: what a nested transaction writes clashes with its surroundings, but its two lists do not
-/// clash with each other.
+/// Collects a branch's writes, and rejects duplicate keys (TX-8). A nested transaction's writes
+/// conflict with those around it, but its two branches do not conflict with each other.
 fn written(list: &[TxnOperation]) -> Result<Written<'_>, Refused> {
     let mut all = Written::default();
     for operation in list {

@@ -1,17 +1,15 @@
-//! A watch against what operations and the log prove: nothing invented, nothing left out.
+//! Checks a watch for spurious and missing events, using the changes known from operations and the
+//! server's log.
 //!
-//! Which guarantee is broken by a change that is left out depends on where it is missing:
+//! The position of a missing event determines which guarantee it violates:
 //!
 //! ```text
 //! start               first event          last event       progress message
 //!   |---- resumable ------|----- reliable -----|--- bookmarkable ---|
 //! ```
 //!
-//! If a revision is shown, but one of its changes is left out, the revision is not atomic; if its
-//! changes come in another order, it is not ordered.
-//!
-//! Not here: the pairs before events and versions (`against_past.rs`), other watches
-//! (`against_others.rs`).
+//! A partially delivered revision violates "atomic", and reordering within a revision violates
+//! "ordered".
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -21,15 +19,15 @@ use super::proven_changes::{Change, ProvenChanges, Put, RevisionChanges, source}
 use super::{Counters, Fault, Guarantee};
 use crate::history::{ByteString, EventKind, KeyValue, Revision, WatchEvent};
 
-/// The events of one revision, each with the place of its message.
+/// The events of one revision, each with the index of its message.
 pub(super) type Group<'s, 'h> = &'s [(usize, &'h WatchEvent)];
 
-/// The events of a watch, revision by revision.
+/// Groups the events of a watch by revision.
 pub(super) fn groups<'s, 'h>(checked: &'s CheckedWatch<'h>) -> impl Iterator<Item = Group<'s, 'h>> {
     checked.events.chunk_by(|(_, one), (_, other)| one.revision() == other.revision())
 }
 
-/// The events of one revision in the order of their keys: a delete of a range may make a million.
+/// The events of one revision, sorted by key for fast lookup. A range delete may produce millions.
 pub(super) struct ByKey<'s, 'h>(Cow<'s, [(usize, &'h WatchEvent)]>);
 
 impl<'s, 'h> ByKey<'s, 'h> {
@@ -41,7 +39,7 @@ impl<'s, 'h> ByKey<'s, 'h> {
         Self(events)
     }
 
-    /// The events of a key, in the order of delivery.
+    /// Returns the events for `key`, in delivery order.
     pub(super) fn of(&self, key: &ByteString) -> &[(usize, &'h WatchEvent)] {
         let rest = &self.0[self.0.partition_point(|(_, event)| event.kv.key < *key)..];
         &rest[..rest.iter().take_while(|(_, event)| event.kv.key == *key).count()]
@@ -87,7 +85,7 @@ fn fault(
     Box::new(Fault { guarantee, watch, message: place, at, evidence: change.by, what })
 }
 
-/// Whether a watch must show a change.
+/// Whether a change matches the watch's key range and filters.
 fn wants(checked: &CheckedWatch<'_>, change: &Change<'_>) -> bool {
     let request = &checked.watch.request;
     let filtered = match change.kind {
@@ -97,7 +95,7 @@ fn wants(checked: &CheckedWatch<'_>, change: &Change<'_>) -> bool {
     !filtered && request.keys().contains(change.key)
 }
 
-/// Checks that no change which the watch must show is in a span of revisions that it left out.
+/// Checks that the skipped revisions `from..=to` have no change that the watch must receive.
 fn check_left_out(
     checked: &CheckedWatch<'_>,
     proven_changes: &ProvenChanges<'_>,
@@ -127,7 +125,7 @@ fn verb(kind: EventKind) -> &'static str {
     }
 }
 
-/// Checks a revision that is shown against what is proven of it.
+/// Checks the events of a delivered revision against its known changes.
 fn check_shown(
     checked: &CheckedWatch<'_>,
     revision: Revision,
@@ -196,7 +194,7 @@ fn check_shown(
     Ok(())
 }
 
-/// How an event differs from the change that is proven, if it does.
+/// Describes how an event differs from the known change, if it does.
 fn differs(event: &WatchEvent, change: &Change<'_>) -> Option<String> {
     if event.kind != change.kind {
         return Some(format!("shows a {}", verb(change.kind)));

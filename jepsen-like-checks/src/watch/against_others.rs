@@ -1,17 +1,13 @@
-//! Watches against each other: what one was told of a revision, the others must have been told,
-//! too.
+//! Checks that watches agree with each other.
 //!
-//! If neither an operation nor the log says what a revision changed, only watches do. A change that
-//! one of them was told must be known to every other that asked for its key and went past its
-//! revision:
+//! Some revisions are known only from watch events. If one watch received a change, so must every
+//! other watch that covers its key and has progressed past its revision:
 //!
 //! ```text
 //! revision                5       6       7
-//! watch 1, keys a to c    a=1             b=2     watch 2 shows that 6 put c, and watch 1, which
-//! watch 2, keys b to c            c=3     b=2     went past 6, was not told
+//! watch 1, keys a to c    a=1             b=2     missed the put of c
+//! watch 2, keys b to c            c=3     b=2
 //! ```
-//!
-//! Not here: what operations and the log prove (`against_changes.rs`).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -22,13 +18,13 @@ use super::proven_changes::source;
 use super::{Counters, Evidence, Fault, Guarantee};
 use crate::history::{KeyValue, Revision, WatchEvent};
 
-/// A change as the first watch was told it.
+/// An event, and the first watch that received it.
 struct Told<'h> {
     event: &'h WatchEvent,
     by: Evidence,
 }
 
-/// All changes that some watch was told, by revision, key and [`CheckedWatch::is_repeated_put`].
+/// All changes that any watch received, by revision, key and [`CheckedWatch::is_repeated_put`].
 type ToldChanges<'h> = BTreeMap<(Revision, &'h [u8], bool), Told<'h>>;
 
 pub(super) fn check(
@@ -42,7 +38,7 @@ pub(super) fn check(
     watches.iter().try_for_each(|checked| check_complete(checked, &told_changes))
 }
 
-/// Adds what a watch was told, and compares it with what others were told.
+/// Adds a watch's events, and compares them with those of earlier watches.
 fn collect<'h>(
     checked: &CheckedWatch<'h>,
     told_changes: &mut ToldChanges<'h>,
@@ -83,7 +79,7 @@ fn fault(
     Box::new(Fault { guarantee, watch, message: place, at, evidence, what })
 }
 
-/// Which guarantee is broken if two watches were told this of one change.
+/// Returns the guarantee that is violated if two events for the same change differ.
 fn differs(one: &WatchEvent, other: &WatchEvent) -> Option<Guarantee> {
     if one.kind != other.kind || (&one.kv.value, one.kv.lease) != (&other.kv.value, other.kv.lease)
     {
@@ -98,7 +94,7 @@ fn differs(one: &WatchEvent, other: &WatchEvent) -> Option<Guarantee> {
     }
 }
 
-/// Checks that a watch was told all that others were told of the revisions that it went past.
+/// Checks that a watch received every matching event that others did, up to its own progress.
 fn check_complete(
     checked: &CheckedWatch<'_>,
     told_changes: &ToldChanges<'_>,
@@ -136,7 +132,7 @@ fn check_complete(
     Ok(())
 }
 
-/// Checks that others were told nothing of the revisions that a watch left out; `to` is not one.
+/// Checks that no other watch received a matching event in the skipped revisions `first..to`.
 fn check_left_out(
     checked: &CheckedWatch<'_>,
     told_changes: &ToldChanges<'_>,
@@ -162,12 +158,12 @@ fn check_left_out(
     }
 }
 
-/// What was told of a revision and of all later ones.
+/// Returns the changes at or after revision `first`.
 fn from<'t, 'h>(told: &'t ToldChanges<'h>, first: Revision) -> impl Iterator<Item = &'t Told<'h>> {
     told.range((first, &[][..], false)..).map(|(_, told)| told)
 }
 
-/// An event with its numbers.
+/// Formats an event with its create revision and version.
 struct Shown<'e>(&'e WatchEvent);
 
 impl std::fmt::Display for Shown<'_> {

@@ -1,16 +1,12 @@
-//! Events against the past of their keys: creations, versions, and the pairs before them.
+//! Checks each event's create revision, version and `prev_kv` against the key's previous state.
 //!
-//! What a key held before an event is known in two ways. Operations and the log prove it, as long
-//! as all changes since then are known. And the watch itself showed it, if it shows all that
-//! happens to the key.
+//! That state is known from operations and the server's log, if all changes since then are known.
+//! It is also known from the watch's own events, if it has no filters.
 //!
 //! ```text
-//! watch shows    put a, version 1    delete a    put a    must create the key, with no pair before
-//!                put a, version 1                put a    version 2, created by the first put,
-//!                                                         which is the pair before
+//! put a, version 1    delete a    put a    must create the key, without prev_kv
+//! put a, version 1                put a    must have version 2, and the first put as prev_kv
 //! ```
-//!
-//! Not here: whether an event is missing (`against_changes.rs`).
 
 use std::collections::HashMap;
 
@@ -23,15 +19,15 @@ use crate::history::{EventKind, KeyValue, Revision, WatchEvent};
 /// The revision of a store without any change.
 const EMPTY: Revision = Revision(1);
 
-/// The pair that a key held, if it held one, and what proves it.
+/// A key's state (`None` if it does not exist), and the evidence for it.
 type Held<'h> = (Option<&'h KeyValue>, Evidence);
 
-/// What operations and the log prove of the keys at each revision.
+/// The history of each key, as known from operations and the server's log.
 pub(super) struct Past<'c, 'h> {
     /// The changes of each key, the oldest first.
     changes: HashMap<&'h [u8], Vec<(Revision, &'c Change<'h>)>>,
-    /// For each revision of which something is proven, the last one up to it whose changes are not
-    /// all known; none if all are known from the beginning.
+    /// For each revision with known changes, the latest revision up to it whose changes are not all
+    /// known, if any.
     doubts: HashMap<Revision, Option<Revision>>,
 }
 
@@ -86,7 +82,8 @@ impl<'c, 'h> Past<'c, 'h> {
         past
     }
 
-    /// The last change of a key before a revision, or that there was none; none if that is not proven.
+    /// Returns the last change to `key` before `revision`. `Some(None)` means that there was none,
+    /// and `None` that it is unknown.
     fn last_change(
         &self,
         revision: Revision,
@@ -103,18 +100,18 @@ impl<'c, 'h> Past<'c, 'h> {
     }
 }
 
-/// What a key holds after its last change, or without any, if all of that is proven.
+/// Returns a key's state after its last change, if that state is completely known.
 fn held_after<'h>(last: Option<(Revision, &Change<'h>)>) -> Option<Held<'h>> {
     let Some((_, change)) = last else { return Some((None, Evidence::Log(EMPTY))) };
     match (change.kind, change.put) {
         (EventKind::Delete, _) => Some((None, change.by)),
         (EventKind::Put, Put::Pair(pair)) => Some((Some(pair), change.by)),
-        // That it holds a pair is known, but not all of that pair.
+        // The key is known to exist, but some of its fields are unknown.
         (EventKind::Put, Put::Asked(..) | Put::Unknown) => None,
     }
 }
 
-/// Holds an event against the put before it, of whose pair only a part may be known.
+/// Checks an event against the preceding put, whose result may be only partly known.
 fn check_after_put(
     checked: &CheckedWatch<'_>,
     (message, event): (usize, &WatchEvent),
@@ -172,7 +169,7 @@ fn check_event(
             }
         }
         None if !checked.watch.request.prev_kv || event.is_create() => Ok(()),
-        // It may be left out only if it has been compacted (WA-9).
+        // `prev_kv` may be omitted only if it has been compacted (WA-9).
         None if checked.may_be_compacted(place, event.revision()) => Ok(()),
         None => {
             let what = "without the requested prev_kv".to_owned();
@@ -181,7 +178,7 @@ fn check_event(
     }
 }
 
-/// What is wrong with the numbers of an event by themselves.
+/// Describes an inconsistency between an event's own version and revisions, if there is one.
 fn contradictory(event: &WatchEvent) -> Option<String> {
     let KeyValue { create_revision, mod_revision, version, .. } = event.kv;
     match event.kind {
@@ -196,7 +193,8 @@ fn contradictory(event: &WatchEvent) -> Option<String> {
     }
 }
 
-/// What is wrong with the numbers of a put, if the key held this pair before, or none.
+/// Describes how a put's version or create revision contradicts the key's previous state, if it
+/// does.
 fn wrong_numbers(event: &WatchEvent, before: Option<&KeyValue>) -> Option<String> {
     match before {
         None if !event.is_create() => {
@@ -219,7 +217,8 @@ fn wrong_numbers(event: &WatchEvent, before: Option<&KeyValue>) -> Option<String
     }
 }
 
-/// What is wrong with the pair before an event. `held` is what the key held, if that is known.
+/// Describes what is wrong with an event's `prev_kv`, given the key's previous state if that is
+/// known.
 fn wrong_prev(
     event: &WatchEvent,
     prev: &KeyValue,

@@ -1,11 +1,10 @@
-//! Events against reads that show their keys unchanged: this finds an event that never happened, where its write has
-//! no answer.
+//! Checks events against reads that show the key unchanged. This detects a spurious event for an
+//! indeterminate write.
 //!
 //! ```text
 //! watch a    put a=y, revision 5
 //! get a      at revision 5: nothing      or      at revision 9: a=x of revision 3
 //! ```
-//! Not here: pairs that a read shows of the very revision (`proven_changes.rs`).
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -16,14 +15,14 @@ use crate::history::{
     WatchEvent,
 };
 
-/// What reads show.
+/// An index of the successful reads.
 #[derive(Default)]
 pub(super) struct Reads<'h> {
-    /// By the revision whose state they show.
+    /// The reads of each revision.
     at: HashMap<Revision, Vec<(OpNumber, &'h RangeRequest, &'h RangeResponse)>>,
-    /// For a key and the revision that put it: the newest state in which it is shown so, and by whom.
+    /// For each key and mod revision, the latest revision at which it was read, and that read.
     lasted: BTreeMap<(&'h [u8], Revision), (Revision, OpNumber)>,
-    /// The events that were held against them, for some watch: key, revision, and whether it is a put.
+    /// The events that were already checked for any watch: key, revision, and whether it is a put.
     checked: HashSet<(&'h [u8], Revision, bool)>,
 }
 
@@ -31,7 +30,7 @@ impl<'h> Reads<'h> {
     pub(super) fn new(history: &'h History) -> Self {
         let mut reads = Self::default();
         for operation in history.operations() {
-            // A range of a transaction that writes may show half a revision.
+            // A read inside a writing transaction may see a partial revision.
             let told = operation.response().filter(|told| told.made().is_none());
             let Some(present) = told.map(Response::revision) else { continue };
             for part in operation.parts() {
@@ -48,8 +47,8 @@ impl<'h> Reads<'h> {
         reads
     }
 
-    /// A read by which an event cannot have happened, and what it shows. If the key `may_repeat`,
-    /// the same revision may have deleted it again.
+    /// Returns a read that contradicts an event, and what it found. If the key `may_repeat`, the
+    /// same revision may have deleted it again.
     fn against(&self, event: &'h WatchEvent, may_repeat: bool) -> Option<(OpNumber, String)> {
         let (key, revision) = (&event.kv.key[..], event.revision());
         let earlier = self.lasted.range((key, Revision(i64::MIN))..(key, revision)).next_back();

@@ -1,14 +1,14 @@
-//! Messages against what clients have asked for, and when: this holds where nobody says what a revision changed.
+//! Checks watch messages against the requests that clients sent. This works even for revisions
+//! whose changes are unknown.
 //!
 //! ```text
-//! put a=x    [--------- no answer
-//! watch a              a=x, revision 2     somebody must have sent that put by now
-//! get b                      [----]        its answer has revision 2 at least
+//! put a=x    [--------- no response
+//! watch a              a=x, revision 2     a matching put must have been sent by now
+//! get b                      [----]        must return revision 2 or later
 //! ```
-//! A put without an answer has made one revision at most. A history without any put is taken for that of somebody who
-//! only watches, and proves nothing about causes. Nor is a cause needed for what the log reveals.
 //!
-//! Not here: revisions whose changes are proven (`against_changes.rs`).
+//! An indeterminate put creates at most one revision. Events need no matching put if they are in
+//! the server's log, or if the history has no puts at all because its clients only watch.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -21,24 +21,25 @@ use crate::history::{
 };
 use crate::suffix_min::SuffixMin;
 
-/// A put by its key, its value and its lease unless it keeps the old ones, and its revision if it was answered.
+/// Identifies matching puts: the key, the value and lease unless ignored, and the revision if
+/// acknowledged.
 type Cause<'h> = (&'h [u8], Option<&'h [u8]>, Option<Option<Lease>>, Option<Revision>);
 
-/// Puts that are alike.
+/// The puts that share a `Cause`.
 struct Sent {
     /// When the first one was sent.
     first: Micros,
     /// How many there are.
     puts: usize,
-    /// The revisions that nothing else can have made.
+    /// The revisions that only these puts can have created.
     made: BTreeSet<Revision>,
 }
 
-/// What was asked for.
+/// An index of the history's requests.
 pub(super) struct Requests<'h> {
     /// The puts that may have taken effect; none if there are no puts at all.
     causes: Option<HashMap<Cause<'h>, Sent>>,
-    /// When requests were sent that must be up to date, each with the lowest revision that it or a later one found.
+    /// By invocation time, the lowest revision that any linearizable request from then on observed.
     answers: SuffixMin<Micros, (Revision, OpNumber)>,
 }
 
@@ -62,7 +63,7 @@ impl<'h> Requests<'h> {
         Self { causes, answers }
     }
 
-    /// Finds a put that was sent by this moment and can have made the event, or says why there is none.
+    /// Checks that a put sent by time `at` can have caused the event.
     fn explain(&mut self, event: &'h WatchEvent, at: Micros) -> Result<(), &'static str> {
         let Some(causes) = &mut self.causes else { return Ok(()) };
         let (kv, revision) = (&event.kv, event.revision());
@@ -84,7 +85,8 @@ impl<'h> Requests<'h> {
     }
 }
 
-/// When an operation was sent and the revision that it found, if that cannot be older than the request.
+/// Returns the invocation time of a linearizable KV operation, and the revision that it started
+/// from.
 fn up_to_date(operation: &Operation) -> Option<(Micros, (Revision, OpNumber))> {
     let request = &operation.request;
     let is_of_keys = matches!(
@@ -115,7 +117,8 @@ pub(super) fn check<'h>(
             return fault(place, Evidence::Message(place), what);
         }
     }
-    // No event is newer than its header (`messages.rs`). Headers that a client does not rely on are left out.
+    // Checking headers is enough, because no event is newer than its header (`messages.rs`). Skip
+    // those that a client does not rely on.
     let starts_behind_header = checked.watch.request.start_revision.is_none();
     let counts = |it: &WatchMessage| !it.canceled && (!it.created || starts_behind_header);
     for (place, message) in messages.iter().enumerate().filter(|(_, message)| counts(message)) {

@@ -1,4 +1,4 @@
-//! One watch by itself: the order of its messages, and of the events in them.
+//! Checks each watch in isolation: the order of its messages and of their events.
 //!
 //! ```text
 //! created      events     events     progress: 9        events     canceled
@@ -6,9 +6,7 @@
 //!                 whole revisions    is still to come
 //! ```
 //!
-//! A large message may come in parts, with nothing in between. Its parts are one message here.
-//!
-//! Not here: whether the events happened, and whether any is missing (`against_changes.rs`).
+//! The fragments of a large response must be consecutive, and are treated as one message.
 
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
@@ -26,11 +24,11 @@ type RepeatedKeys<'h> = Rc<HashSet<&'h [u8]>>;
 /// A watch whose messages agree with each other.
 pub(super) struct CheckedWatch<'h> {
     pub(super) watch: &'h Watch,
-    /// The first revision that it must show; none if it was never created.
+    /// The first revision that it must receive, or `None` if it was never created.
     pub(super) start: Option<Revision>,
-    /// All events, in order, each with the place of its message.
+    /// All events in order, each with the index of its message.
     pub(super) events: Vec<(usize, &'h WatchEvent)>,
-    /// The highest revision of a progress message, and the place of that message.
+    /// The revision and message index of the latest progress notification.
     pub(super) bookmark: Option<(Revision, usize)>,
     /// For each message, the highest compact revision that may have been in force.
     compact_revisions: Vec<Option<Revision>>,
@@ -48,30 +46,30 @@ impl CheckedWatch<'_> {
         event.kind == EventKind::Put && self.may_repeat(&event.kv.key)
     }
 
-    /// Whether a message is a part, and the last one that came. The other parts were lost with the
-    /// stream, so the watch may lack events of its last revision.
+    /// Whether a message is a fragment and the last one received, so that its revision may be
+    /// incomplete.
     pub(super) fn is_cut_short(&self, place: usize) -> bool {
         let last = self.watch.messages.last();
         place + 1 == self.watch.messages.len() && last.is_some_and(|message| message.fragment)
     }
 
-    /// Whether what was there before a revision may have been compacted when a message was made.
+    /// Whether the state before `revision` may have been compacted by the time of a message.
     pub(super) fn may_be_compacted(&self, place: usize, revision: Revision) -> bool {
         self.compact_revisions[place].is_some_and(|compacted| revision <= compacted)
     }
 }
 
-/// A compaction that may have ended a watch.
+/// A compaction that may have canceled a watch.
 struct Compaction {
     revision: Revision,
     invoked: Micros,
-    /// The revision in its header, if it was answered.
+    /// The revision in its response header, if it was acknowledged.
     at: Option<Revision>,
     /// The highest revision of this one and of all that were invoked before.
     highest: Revision,
 }
 
-/// Checks each watch by itself.
+/// Checks each watch in isolation.
 pub(super) fn all<'h>(
     history: &'h History,
     counters: &mut Counters,
@@ -105,9 +103,9 @@ pub(super) fn all<'h>(
 struct MessageCheck<'h> {
     watch: &'h Watch,
     checked: CheckedWatch<'h>,
-    /// The revision of the newest event, and the place of the message that it is in.
+    /// The revision of the latest event, and the index of its message.
     newest: Option<(Revision, usize)>,
-    /// The place of the first part, while parts of a message are coming.
+    /// The index of the first fragment, while a fragmented response is incomplete.
     parts: Option<usize>,
     /// How often each change was delivered.
     shown: HashMap<(Revision, &'h [u8], bool), usize>,
@@ -173,7 +171,8 @@ impl<'h> MessageCheck<'h> {
         Ok(self.checked)
     }
 
-    /// Whether it answers the cancel of a watch that a compaction has just ended, as etcd does (WA-17).
+    /// Whether a message acknowledges a cancel request right after a compaction canceled the watch,
+    /// as etcd does (WA-17).
     fn confirms_end(&self, place: usize, message: &WatchMessage) -> bool {
         let before = self.ended.filter(|end| end + 1 == place).map(|end| &self.watch.messages[end]);
         before.is_some_and(|before| before.compact_revision.is_some())
@@ -183,7 +182,7 @@ impl<'h> MessageCheck<'h> {
             && message.events.is_empty()
     }
 
-    /// Checks that the message which says that the watch exists is the first, and the end the last.
+    /// Checks that the creation response comes first, and that nothing follows a cancellation.
     fn check_bounds(&self, place: usize, message: &WatchMessage) -> Result<(), Box<Fault>> {
         if let Some(end) = self.ended {
             let what = format!("a response after its cancellation in response {end}");
@@ -199,7 +198,7 @@ impl<'h> MessageCheck<'h> {
         Ok(())
     }
 
-    /// Checks the parts of a message, and joins them.
+    /// Validates a fragment, and tracks which response it belongs to.
     fn join_parts(
         &mut self,
         place: usize,
@@ -291,7 +290,7 @@ impl<'h> MessageCheck<'h> {
                 format!("{name} after an event at revision {} in response {earlier}", newest.0);
             return self.fault(Guarantee::Ordered, place, Evidence::Message(earlier), what);
         }
-        // All parts of a message count as one message, the last part included.
+        // All fragments of a response, including the last, count as one message.
         let whole = self.parts.unwrap_or(place);
         let open = self
             .checked
@@ -367,7 +366,7 @@ impl<'h> MessageCheck<'h> {
         Ok(())
     }
 
-    /// The first revision that the watch may still have to show.
+    /// Returns the first revision that the watch may still need.
     fn next(&self) -> Option<Revision> {
         let after = |revision: Revision| Revision(revision.0.saturating_add(1));
         let newest = self.newest.map(|(newest, _)| after(newest));
@@ -375,12 +374,12 @@ impl<'h> MessageCheck<'h> {
         self.checked.start.max(newest).max(bookmark)
     }
 
-    /// A watch must not go on if it starts below a compact revision that its member knew.
+    /// Checks that a watch receives no updates if it starts below its member's compact revision.
     fn check_start(&self, compactions: &[Compaction]) -> Result<(), Box<Fault>> {
         let (Some(start), Some(first)) = (self.checked.start, self.watch.messages.first()) else {
             return Ok(());
         };
-        // The member had applied a revision behind the compaction, and so the compaction itself.
+        // The member had applied a revision after the compaction, and so the compaction too.
         let known = |compaction: &&Compaction| {
             start < compaction.revision && compaction.at < Some(first.revision)
         };
@@ -404,7 +403,7 @@ impl<'h> MessageCheck<'h> {
     }
 }
 
-/// An event in a few words.
+/// Formats an event briefly.
 pub(super) struct Named<'e>(pub(super) &'e WatchEvent);
 
 impl std::fmt::Display for Named<'_> {

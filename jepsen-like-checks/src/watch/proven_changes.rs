@@ -1,16 +1,13 @@
-//! What each revision changed, as far as operations, reads and the log prove it.
+//! The changes of each revision, as far as operations and the server's log prove them.
 //!
 //! ```text
-//! put, answered                    this change and no other
-//! delete of one key, or with       these changes and no others
-//!   the pairs it removed
-//! delete of a range, without       something, but nobody says what
-//! transaction, answered            all its changes, if each of them is known
-//! read that shows a pair           this change, and maybe others
-//! revealed by the log              these changes and no others, in this order
+//! acknowledged put                       exactly this change
+//! delete of one key, or with prev_kv     exactly these changes
+//! range delete without prev_kv           unknown changes
+//! acknowledged transaction               all its changes, if each is known
+//! key-value in a response                this change, and possibly others
+//! the server's log                       exactly these changes, in this order
 //! ```
-//!
-//! Not here: what other watches were told (`against_others.rs`).
 
 use std::collections::BTreeMap;
 
@@ -20,35 +17,34 @@ use crate::history::{
     KeyValue, Lease, OpNumber, Operation, PutRequest, Response, Revision,
 };
 
-/// A change that is proven.
+/// A change to one key, with the evidence for it.
 pub(crate) struct Change<'h> {
     pub(crate) key: &'h ByteString,
     pub(crate) kind: EventKind,
-    /// What is known of the pair that was put.
     pub(crate) put: Put<'h>,
     pub(crate) by: Evidence,
 }
 
-/// What is known of a pair that was put.
+/// What is known about the result of a put.
 #[derive(Clone, Copy)]
 pub(crate) enum Put<'h> {
-    /// Nothing: the change is a delete, or a put that keeps an old value which nobody shows.
+    /// The change is a delete, or a put that keeps an unobserved value or lease.
     Unknown,
-    /// The value and the lease that were asked for.
+    /// The value and lease in the request.
     Asked(&'h ByteString, Option<Lease>),
-    /// The whole pair.
+    /// The complete key-value.
     Pair(&'h KeyValue),
 }
 
-/// What is proven of one revision.
+/// The known changes of one revision.
 #[derive(Default)]
 pub(crate) struct RevisionChanges<'h> {
     pub(crate) changes: Vec<Change<'h>>,
-    /// What proves that these are all changes, in this order; none if there may be others.
+    /// The evidence that `changes` is complete and in order, or `None` if there may be others.
     pub(crate) whole: Option<Evidence>,
 }
 
-/// What is proven of each revision.
+/// The known changes of all revisions.
 pub(crate) struct ProvenChanges<'h> {
     revisions: BTreeMap<i64, RevisionChanges<'h>>,
     newest: i64,
@@ -76,7 +72,7 @@ impl<'h> ProvenChanges<'h> {
         proven_changes
     }
 
-    /// Of how many revisions all changes are known, and of how many they are not.
+    /// Returns the numbers of completely and incompletely known revisions.
     pub(crate) fn extent(&self) -> (usize, usize) {
         let known = self.revisions.range(2..).filter(|(_, proven)| proven.whole.is_some()).count();
         let all = usize::try_from(self.newest.saturating_sub(1)).unwrap_or(0);
@@ -87,7 +83,7 @@ impl<'h> ProvenChanges<'h> {
         self.revisions.get(&revision.0)
     }
 
-    /// What is proven of the revisions from one to another, both included.
+    /// Returns the known changes of the revisions `from..=to`.
     pub(crate) fn between(
         &self,
         from: Revision,
@@ -97,7 +93,7 @@ impl<'h> ProvenChanges<'h> {
         self.revisions.range(range).map(|(revision, proven)| (Revision(*revision), proven))
     }
 
-    /// Adds what an answered write says that it changed.
+    /// Adds the changes of an acknowledged write.
     fn add_write(&mut self, operation: &'h Operation) {
         let mut write = WriteChanges {
             changes: Vec::new(),
@@ -117,16 +113,16 @@ impl<'h> ProvenChanges<'h> {
         }
         let proven = self.revisions.entry(revision.0).or_default();
         if proven.whole.is_some() {
-            return; // By the log, or by another operation: then the judge of order objects.
+            return; // Known from the log, or a duplicate that the linearizability checker reports.
         }
         proven.whole = write.whole.then_some(write.by);
         proven.changes = write.changes;
     }
 
-    /// Adds what the pairs in an answer say of the revisions that put them.
+    /// Adds the puts that the key-values in a response reveal.
     fn add_shown_pairs(&mut self, operation: &'h Operation) {
         let by = Evidence::Operation(operation.number);
-        // A transaction may show pairs that it wrote itself. The judge of order checks these.
+        // A transaction may return its own writes, which the linearizability checker verifies.
         let made = operation.response().and_then(Response::made);
         let is_earlier = |pair: &&KeyValue| Some(pair.mod_revision) != made;
         for part in operation.parts() {
@@ -153,7 +149,7 @@ impl<'h> ProvenChanges<'h> {
         match known {
             Some(change) if matches!(change.put, Put::Pair(_)) => {}
             Some(change) if change.kind == EventKind::Put => change.put = Put::Pair(pair),
-            Some(_) => {} // It contradicts a write: the judge of order objects.
+            Some(_) => {} // A contradiction, which the linearizability checker reports.
             None if proven.whole.is_some() => {}
             None => proven.changes.push(Change {
                 key: &pair.key,
@@ -165,7 +161,7 @@ impl<'h> ProvenChanges<'h> {
     }
 }
 
-/// The highest revision that any client was shown, or the log reveals.
+/// Returns the highest revision in any response or in the server's log.
 fn newest(history: &History) -> i64 {
     let answers = history.operations().iter().filter_map(Operation::response);
     let answers = answers.map(|response| response.revision().0);
@@ -213,7 +209,7 @@ impl<'h> WriteChanges<'h> {
     }
 }
 
-/// The source of a proof, in a few words.
+/// Describes a piece of evidence for a report.
 pub(crate) fn source(by: Evidence) -> String {
     match by {
         Evidence::Operation(OpNumber(op)) => format!("operation {op}"),

@@ -1,4 +1,4 @@
-//! Arbitrary records, for tests that must hold whatever a history says.
+//! Proptest strategies for well-formed records with arbitrary content.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
@@ -24,7 +24,7 @@ fn byte_string() -> impl Strategy<Value = ByteString> {
     ]
 }
 
-/// Any number, but often one that a small history might hold.
+/// Any number, biased toward the small ones that occur in short histories.
 fn number() -> impl Strategy<Value = i64> {
     prop_oneof![any::<i64>(), -1..5i64]
 }
@@ -127,7 +127,7 @@ fn compare() -> impl Strategy<Value = Compare> {
         .prop_map(|(key, range_end, result, target)| Compare { key, range_end, result, target })
 }
 
-/// An operation of a branch, with a response that may fit it.
+/// An operation of a transaction, with a response of the same kind.
 fn inner() -> impl Strategy<Value = (TxnOperation, TxnResult)> {
     let leaf = prop_oneof![
         put().prop_map(|(asked, told)| (TxnOperation::Put(asked), TxnResult::Put(told))),
@@ -164,7 +164,7 @@ fn lease_id() -> impl Strategy<Value = Lease> {
     (-2..2i64).prop_map(|id| Lease::new(if id == 0 { 2 } else { id }).expect("not 0"))
 }
 
-/// The calls on leases, and compaction.
+/// Lease requests and compactions.
 fn other() -> impl Strategy<Value = (Request, Response)> {
     let numbers = (number().prop_map(Revision), number(), number(), any::<bool>());
     (0..6, lease_id(), numbers, proptest::collection::vec(byte_string(), 0..3)).prop_map(
@@ -326,7 +326,7 @@ prop_compose! {
     }
 }
 
-/// A fact that no client asked for.
+/// A server-side fact.
 pub fn fact() -> impl Strategy<Value = Record> {
     let revision = || number().prop_map(Revision);
     let end = (lease_id(), any::<u64>(), proptest::option::of(revision()))
@@ -347,7 +347,7 @@ pub fn fact() -> impl Strategy<Value = Record> {
     ]
 }
 
-/// A history of anything: hardly ever a legal one.
+/// A well-formed history, which is rarely legal.
 pub fn any_history() -> impl Strategy<Value = History> {
     let operations = proptest::collection::vec(operation(), 0..6);
     let watches = proptest::collection::vec(watch(), 0..4);

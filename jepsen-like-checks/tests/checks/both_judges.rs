@@ -1,7 +1,8 @@
-//! Both judges on the same random histories: where both are sure, they must agree.
+//! Differential test of the guided and WGL checkers: whenever both reach a verdict, they must
+//! agree.
 //!
-//! The two share no idea, so a mistake of one shows as a disagreement. Legal histories must be
-//! found legal by the guided judge without exception; the search may run out of budget.
+//! The two are independent, so a bug in one shows up as a disagreement. The guided checker must
+//! accept every legal history, while WGL may exhaust its budget.
 
 use quorate_checks::history::{History, Outcome, Record};
 use quorate_checks::linearizable::guided::Passes;
@@ -11,7 +12,7 @@ use quorate_checks::revision;
 use crate::generate::{self, Shape};
 use crate::mutate;
 
-/// How often the judges said what.
+/// Counts each combination of verdicts.
 #[derive(Default, Debug)]
 struct Tally {
     both_legal: usize,
@@ -19,7 +20,7 @@ struct Tally {
     only_guided_sure: usize,
     only_wgl_sure: usize,
     none_sure: usize,
-    /// Only the search sees that refusals contradict each other.
+    /// Errors contradict each other, which only WGL detects.
     only_refusals: usize,
     took_effect: usize,
 }
@@ -53,9 +54,8 @@ impl Tally {
     }
 }
 
-/// Whether the search finds the history legal when refusals that tell of compactions and leases are
-/// taken out: they have no place among the revisions, and the guided judge holds each against what
-/// is sure, but not all of them against each other.
+/// Whether WGL stops rejecting the history once all errors but "future revision" are removed. The
+/// guided checker verifies such errors one by one, but not against each other.
 fn explained(history: &History, budget: Budget) -> bool {
     let mut records = history.clone().into_records();
     records.retain(|record| match record {
@@ -111,7 +111,8 @@ fn shapes() -> Vec<Shape> {
     ]
 }
 
-/// Lost answers among leases and transactions: what fills a gap may depend on any key.
+/// Shapes that mix indeterminate writes with leases and transactions, so a gap may depend on any
+/// key.
 fn hard_gaps() -> Vec<Shape> {
     let leases = Shape { leases: 300, expiries: 150, told: 500, unknown: 200, ..shapes()[0] };
     let leases = Shape { operations: 18, clients: 4, keys: 2, ranges: 200, ..leases };
@@ -132,7 +133,7 @@ fn hard_gaps() -> Vec<Shape> {
     ]
 }
 
-/// Both judges on legal histories of some shapes, and on corrupted ones.
+/// Runs both checkers on legal and corrupted histories of each shape.
 fn judge_both(shapes: Vec<Shape>, seeds: std::ops::Range<u64>) -> (Tally, Tally) {
     let (mut legal, mut corrupted) = (Tally::default(), Tally::default());
     for (number, shape) in shapes.into_iter().enumerate() {
@@ -141,15 +142,15 @@ fn judge_both(shapes: Vec<Shape>, seeds: std::ops::Range<u64>) -> (Tally, Tally)
             let what = format!("shape {number}, seed {seed}");
             legal.add(&history, &what);
             assert!(revision::sessions(&history).is_ok(), "{what}");
-            // Mostly one to three corruptions, now and then so many that little is left.
+            // Usually one to three corruptions, but occasionally many.
             let most = if seed % 10 == 0 { 30 } else { 3 };
             corrupted.add(&mutate::corrupted(&history, seed, most), &format!("corrupted {what}"));
         }
     }
     println!("legal: {legal:?}\ncorrupted: {corrupted:?}");
     assert_eq!(legal.both_illegal, 0, "a legal history was found illegal");
-    assert_eq!(legal.only_wgl_sure + legal.none_sure, 0, "the guided judge gave up");
-    assert_eq!(corrupted.only_wgl_sure, 0, "the guided judge gave up");
+    assert_eq!(legal.only_wgl_sure + legal.none_sure, 0, "the guided checker gave up");
+    assert_eq!(corrupted.only_wgl_sure, 0, "the guided checker gave up");
     (legal, corrupted)
 }
 
@@ -176,8 +177,8 @@ fn judges_agree_where_transactions_put_and_delete_a_key() {
     assert!(corrupted.both_illegal > 1_000, "{corrupted:?}");
 }
 
-/// `SEEDS=100000 cargo test -p quorate-checks --release -- --ignored --nocapture soak`; a part of
-/// it with `FROM=50000`, too.
+/// Run with `SEEDS=100000 cargo test -p quorate-checks --release -- --ignored --nocapture
+/// soak`. `FROM=50000` sets the first seed.
 #[test]
 #[ignore = "takes as long as it is told to"]
 fn soak() {
@@ -186,8 +187,8 @@ fn soak() {
     judge_both(all, number("FROM").unwrap_or(700)..number("SEEDS").unwrap_or(10_000));
 }
 
-/// Histories that the search could never finish, with as many lost answers as a run full of faults
-/// has: the guided judge must be sure of the legal ones, and of one acknowledged write taken away.
+/// These histories are too large for WGL, and have as many indeterminate writes as a run with heavy
+/// faults. The guided checker must accept them, and detect one lost write.
 #[test]
 fn the_guided_judge_is_sure_of_large_histories() {
     let shape = Shape {
@@ -214,8 +215,7 @@ fn the_guided_judge_is_sure_of_large_histories() {
     }
 }
 
-/// The same, where leases end and transactions choose: a choice at one gap may be found wrong only
-/// many gaps later.
+/// With leases and transactions, a wrong choice at one gap may be refuted only many gaps later.
 #[test]
 fn the_guided_judge_is_sure_of_large_histories_with_leases_and_transactions() {
     let shape = Shape {
@@ -246,7 +246,7 @@ fn the_guided_judge_is_sure_of_large_histories_with_leases_and_transactions() {
     }
 }
 
-/// However passes are made, the verdict is the same, down to which of several faults is told.
+/// Even the choice among several violations must be the same.
 #[test]
 fn passes_made_at_once_find_what_passes_made_in_turn_find() {
     let budget = Budget { steps: 20_000, states: 0 };
@@ -265,7 +265,7 @@ fn passes_made_at_once_find_what_passes_made_in_turn_find() {
         for seed in 0..60 {
             let history = generate::history(shape, seed);
             compare(&history);
-            // Many faults at once: which of them is told is the question.
+            // Many violations at once, to test which one is reported.
             compare(&mutate::corrupted(&history, seed, 8));
         }
     }

@@ -1,12 +1,13 @@
-//! Histories by hand: one line per operation, times as a range, the answer at the end.
+//! Builders for handwritten histories, with one line per operation: its number, its time range, the
+//! request and the outcome.
 //!
 //! ```text
-//! put(1, 10..20, "a", "x").made(2)                          acknowledged at revision 2
-//! get(2, 30..40, "a").shows(2, &[kv("a", "x", 2, 2, 1)])    create, mod, version
-//! put(3, 50..60, "a", "y").lost()                           no answer
+//! put(1, 10..20, "a", "x").wrote(2)                           acknowledged at revision 2
+//! get(2, 30..40, "a").returns(2, &[kv("a", "x", 2, 2, 1)])    create, mod, version
+//! put(3, 50..60, "a", "y").timed_out()                        no response
 //! ```
 //!
-//! Each operation is its own client unless told otherwise.
+//! By default, each operation has its own client.
 
 use std::num::NonZeroU64;
 use std::ops::Range;
@@ -20,7 +21,7 @@ use quorate_checks::history::{
 };
 use quorate_checks::linearizable::{Budget, Flaw, OrderFault, Rejection, Verdict, guided, wgl};
 
-/// An operation that waits for its answer.
+/// An operation that has no outcome yet.
 pub struct Draft {
     number: u64,
     client: u64,
@@ -70,7 +71,7 @@ pub fn request(number: u64, times: Range<u64>, request: Request) -> Draft {
     draft(number, times, request)
 }
 
-/// A watch that is being written down. Messages come one microsecond after the other, from 100 on.
+/// Builds a watch whose messages arrive 1 us apart, starting at 100 us.
 pub struct Watching(Watch);
 
 pub fn watching(number: u64, key: &str, end: &str) -> Watching {
@@ -229,7 +230,7 @@ impl Draft {
         self
     }
 
-    /// Asks a write for what was there before.
+    /// Sets `prev_kv` on a write.
     pub fn prev(mut self) -> Self {
         match &mut self.request {
             Request::Put(put) => put.prev_kv = true,
@@ -254,39 +255,39 @@ impl Draft {
         self.ends(|returned| Outcome::Ok { returned, response })
     }
 
-    /// A put that made this revision.
+    /// Completes a put that created `revision`.
     pub fn made(self, revision: i64) -> Operation {
         self.replaced(revision, None)
     }
 
-    /// A put that made this revision and reports what was there before.
+    /// Completes a put that created `revision` and returned `prev_kv`.
     pub fn replaced(self, revision: i64, prev_kv: Option<KeyValue>) -> Operation {
         self.answers(Response::Put(PutResponse { revision: Revision(revision), prev_kv }))
     }
 
-    /// A range that shows all there is.
+    /// Completes a range request with an untruncated result.
     pub fn shows(self, revision: i64, kvs: &[KeyValue]) -> Operation {
         self.shows_of(revision, kvs, false, kvs.len() as i64)
     }
 
-    /// A range with all that it says.
+    /// Completes a range request with explicit `more` and `count`.
     pub fn shows_of(self, revision: i64, kvs: &[KeyValue], more: bool, count: i64) -> Operation {
         let revision = Revision(revision);
         self.answers(Response::Range(RangeResponse { revision, kvs: kvs.to_vec(), more, count }))
     }
 
-    /// A delete that removed so many keys.
+    /// Completes a delete that removed `deleted` keys.
     pub fn deleted(self, revision: i64, deleted: i64) -> Operation {
         self.removed_of(revision, deleted, &[])
     }
 
-    /// A delete with all that it says.
+    /// Completes a delete that also returned `prev_kvs`.
     pub fn removed_of(self, revision: i64, deleted: i64, prev_kvs: &[KeyValue]) -> Operation {
         let (revision, prev_kvs) = (Revision(revision), prev_kvs.to_vec());
         self.answers(Response::DeleteRange(DeleteRangeResponse { revision, deleted, prev_kvs }))
     }
 
-    /// A transaction of puts only, all of which made this revision.
+    /// Completes a transaction of puts that created `revision`.
     pub fn txn_made(self, revision: i64) -> Operation {
         let Request::Txn(txn) = &self.request else { panic!("only transactions have this") };
         let revision = Revision(revision);
@@ -295,7 +296,7 @@ impl Draft {
         self.answers(Response::Txn(TxnResponse { revision, succeeded: true, responses }))
     }
 
-    /// A compaction of a store at this revision.
+    /// Completes a compaction with `revision` in its header.
     pub fn compacted_at(self, revision: i64) -> Operation {
         self.answers(Response::Compact(CompactResponse { revision: Revision(revision) }))
     }
@@ -322,7 +323,8 @@ pub fn history(operations: Vec<Operation>) -> History {
     History::new(operations).expect("well formed")
 }
 
-/// Both judges must find the history legal. How many unknown writes took effect.
+/// Asserts that both checkers accept the history. Returns how many indeterminate writes took
+/// effect.
 pub fn legal(operations: Vec<Operation>) -> usize {
     let history = history(operations);
     let verdict = guided::judge(&history, Budget::default());
@@ -332,8 +334,8 @@ pub fn legal(operations: Vec<Operation>) -> usize {
     counters.took_effect
 }
 
-/// Both judges must find the history illegal. The reason of the guided one, which must name the
-/// operations given.
+/// Asserts that both checkers reject the history, and that the guided one names the `blamed`
+/// operations. Returns its rejection.
 pub fn illegal(operations: Vec<Operation>, blamed: &[u64]) -> Rejection {
     let history = history(operations);
     let verdict = wgl::judge(&history, Budget::default());
@@ -345,7 +347,7 @@ pub fn illegal(operations: Vec<Operation>, blamed: &[u64]) -> Rejection {
     *rejection
 }
 
-/// The fault of order that a history is illegal for.
+/// Like `illegal`, but expects an order violation.
 pub fn order_fault(operations: Vec<Operation>, blamed: &[u64]) -> OrderFault {
     match illegal(operations, blamed) {
         Rejection::Order(fault) => fault,
@@ -356,7 +358,7 @@ pub fn order_fault(operations: Vec<Operation>, blamed: &[u64]) -> OrderFault {
     }
 }
 
-/// The flaw of content that a history is illegal for.
+/// Like `illegal`, but expects a content violation.
 pub fn flaw(operations: Vec<Operation>, blamed: &[u64]) -> Flaw {
     match illegal(operations, blamed) {
         Rejection::Content(fault) => fault.flaw,

@@ -1,4 +1,4 @@
-//! What clients alone prove, without a look into the store: each history beside one that differs little and is legal.
+//! Violations that client observations alone prove, each next to a similar legal history.
 
 use std::slice::from_ref;
 
@@ -8,7 +8,8 @@ use quorate_checks::history::History;
 use quorate_checks::lease::Bounds;
 use serde_json::{Value, json};
 
-/// An operation that takes 10 us, by a client of its own. Without an answer, its outcome is unknown.
+/// Builds an operation that takes 10 us and has its own client. Without a response, its outcome is
+/// unknown.
 fn op(at: u64, kind: &str, request: &Value, answer: Option<Value>) -> Value {
     let mut line = json!({"op": at, "client": at, "invoked": at, "request": {kind: request}});
     line["outcome"] = json!({"unknown": "timeout"});
@@ -33,7 +34,7 @@ fn pair(value: &str, created: i64, modified: i64) -> Value {
     json!({"key": "a", "value": value, "create_revision": created, "mod_revision": modified, "version": version})
 }
 
-/// A watch of `a` that is told of one put.
+/// Builds a watch on `a` that receives one put event.
 fn watch(at: u64, kv: &Value, prev_kv: Option<&Value>) -> Value {
     let revision = &kv["mod_revision"];
     let request = json!({"key": "a", "start_revision": revision, "prev_kv": prev_kv.is_some()});
@@ -42,7 +43,7 @@ fn watch(at: u64, kv: &Value, prev_kv: Option<&Value>) -> Value {
     json!({"watch": 1, "client": 0, "stream": 1, "invoked": 0, "request": request, "messages": messages, "end": "running"})
 }
 
-/// Each history is legal, or is explained with these words.
+/// Asserts that each history is legal (`None`), or that its explanation contains the given text.
 fn judged(cases: &[(&[Value], Option<&str>)]) {
     for (lines, wrong) in cases {
         let header = json!({"format": "quorate-history", "version": 2});
@@ -122,7 +123,7 @@ fn a_read_shows_that_the_former_holder_of_a_lock_is_still_there() {
     judged(&[(&read(15, 2), None), (&read(40, 3), Some("still existed at revision 3"))]);
     let mut in_a_transaction = read(40, 3);
     in_a_transaction[4] = in_txn(in_a_transaction[4].take());
-    // The holder looks at its key and removes it, and the next one has the lock from that revision on.
+    // The holder reads and deletes its key, and the next client acquires the lock at that revision.
     let mut unlocks = in_txn(get(40, "j/1", 3, from_ref(&first)));
     let (asked, told) = (json!({"key": "j/1"}), json!({"revision": 4, "deleted": 1}));
     let add = |list: &mut Value, part| list.as_array_mut().expect("a list").push(part);
@@ -154,7 +155,7 @@ fn renew(at: u64, ttl: Option<i64>) -> Value {
     op(at, "lease_keep_alive", &json!({"lease": 7}), answer)
 }
 
-/// The same request, alone in a transaction.
+/// Wraps an operation in a transaction.
 fn in_txn(mut line: Value) -> Value {
     line["request"] = json!({"txn": {"success": [line["request"]]}});
     if let Some(answer) = line["outcome"].get("ok") {

@@ -1,4 +1,4 @@
-//! Explanations of broken histories, as people read them. Look at the snapshots.
+//! Snapshot tests of the explanations for invalid histories.
 
 use quorate_checks::examine;
 use quorate_checks::explain::explain;
@@ -25,7 +25,7 @@ fn page_of(records: Vec<Record>) -> String {
     explain(&history, &finding).to_string()
 }
 
-/// Other clients on other keys, before and after.
+/// Returns puts from another client to an unrelated key.
 fn bystanders(from: u64, revision: i64, count: u64) -> Vec<Operation> {
     let one = |at: u64| {
         let number = from + at;

@@ -1,4 +1,4 @@
-//! The history file: round trips, errors that help, no panic on any input.
+//! The history file format: round trips, helpful errors, and no panic on any input.
 
 use proptest::prelude::*;
 use quorate_checks::history::{
@@ -90,7 +90,7 @@ fn a_line_is_as_documented() {
     let history = History::read(format!("{HEADER}{PUT}\n").as_bytes()).unwrap();
     assert_eq!(history.operations()[0].returned(), Some(Micros(25)));
     assert_eq!(history.write(Vec::new()).unwrap(), format!("{HEADER}{PUT}\n").into_bytes());
-    // The last line may lack its end; the header may say more.
+    // The final newline is optional, and the header may have extra fields.
     let text = format!("{{\"seed\":7,{}{PUT}", &HEADER[1..]);
     assert_eq!(History::read(text.as_bytes()).unwrap(), history);
 }

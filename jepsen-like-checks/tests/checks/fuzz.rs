@@ -1,4 +1,5 @@
-//! Whatever is called a history: it is refused with the number of the line, or written as it was read.
+//! Fuzzes the history reader. Any input must either fail with a line number or survive a round
+//! trip.
 
 use quorate_checks::history::History;
 use quorate_reached::fuzz::Fuzz;

@@ -1,10 +1,7 @@
-//! Legal histories from a seed: clients that overlap, lose answers and read stale members.
+//! Generates legal histories from a seed, with concurrent clients, timeouts and stale reads.
 //!
-//! First the times are drawn: when each operation is invoked, when it returns, and at which moment
-//! between them it takes effect. Then the model serves the requests in the order of these moments,
-//! so there is an order that explains the answers: the history is legal by construction.
-//!
-//! Not here: illegal histories (`mutate.rs`).
+//! It first draws each operation's invocation, return and linearization point. The model then
+//! executes the requests in the order of those points, so the history is legal by construction.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -17,7 +14,7 @@ use quorate_checks::history::{
 };
 use quorate_checks::model::kv::State;
 
-/// A generator of numbers (splitmix64).
+/// A splitmix64 pseudorandom number generator.
 pub struct Rng(pub u64);
 
 impl Rng {
@@ -29,12 +26,12 @@ impl Rng {
         z ^ z >> 31
     }
 
-    /// A number below `end`.
+    /// Returns a number below `end`.
     pub fn below(&mut self, end: u64) -> u64 {
         self.next() % end.max(1)
     }
 
-    /// A number below `end`, for where revisions and counts are signed.
+    /// Like `below`, for signed revisions and counts.
     pub fn signed(&mut self, end: i64) -> i64 {
         self.below(end as u64) as i64
     }
@@ -44,56 +41,56 @@ impl Rng {
     }
 }
 
-/// What kind of history to make. Shares are out of a thousand.
+/// The parameters of a generated history. Probabilities are per thousand.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Shape {
     pub clients: u64,
     pub operations: u64,
     pub keys: u64,
     pub writes: u64,
-    /// Of the writes.
+    /// The share of writes that are deletes.
     pub deletes: u64,
-    /// Of the reads and the deletes: those that speak of more than one key.
+    /// The share of reads and deletes that have a range end.
     pub ranges: u64,
     pub serializable: u64,
     pub unknown: u64,
     pub refused: u64,
-    /// Different values to write; few make writes that look alike.
+    /// The number of distinct values. With few, different writes look identical.
     pub values: u64,
-    /// The longest time between two operations of a client, as against their length of up to 100.
+    /// The longest pause between two operations of a client. An operation takes up to 100.
     pub pause: u64,
-    /// Transactions among all operations.
+    /// The share of operations that are transactions.
     pub txns: u64,
-    /// Of their branches: those with open-ended deletes around the other operations (TX-17).
+    /// The share of branches that also have open-ended deletes (TX-17).
     pub repeats: u64,
-    /// Grants, revokes and questions among all operations; without any, leases are not recorded.
+    /// The share of operations that are lease requests. If 0, the history does not record leases.
     pub leases: u64,
-    /// Ends of leases that nobody asked for, one drawn before each operation.
+    /// The probability that a lease expires before each operation.
     pub expiries: u64,
-    /// Of these: those of which the log tells.
+    /// The share of expirations that the history records.
     pub told: u64,
-    /// Compactions among all operations.
+    /// The share of operations that are compactions.
     pub compactions: u64,
 }
 
-/// The times of an operation, drawn before anything is known of its content.
+/// The timing of an operation, which is drawn before its content.
 struct Slot {
     client: u64,
     invoked: u64,
     returned: u64,
-    /// The moment of its effect, and whether it has one.
+    /// The linearization point, if `effective` is set.
     effect: u64,
     effective: bool,
     unknown: bool,
     write: bool,
 }
 
-/// Makes a legal history.
+/// Generates a legal history.
 pub fn history(shape: Shape, seed: u64) -> History {
     timeline(shape, seed).0
 }
 
-/// Makes a legal history. With the changes of each revision, and the moment of each.
+/// Generates a legal history, with the time and the events of each revision.
 pub fn timeline(shape: Shape, seed: u64) -> (History, Vec<(u64, Vec<WatchEvent>)>) {
     let mut rng = Rng(seed);
     let slots = slots(shape, &mut rng);
@@ -103,7 +100,7 @@ pub fn timeline(shape: Shape, seed: u64) -> (History, Vec<(u64, Vec<WatchEvent>)
     if shape.leases == 0 {
         state = state.granted(lease(7), 60).expect("the first of its kind");
     }
-    // A store never chooses an id that some client chooses by itself.
+    // Use up the IDs that clients choose, so that the model never assigns them.
     for id in 1..=4 {
         let granted = state.granted(lease(id), 60).expect("the first of its kind");
         state = granted.end_lease(lease(id)).expect("it was granted");
@@ -128,7 +125,7 @@ pub fn timeline(shape: Shape, seed: u64) -> (History, Vec<(u64, Vec<WatchEvent>)
     (history, events)
 }
 
-/// Now and then a lease ends, and now and then the log tells of it.
+/// Randomly expires a lease, and randomly decides whether to record that.
 fn expire(shape: Shape, rng: &mut Rng, state: &State, at: u64) -> (State, Option<LeaseEnd>) {
     let alive = state.leases();
     if shape.leases == 0 || alive.is_empty() || !rng.chance(shape.expiries) {
@@ -155,7 +152,7 @@ fn slots(shape: Shape, rng: &mut Rng) -> Vec<Slot> {
         *clock = returned + rng.below(shape.pause);
         let unknown = rng.chance(shape.unknown);
         let refused = !unknown && rng.chance(shape.refused);
-        // Without an answer, the effect may come much later, or never.
+        // An indeterminate operation may take effect much later, or never.
         let late = if rng.chance(300) { 3_000 } else { 150 };
         let effect =
             invoked + if unknown { rng.below(late) } else { rng.below(returned - invoked + 1) };
@@ -241,7 +238,7 @@ fn about_leases(shape: Shape, rng: &mut Rng, state: &State) -> Request {
     }
 }
 
-/// A transaction of which most are served: each key is written once, whatever is taken.
+/// Generates a transaction. Most are valid, but some have duplicate keys.
 fn txn(shape: Shape, rng: &mut Rng, state: &State, number: u64, depth: u64) -> TxnRequest {
     let compare = (0..rng.below(3)).map(|_| compare(shape, rng, number)).collect();
     let list = |rng: &mut Rng| -> Vec<TxnOperation> {
@@ -286,7 +283,7 @@ fn key(shape: Shape, rng: &mut Rng) -> ByteString {
     ByteString::from(format!("k{:03}", rng.below(shape.keys)))
 }
 
-/// One key, all from a key on, or an interval that may be empty.
+/// Draws a range end for one key, an open range, or a possibly empty interval.
 fn range_end(shape: Shape, rng: &mut Rng) -> ByteString {
     if !rng.chance(shape.ranges) {
         return ByteString::default();
@@ -327,7 +324,7 @@ fn put(shape: Shape, rng: &mut Rng, number: u64) -> PutRequest {
 
 fn read(shape: Shape, rng: &mut Rng, state: &State) -> RangeRequest {
     let newest = state.revision().0;
-    // Now and then one of the future.
+    // Occasionally a future revision.
     let old = Revision(1 + rng.signed(newest + newest / 8 + 1));
     let mut filter =
         || (shape.txns > 0 && rng.chance(40)).then(|| Revision(rng.signed(newest + 1)));

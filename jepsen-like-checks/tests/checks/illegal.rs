@@ -1,4 +1,4 @@
-//! Histories that no store may produce, each rejected for the reason it was made for.
+//! Handwritten illegal histories, each of which must be rejected for a specific reason.
 
 use quorate_checks::history::{
     KeyValue, Lease, LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest,
@@ -309,7 +309,7 @@ fn a_lost_write_seen_before_it_was_invoked() {
 
 #[test]
 fn lost_writes_that_fit_nowhere() {
-    // Both gaps must be puts of b, since a is seen untouched, and there is only one such put.
+    // `a` is unchanged, so both gaps must be puts of `b`, but there is only one.
     let rejection = illegal(
         vec![
             put(1, 0..1, "a", "x").made(2),
@@ -325,7 +325,7 @@ fn lost_writes_that_fit_nowhere() {
 
 #[test]
 fn a_choice_of_lost_writes_that_all_contradict() {
-    // Either put at revision 3 makes the count wrong: of a it adds no key, of b it adds one.
+    // Either put at revision 3 gives two keys, not three.
     let rejection = illegal(
         vec![
             put(1, 0..1, "a", "x").made(2),
@@ -457,7 +457,7 @@ fn rejections_read_as_sentences() {
     );
 }
 
-/// A transaction that compares the version of a and puts b, or reads a.
+/// Builds a transaction that puts `b` if `a` has this version, and otherwise reads `a`.
 fn compared(number: u64, at: u64, version: i64) -> crate::build::Draft {
     use quorate_checks::history::{
         Compare, Comparison, PutRequest, RangeRequest, Request, Target, TxnOperation, TxnRequest,
@@ -548,7 +548,7 @@ fn a_read_of_what_was_given_up() {
     };
     let fault = order_fault(operations(3, 60..70), &[3, 4]);
     assert!(matches!(fault, OrderFault::CompactedRead { .. }), "{fault}");
-    // Overlapping, the read may have come first.
+    // A concurrent read may have come first.
     crate::build::legal(operations(3, 45..70));
 }
 
@@ -668,7 +668,7 @@ fn a_grant_of_a_lease_that_is_alive() {
     assert!(matches!(flaw, Flaw::AliveLease(_)), "{flaw}");
 }
 
-/// A history may come from anywhere.
+/// Histories are untrusted input, so extreme revisions must not cause a panic.
 #[test]
 fn a_write_that_makes_an_impossible_revision() {
     for revision in [i64::MIN, -1, i64::MAX] {

@@ -1,4 +1,4 @@
-//! The rules of time for leases: correct ones are never rejected, each rule is broken by name.
+//! The lease checker accepts valid histories, and reports the right rule for each violation.
 
 use quorate_checks::history::{
     Healthy, History, Lease, LeaseEnd, LeaseGrantRequest, LeaseGrantResponse,
@@ -96,7 +96,7 @@ fn a_lease_whose_end_is_late_is_not_dead() {
     assert_eq!(life(left(2, 4 * SECOND, 7, -1)).unwrap_err().rule, Rule::RenewedDead);
 }
 
-/// Both are under way at once, and then the lease is dead.
+/// A revocation and a new grant are concurrent, and afterward the lease does not exist.
 #[test]
 fn a_revoke_explains_an_end_unless_its_revision_shows_that_the_grant_came_later() {
     let history = |revoked: i64, granted: i64| {
@@ -174,7 +174,7 @@ fn each_rule_is_broken_by_name() {
         assert_eq!(fault.rule, rule, "case {at}: {fault}");
         broken.push(rule);
     }
-    broken.push(Rule::KeyTaken); // Below: it takes a log.
+    broken.push(Rule::KeyTaken); // Tested below, because it needs the server's log.
     for rule in Rule::ALL {
         assert!(broken.contains(&rule), "no case breaks {rule}");
     }
@@ -221,17 +221,17 @@ fn an_end_removes_the_keys_of_its_lease_and_no_others() {
 #[test]
 fn what_might_be_right_is_not_rejected() {
     let fine = |operations, facts| check(operations, facts).expect("fine");
-    // Revoked by somebody, maybe.
+    // It may have been revoked.
     fine(vec![grant(1, 0, 7, 5), revoke(2, 100, 7).lost(), kept(3, 200, 7, 0)], vec![]);
-    // Granted anew, maybe.
+    // It may have been granted again.
     let again = LeaseGrantRequest { ttl: 5, lease: Some(lease(7)) };
     let again = call(3, 300, Request::LeaseGrant(again)).lost();
     fine(vec![grant(1, 0, 7, 5), revoked(2, 100, 7, 1), again, kept(4, 400, 7, 5)], vec![]);
-    // Renewed, maybe, and so it may live on.
+    // It may have been renewed.
     let maybe = keep_alive(2, 4 * SECOND, 7).lost();
     let alive = left(3, 40 * SECOND, 7, 1);
     fine(vec![grant(1, 0, 7, 5), maybe, alive], vec![well(0, 60 * SECOND)]);
-    // The cluster was well too shortly.
+    // The cluster was not healthy for long enough.
     fine(vec![grant(1, 0, 7, 5), left(2, 40 * SECOND, 7, 1)], vec![well(30 * SECOND, 44 * SECOND)]);
 }
 
@@ -244,8 +244,8 @@ fn clocks_may_be_off_within_bounds() {
     assert!(lease::check(&history, fast).is_ok());
 }
 
-/// A correct store's leases, made by drawing their lives: grants, renewals in time, silence, an end
-/// some time after it is due, keys that go with it, and questions in between.
+/// Generates valid lease lifecycles: a grant, timely renewals, possibly an attached key, an expiry
+/// shortly after the deadline, and a keep-alive that fails.
 fn random(seed: u64) -> History {
     let mut rng = Rng(seed);
     let mut records = Vec::new();
@@ -272,7 +272,7 @@ fn random(seed: u64) -> History {
             let draft = |number| put(number, now..now + 10, &format!("k{id}"), "x").leased(id);
             tell(&mut records, &|number| draft(number).made(revision));
         }
-        // It counts from some moment between the call and the answer.
+        // The TTL starts at some point between the request and the response.
         let due = last + rng.below(10) + ttl as u64 * SECOND + rng.below(3 * SECOND);
         revision += i64::from(keyed);
         records.push(end(id, due, keyed.then_some(revision)));

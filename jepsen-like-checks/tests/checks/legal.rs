@@ -1,4 +1,4 @@
-//! Histories that look odd and are legal: a judge that cries wolf is of no use.
+//! Unusual but legal histories, to guard against false positives.
 
 use crate::build::{delete, get, kv, legal, put, range};
 
@@ -204,8 +204,8 @@ fn transactions_without_an_answer_take_effect_whole() {
     assert_eq!(whole, 1);
 }
 
-/// Of two lost writes, the one that would have kept the lease alive did not happen: only the answer
-/// behind the second grant shows that.
+/// Of two indeterminate writes, the one that would have kept the lease alive did not happen. Only
+/// the response after the second grant reveals that.
 #[test]
 fn a_lease_is_granted_again_behind_a_revision_of_a_lost_write() {
     use quorate_checks::history::{

@@ -1,4 +1,5 @@
-//! Locks: histories as text, since that is how a program with clients of its own records them.
+//! Tests of the lock checker. The histories are JSON text, as an external program would record
+//! them.
 
 use quorate_checks::explain::{AnyFinding, explain_any};
 use quorate_checks::history::{History, NoLock, Problem};
@@ -6,7 +7,8 @@ use quorate_checks::lease::Bounds;
 use quorate_checks::lock::{Rule, check};
 use quorate_checks::{examine, examine_all};
 
-/// A lock of client and lease `who`, created at one revision and granted as of another.
+/// Returns a lock record whose key was `created` at one revision and acquired at `revision`. The
+/// lease ID equals the client ID.
 fn lock(who: u64, created: i64, revision: i64, operations: &str) -> String {
     let (invoked, returned) = (revision * 100, revision * 100 + 50);
     format!(
@@ -14,7 +16,7 @@ fn lock(who: u64, created: i64, revision: i64, operations: &str) -> String {
     )
 }
 
-/// A put of client `who` that made a revision.
+/// Returns a put that created `revision`.
 fn put(op: u64, who: u64, revision: i64) -> String {
     let (invoked, returned) = (revision * 100, revision * 100 + 50);
     format!(
@@ -35,7 +37,7 @@ fn broken(lines: &[String]) -> Option<Rule> {
 fn holders_one_after_the_other_are_legal() {
     let lines = [lock(1, 2, 2, "7"), put(7, 1, 4), lock(2, 3, 5, "8"), put(8, 2, 6)];
     let seen = check(&history(&lines)).expect("legal");
-    assert_eq!((seen.locks, seen.fenced), (2, 1), "the last holder has nobody behind it");
+    assert_eq!((seen.locks, seen.fenced), (2, 1), "the last holder has no successor");
 }
 
 #[test]
@@ -43,17 +45,17 @@ fn a_write_after_the_next_holder_is_found_and_explained() {
     let lines = [lock(1, 2, 2, "7"), lock(2, 3, 5, ""), put(7, 1, 6)];
     assert_eq!(broken(&lines), Some(Rule::Fenced));
     let history = history(&lines);
-    let fault = check(&history).expect_err("K2");
+    let fault = check(&history).expect_err("a write under a lost lock");
     let shown = explain_any(&history, &AnyFinding::Lock(fault)).to_string();
     assert!(shown.contains("(A) client 2 sent at 500 us: lock \"jobs/2\""), "{shown}");
     assert!(shown.contains("(B) client 1 sent at 600 us: put \"report\" = \"7\""), "{shown}");
-    // What the client did not rely on the lock for is free.
+    // Writes that do not rely on the lock are not checked.
     assert_eq!(broken(&[lock(1, 2, 2, ""), lock(2, 3, 5, ""), put(7, 1, 6)]), None);
 }
 
 #[test]
 fn who_asks_all_judges_asks_that_of_locks() {
-    // The locks' keys are left out: so the history is legal but for the locks.
+    // The puts of the lock keys are omitted, so only the locks can make the history illegal.
     let legal = [lock(1, 2, 2, "7"), put(7, 1, 2), lock(2, 3, 4, ""), put(8, 2, 3)];
     let report = examine_all(&history(&legal), Bounds::default()).expect("legal");
     assert_eq!((report.locks.locks, report.locks.fenced), (2, 1));
@@ -62,19 +64,19 @@ fn who_asks_all_judges_asks_that_of_locks() {
     );
 
     let late = history(&[lock(1, 1, 1, "8"), put(7, 2, 2), lock(2, 2, 2, ""), put(8, 1, 3)]);
-    let finding = examine_all(&late, Bounds::default()).expect_err("K2");
+    let finding = examine_all(&late, Bounds::default()).expect_err("a write under a lost lock");
     assert!(matches!(&finding, AnyFinding::Lock(fault) if fault.rule == Rule::Fenced), "{finding}");
     assert!(examine(&late, Bounds::default()).is_ok(), "it knows nothing of locks");
 }
 
 #[test]
 fn two_holders_at_one_revision_are_found() {
-    // The older one is first as of revision 6, so its key was there when the younger one got it.
+    // The older key acquires the lock at revision 6, so it existed when the newer one acquired it.
     assert_eq!(broken(&[lock(1, 2, 6, ""), lock(2, 3, 5, "")]), Some(Rule::OneHolder));
-    // Whatever the order of the records, and however many have held it since.
+    // The order of the records and later holders do not matter.
     let three = [lock(3, 9, 9, ""), lock(2, 3, 5, ""), lock(1, 2, 6, "")];
     assert_eq!(broken(&three), Some(Rule::OneHolder));
-    // Other names are other locks.
+    // Locks with different names are independent.
     let other = lock(2, 3, 5, "").replace("jobs/", "other/");
     assert_eq!(broken(&[lock(1, 2, 6, ""), other]), None);
 }
@@ -85,7 +87,7 @@ fn a_lock_for_a_key_that_went_with_its_lease_is_found() {
         format!(r#"{{"lease_end":{{"lease":1,"at":{},"revision":{revision}}}}}"#, revision * 100)
     };
     assert_eq!(broken(&[lock(1, 2, 6, ""), end(4)]), Some(Rule::OneHolder));
-    // It ended after the grant, or before the key was there.
+    // The lease expired after the acquisition, or before the key was created.
     assert_eq!(broken(&[lock(1, 2, 6, ""), end(7)]), None);
     assert_eq!(broken(&[lock(1, 5, 6, ""), end(4)]), None);
 }
@@ -98,14 +100,14 @@ fn grants_are_held_against_what_is_known_of_their_keys() {
         [key(7, 1, 2), lock(1, 2, 2, ""), third.into(), key(8, 2, 4), lock(2, 4, 4, "")]
     };
     assert_eq!(broken(&with_third(delete)), None);
-    assert_eq!(broken(&with_third("")), None, "nobody knows what revision 3 did");
+    assert_eq!(broken(&with_third("")), None, "the changes of revision 3 are unknown");
     let early = [key(7, 1, 2), delete.into(), lock(1, 2, 3, "")];
     for (lines, said) in [
         (&with_third(&put(9, 1, 3))[..], "had not been deleted"),
         (&early, "was deleted at revision 3"),
     ] {
         let history = history(lines);
-        let fault = check(&history).expect_err("K1");
+        let fault = check(&history).expect_err("an invalid holder");
         let shown = explain_any(&history, &AnyFinding::Lock(fault)).to_string();
         assert!(shown.contains(said), "{shown}");
     }

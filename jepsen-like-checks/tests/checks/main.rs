@@ -1,25 +1,22 @@
-//! Tests of the judges, and what the tests are made of.
+//! Tests of the checkers.
 //!
-//! ```text
-//! format        the history file: round trips, errors that help, no panic on any input
-//! fuzz          the same for any bytes
-//! model         the specification against a naive one that copies everything
-//! legal         hand-made histories that look odd and are legal
-//! illegal       hand-made histories that are not, each rejected for the reason it was made for
-//! sessions      rules that need no model
-//! watches       hand-made watches, one for each guarantee that they break; random correct ones
-//! leases        the rules of time, each broken by name; random correct leases
-//! locks         mutual exclusion and fencing, in histories as text
-//! clients_alone what is found without a look into the store
-//! explaining    what people read of broken histories, as snapshots
-//! both_judges   both judges on thousands of random histories, legal and corrupted
-//! watched_writes  watch events resolve writes of unknown outcome
+//! - `format.rs`, `fuzz.rs`: round trips and errors of the history file, and no panic on any input.
+//! - `model.rs`: the model against a naive one that copies everything.
+//! - `legal.rs`, `illegal.rs`: handwritten histories that must pass, or fail for a specific reason.
+//! - `sessions.rs`: the revision rules that need no model.
+//! - `watches.rs`, `leases.rs`: a violation of each rule, and random valid histories.
+//! - `locks.rs`: mutual exclusion and fencing.
+//! - `clients_alone.rs`: violations that are detected without server-side facts.
+//! - `explaining.rs`: snapshots of the explanations.
+//! - `both_judges.rs`: both linearizability checkers on random valid and corrupted histories.
+//! - `watched_writes.rs`: watch events that resolve indeterminate writes.
 //!
-//! build           histories by hand, in one line for each operation
-//! arbitrary       records of any content, for judges that must not panic
-//! generate        legal histories from a seed; mutate corrupts them
-//! random_watches  what correct watches of such a history are told
-//! ```
+//! Helpers:
+//!
+//! - `build.rs`: builders for handwritten histories.
+//! - `arbitrary.rs`: records with arbitrary content.
+//! - `generate.rs`, `mutate.rs`: valid histories from a seed, and corruptions of them.
+//! - `random_watches.rs`: correct watches for a generated history.
 
 mod arbitrary;
 mod both_judges;
@@ -40,6 +37,6 @@ mod sessions;
 mod watched_writes;
 mod watches;
 
-/// Counts what each thread has in use.
+/// Tracks the memory use of each thread.
 #[global_allocator]
 static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;

@@ -1,4 +1,4 @@
-//! The specification against a naive one: a list of whole states, copied at each write.
+//! Tests of the model, partly against a naive one that copies the whole keyspace at each write.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::generate::Rng;
 
 type Pairs = BTreeMap<Vec<u8>, KeyValue>;
 
-/// The state of each revision from 1.
+/// The keyspace at each revision, starting at 1.
 struct Naive(Vec<Pairs>);
 
 impl Naive {
@@ -89,7 +89,7 @@ impl Naive {
     }
 }
 
-/// The convention of the wire, written down once more.
+/// An independent implementation of etcd's `range_end` convention.
 fn inside(key: &[u8], end: &[u8], pair: &KeyValue) -> bool {
     let it: &[u8] = &pair.key;
     match end {
@@ -99,7 +99,7 @@ fn inside(key: &[u8], end: &[u8], pair: &KeyValue) -> bool {
     }
 }
 
-/// Short keys out of few bytes, so that they meet, and now and then an empty one.
+/// Generates short keys from a small alphabet, so that they collide. A few are empty.
 fn bytes(rng: &mut Rng) -> ByteString {
     let length = if rng.chance(20) { 0 } else { 1 + rng.below(2) };
     let bytes: Vec<u8> =
@@ -145,7 +145,11 @@ fn the_specification_answers_like_the_naive_one() {
                 told
             });
             assert_eq!(told, expected, "seed {seed}: {request:?}");
-            assert_eq!(state.revision(), Revision(naive.revision()), "S1");
+            assert_eq!(
+                state.revision(),
+                Revision(naive.revision()),
+                "only a change increments the revision"
+            );
             assert_eq!(state.digest() == before.digest(), state.revision() == before.revision());
         }
     }
@@ -218,7 +222,7 @@ fn compare(key: &str, end: &str, result: Comparison, target: Target) -> Compare 
     Compare { key: key.into(), range_end: end.into(), result, target }
 }
 
-/// Whether a compare holds in a state with a = 1 (twice put, with lease 7) and b = 2.
+/// Evaluates a compare in a state with a = 1 (version 2, lease 7) and b = 2.
 fn held(compare: Compare) -> bool {
     let seven = crate::generate::lease(7);
     let state = State::new().granted(seven, 5).expect("the first of its kind");
@@ -243,12 +247,13 @@ fn compares_look_at_pairs_and_at_missing_ones() {
         ("a", "", Equal, Target::Lease(7), true),
         ("a", "", Less, Target::Value("2".into()), true),
         ("b", "", Equal, Target::Lease(0), true),
-        // A missing pair counts as zeros, but has no value (TX-5).
+        // A missing key has zero in every field, but fails any value comparison (TX-5).
         ("c", "", Equal, Target::Version(0), true),
         ("c", "", NotEqual, Target::ModRevision(Revision(1)), true),
         ("c", "", Equal, Target::Value("".into()), false),
         ("c", "", NotEqual, Target::Value("x".into()), false),
-        // All keys of a range; an empty range like one missing key (TX-7).
+        // A compare must hold for all keys of a range. An empty range acts like a missing key
+        // (TX-7).
         ("a", "c", Greater, Target::Version(0), true),
         ("a", "c", Equal, Target::Version(2), false),
         ("x", "z", Equal, Target::CreateRevision(Revision(0)), true),
@@ -263,7 +268,7 @@ fn compares_look_at_pairs_and_at_missing_ones() {
 fn a_transaction_reads_its_own_writes_and_has_one_revision() {
     let (state, _) = step(&State::new(), &Request::Put(put("a", "0")));
     let nested = TxnRequest {
-        // On the state before all of it, though a is put again before this is reached (TX-2).
+        // Evaluated on the initial state, although `a` is put again before this point (TX-2).
         compare: vec![compare("a", "", Comparison::Equal, Target::Version(1))],
         success: vec![TxnOperation::Put(put("b", "2"))],
         failure: vec![],
@@ -334,7 +339,7 @@ fn compaction_gives_up_the_past_below_its_mark() {
         state.step(&Request::Compact(request)).map(|(after, _)| after)
     };
     let empty = State::new();
-    // Once, and then it is done (KV-27).
+    // Compacting at revision 0 succeeds only once (KV-27).
     let zero = compact(&empty, 0).unwrap();
     assert_eq!(compact(&zero, 0).unwrap_err(), Refused::Compacted);
     assert_eq!(compact(&empty, -1).unwrap_err(), Refused::Compacted);
@@ -348,7 +353,7 @@ fn compaction_gives_up_the_past_below_its_mark() {
     let read = |revision| state.step(&Request::Range(at(revision))).map(|_| ());
     assert_eq!(read(2), Err(Refused::Compacted));
     assert_eq!((read(3), read(4)), (Ok(()), Ok(())));
-    // A member that has not come so far may still show it.
+    // A member that has not applied the compaction may still serve the read.
     assert!(read_as_of(&state, Revision(4), &at(2)).is_ok());
     let (state, _) = step(&state, &Request::Put(put("a", "4")));
     assert_eq!(read_as_of(&state, Revision(5), &at(2)), Err(Refused::Compacted));
@@ -362,7 +367,7 @@ fn a_lease_takes_its_keys_with_it_in_key_order() {
         let put = PutRequest { lease: Some(seven), ..put(key, "x") };
         step(&state, &Request::Put(put)).0
     });
-    // Put again without it, a key is not attached any more (KV-18); kept, it is.
+    // A put without the lease detaches the key (KV-18), unless it sets `ignore_lease`.
     let (state, _) = step(&state, &Request::Put(put("b", "y")));
     let keep = PutRequest { ignore_lease: true, ..put("c", "z") };
     let (state, _) = step(&state, &Request::Put(keep));
@@ -372,7 +377,7 @@ fn a_lease_takes_its_keys_with_it_in_key_order() {
     let gone: Vec<_> = after.events().iter().map(|event| event.kv.key.to_vec()).collect();
     assert_eq!(gone, [b"a", b"c"]);
     assert!(after.end_lease(seven).is_none() && !after.is_alive(seven));
-    // Without keys it ends without a revision.
+    // Removing a lease without keys creates no revision.
     let bare = State::new().granted(seven, 5).unwrap().end_lease(seven).unwrap();
     assert_eq!(bare.revision(), Revision(1));
     assert_eq!(bare.digest(), State::new().digest());

@@ -1,7 +1,6 @@
-//! Corrupts a history in one place, the way a broken store or a broken recorder might.
+//! Corrupts a history the way a faulty store or recorder might.
 //!
-//! The result may still be legal (a version that was off by one may belong to a read that nobody
-//! can contradict); what counts is that the judges agree on it.
+//! The result may still be legal. The tests only require both checkers to agree on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +11,7 @@ use quorate_checks::history::{
 
 use crate::generate::Rng;
 
-/// A copy of the history with up to so many corruptions.
+/// Returns a copy of the history with a random, bounded number of corruptions.
 pub fn corrupted(history: &History, seed: u64, most: u64) -> History {
     let mut rng = Rng(seed);
     let mut operations = history.operations().to_vec();
@@ -26,8 +25,7 @@ pub fn corrupted(history: &History, seed: u64, most: u64) -> History {
     History::of(records).expect("corrupted, yet well formed")
 }
 
-/// A copy of the history in which one read, late in it, shows an older pair than the newest
-/// acknowledged put: the store has forgotten that one.
+/// Returns a copy of the history in which one late read misses an acknowledged put.
 pub fn forgetful(history: &History) -> History {
     let mut operations = history.operations().to_vec();
     let puts: BTreeSet<Revision> = operations.iter().filter_map(acknowledged_put).collect();
@@ -51,7 +49,7 @@ fn acknowledged_put(operation: &Operation) -> Option<Revision> {
     }
 }
 
-/// The pair that an up-to-date read of one key shows.
+/// Returns the result of a linearizable read of a single key.
 fn current_pair(operation: &Operation) -> Option<&KeyValue> {
     let (Request::Range(asked), Response::Range(told)) =
         (&operation.request, operation.response()?)

@@ -1,10 +1,8 @@
-//! Watches made from a timeline of changes: what a correct store would have told.
+//! Generates the watches that a correct store would serve for a timeline of changes.
 //!
-//! Each watcher asks for some keys from some revision, is served by a member that lags a little,
-//! gets whole revisions in messages of random size, now and then a progress message, and may end
-//! and be taken up again from where it was.
-//!
-//! Not here: the timeline (`generate.rs`), broken watches (`watches.rs`).
+//! Each watcher requests some keys from some revision, and lags slightly. It receives complete
+//! revisions in batches of random size, and occasional progress notifications. It may stop and
+//! resume.
 
 use quorate_checks::history::{
     ByteString, ClientId, EventKind, History, KeyRange, Micros, Record, Revision, StreamId, Watch,
@@ -13,10 +11,10 @@ use quorate_checks::history::{
 
 use crate::generate::{self, Rng, Shape};
 
-/// The changes of each revision from 2, and when it was made.
+/// The time and events of each revision, starting at 2.
 pub type Timeline = [(u64, Vec<WatchEvent>)];
 
-/// A legal history with so many watchers. `log` tells whether the log is revealed.
+/// Generates a legal history with watchers. If `log` is set, it includes the server's log.
 pub fn history(shape: Shape, watchers: u64, log: bool, seed: u64) -> History {
     let (history, timeline) = generate::timeline(shape, seed);
     let mut rng = Rng(seed ^ 0x5eed);
@@ -29,7 +27,7 @@ pub fn history(shape: Shape, watchers: u64, log: bool, seed: u64) -> History {
             let to = from + rng.below((timeline.len() - from) as u64 + 1) as usize;
             let watch = watch(number, stream, &request, (from, to), &timeline, &mut rng);
             number += 1;
-            // Taken up again from behind the last revision that was surely seen.
+            // Resume after the last revision that was delivered.
             request.start_revision = Some(Revision(next(&watch).0));
             records.push(Record::Watch(watch));
             from = to;
@@ -74,7 +72,7 @@ fn request(shape: Shape, rng: &mut Rng, newest: i64) -> WatchRequest {
     request
 }
 
-/// The first revision that a watch has surely not seen.
+/// Returns the revision at which to resume a watch.
 fn next(watch: &Watch) -> Revision {
     let created = watch.messages[0].revision.0 + 1;
     let start = watch.request.start_revision.map_or(created, |start| start.0);
@@ -85,7 +83,7 @@ fn next(watch: &Watch) -> Revision {
     Revision(seen.map(|seen| seen + 1).max().unwrap_or(start).max(start))
 }
 
-/// A watch that is created when `from` changes are made, and ends when `to` are.
+/// Generates a watch that is created after `from` changes, and stops after `to`.
 fn watch(
     number: u64,
     stream: u64,
@@ -138,7 +136,7 @@ fn watch(
     }
 }
 
-/// An empty message from a store with so many changes.
+/// Returns an empty message from a store that has applied `changes` revisions.
 fn message(now: u64, changes: usize) -> WatchMessage {
     WatchMessage {
         at: Micros(now),
@@ -158,7 +156,7 @@ fn shown(request: &WatchRequest, event: &WatchEvent) -> WatchEvent {
     WatchEvent { prev_kv, ..event.clone() }
 }
 
-/// Sends events, in parts if that is allowed.
+/// Sends events, sometimes as fragments if the request allows it.
 fn send(
     messages: &mut Vec<WatchMessage>,
     events: &[WatchEvent],
@@ -174,7 +172,7 @@ fn send(
     }
 }
 
-/// A put or a delete as an event.
+/// Builds an event without `prev_kv`.
 pub fn event(kind: EventKind, kv: quorate_checks::history::KeyValue) -> WatchEvent {
     WatchEvent { kind, kv, prev_kv: None }
 }

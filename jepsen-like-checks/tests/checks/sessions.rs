@@ -1,4 +1,4 @@
-//! Rules that need no model: revisions only grow, in a session, in real time, at an endpoint.
+//! Revisions never decrease within a session, in real time, or at an endpoint.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! Watches: correct ones are never rejected, and each guarantee has mutations that break it by
-//! name.
+//! The watch checker accepts correct watches, and reports the right guarantee for each violation.
 
 use quorate_checks::history::{
     DeleteRangeRequest, EventKind, History, KeyValue, Micros, Operation, Record, Request, Revision,
@@ -79,8 +78,8 @@ fn correct_watches_are_never_rejected() {
     }
 }
 
-/// Random watches with one thing wrong: whatever is rejected must not depend on luck, so for each
-/// kind of damage the share that is noticed is held against what can be noticed at all.
+/// Applies one corruption to each random watch, and requires a minimum detection rate for each
+/// kind.
 #[test]
 fn damaged_watches_are_noticed() {
     for (what, least, damage) in DAMAGES {
@@ -107,8 +106,8 @@ fn damaged_watches_are_noticed() {
 
 type Damage = fn(&mut Watch) -> bool;
 
-/// What is done to a watch, and how many of 100 must be noticed at least. With the log revealed
-/// only damage at the very end can go unnoticed.
+/// Each corruption with its minimum detection rate in percent. Given the server's log, only a
+/// corruption at the very end of a watch can go undetected.
 const DAMAGES: [(&str, usize, Damage); 5] = [
     ("a message is dropped", 70, |watch| {
         let place = watch
@@ -191,7 +190,7 @@ fn a5() -> WatchEvent {
     put_event("a", "3", 5, 5, 1)
 }
 
-/// The fault of a history with the writes above and these watches.
+/// Checks these watches against `writes`.
 fn fault(watches: Vec<Watch>) -> Result<Counters, watch::Fault> {
     fault_of(writes(), watches)
 }
@@ -271,7 +270,7 @@ fn each_guarantee_is_missed_by_name() {
         assert_eq!(fault.guarantee, guarantee, "case {at}: {fault}");
         missed.push(guarantee);
     }
-    missed.push(Guarantee::Atomic); // Below: it takes a transaction.
+    missed.push(Guarantee::Atomic); // Tested below, because it needs a transaction.
     missed.dedup();
     for guarantee in Guarantee::ALL {
         assert!(missed.contains(&guarantee), "no mutation breaks {guarantee}");
@@ -368,13 +367,13 @@ fn a_compaction_ends_those_that_need_what_is_gone_and_no_others() {
         let fault = fault_of(operations(), vec![watch]).expect_err("a fault");
         assert_eq!(fault.guarantee, Guarantee::Compaction, "{fault}");
     }
-    // etcd answers the cancel of a watch that it has ended.
+    // etcd acknowledges a cancel request even for a watch that it has already canceled.
     for (asked, is_legal) in [(Some(Micros(201)), true), (None, false)] {
         let end = WatchEnd::Canceled { asked };
         let watch = Watch { end, ..from(2).compacted(4).cancels(6).watch() };
         assert_eq!(fault_of(operations(), vec![watch]).is_ok(), is_legal);
     }
-    // What was before may be gone, too.
+    // `prev_kv` may be missing if it was compacted.
     let gone = watching(1, "a", "\0").from(4).created_at(6).at(200).prev();
     assert!(fault_of(operations(), vec![gone.tells(6, &[a4(), a5()]).watch()]).is_ok());
 }

@@ -1,15 +1,13 @@
-//! Where a member answers its clients, and in which of its lives it is.
+//! A member's client address and its current incarnation.
 //!
-//! A restart may bring an older state back, so a history names each life as an endpoint of its own. The
-//! count moves when a member is stopped and when it is started: an answer counts for a life only if that
-//! was the same before and after.
-//!
-//! Not here: its process (`member.rs`).
+//! A restart may bring back an older state, so a history treats each incarnation as a separate
+//! endpoint. The counter increases at every start and stop. A response is attributed to an
+//! incarnation only if the counter did not change during the request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Where to find a member.
+/// A member's name, client port and incarnation.
 #[derive(Debug)]
 pub struct Address {
     name: String,
@@ -18,32 +16,32 @@ pub struct Address {
 }
 
 impl Address {
-    /// The address of a member that was never started.
+    /// Creates the address of a member that has not started yet.
     pub fn new(name: String, port: u16) -> Self {
         Self { name, port, life: AtomicU64::new(0) }
     }
 
-    /// The name that it has in flags, logs and reports.
+    /// Returns the member's name in flags, logs and reports.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Where clients ask.
+    /// Returns the client URL.
     pub fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// Which life it is in.
+    /// Returns the current incarnation.
     pub fn life(&self) -> u64 {
         self.life.load(Ordering::SeqCst)
     }
 
-    /// Ends a life, or begins one.
+    /// Records that the member started or stopped.
     pub fn turn(&self) {
         self.life.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// The name of a life in a history.
+    /// Returns the endpoint name of an incarnation in a history.
     pub fn endpoint(&self, life: u64) -> Arc<str> {
         Arc::from(format!("{}.{life}", self.name))
     }

@@ -1,14 +1,12 @@
-//! How a member is started so that it cannot outlive this program, whatever happens to it.
+//! Starts members so that they cannot outlive this process.
 //!
 //! ```text
-//! torment --starts--> torment (as `WORD`) --becomes--> the server
-//!                     asks for a SIGKILL at the death of its parent
+//! torment --spawns--> torment --execs--> the server
+//!                     sets its parent-death signal to SIGKILL
 //! ```
 //!
-//! The request must come from the child itself, and it stays in force when the child becomes another
-//! program. So this program starts itself first; no code runs between a fork and an exec.
-//!
-//! Not here: what the members are told (`member.rs`).
+//! Only the child can set that signal, and it survives an exec. Spawning this binary first avoids
+//! running any code between fork and exec.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -18,20 +16,22 @@ use rustix::process::getppid;
 
 use crate::platform::die_with_parent;
 
-/// The first argument that makes this program become another one.
+/// The first argument that makes this binary exec a member.
 const WORD: &str = "become-a-member-of";
 
-/// This program, even if its file was replaced since it was started.
+/// This binary, even if its file has been replaced since it started.
 const OURSELVES: &str = "/proc/self/exe";
 
-/// A command that runs `program` as a child that dies with us, in a process group of its own.
+/// Returns a command that runs `program` in its own process group, and is killed when this process
+/// exits.
 pub fn command(program: &str) -> Command {
     let mut command = Command::new(OURSELVES);
     command.arg(WORD).arg(id().to_string()).arg(program).process_group(0);
     command
 }
 
-/// Becomes another program, if these arguments say so. Comes back only if they do not, or if it fails.
+/// Execs a member if the arguments start with `WORD`. Returns `None` if they do not, and an exit
+/// code on failure.
 pub fn become_member(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     if arguments.next()? != WORD {
         return None;
@@ -41,7 +41,7 @@ pub fn become_member(mut arguments: impl Iterator<Item = OsString>) -> Option<Ex
         eprintln!("torment: cannot set a member's parent-death signal: {error}");
         return Some(ExitCode::FAILURE);
     }
-    // Whoever lost its parent before it asked would never hear of it.
+    // If the parent has already exited, the signal will never be sent.
     let present = getppid().map(|parent| parent.as_raw_nonzero().to_string());
     if present.as_deref() != parent.to_str() {
         return Some(ExitCode::FAILURE);

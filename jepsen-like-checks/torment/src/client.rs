@@ -1,15 +1,11 @@
-//! A client that puts everything on record: one connection, one request at a time.
+//! A client that records every operation. It has one connection, and one request in flight.
 //!
-//! ```text
-//! answer                         ok
-//! a refusal in etcd's words      refused: it had no effect
-//! anything else                  unknown: it may take effect later, so this client goes on as another
-//! no connection                  nothing: the request was never sent
-//! ```
+//! - A response is recorded as a success.
+//! - An etcd error that rules out any effect is recorded as a rejection.
+//! - Any other error is indeterminate, so the client continues under a new ID.
+//! - A failure to connect is not recorded, because the request was never sent.
 //!
-//! A client stays with its member until something goes wrong, or until it feels like a change.
-//!
-//! Not here: what is asked (`load/`), watches (`load/watcher.rs`), the messages (`wire.rs`).
+//! A client picks another member after an indeterminate result, and occasionally at random.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,25 +25,23 @@ use crate::wire::api::kv_client::KvClient;
 use crate::wire::api::lease_client::LeaseClient;
 use crate::wire::{self, api};
 
-/// How long a client waits for an answer. etcd itself gives up after some seven seconds.
+/// etcd's own request timeout is about seven seconds.
 pub const PATIENCE: Duration = Duration::from_secs(4);
-/// How long it waits for a connection.
 const CONNECTING: Duration = Duration::from_secs(1);
-/// How long it rests after something went wrong.
+/// The pause after a failure.
 const REST: Duration = Duration::from_millis(30);
-/// One in so many requests goes to another member than the one before.
+/// On average, the client reconnects to a random member once in this many requests.
 const CHANGE: usize = 200;
-/// Whole key spaces come back in one message.
+/// Large enough for the whole keyspace.
 const LARGEST: usize = 256 << 20;
 
-/// What a client learned.
+/// The result of a request.
 #[derive(Debug)]
 pub enum Reply {
-    /// An answer.
     Ok(Response),
-    /// The store said no.
+    /// The store rejected the request, which had no effect.
     Refused,
-    /// Nobody knows.
+    /// The outcome is unknown, or the request was not sent.
     Lost,
 }
 
@@ -64,29 +58,29 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of all members.
+    /// Creates a client that may connect to any member.
     pub fn new(recorder: Arc<Recorder>, members: Arc<[Address]>, random: Random) -> Self {
         let id = recorder.client();
         Self { recorder, members, only: None, random, id, connected: None }
     }
 
-    /// The same, of one member.
+    /// Restricts the client to one member.
     pub fn of(mut self, member: usize) -> Self {
         self.only = Some(member);
         self
     }
 
-    /// Its number, which is a part of the values that it writes.
+    /// Returns the client's ID, which is part of the values that it writes.
     pub fn id(&self) -> ClientId {
         self.id
     }
 
-    /// Asks one member, and keeps what came of it.
+    /// Sends a request and records its outcome.
     pub async fn ask(&mut self, request: Request) -> Reply {
         self.ask_numbered(request).await.1
     }
 
-    /// The same, with the number under which it is on record; none if it was never sent.
+    /// Like `ask`, but also returns the operation's number, unless it was never sent.
     pub async fn ask_numbered(&mut self, request: Request) -> (Option<OpNumber>, Reply) {
         if self.random.below(CHANGE) == 0 {
             self.connected = None;
@@ -137,13 +131,13 @@ impl Client {
     }
 }
 
-/// Opens a connection to a member, if it takes one.
+/// Connects to a member. Returns `None` on failure or timeout.
 pub async fn connect(address: &Address) -> Option<Channel> {
     let endpoint = Endpoint::from_shared(address.url()).ok()?.connect_timeout(CONNECTING);
     timeout(CONNECTING, endpoint.connect()).await.ok()?.ok()
 }
 
-/// Whether the store promises that nothing happened, and says why.
+/// Whether an error guarantees that the request had no effect.
 fn is_refusal(status: &Status) -> bool {
     let refused = matches!(
         status.code(),
@@ -153,7 +147,7 @@ fn is_refusal(status: &Status) -> bool {
             | Code::OutOfRange
             | Code::AlreadyExists
     );
-    // The client library speaks with the same codes.
+    // The gRPC library uses the same codes for its own errors.
     refused && status.message().starts_with("etcdserver: ")
 }
 

@@ -1,12 +1,10 @@
-//! A cluster on loopback: members, and the links between them.
+//! A cluster on loopback, with a proxy on the links between its members.
 //!
 //! ```text
-//! port + 3 n       clients of member n
-//! port + 3 n + 1   its peers' port, which nobody is told
-//! port + 3 n + 2   the way to it, which all others are told (forward.rs)
+//! port + 3 n       the client port of member n
+//! port + 3 n + 1   its real peer port, which is not advertised
+//! port + 3 n + 2   its advertised peer port, where the proxy listens
 //! ```
-//!
-//! Not here: what happens to it (`faults.rs`), what it must be able to do afterwards (`expected.rs`).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,27 +22,26 @@ use crate::wire::api;
 use crate::wire::api::kv_client::KvClient;
 use crate::wire::api::maintenance_client::MaintenanceClient;
 
-/// Ports that a member needs.
+/// The number of ports per member.
 pub const PORTS: u16 = 3;
-/// How long one question may take before it is asked again.
 const QUESTION: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Members and links.
+/// The members and their peer proxy.
 #[derive(Debug)]
 pub struct Cluster {
-    /// By their places.
+    /// The members' processes.
     pub members: Vec<Member>,
-    /// Where they answer.
+    /// The members' client addresses, in the same order.
     pub addresses: Arc<[Address]>,
     forwarder: Forwarder,
 }
 
 impl Cluster {
-    /// The cluster of a schedule, in a directory of its own. No member runs yet.
+    /// Prepares the cluster for a schedule in `directory`, without starting any member.
     ///
     /// # Errors
-    /// A port is taken.
+    /// A port is in use, or a size-limited file system cannot be mounted.
     pub async fn new(
         schedule: &Schedule,
         command: &[String],
@@ -92,21 +89,21 @@ impl Cluster {
         Ok(Self { members, addresses, forwarder })
     }
 
-    /// Kills the members, and waits until another cluster can have the ports.
+    /// Kills the members, and waits until their ports are free.
     pub async fn close(self) {
         drop(self.members);
         self.forwarder.close().await;
     }
 
-    /// Puts other rules in force on all links.
+    /// Replaces the proxy's rules for all links.
     pub fn obey(&self, rules: Rules) {
         self.forwarder.obey(rules);
     }
 
-    /// Waits until all members that were started answer a read that a quorum has confirmed.
+    /// Waits until every started member serves a linearizable read.
     ///
     /// # Errors
-    /// One does not, or ended; in words.
+    /// A member times out or exits.
     pub async fn ready(&mut self, limit: Duration) -> Result<(), String> {
         let end = Instant::now() + limit;
         for place in 0..self.members.len() {
@@ -117,10 +114,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until one member answers a read that a quorum has confirmed.
+    /// Waits until one member serves a linearizable read.
     ///
     /// # Errors
-    /// It does not until `end`, or its process ended.
+    /// The deadline passes, or the member exits.
     pub async fn answers(&mut self, place: usize, end: Instant) -> Result<(), String> {
         let name = self.members[place].name().to_owned();
         let mut last = "connection failed".to_owned();
@@ -139,7 +136,7 @@ impl Cluster {
         }
     }
 
-    /// Disarms all alarms, as an operator does who has made room.
+    /// Disarms all alarms, as an operator does after freeing disk space.
     ///
     /// # Errors
     /// The first member does not do so in time.
@@ -160,10 +157,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until all members hold the same data at one revision.
+    /// Waits until all members report the same revision, hash and compact revision.
     ///
     /// # Errors
-    /// They do not, though all say that they gave up the same past.
+    /// They still differ or fail to respond after `limit`.
     pub async fn holds_one_state(&self, limit: Duration) -> Result<(), String> {
         let end = Instant::now() + limit;
         loop {
@@ -187,7 +184,7 @@ impl Cluster {
         }
     }
 
-    /// Each member's hash of all data at the newest revision, and what it gave up before.
+    /// Returns each member's keyspace hash and compact revision, at the latest revision.
     async fn hashes(&self) -> Result<Vec<(String, (u32, i64))>, String> {
         let mut clients = Vec::new();
         let mut newest = 0;

@@ -1,27 +1,22 @@
-//! What may be expected of a cluster: the one place that knows a difference between stores.
+//! The expected behavior under each fault. This is the only module that distinguishes etcd from
+//! Quorate.
 //!
-//! ```text
-//! fault            a member that comes back ...                        etcd             Quorate
-//! kill pause cut   is whole                                            yes              yes
-//! disk             ends or waits, and is whole when there is room      yes              and says so
-//! wipe             ends in words; is whole with its own directory      yes              yes
-//! flip             is whole, or ends and names the file; is whole      unless asked for yes
-//!                  when the bit is put right
-//! old              ends in words; is whole with its own directory      unless asked for yes
-//! ```
+//! | Fault | The affected member must |
+//! |---|---|
+//! | kill, pause, cut | Recover |
+//! | disk | Wait or exit (Quorate reports why), and recover once there is space |
+//! | wipe, old | Exit with an error, and recover with its original directory |
+//! | flip | Recover, or exit naming the file and recover once the bit is restored |
 //!
-//! Whatever happens, what clients saw must be in order, all members hold the same data in the end, each of
-//! them ends when it is asked to, and none says that it met a fault of its own.
+//! In every case, the client history must be valid, all members must converge, and each must exit
+//! on request and never crash.
 //!
-//! Where etcd is known to break what one would expect, a run against it leaves that out, so that what it
-//! finds is news:
-//! - flip: the pages of its database have no checksums, so that a damaged value may be served.
-//! - old: nothing tells it that its directory is older than what it has promised.
-//! - A leader that was paused may, when it wakes up, end leases that the next one has renewed: a lease is
-//!   not held to its time.
-//! - Progress that a watcher asked for may come before events that it vouches for.
-//!
-//! Not here: that damage hits one member at a time, and only a minority (`schedule/draw.rs`).
+//! Runs against etcd skip its known weaknesses, so that any finding is new:
+//! - flip, unless requested: its database pages have no checksums, so it may serve a corrupted
+//!   value.
+//! - old, unless requested: it cannot detect that its directory is older than what it acknowledged.
+//! - Early lease expiry: a paused leader may resume and expire leases that its successor renewed.
+//! - Progress requests: the response may overtake events that it covers.
 
 use clap::ValueEnum;
 use quorate_checks::lease::Bounds;
@@ -38,22 +33,22 @@ pub enum Promises {
     Quorate,
 }
 
-/// What a member did when it was started with damage.
+/// What a member did when it was started after a storage fault.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Return {
-    /// It answers.
+    /// It serves requests.
     Whole,
-    /// It ended, and said this.
+    /// It exited with this output.
     Refused(String),
 }
 
-/// What a program says when it meets its own fault: Rust's and Go's words for it.
+/// Output that indicates a crash of a Rust or Go program.
 const CRASHES: [&str; 4] = ["panicked at", "panic: ", "fatal error: ", "SIGSEGV"];
-/// What the system says when there is no room.
+/// The message for `ENOSPC`.
 const NO_ROOM: &str = "no space left";
 
 impl Promises {
-    /// What goes wrong unless somebody asks for something else.
+    /// Returns the faults that are injected by default.
     pub fn faults(self) -> Vec<Kind> {
         let all =
             [Kind::Kill, Kind::Pause, Kind::Cut, Kind::Disk, Kind::Flip, Kind::Wipe, Kind::Old];
@@ -76,7 +71,7 @@ impl Promises {
         }
     }
 
-    /// Whether a watcher that asks how far it is can rely on the answer.
+    /// Whether responses to watch progress requests are reliable.
     pub fn progress_on_request(self) -> bool {
         match self {
             Self::Etcd => false,
@@ -84,19 +79,19 @@ impl Promises {
         }
     }
 
-    /// How long a lease lives at least, and at most.
+    /// Returns the timing bounds for leases.
     pub fn leases(self) -> Bounds {
         match self {
-            // With a clock that fast any moment will do.
+            // Allowing such a fast clock disables the check for early expiry.
             Self::Etcd => Bounds { fast: u64::MAX / 2, ..Bounds::default() },
             Self::Quorate => Bounds::default(),
         }
     }
 
-    /// Whether a member may do this after that harm, to this file if to one.
+    /// Checks a member's reaction to a storage fault. `file` is the corrupted file, if any.
     ///
     /// # Errors
-    /// It may not; in words.
+    /// Describes why the reaction is not acceptable.
     pub fn allow(self, harm: Harm, returned: &Return, file: Option<&str>) -> Result<(), String> {
         let said = match (harm, returned) {
             (Harm::Disk(_) | Harm::Flip(..), Return::Whole) => return Ok(()),
@@ -120,10 +115,10 @@ impl Promises {
         }
     }
 
-    /// The line in which a program says that it met a fault of its own, if there is one.
+    /// Returns the first line of output that indicates a crash.
     pub fn crash(self, said: &str) -> Option<&str> {
         let is_crash = |line: &&str| CRASHES.iter().any(|mark| line.contains(mark));
-        // This is how etcd ends when it cannot write, and it means no more than that.
+        // etcd panics deliberately when its disk is full.
         let full = |line: &&str| self == Self::Etcd && line.to_lowercase().contains(NO_ROOM);
         said.lines().find(|line| is_crash(line) && !full(line))
     }

@@ -1,10 +1,8 @@
-//! Faults on a real cluster: made, left alone for their time, and taken back.
+//! Injects faults into a real cluster, and undoes them after their scheduled duration.
 //!
 //! Invariants:
-//! - N1. Whatever was done is undone before the next step, or by [`heal`].
-//! - N2. A member that nobody stopped runs.
-//!
-//! Not here: which fault comes when (`schedule.rs`), damage to one member (`faults/damaged.rs`).
+//! - Every fault is undone before the next step, or by [`heal`].
+//! - A member that was not stopped is still running.
 
 mod damaged;
 pub mod disk;
@@ -25,16 +23,16 @@ use crate::expected::Promises;
 use crate::forward::Rules;
 use crate::schedule::{Cut, Fault, Members, Step};
 
-/// Why a round does not go on; in words.
+/// The reason why a round stopped early.
 #[derive(Debug)]
 pub enum Stop {
-    /// The cluster did what it must not do.
+    /// The cluster misbehaved.
     Found(String),
-    /// This program could not do its part. That says nothing of the server.
+    /// The harness failed, which implies nothing about the server.
     Unable(String),
 }
 
-/// What members and cluster complain of is found.
+/// Errors from `Member` and `Cluster` are violations.
 impl From<String> for Stop {
     fn from(what: String) -> Self {
         Self::Found(what)
@@ -42,7 +40,7 @@ impl From<String> for Stop {
 }
 
 impl Stop {
-    /// The words, whoever is to blame.
+    /// Returns the error message.
     pub fn into_text(self) -> String {
         let (Self::Found(text) | Self::Unable(text)) = self;
         text
@@ -54,10 +52,10 @@ fn unstarted(error: io::Error) -> Stop {
     Stop::Unable(format!("cannot start a member: {error}"))
 }
 
-/// Makes the faults of one step, and takes them back.
+/// Injects the faults of one step, and undoes them.
 ///
 /// # Errors
-/// The cluster did what it must not do, or this program could not do its part.
+/// The cluster misbehaved, or the harness failed.
 pub async fn carry_out(cluster: &mut Cluster, step: &Step, promises: Promises) -> Result<(), Stop> {
     sleep(step.after).await;
     all_run(cluster)?;
@@ -85,7 +83,7 @@ pub async fn kill_all(cluster: &mut Cluster) -> Result<(), Stop> {
     make(cluster, &all).await
 }
 
-/// Takes back whatever may still be wrong.
+/// Restores all links, and resumes or restarts all members.
 ///
 /// # Errors
 /// A process cannot be started.
@@ -100,7 +98,7 @@ pub fn heal(cluster: &mut Cluster) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Holds the cluster to N2.
+/// Checks that no member has exited unexpectedly.
 fn all_run(cluster: &mut Cluster) -> Result<(), Stop> {
     for member in &mut cluster.members {
         if let Some(status) = member.ended() {
@@ -113,7 +111,7 @@ fn all_run(cluster: &mut Cluster) -> Result<(), Stop> {
 async fn make(cluster: &mut Cluster, fault: &Fault) -> Result<(), Stop> {
     match fault {
         Fault::Kill(who) => {
-            // All at once, and only then one by one.
+            // Signal all members before waiting for any, so that they die simultaneously.
             who.0.iter().for_each(|place| cluster.members[*place].signal(Signal::KILL));
             for place in &who.0 {
                 cluster.members[*place].stop(Signal::KILL).await?;
@@ -129,7 +127,7 @@ async fn make(cluster: &mut Cluster, fault: &Fault) -> Result<(), Stop> {
             who.0.iter().for_each(|place| cluster.members[*place].signal(Signal::STOP));
         }
         Fault::Cut(cut) => cluster.obey(rules(*cut, cluster.members.len())),
-        Fault::Harm(harm) => unreachable!("{harm} is carried out by itself"),
+        Fault::Harm(harm) => unreachable!("{harm} is handled separately"),
     }
     Ok(())
 }
@@ -145,12 +143,12 @@ fn undo(cluster: &mut Cluster, fault: &Fault) -> Result<(), Stop> {
             who.0.iter().for_each(|place| cluster.members[*place].signal(Signal::CONT));
         }
         Fault::Cut(_) => cluster.obey(Rules::default()),
-        Fault::Harm(harm) => unreachable!("{harm} is carried out by itself"),
+        Fault::Harm(harm) => unreachable!("{harm} is handled separately"),
     }
     Ok(())
 }
 
-/// What a cut does to which links.
+/// Returns the proxy rules that implement a network fault.
 fn rules(cut: Cut, members: usize) -> Rules {
     let around = |one: usize| {
         let others = (0..members).filter(move |other| *other != one);
@@ -165,8 +163,8 @@ fn rules(cut: Cut, members: usize) -> Rules {
     }
 }
 
-/// How long all members may take to answer again when nothing is wrong any more. Debug builds on
-/// shared cores are slow; an election, a snapshot and a start are a matter of seconds.
+/// How long members may take to serve again after all faults are undone. Startup, election and
+/// snapshot take seconds, but debug builds on shared cores are slow.
 pub const RECOVERY: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

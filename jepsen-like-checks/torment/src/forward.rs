@@ -1,20 +1,16 @@
-//! The links between members: everything that one says to another goes through here.
+//! A TCP proxy that carries all peer traffic, and injects network faults.
 //!
 //! ```text
-//! m1 --dials--> way of m2 --> (who is it?) --> m2          one listener a member, on loopback
-//!                  ^                 |
-//!               Rules: refused, held, slow, by pair of members
+//! m1 --dials--> m2's proxy port --> rules for (m1, m2) --> m2's peer port
 //! ```
 //!
-//! Each member is told, as the address of every other one, a port of ours. So a link can be broken in
-//! one direction only, and a connection can stand still without an end (half open), which no signal
-//! to a process can do. Who dials is not asked of the protocol but of the system (`forward/dialler.rs`).
+//! Each member advertises its proxy port. So a link can be blocked in one direction, delayed, or
+//! stalled without closing (half-open), which signals cannot achieve. The dialing member is
+//! identified through the OS, not the protocol (`forward/dialler.rs`).
 //!
 //! Invariants:
-//! - F1. Bytes arrive in order and unchanged, or the connection ends.
-//! - F2. At most `QUEUE` pieces wait on one direction of a connection.
-//!
-//! Not here: which links break when (`schedule.rs`).
+//! - Bytes arrive in order and unchanged, or the connection is closed.
+//! - At most `QUEUE` chunks are queued per direction of a connection.
 
 mod dialler;
 
@@ -32,27 +28,27 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-/// How many pieces may wait, and how large one is at most.
+/// The number of chunks that may be queued per direction.
 const QUEUE: usize = 16;
 const PIECE: usize = 64 << 10;
 
-/// A way from one member to another, by their places.
+/// A directed link `(from, to)`, as member indexes.
 pub type Link = (usize, usize);
 
-/// What is wrong with which links. Nothing, to begin with.
+/// The faults on each link. The default has none.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Rules {
-    /// The first cannot dial the second, and connections that it had opened end.
+    /// `from` cannot connect to `to`, and the connections that it opened are closed.
     pub refused: BTreeSet<Link>,
-    /// What the first says to the second stands still, whoever dialled. Nobody is told.
+    /// Data from `from` to `to` is silently held back, whichever side connected.
     pub held: BTreeSet<Link>,
-    /// What the first says to the second arrives later by `delay`.
+    /// Data from `from` to `to` arrives `delay` later.
     pub slow: BTreeSet<Link>,
     /// See `slow`.
     pub delay: Duration,
 }
 
-/// The listeners, and the rules that they obey.
+/// The proxy's listeners and current rules.
 #[derive(Debug)]
 pub struct Forwarder {
     rules: watch::Sender<Rules>,
@@ -60,7 +56,7 @@ pub struct Forwarder {
 }
 
 impl Forwarder {
-    /// Listens on `way` for each member and passes on to its `peer` port. Ends with this value.
+    /// Starts forwarding each `(proxy port, peer port)` pair, until the proxy is dropped.
     ///
     /// # Errors
     /// A port is taken.
@@ -75,12 +71,12 @@ impl Forwarder {
         Ok(Self { rules, listeners })
     }
 
-    /// Ends, and waits until its ports are free.
+    /// Stops the proxy, and waits until its ports are free.
     pub async fn close(mut self) {
         self.listeners.shutdown().await;
     }
 
-    /// Puts other rules in force at once.
+    /// Replaces the rules, with immediate effect.
     pub fn obey(&self, rules: Rules) {
         self.rules.send_replace(rules);
     }
@@ -97,7 +93,7 @@ async fn listen(
     loop {
         while connections.try_join_next().is_some() {}
         let Ok((near, dialler)) = listener.accept().await else {
-            // Too many open files, say: whoever dialled finds out by itself.
+            // For example, too many open files. The dialer will notice the failure.
             tokio::time::sleep(Duration::from_millis(20)).await;
             continue;
         };
@@ -111,7 +107,7 @@ async fn listen(
         }
         let sockets = dialler::sockets_to(way);
         for (near, dialler) in accepted {
-            // A process that has closed its end needs no answer.
+            // Drop the connection if no member owns it anymore.
             if let Some(from) = sockets.get(&dialler.port()).and_then(|inode| groups.owner(inode))
                 && !rules.borrow().refused.contains(&(from, to))
             {
@@ -138,7 +134,7 @@ async fn connect(near: TcpStream, (from, to): Link, port: u16, rules: watch::Rec
     }
 }
 
-/// Passes one direction on until it ends, and then says so on the other side.
+/// Relays one direction until EOF, and then shuts down the write side.
 async fn pass(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,

@@ -1,17 +1,13 @@
-//! What clients do while things go wrong: all of the API, on few keys, so that they meet.
+//! The client workloads that run during faults. They use few keys, to create contention.
 //!
-//! ```text
-//! mixed     puts, reads old and new, deletes, transactions, compactions, leases    several
-//! lock      a lock made of a transaction and a lease, and a counter behind it      two
-//! mutex     locks of the store's service, and writes that ask whether they are still held     three
-//! large     values of up to half a megabyte, as fast as they go, now and then      one
-//! watcher   everything, one key, a span of keys; from the present or from before   several
-//! journal   a watcher that records every revision before it is compacted           one
-//! ```
+//! - `mixed`: puts, current and historical reads, deletes, transactions, compactions and leases.
+//! - `lock`: a counter guarded by a lock that is built from a transaction and a lease.
+//! - `mutex`: the Lock service, with fenced writes.
+//! - `large`: bursts of values of up to 500 kB.
+//! - `watcher`: watches on a key, a range or all keys. One of them, the journal, records every
+//!   revision before it is compacted.
 //!
-//! What each of them draws is decided by the round's seed; when it comes to it is not.
-//!
-//! Not here: how a request is sent and put on record (`client.rs`).
+//! The round's seed determines each client's random choices, but not their timing.
 
 mod large;
 mod lock;
@@ -34,20 +30,20 @@ use crate::expected::Promises;
 use crate::random::Random;
 use crate::recorder::Recorder;
 
-/// How many clients of a kind there are.
+/// The number of clients of each kind.
 const MIXED: usize = 6;
 const LOCKS: usize = 2;
 const CONTENDERS: usize = 3;
 const WATCHERS: usize = 4;
 
-/// What all of them share.
+/// State shared by all clients.
 #[derive(Clone, Debug)]
 pub struct Scene {
     /// The history.
     pub recorder: Arc<Recorder>,
     /// The members.
     pub members: Arc<[Address]>,
-    /// Whether watchers ask how far they are.
+    /// Whether watchers send progress requests.
     pub asks_progress: bool,
     over: Arc<AtomicBool>,
     /// The revision up to which the journal has received all events.
@@ -55,7 +51,7 @@ pub struct Scene {
 }
 
 impl Scene {
-    /// A scene on which nobody is yet.
+    /// Creates a context with an empty history.
     pub fn new(members: Arc<[Address]>, promises: Promises) -> Self {
         Self {
             recorder: Arc::new(Recorder::new()),
@@ -66,23 +62,23 @@ impl Scene {
         }
     }
 
-    /// Somebody new.
+    /// Creates a client.
     pub fn client(&self, random: Random) -> Client {
         Client::new(Arc::clone(&self.recorder), Arc::clone(&self.members), random)
     }
 
-    /// The highest revision that can be compacted without taking events from the journal.
+    /// Returns the highest revision that can be compacted without the journal missing events.
     fn journaled(&self) -> Revision {
         Revision(self.journaled.load(Ordering::SeqCst))
     }
 
-    /// Whether to go home.
+    /// Whether the clients should stop.
     pub fn is_over(&self) -> bool {
         self.over.load(Ordering::SeqCst)
     }
 }
 
-/// Clients at work.
+/// The running client tasks.
 #[derive(Debug)]
 pub struct Load {
     scene: Scene,
@@ -90,7 +86,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Sets all of them to work.
+    /// Starts all workloads.
     pub fn start(scene: &Scene, random: &mut Random) -> Self {
         let mut clients = JoinSet::new();
         let compacts = random.chance(60);
@@ -111,10 +107,10 @@ impl Load {
         Self { scene: scene.clone(), clients }
     }
 
-    /// Lets everybody finish, and waits for it. What is asked by then is on record.
+    /// Stops the clients, and waits until they have recorded their last operations.
     ///
     /// # Errors
-    /// A client broke down, which is a fault of this program.
+    /// A client task panicked, which is a bug in the harness.
     pub async fn stop(mut self) -> Result<(), String> {
         self.scene.over.store(true, Ordering::SeqCst);
         while let Some(client) = self.clients.join_next().await {
@@ -124,7 +120,7 @@ impl Load {
     }
 }
 
-/// Rests for a moment, so that a history stays small enough to be judged at once.
+/// Sleeps for a random think time, which keeps the history small enough to check.
 async fn think(random: &mut Random, most: u64) {
     tokio::time::sleep(random.millis(0, most.max(1))).await;
 }
@@ -141,7 +137,7 @@ fn delete(key: &str) -> DeleteRangeRequest {
     DeleteRangeRequest { key: key.into(), ..Default::default() }
 }
 
-/// How long a lease may be silent while its owner still counts on it.
+/// Returns a third of the TTL.
 fn third(ttl: i64) -> Duration {
     Duration::from_millis(u64::try_from(ttl).unwrap_or(0) * 1000 / 3)
 }

@@ -1,18 +1,17 @@
-//! `make torment`: real members of any etcd-compatible server, tormented until they show what they are
-//! made of.
+//! `make torment`: fault injection into a real cluster of any etcd-compatible server.
 //!
-//! ```text
-//! schedule  <-- seed          what goes wrong, and when          schedule, random
-//! faults    --> members       signals, links, files              member, child, forward, cluster
-//! load      --> members       clients that record all they see   load, client, wire, recorder
-//! operator  --> members       defragments and backs them up      operator
-//! history   --> the judges    `quorate-checks`, and a verdict    round, report
-//! ```
+//! - A seed determines which faults happen, and when (`schedule.rs`).
+//! - The faults are injected with signals, a peer proxy and file changes (`faults.rs`,
+//!   `forward.rs`).
+//! - Clients run a workload and record all that they see (`load/`, `client.rs`, `recorder.rs`).
+//! - An operator defragments and backs up the members (`operator.rs`).
+//! - `quorate-checks` checks the resulting history (`round.rs`, `report.rs`).
 //!
-//! It knows the API, the flags of a command line, and processes. It knows nothing of Raft, and shares
-//! with the server of this repository only the `.proto` files.
+//! The server is a black box, controlled through its API, flags and process. Only the `.proto`
+//! files are shared with Quorate.
 //!
-//! Everything happens on one thread: members die when the thread that started them does (`child.rs`).
+//! Everything runs on one thread, because a member is killed when the thread that spawned it exits
+//! (`child.rs`).
 
 mod address;
 mod child;
@@ -82,7 +81,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Decides what may go wrong: what was asked for, or what the promises cover and this machine allows.
+/// Selects the requested faults, or by default all that the server's guarantees cover and this
+/// machine supports.
 fn settle_faults(options: &mut Options) -> Result<(), String> {
     let asked = !options.faults.is_empty();
     if !asked {
@@ -104,7 +104,7 @@ fn settle_faults(options: &mut Options) -> Result<(), String> {
     }
 }
 
-/// The name of a signal that ends this program.
+/// Waits for a termination signal, and returns its name.
 async fn interrupted() -> &'static str {
     let wait = async |kind: SignalKind| match signal(kind) {
         Ok(mut signal) => signal.recv().await.is_some(),
@@ -117,7 +117,7 @@ async fn interrupted() -> &'static str {
     }
 }
 
-/// Round after round, until one fails.
+/// Runs one round per requested minute, and stops at the first failure.
 async fn torment(options: &Options) -> Result<Option<Failure>, String> {
     let first = options.seed.unwrap_or_else(any_seed);
     let words = |command: &String| command.split_whitespace().map(str::to_owned).collect();
@@ -176,7 +176,7 @@ fn conclude(
     Some(failure)
 }
 
-/// How to see it again, and how to judge it again.
+/// Returns the instructions for rerunning a round and rechecking its history.
 fn again(options: &Options, round: &Round) -> String {
     let kinds: Vec<String> = options.faults.iter().map(ToString::to_string).collect();
     let directory = round.directory.display();
@@ -196,19 +196,20 @@ fn again(options: &Options, round: &Round) -> String {
 
 fn progress() -> ProgressBar {
     let style = ProgressStyle::with_template("{spinner} {elapsed} {prefix}: {wide_msg}");
-    let line = ProgressBar::new_spinner().with_style(style.expect("a template of ours"));
+    let line = ProgressBar::new_spinner().with_style(style.expect("a valid template"));
     line.enable_steady_tick(Duration::from_millis(200));
     line
 }
 
-/// The directory of a round. It is gone when the round is, unless there is something to see in it.
+/// The directory of a round, which is deleted on drop unless `keep` was called.
 struct Scratch {
     directory: PathBuf,
     kept: Cell<bool>,
 }
 
 impl Scratch {
-    /// Makes it, without anything from a run before. A finding may not come again, so that moves aside.
+    /// Creates an empty directory. A saved failure from an earlier run is renamed, because it may
+    /// not reproduce.
     fn new(directory: &Path) -> Result<Self, String> {
         let mut names = (1..).map(|count: u64| directory.with_extension(count.to_string()));
         let cleared = match names.find(|aside| !aside.exists()) {
@@ -233,7 +234,7 @@ impl Drop for Scratch {
             for member in fs::read_dir(&self.directory).into_iter().flatten().flatten() {
                 faults::disk::unmake(&member.path());
             }
-            // What is in the way of that is in the way of nothing else.
+            // A failed cleanup is harmless.
             faults::remove(&self.directory).ok();
         }
     }

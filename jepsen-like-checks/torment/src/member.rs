@@ -1,8 +1,6 @@
-//! One member: its flags, its directory, its log, and its process while it runs.
+//! A member's process, flags, data directory and log file.
 //!
-//! It is a process group of its own, which dies with this program (`child.rs`).
-//!
-//! Not here: the links between members (`forward.rs`), damage to its directory (`faults/`).
+//! Each member has its own process group, and is killed when this process exits (`child.rs`).
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -19,9 +17,8 @@ use crate::address::Address;
 use crate::child;
 use crate::forward::Groups;
 
-/// How long a process that was told to end may take. Stopping hands the lead over first.
+/// How long a member may take to exit. A graceful shutdown transfers leadership first.
 const ENDING: Duration = Duration::from_secs(15);
-/// How often it is looked at meanwhile.
 const LOOK: Duration = Duration::from_millis(5);
 
 /// A member, running or not.
@@ -38,21 +35,21 @@ pub struct Member {
     process: Option<Child>,
 }
 
-/// What a member is told on its command line.
+/// A member's command line and paths.
 #[derive(Clone, Debug)]
 pub struct Arguments {
-    /// The program, and flags for all members.
+    /// The binary, and the flags common to all members.
     pub command: Vec<String>,
-    /// Flags for this one.
+    /// The flags specific to this member.
     pub flags: Vec<String>,
-    /// Its data directory, in one that is all its own.
+    /// The data directory, whose parent belongs only to this member.
     pub data: PathBuf,
-    /// Where everything goes that it says.
+    /// The file that receives stdout and stderr.
     pub log: PathBuf,
 }
 
 impl Member {
-    /// A member that was never started.
+    /// Creates a member without starting it.
     pub fn new(
         place: usize,
         members: Arc<[Address]>,
@@ -64,22 +61,22 @@ impl Member {
         Self { place, name, command, flags, data, log, members, groups, process: None }
     }
 
-    /// Its name in flags and reports.
+    /// Returns the member's name in flags and reports.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its data directory.
+    /// Returns the data directory.
     pub fn data(&self) -> &Path {
         &self.data
     }
 
-    /// The directory around it, which may be a disk of its own.
+    /// Returns the data directory's parent, which may be a separate file system.
     pub fn disk(&self) -> &Path {
-        self.data.parent().expect("a data directory lies in another one")
+        self.data.parent().expect("a data directory has a parent")
     }
 
-    /// Where clients reach it.
+    /// Returns the client address.
     pub fn address(&self) -> &Address {
         &self.members[self.place]
     }
@@ -89,10 +86,10 @@ impl Member {
         self.command = command;
     }
 
-    /// Starts its process, which may take a while to answer.
+    /// Spawns the process, without waiting for it to become ready.
     ///
     /// # Errors
-    /// The system refuses.
+    /// The log file cannot be opened, or the process cannot be spawned.
     pub fn start(&mut self) -> io::Result<()> {
         assert!(self.process.is_none(), "{} runs already", self.name);
         let log = OpenOptions::new().create(true).append(true).open(&self.log)?;
@@ -107,12 +104,12 @@ impl Member {
         Ok(())
     }
 
-    /// Whether it was started and not stopped since. It may have ended by itself.
+    /// Whether the member was started and not stopped since. It may have exited on its own.
     pub fn is_started(&self) -> bool {
         self.process.is_some()
     }
 
-    /// How it ended, if it did so by itself.
+    /// Returns the exit status, if the process has exited.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.process.as_mut()?.try_wait().ok()?
     }
@@ -120,15 +117,15 @@ impl Member {
     /// Sends a signal to all of its processes.
     pub fn signal(&self, signal: Signal) {
         if let Some(process) = &self.process {
-            // It may have ended this moment.
+            // It may just have exited.
             kill_process_group(Pid::from_child(process), signal).ok();
         }
     }
 
-    /// Sends a signal that ends it, and waits for that.
+    /// Sends a terminating signal, and waits for the member to exit.
     ///
     /// # Errors
-    /// It goes on, and is killed then; or it has died of a signal that nobody sent.
+    /// It had to be killed after the timeout, or died from an unexpected signal.
     pub async fn stop(&mut self, signal: Signal) -> Result<(), String> {
         self.address().turn();
         self.signal(signal);
@@ -153,7 +150,7 @@ impl Member {
         }
     }
 
-    /// Ends whatever is left of it, at once.
+    /// Kills the process group and reaps the process.
     fn kill(&mut self) {
         self.signal(Signal::KILL);
         if let Some(mut process) = self.process.take() {
@@ -162,7 +159,7 @@ impl Member {
         self.groups.set(self.place, None);
     }
 
-    /// Everything that it has said, in all its lives.
+    /// Returns the member's log output, across all restarts.
     pub fn said(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }

@@ -1,6 +1,6 @@
-//! An operator, who defragments and backs up members while the cluster is tormented.
+//! Defragments and backs up random members during fault injection.
 //!
-//! That a member is down, or has no time, is no news. What must hold is what clients see meanwhile.
+//! These calls may fail or time out. Only their effect on the client history is checked.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,17 +15,16 @@ use crate::random::Random;
 use crate::wire::api;
 use crate::wire::api::maintenance_client::MaintenanceClient;
 
-/// Between two actions.
+/// The delay between two actions.
 const PAUSE: Duration = Duration::from_millis(700);
-/// How long one may take.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The operator; gone when this is dropped.
+/// The maintenance task, which is aborted on drop.
 #[derive(Debug)]
 pub struct Operator(JoinHandle<()>);
 
 impl Operator {
-    /// Begins to work.
+    /// Spawns the task.
     pub fn start(members: Arc<[Address]>, mut random: Random) -> Self {
         Self(tokio::spawn(async move {
             loop {
@@ -37,7 +36,7 @@ impl Operator {
                 let act = async {
                     if backs_up { back_up(client).await } else { defragment(client).await }
                 };
-                // Whatever comes of it.
+                // Failures are expected.
                 let _ = timeout(PATIENCE, act).await;
             }
         }))

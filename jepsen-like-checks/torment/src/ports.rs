@@ -1,24 +1,25 @@
-//! Ports of our own, in one row.
+//! Finds a range of consecutive free ports.
 //!
-//! They lie below those that the system gives to the near ends of connections (from 32768 on), so that
-//! no client takes the port of a member that is down for a moment.
+//! The ports are below the ephemeral range (32768 and up), so that no outgoing connection takes the
+//! port of a member that is briefly down.
 
 use std::process;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use tokio::net::TcpSocket;
 
-/// Where free ones are looked for.
+/// The range to search.
 const FIRST: u16 = 20_000;
 const LAST: u16 = 32_000;
 
-/// How many rows were looked for in this process: none is given out twice in a short time.
+/// The number of ranges tried by this process, so that none is handed out twice in quick
+/// succession.
 static LOOKED: AtomicU16 = AtomicU16::new(0);
 
-/// So many ports on which nobody listens: from `first` on, or somewhere.
+/// Returns the first of `count` consecutive free ports, which is `first` if that is given.
 ///
 /// # Errors
-/// One of those that were asked for is taken.
+/// A requested port is in use, or no range is free.
 pub fn row(first: Option<u16>, count: u16) -> Result<u16, String> {
     let taken = |first: u16| (first..first + count).find(|port| !is_free(*port));
     if let Some(first) = first {
@@ -30,7 +31,7 @@ pub fn row(first: Option<u16>, count: u16) -> Result<u16, String> {
             )),
         };
     }
-    // Two of these programs begin at different places.
+    // Start at the process ID, so that concurrent runs try different ranges.
     let rows = (LAST - FIRST) / count;
     let next = || process::id() + u32::from(LOOKED.fetch_add(1, Ordering::Relaxed));
     let row = || u16::try_from(next() % u32::from(rows)).expect("below the number of rows");
@@ -41,8 +42,8 @@ pub fn row(first: Option<u16>, count: u16) -> Result<u16, String> {
     })
 }
 
-/// The socket that finds it out does not listen. A process that is just being started holds it for a moment, and would
-/// seem to be the member there, or keep that from starting.
+/// Probes a port by binding without listening. A process that is being spawned briefly inherits the
+/// socket, and a listening one would pass for the member or block its start.
 fn is_free(port: u16) -> bool {
     let bind = |socket: TcpSocket| {
         socket.set_reuseaddr(true)?;

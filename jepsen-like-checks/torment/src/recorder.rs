@@ -1,14 +1,8 @@
-//! The history of a round while it is being made: one clock, one source of numbers, one list.
+//! Records the history of a round.
 //!
-//! ```text
-//! client  -- invoked: now() --> member                    a number and a moment before it is sent,
-//!         <-- answer, returned: now() --  keep(record)    kept when its outcome is known
-//! ```
-//!
-//! The clock is that of the machine, so all clients share it: what returned before something else was
-//! invoked did so for everybody. It is monotonic: nobody can set it back.
-//!
-//! Not here: what a record is (`quorate_checks::history`), who makes them (`load/`).
+//! A client takes an operation number and a timestamp before it sends a request, and records the
+//! operation once it has an outcome. All clients share the machine's monotonic clock, so their
+//! timestamps define a real-time order.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -22,7 +16,7 @@ use quorate_checks::history::{
 #[derive(Debug)]
 pub struct Recorder {
     begin: Instant,
-    /// One count for operations, clients and watches: each number is used once.
+    /// One counter for operations, clients and watches, so that every number is unique.
     numbers: AtomicU64,
     kept: Mutex<Kept>,
 }
@@ -34,72 +28,72 @@ struct Kept {
     tally: Tally,
 }
 
-/// How much there is, for the progress line.
+/// Running totals for progress reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Tally {
-    /// Operations that were answered, whether kindly or not.
+    /// Operations that succeeded or were rejected.
     pub answered: u64,
-    /// Operations whose outcome nobody knows.
+    /// Operations with an unknown outcome.
     pub unknown: u64,
-    /// Events that watchers were told.
+    /// Events that watchers received.
     pub events: u64,
     /// Locks that were held.
     pub locks: u64,
 }
 
 impl Recorder {
-    /// An empty history that begins here.
+    /// Creates an empty history whose clock starts now.
     pub fn new() -> Self {
         Self { begin: Instant::now(), numbers: AtomicU64::new(1), kept: Mutex::default() }
     }
 
-    /// The moment on the clock that all clients share.
+    /// Returns the current time on the shared clock.
     pub fn now(&self) -> Micros {
         Micros(u64::try_from(self.begin.elapsed().as_micros()).unwrap_or(u64::MAX))
     }
 
-    /// A client that nobody was before. Whoever does not know what came of its request goes on as
-    /// another one: it may still be running.
+    /// Returns a new client ID. A client needs one after an indeterminate request, which may still
+    /// be in flight.
     pub fn client(&self) -> ClientId {
         ClientId(self.number())
     }
 
-    /// The name of the next operation.
+    /// Returns a new operation number.
     pub fn operation(&self) -> OpNumber {
         OpNumber(self.number())
     }
 
-    /// The name of the next watch, and of the stream that carries nothing else.
+    /// Returns a new watch number, and the ID of a stream for that watch alone.
     pub fn watch(&self) -> (WatchNumber, StreamId) {
         let number = self.number();
         (WatchNumber(number), StreamId(number))
     }
 
-    /// Keeps what is over.
+    /// Appends a finished record.
     pub fn keep(&self, record: Record) {
         let mut kept = self.kept();
         kept.tally.count(&record);
         kept.records.push(record);
     }
 
-    /// Keeps a lock that is not relied on any more.
+    /// Appends a lock after its last use.
     pub fn keep_lock(&self, lock: HeldLock) {
         let mut kept = self.kept();
         kept.tally.locks += 1;
         kept.locks.push(lock);
     }
 
-    /// How much there is by now.
+    /// Returns the current totals.
     pub fn tally(&self) -> Tally {
         self.kept().tally
     }
 
-    /// Hands over all records.
+    /// Removes and returns all records.
     pub fn take(&self) -> Vec<Record> {
         std::mem::take(&mut self.kept().records)
     }
 
-    /// Hands over all locks.
+    /// Removes and returns all locks.
     pub fn take_locks(&self) -> Vec<HeldLock> {
         std::mem::take(&mut self.kept().locks)
     }
@@ -109,7 +103,7 @@ impl Recorder {
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
-        // Whoever panicked here did so outside of the list, which is whole between any two pushes.
+        // A panic cannot leave the lists inconsistent, so poisoning is ignored.
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

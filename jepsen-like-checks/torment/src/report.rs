@@ -1,13 +1,11 @@
-//! What is said of a round, and what is kept of one that failed.
+//! Reports the result of a round, and saves the files of a failed one.
 //!
 //! ```text
-//! target/torment/seed-17/   schedule.txt   what was done, and how to do it again
-//!                           history.json   what clients saw: for `--example judge`
-//!                           m1.log ...     what the members said
-//!                           m1/ ...        their directories, as they are now
+//! target/torment/seed-17/   schedule.txt   the faults, and how to rerun them
+//!                           history.json   the client history, for `--example judge`
+//!                           m1.log ...     the members' log output
+//!                           m1/ ...        their final data directories
 //! ```
-//!
-//! Not here: why a history cannot be (`quorate_checks::explain`).
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -21,10 +19,10 @@ use crate::recorder::Tally;
 use crate::round::{Outcome, Round};
 use crate::schedule::{Kind, Schedule};
 
-/// The file that only a round which failed leaves.
+/// A file that exists only for failed rounds.
 pub const SCHEDULE: &str = "schedule.txt";
 
-/// What was done in all rounds so far.
+/// Totals over all rounds so far.
 #[derive(Debug, Default)]
 pub struct Total {
     rounds: usize,
@@ -65,12 +63,12 @@ impl std::fmt::Display for Total {
     }
 }
 
-/// Prints a line. Whoever listens no more does not end a round.
+/// Prints a line, ignoring a closed stdout.
 pub fn say(text: &str) {
     writeln!(io::stdout(), "{text}").ok();
 }
 
-/// What a round begins with.
+/// Returns the heading of a round.
 pub fn head(schedule: &Schedule) -> String {
     let Schedule { seed, members, flags, first_life, steps: _ } = schedule;
     let killed =
@@ -78,12 +76,12 @@ pub fn head(schedule: &Schedule) -> String {
     format!("seed {seed}: members {members}, {}{}", flags.join(" "), killed.unwrap_or_default())
 }
 
-/// The whole schedule, and how far it went.
+/// Formats the schedule, with the number of executed steps.
 fn schedule(schedule: &Schedule, done: usize) -> String {
     let mut text = format!("{}\n{done} of these steps were executed:\n", head(schedule));
     for step in &schedule.steps {
         writeln!(text, "{:5.1} s later  {step}", step.after.as_secs_f64())
-            .expect("a string takes all");
+            .expect("writing to a String cannot fail");
     }
     text
 }
@@ -98,7 +96,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// The exit code of the run. `judge` exits with the same one.
+    /// Returns the exit code, which matches that of the checker's command-line example.
     pub fn code(self) -> u8 {
         match self {
             Self::Found => 1,
@@ -106,7 +104,7 @@ impl Failure {
         }
     }
 
-    /// The last line of the run, which begins with the verdict.
+    /// Returns the last line of the output, which begins with the verdict.
     pub fn summary(self, seed: u64, total: &Total) -> String {
         let verdict = match self {
             Self::Found => "FOUND a violation",
@@ -116,7 +114,7 @@ impl Failure {
     }
 }
 
-/// Why a round did not pass, with an explanation; `None` if it passed.
+/// Returns why a round failed, with an explanation, or `None` if it passed.
 pub fn failure(outcome: &Outcome) -> Option<(Failure, String)> {
     let (failure, explanation) = match outcome.judged.as_ref().map(|all| &all.report.order) {
         Ok(Verdict::Linearizable(_)) => {
@@ -135,7 +133,7 @@ pub fn failure(outcome: &Outcome) -> Option<(Failure, String)> {
     Some((Failure::Found, format!("{}\n{explanation}", outcome.wrong.join("\n"))))
 }
 
-/// Writes what a failed round leaves behind.
+/// Saves the schedule and history of a failed round.
 ///
 /// # Errors
 /// The directory cannot be written.

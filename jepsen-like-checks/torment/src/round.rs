@@ -1,13 +1,12 @@
-//! One round: a cluster is founded, loaded, tormented, left in peace, and judged.
+//! One round: bootstraps a cluster, injects faults under load, lets it recover, and checks the
+//! history.
 //!
 //! ```text
-//! found --> load ------------------------------------------------> final reads --> stop --> judge
-//!            +-- faults (SPAN) --> heal --> all answer --> calm --+
+//! bootstrap --> load ------------------------------------> final reads --> stop --> check
+//!                +-- faults --> heal --> quiet period --+
 //! ```
 //!
-//! The calm is long enough for a lease that nobody renews to be overdue.
-//!
-//! Not here: what is kept of a round that failed (`report.rs`).
+//! The quiet period is long enough for an unrenewed lease to become overdue.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -33,52 +32,51 @@ use crate::recorder::Tally;
 use crate::report::say;
 use crate::schedule::Schedule;
 
-/// How long things go wrong.
 const SPAN: Duration = Duration::from_secs(42);
-/// How long they go well afterwards: a lease of 2 s and the time that a store may take to end it.
+/// Covers a TTL of 2 s plus the time that a store may take to expire the lease.
 const CALM: Duration = Duration::from_secs(13);
-/// How long it may take until all members hold the same data, when nobody writes.
+/// How long members may take to converge after the writes stop.
 const AGREEING: Duration = Duration::from_secs(30);
-/// With fewer free bytes in its directory, members may fail for that reason.
+/// With less free disk space than this, a failure is not attributed to the server.
 const LEAST_ROOM: u64 = 128 << 20;
 
-/// What a round needs.
+/// The configuration of a round.
 #[derive(Debug)]
 pub struct Round {
-    /// What happens.
+    /// The cluster size and the faults.
     pub schedule: Schedule,
     /// The server, with flags for all members.
     pub command: Vec<String>,
     /// The server that replaces it during the round, if any.
     pub migrates_to: Option<Vec<String>>,
-    /// What it is held to.
+    /// The guarantees to check.
     pub promises: Promises,
-    /// Its own directory.
+    /// The round's working directory.
     pub directory: PathBuf,
     /// The first of its ports.
     pub port: u16,
 }
 
-/// What came of a round.
+/// The result of a round.
 #[derive(Debug)]
 pub struct Outcome {
     /// What clients saw.
     pub history: History,
-    /// How much that is.
+    /// Totals for the history.
     pub tally: Tally,
-    /// How many steps of the schedule there was time for.
+    /// The number of steps that were executed.
     pub steps: usize,
-    /// What the judges say.
+    /// The result of checking the history.
     pub judged: Result<FullReport, AnyFinding>,
-    /// What the cluster did that it must not do, in words.
+    /// Violations that were observed directly, such as a crash.
     pub wrong: Vec<String>,
 }
 
 impl Round {
-    /// Runs it. `line` tells how far it is.
+    /// Runs the round and reports its progress.
     ///
     /// # Errors
-    /// It could not be run: that says nothing of the server.
+    /// The harness failed, which implies nothing about the server.
     pub async fn run(&self, line: &ProgressBar) -> Result<Outcome, String> {
         let mut cluster =
             Cluster::new(&self.schedule, &self.command, &self.directory, self.port).await?;
@@ -128,7 +126,7 @@ impl Round {
         Ok(Outcome { history, tally, steps, judged, wrong })
     }
 
-    /// What has stopped a round, unless the server is not to blame.
+    /// Returns the message of a violation, or an error if the server is not at fault.
     fn finding(&self, stop: Stop) -> Result<String, String> {
         let free = statvfs(&self.directory).map(|disk| disk.f_bavail * disk.f_frsize);
         match stop {
@@ -140,7 +138,8 @@ impl Round {
         }
     }
 
-    /// A cluster that never answered. That is a finding only if it was killed before, and another one starts.
+    /// Handles a cluster that never became ready. That is a violation only if it was killed during
+    /// bootstrap, and an undisturbed cluster does start.
     async fn stillborn(&self, cluster: Cluster, why: &str) -> Result<Outcome, String> {
         let said = cluster.members[0].said();
         cluster.close().await;
@@ -177,7 +176,8 @@ impl Round {
         started.await.is_ok()
     }
 
-    /// Carries out the schedule while there is time. How many steps that were, and how the last one ended.
+    /// Runs the schedule until time is up. Returns the number of executed steps, and the result of
+    /// the last.
     async fn torment(
         &self,
         cluster: &mut Cluster,
@@ -213,14 +213,15 @@ impl Round {
     }
 }
 
-/// Asks all judges. Each life of a member is an endpoint of its own here, so that none may go back either.
+/// Runs all checkers, including the endpoint rule, since each incarnation of a member is its own
+/// endpoint.
 fn judge(history: &History, bounds: Bounds) -> Result<FullReport, AnyFinding> {
     let report = examine_all(history, bounds)?;
     endpoints(history).map_err(Finding::Order)?;
     Ok(report)
 }
 
-/// Takes everything back, and gives the members time to be well.
+/// Undoes all faults, waits for recovery, and records the quiet period as a healthy interval.
 async fn calm(cluster: &mut Cluster, scene: &Scene, line: &ProgressBar) -> Result<(), Stop> {
     faults::heal(cluster)?;
     let ready = cluster.ready(RECOVERY).await;
@@ -235,7 +236,8 @@ async fn calm(cluster: &mut Cluster, scene: &Scene, line: &ProgressBar) -> Resul
     Ok(())
 }
 
-/// Reads everything from each member, and writes once: what was acknowledged must be there.
+/// Reads the whole keyspace and writes once through each member, so that lost writes show in the
+/// history.
 async fn last_words(scene: &Scene, random: &mut Random) -> Result<(), String> {
     for (place, address) in scene.members.iter().enumerate() {
         let mut client = scene.client(random.fork()).of(place);
@@ -255,7 +257,7 @@ async fn last_words(scene: &Scene, random: &mut Random) -> Result<(), String> {
     Ok(())
 }
 
-/// Ends all members as an operator does, and looks for what none may ever say.
+/// Stops all members with SIGTERM. Returns any failures to stop, and crashes in their logs.
 async fn stop(cluster: &mut Cluster, promises: Promises) -> Vec<String> {
     let mut wrong = Vec::new();
     cluster.members.iter().for_each(|member| member.signal(Signal::TERM));

@@ -1,4 +1,4 @@
-//! A round as data: which members there are, and what is done to them in which order.
+//! The schedule of a round: the cluster's size and flags, and a sequence of faults.
 //!
 //! ```text
 //! seed 17, 3 members
@@ -7,9 +7,7 @@
 //!               from 1.0 s on, isolate m1 for 0.8 s        ... or one inside the other
 //! ```
 //!
-//! A seed draws the same schedule every time. How the members live through it depends on the machine.
-//!
-//! Not here: how a fault is made (`faults.rs`), what may come of it (`expected.rs`).
+//! A seed always generates the same schedule, but the run itself is not deterministic.
 
 mod draw;
 
@@ -38,84 +36,84 @@ pub enum Kind {
     Old,
 }
 
-/// Members by their places.
+/// A set of members, by index.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Members(pub Vec<usize>);
 
-/// Something that goes wrong for a while.
+/// A temporary fault.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// SIGKILL: as if the power went, as far as the processes are concerned.
+    /// SIGKILL, followed by a restart.
     Kill(Members),
-    /// SIGTERM: a member may hand over what it leads.
+    /// SIGTERM, which lets a leader transfer leadership, followed by a restart.
     Terminate(Members),
-    /// SIGSTOP, and SIGCONT afterwards: connections stay open, clocks go on.
+    /// SIGSTOP and later SIGCONT. Connections stay open, and clocks keep running.
     Pause(Members),
-    /// Something is wrong with links.
+    /// A fault on the peer links.
     Cut(Cut),
-    /// One member's disk or directory is damaged.
+    /// A fault in one member's disk or data directory.
     Harm(Harm),
 }
 
-/// Damage to one member, all others being well.
+/// A storage fault on one member of an otherwise healthy cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Harm {
     /// Its disk is full.
     Disk(usize),
-    /// One bit is flipped, which these bits choose.
+    /// One bit is flipped, chosen by the random number.
     Flip(usize, u64),
-    /// Its directory is gone. With a second member: that one alone is there when it comes back, and was
-    /// away while the others wrote.
+    /// Its directory is removed. If a second member is given, that one misses some writes, and is
+    /// the only peer running at the restart.
     Wipe(usize, Option<usize>),
-    /// Its directory is an older one.
+    /// Its directory is replaced with an older copy.
     Old(usize),
 }
 
-/// What is wrong with links.
+/// A fault on the peer links.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cut {
     /// One member has no connection to any other.
     Alone(usize),
     /// The first cannot dial the second. The second can dial the first.
     OneWay(usize, usize),
-    /// What the first says to the second stands still on open connections.
+    /// Traffic from the first to the second stalls, but connections stay open.
     HalfOpen(usize, usize),
-    /// What is said to and by a member stands still on open connections.
+    /// All of a member's peer traffic stalls, but connections stay open.
     Silent(usize),
-    /// What is said to and by a member arrives late.
+    /// All of a member's peer traffic is delayed.
     Slow(usize, Duration),
 }
 
-/// A fault with its time.
+/// A fault with its timing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Step {
-    /// Since the fault before it was over.
+    /// The pause after the previous step.
     pub after: Duration,
-    /// What.
+    /// The fault to inject.
     pub fault: Fault,
-    /// For how long.
+    /// How long the fault lasts.
     pub lasts: Duration,
-    /// What goes wrong in its midst: from when on, and for how long.
+    /// A second fault during the first, with its start offset and duration.
     pub meanwhile: Option<(Duration, Fault, Duration)>,
 }
 
-/// A round.
+/// Everything that a seed determines about a round's cluster and faults.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Schedule {
-    /// What it was drawn from.
+    /// The seed that generated the schedule.
     pub seed: u64,
     /// How many members there are.
     pub members: usize,
-    /// Flags for all of them, which every etcd knows.
+    /// Flags for all members, supported by every etcd version.
     pub flags: Vec<String>,
-    /// How long the members run, the very first time, before they are all killed; if they are.
+    /// If set, all members are killed this long after their first start.
     pub first_life: Option<Duration>,
-    /// What goes wrong, in order. More than there is time for.
+    /// The faults in order. There are more than a round has time for.
     pub steps: Vec<Step>,
 }
 
 impl Schedule {
-    /// The members whose disks will be full, each once.
+    /// Returns the members that need a size-limited disk.
     pub fn small_disks(&self) -> BTreeSet<usize> {
         let disk = |step: &Step| match step.fault {
             Fault::Harm(Harm::Disk(who)) => Some(who),
@@ -126,7 +124,7 @@ impl Schedule {
 }
 
 impl Fault {
-    /// Its kind.
+    /// Returns the fault's kind.
     pub fn kind(&self) -> Kind {
         match self {
             Self::Kill(_) | Self::Terminate(_) => Kind::Kill,
@@ -139,7 +137,7 @@ impl Fault {
         }
     }
 
-    /// The members whose processes it touches.
+    /// Returns the members that the fault sends signals to.
     fn touches(&self) -> &[usize] {
         match self {
             Self::Kill(who) | Self::Terminate(who) | Self::Pause(who) => &who.0,
@@ -147,8 +145,8 @@ impl Fault {
         }
     }
 
-    /// Whether two of them can go on at once: each process, and all links, belong to one of them. Harm
-    /// wants everything else to be well.
+    /// Whether two faults can be active at once. They must not share a process, or both affect the
+    /// network. A storage fault requires an otherwise healthy cluster.
     fn goes_with(&self, other: &Self) -> bool {
         if matches!(self, Self::Harm(_)) || matches!(other, Self::Harm(_)) {
             return false;

@@ -1,14 +1,7 @@
-//! The API's messages, and how a history speaks of them.
+//! Converts between the history's types and etcd's gRPC messages.
 //!
-//! ```text
-//! history::Request  --ask-->  message  -- gRPC -->  member
-//! history::Response <--told-- message  <-- gRPC --
-//! ```
-//!
-//! Clients decide in the words of the judges, and these are what goes over the wire: what is on record
-//! is what was sent.
-//!
-//! Not here: connections and time limits (`client.rs`).
+//! Clients build requests as history types, and these are converted for sending. So the recorded
+//! request is always the one that was sent.
 
 #[allow(missing_docs, unused_qualifications, clippy::all)]
 mod generated {

@@ -1,6 +1,6 @@
-//! Whatever ends this program, no member outlives it.
+//! No member outlives `torment`, however it is terminated.
 //!
-//! The members are programs that do nothing and never end by themselves.
+//! The members in these tests only sleep.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -33,7 +33,7 @@ fn torment(directory: &Path) -> Child {
         .unwrap()
 }
 
-/// Processes with this parent that have become the server.
+/// Returns the children of `parent` that have exec'd the fake server.
 fn children(parent: u32) -> Vec<String> {
     let entries = fs::read_dir("/proc").unwrap().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
@@ -44,7 +44,7 @@ fn children(parent: u32) -> Vec<String> {
     names.filter(is_ours).collect()
 }
 
-/// The program, the state and the parent of a process.
+/// Returns the name, state and parent ID of a process.
 fn stat(process: &str) -> Option<(String, String, String)> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
     let (before, after) = stat.rsplit_once(')')?;
@@ -52,7 +52,7 @@ fn stat(process: &str) -> Option<(String, String, String)> {
     Some((before.split_once('(')?.1.to_owned(), fields.next()?, fields.next()?))
 }
 
-/// A dead process may wait for somebody to take note of it.
+/// Whether a process exists and is not a zombie.
 fn runs(process: &str) -> bool {
     stat(process).is_some_and(|(_, state, _)| state != "Z")
 }
@@ -75,7 +75,7 @@ fn ends_with_its_members(signal: Signal, code: Option<i32>) {
     });
     kill_process(Pid::from_child(&torment), signal).unwrap();
     assert_eq!(torment.wait().unwrap().code(), code);
-    // Members with disks of their own are among them, where the system allows that.
+    // Cleanup must also cover members with their own tmpfs, where the system supports that.
     let is_empty = directory.path().join("rounds").read_dir().unwrap().next().is_none();
     assert_eq!(is_empty, code.is_some());
     wait("the members to end", || !members.iter().any(|member| runs(member)));

@@ -1,10 +1,7 @@
-//! The lines of a history file: how each kind of record is spelt.
+//! The JSON representation of each kind of record.
 //!
-//! A line begins with the field that says what it is: `op`, `watch`, `lease_end`, `healthy`,
-//! `revealed` or `lock`. Whatever the order of its fields, it is one of these by the field that it
-//! has.
-//!
-//! Not here: lines one after the other (`json.rs`).
+//! One field identifies the kind: `op`, `watch`, `lease_end`, `healthy`, `revealed` or `lock`. The
+//! writer puts it first, but the reader accepts any order.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -20,35 +17,35 @@ use super::super::{ClientId, Micros, OpNumber, Operation, Outcome, Refusal, Requ
 use super::problem::{NoLock, Problem};
 use super::without_line;
 
-/// What a line is a record of.
+/// The kind of record on a line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     /// An operation.
     Operation,
     /// A watch.
     Watch,
-    /// A lease's end.
+    /// A lease expiration.
     LeaseEnd,
-    /// A span of health.
+    /// An interval in which the cluster was healthy.
     Healthy,
     /// What a revision changed.
     Revealed,
 }
 
-/// What a line holds. Programs may match [`Kind`] and [`Record`] to their end, so a lock is neither.
+/// A parsed line. [`Kind`] and [`Record`] are exhaustive, so they cannot gain a variant for locks.
 pub(super) enum Content {
     Record(Record),
     Lock(HeldLock),
 }
 
-/// What a line seems to hold.
+/// The kind of a line, as detected before parsing it fully.
 enum Seeming {
     Record(Kind),
     Lock,
 }
 
 impl Kind {
-    /// A line of this kind as it should be.
+    /// Returns a valid line of this kind, for error messages.
     pub(super) fn example(self) -> &'static str {
         match self {
             Self::Operation => {
@@ -67,13 +64,13 @@ impl Kind {
 }
 
 impl Seeming {
-    /// What a line seems to hold, by the field that only this has; an operation if none has it.
+    /// Detects the kind from the identifying field. Defaults to an operation.
     fn of(bytes: &[u8]) -> Self {
-        // Nearly all lines begin like this; looking ahead in each would cost a second parse.
+        // Nearly all lines start like this, and the fast path avoids parsing them twice.
         if bytes.starts_with(br#"{"op":"#) {
             return Self::Record(Kind::Operation);
         }
-        // Also if the line is cut short, and cannot be looked into.
+        // This also recognizes a truncated line, which cannot be parsed.
         if bytes.starts_with(br#"{"watch":"#) {
             return Self::Record(Kind::Watch);
         }
@@ -117,7 +114,7 @@ struct KindFields {
     lock: Option<IgnoredAny>,
 }
 
-/// Reads a line.
+/// Parses a line.
 pub(super) fn read(bytes: &[u8]) -> Result<Content, Problem> {
     let kind = match Seeming::of(bytes) {
         Seeming::Record(kind) => kind,
@@ -147,7 +144,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Content, Problem> {
     }))
 }
 
-/// A line that is one object in one field.
+/// A record that is serialized as an object with a single field.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Fact<'a> {
@@ -156,14 +153,14 @@ pub(super) enum Fact<'a> {
     Revealed(Cow<'a, Revealed>),
 }
 
-/// A lock as its line spells it.
+/// The serialized form of a lock.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct LockLine<'a> {
     pub(super) lock: Cow<'a, HeldLock>,
 }
 
-/// A watch as its line spells it.
+/// The serialized form of a watch.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct WatchLine<'a> {
@@ -208,7 +205,7 @@ impl WatchLine<'_> {
     }
 }
 
-/// An operation as its line spells it.
+/// The serialized form of an operation.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Line<'a> {

@@ -1,6 +1,4 @@
-//! Why a text is no history, in words that say what would be right.
-//!
-//! Not here: the checks (`json.rs`, `history.rs`).
+//! Errors from reading a history file. Each message says what was expected.
 
 use std::fmt;
 use std::io;
@@ -9,10 +7,10 @@ use super::super::Malformed;
 use super::line::Kind;
 use super::{FORMAT, VERSION};
 
-/// Why a text is no history.
+/// An error from reading a history file.
 #[derive(Debug)]
 pub struct ReadError {
-    /// The line, from 1.
+    /// The line number, starting at 1.
     pub line: u64,
     /// What is wrong with it.
     pub problem: Problem,
@@ -21,26 +19,26 @@ pub struct ReadError {
 /// What can be wrong with a line.
 #[derive(Debug)]
 pub enum Problem {
-    /// The input itself failed, or holds something ([`io::ErrorKind::InvalidData`]) for which there
-    /// is no variant here, since programs may match this enum to its end: [`NoLock`].
+    /// Reading failed. This enum is exhaustive, so [`NoLock`] is also reported here, as
+    /// [`io::ErrorKind::InvalidData`].
     Io(io::Error),
     /// The first line is not the header.
     NoHeader(String),
-    /// The header of another version.
+    /// The header has this unsupported version.
     Version(u64),
-    /// More bytes than this.
+    /// The line exceeds this limit, in bytes.
     TooLong(usize),
-    /// The line does not read as a record of the kind that it seems to be.
+    /// The line cannot be parsed as the detected kind of record.
     NoRecord(Kind, String),
-    /// An answer without the time at which it came.
+    /// A response has no `returned` time.
     NoReturn,
-    /// A time of return on an operation that nobody answered.
+    /// An operation with an unknown outcome has a `returned` time.
     ReturnOfUnknown,
-    /// The line reads well, but a history cannot hold it.
+    /// The line parses, but violates an invariant of histories.
     Malformed(Malformed),
 }
 
-/// The line does not read as a lock, and why.
+/// A lock line could not be parsed. Holds the parser's message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NoLock(pub String);
 

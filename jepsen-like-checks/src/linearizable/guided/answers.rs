@@ -1,17 +1,15 @@
-//! Holds an answer against the state that it shows.
+//! Compares responses with the replayed state.
 //!
-//! A range shows a list of pairs, a count, and whether more was cut off; a put and a delete show
-//! what was there before. Answer and state are walked side by side in key order:
+//! A range response has key-values, a count and the `more` flag. Put and delete responses have the
+//! previous key-values. The response and the state are compared in key order:
 //!
 //! ```text
-//! state     a=1    b=2    d=4
-//! answer    a=1    c=3           the first mismatch: b is missing
+//! state      a=1    b=2    d=4
+//! response   a=1    c=3           first mismatch: b is missing
 //! ```
 //!
-//! A transaction shows what each of its operations does, each on the state that those before it
-//! left. So it is checked and applied operation by operation.
-//!
-//! Not here: what a mismatch says about the store (`diagnose.rs`).
+//! Each operation of a transaction sees the effects of the preceding ones, so they are checked and
+//! applied one at a time.
 
 use super::index::{Answer, By, Change, HistoryIndex, Observation, Write};
 use super::keys::{KeyId, Span};
@@ -23,40 +21,39 @@ use crate::history::{
     RangeRequest, RangeResponse, Revision, TxnOperation, TxnRequest, TxnResult,
 };
 
-/// A key and the pair that it holds, if it holds one.
+/// A key and its stored key-value, if it exists.
 pub(super) type Held<'h> = Option<(KeyId, Pair<'h>)>;
 
-/// The first difference between an answer and the state.
+/// The first difference between a response and the state.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Mismatch<'h> {
-    /// The pair that the range holds next, and the one that the answer shows next.
+    /// The next key-value in the state, and the next one in the response.
     Pair(Held<'h>, Option<&'h KeyValue>),
-    /// The pair that was there before a write, and the one that its answer shows.
+    /// The key-value before a write, and the `prev_kv` in its response.
     PrevKv(Held<'h>, Option<&'h KeyValue>),
-    /// How many keys the range holds, and how many the answer counts.
+    /// The expected and the returned `count`.
     Count(usize, i64),
-    /// Whether the limit cuts something off; the answer says the opposite.
+    /// The expected value of `more`.
     More(bool),
-    /// How many keys there were to remove, and how many the answer says were removed.
+    /// The expected and the returned number of deleted keys.
     Deleted(usize, i64),
-    /// Whether the compares of the transaction hold; the answer says the opposite.
+    /// The expected value of a transaction's `succeeded`.
     Branch(bool),
-    /// The revision that the header of an operation inside the transaction must have, and the one
-    /// that it has.
+    /// The expected and the returned header revision of an operation in a transaction.
     Header(i64, i64),
-    /// A put that keeps the old value or lease of a key that holds no pair.
+    /// A put with `ignore_value` or `ignore_lease` succeeded, but this key does not exist.
     NothingKept(KeyId),
-    /// A write uses this lease, which is not alive.
+    /// A write uses this lease, which does not exist.
     Dead(Lease),
-    /// A grant begins this lease, which is alive already.
+    /// A grant creates this lease, which already exists.
     Alive(Lease),
-    /// The end of this lease is said to have made a revision, but the lease had no keys.
+    /// Removing this lease reportedly created a revision, but it had no keys.
     NothingAttached(Lease),
-    /// No write is left that can have made the revision.
+    /// No remaining write can have created the revision.
     NoWriter,
 }
 
-/// Checks an answer to a request that changed nothing.
+/// Checks the response to a request that changed nothing.
 pub(super) fn check_observation<'h>(
     index: &HistoryIndex<'h>,
     state: &mut StoreState<'h>,
@@ -72,7 +69,7 @@ pub(super) fn check_observation<'h>(
     }
 }
 
-/// Checks what an answered write shows of the state before it, and applies the write.
+/// Checks the response to an acknowledged write against the preceding state, and applies the write.
 pub(super) fn check_write<'h>(
     index: &HistoryIndex<'h>,
     state: &mut StoreState<'h>,
@@ -100,7 +97,7 @@ pub(super) fn check_write<'h>(
             0 => Err(Mismatch::NothingAttached(lease)),
             _ => Ok(()),
         },
-        // The change comes from the request, and request and answer are of one kind (H3).
+        // The change comes from the request, and a response always has its request's kind.
         (_, Change::Put { .. } | Change::Delete(_) | Change::Txn(_) | Change::KeepingPut(_)) => {
             Ok(())
         }
@@ -123,17 +120,18 @@ fn put<'h>(
     Ok(())
 }
 
-/// The answer to a transaction: whether its compares held, and the answers of its operations.
+/// A transaction's `succeeded` flag and the responses to its operations.
 type TxnAnswer<'h> = (bool, &'h [TxnResult]);
 
-/// A transaction that is checked and applied at once.
+/// Checks a transaction while applying it.
 struct Txn<'c, 'h> {
     index: &'c HistoryIndex<'h>,
     state: &'c mut StoreState<'h>,
     /// The revision before the transaction.
     base: i64,
     cursor: TxnKeyCursor<'c>,
-    /// How many branches are still to be taken as the answer says, if a later one is not.
+    /// The number of correct branch choices that remain before a wrong one, or `None` if all are
+    /// correct.
     right: Option<usize>,
     wrote: bool,
 }
@@ -161,7 +159,7 @@ impl<'c, 'h> Txn<'c, 'h> {
             return Err(Mismatch::Branch(!succeeded));
         }
         self.right = self.right.map(|right| right - 1);
-        // The index admits only answers of the same shape as the request.
+        // The index has verified that the response has the same shape as the request.
         asked.branch(succeeded).iter().zip(told).try_for_each(|(asked, told)| self.one(asked, told))
     }
 
@@ -172,13 +170,13 @@ impl<'c, 'h> Txn<'c, 'h> {
         let span = self.cursor.next_span();
         let header = match (asked, told) {
             (TxnOperation::Put(asked), TxnResult::Put(told)) => {
-                assert!(span.is_one(), "the key of an answered put has a number");
+                assert!(span.is_one(), "the key of an acknowledged put has an ID");
                 put(self.index, self.state, (self.base + 1, span.from), asked, told)?;
                 self.wrote = true;
                 told.revision
             }
             (TxnOperation::Range(asked), TxnResult::Range(told)) => {
-                // A range at an old revision is an observation of its own.
+                // A range at an old revision is checked as a separate observation.
                 if asked.revision.is_none() {
                     range(self.index, self.state, span, asked, told)?;
                 }
@@ -192,7 +190,7 @@ impl<'c, 'h> Txn<'c, 'h> {
                 }
                 told.revision
             }
-            // The index admits only answers of the same shape as the request.
+            // The index has verified that the response has the same shape as the request.
             (
                 TxnOperation::Put(_)
                 | TxnOperation::Range(_)
@@ -210,7 +208,7 @@ impl<'c, 'h> Txn<'c, 'h> {
     }
 }
 
-/// Whether a transaction takes the branches that its answer names. If not, `right` counts those
+/// Whether the compares select the branches that the response reports. Counts the correct choices
 /// before the first wrong one.
 fn follows(
     state: &StoreState<'_>,

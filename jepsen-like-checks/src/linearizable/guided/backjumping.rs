@@ -1,29 +1,26 @@
-//! Conflict-directed backjumping: which earlier choice may resolve a contradiction.
+//! Conflict-directed backjumping: finds the earlier choice that may resolve a contradiction.
 //!
-//! The search steps back from a contradiction to the last gap whose write may be the reason for it.
-//! A choice is skipped if none of its writes can touch the keys or leases of the conflict. At the
-//! choice that is left, only some of the other candidates are worth trying:
+//! The search backtracks to the last gap whose write may have caused the contradiction. It skips a
+//! gap if no candidate there can touch the keys or leases in the conflict set. At the gap where it
+//! stops, only some candidates are worth trying:
 //!
 //! ```text
 //! gap            5                6                8: contradiction about a
-//! candidates     end of L1        put b, put c     no put of b or c can resolve it: back to 5,
-//!                delete a..c      delete d         and there only what changes a is worth trying
+//! candidates     expire L1        put b, put c     nothing at 6 changes a, so jump to 5,
+//!                delete a..c      delete d         and try only what changes a
 //! ```
 //!
-//! If the write that was chosen touched nothing of the conflict, no other such write resolves it:
-//! the keys of the conflict would be the same behind the gap (T1). When the candidates that do
-//! touch it have failed, too, the conflicts that were met here are joined to one. To it belongs why
-//! the gap had no further candidates of that kind: an earlier choice may add one, or change what
-//! one does.
+//! If the chosen write did not touch the conflict, no other such write resolves it, because the
+//! conflict's keys would be the same after the gap. Once the candidates that touch it have failed
+//! too, their conflicts are merged. The result also includes the reasons why the gap had no further
+//! such candidates, since an earlier choice may add one or change its effect.
 //!
 //! Invariants:
-//! - X1. What is said not to touch a conflict changes none of its keys and leases, in any state
-//!   that agrees with the present one on these.
-//! - X2. In every state that agrees with the present one on what `why_no_others` names, the gap has
-//!   no candidates that touch the given conflict but those that it had, and they change the keys of
-//!   the conflict in the same way.
-//!
-//! Not here: stepping back (`search.rs`), which candidates there are (`candidate_writes.rs`).
+//! - A write that is reported not to touch a conflict changes none of its keys and leases, in any
+//!   state that agrees with the current one on them.
+//! - In any state that agrees with the current one on the result of `why_no_others`, the gap has no
+//!   additional candidates that touch the given conflict, and the existing ones change its keys in
+//!   the same way.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +36,7 @@ use super::store_state::StoreState;
 use crate::history::Lease;
 
 impl<'h> CandidateWrites<'_, 'h> {
-    /// What a contradiction about some keys at a revision depends on.
+    /// Returns the conflict set for a contradiction about `keys` at revision `at`.
     pub(super) fn key_conflict(&self, keys: Span, at: i64) -> Conflict {
         Conflict::on_keys(keys, self.lookahead.known_since(keys, at))
     }
@@ -63,7 +60,7 @@ impl<'h> CandidateWrites<'_, 'h> {
                     || conflict.leases().any(|lease| self.may_end(lease_states, gap, lease)))
     }
 
-    /// Whether a candidate for a gap may touch a conflict; `state` is that before the gap.
+    /// Whether a candidate may touch a conflict. `state` is the state before the gap.
     pub(super) fn touches(
         &self,
         state: &StoreState<'h>,
@@ -86,7 +83,7 @@ impl<'h> CandidateWrites<'_, 'h> {
             || self.needed[class].iter().any(|lease| conflict.depends_on_lease(*lease))
     }
 
-    /// Whether the end of a lease removes a key of a conflict, and no answer rules that out.
+    /// Whether removing `lease` would delete a key of the conflict, and no response rules that out.
     fn end_may_touch(
         &self,
         state: &StoreState<'h>,
@@ -99,14 +96,14 @@ impl<'h> CandidateWrites<'_, 'h> {
         conflict.depends_on_any(gap.revision, free)
     }
 
-    /// Whether a lease may end at a gap in some state that agrees on this lease, as far as the
-    /// answers tell.
+    /// Whether the responses allow `lease` to be removed at a gap, in some state that agrees on
+    /// this lease.
     fn may_end(&self, lease_states: &LeaseStates, gap: &Gap<'h>, lease: Lease) -> bool {
         let can_end = is_revoked_at(gap, lease) || self.can_end(lease, gap.revision);
         can_end && lease_states.can_use(lease, gap.revision)
     }
 
-    /// Whether a class may fill a gap in some state, as far as the answers tell.
+    /// Whether the responses allow a class to fill a gap in some state.
     pub(super) fn is_possible(&self, gap: &Gap<'h>, class: &Class<'h>) -> bool {
         let forbidden = || match class.change {
             Change::Put { .. } | Change::Delete(_) | Change::KeepingPut(_) => {
@@ -117,9 +114,9 @@ impl<'h> CandidateWrites<'_, 'h> {
         class.available(gap.revision) > 0 && self.fits(gap, class) && !forbidden()
     }
 
-    /// What it depends on that a gap has these candidates and no others that touch the conflict
-    /// `within`; without one, that it has no others at all. `state` and `lease_states` are those
-    /// before the gap.
+    /// Returns the keys and leases that explain why no candidate besides `options` touches the
+    /// conflict `within`. If that is `None`, explains why there is no other candidate at all.
+    /// `state` and `lease_states` are those before the gap.
     pub(super) fn why_no_others(
         &self,
         (state, lease_states): (&mut StoreState<'h>, &LeaseStates),
@@ -163,14 +160,14 @@ impl<'h> CandidateWrites<'_, 'h> {
         why
     }
 
-    /// What it depends on that no write of a class is a candidate.
+    /// Returns the keys and leases that explain why a class is not a candidate.
     fn why_no_write(
         &self,
         (state, lease_states): (&mut StoreState<'h>, &LeaseStates),
         gap: &Gap<'h>,
         (id, class): (ClassId, &Class<'h>),
     ) -> Conflict {
-        // All its writes are used up, so every choice that used one counts.
+        // All its writes are used up, so every choice that used one is relevant.
         if !class.has_spare(gap.revision, self.used[id]) {
             return Conflict::on_keys(class.span, 0);
         }
@@ -185,7 +182,7 @@ impl<'h> CandidateWrites<'_, 'h> {
         why
     }
 
-    /// The leases that a change would need in the present state.
+    /// Returns the leases that a change would need in the current state.
     fn used_leases(
         &self,
         state: &mut StoreState<'h>,
@@ -203,7 +200,7 @@ impl<'h> CandidateWrites<'_, 'h> {
         }
     }
 
-    /// Whether a candidate is of this class, or of one that can stand in for it.
+    /// Whether a candidate belongs to this class or to an interchangeable one.
     fn stands_for(&self, gap: &Gap<'h>, candidate: Candidate, id: ClassId) -> bool {
         let Candidate::Write(option) = candidate else { return false };
         let same_pool = self.gaps.classes[option].pool == self.gaps.classes[id].pool;
@@ -211,7 +208,7 @@ impl<'h> CandidateWrites<'_, 'h> {
             || gap.seen_pair.is_none() && same_pool && self.is_pooled(option) && self.is_pooled(id)
     }
 
-    /// What it depends on that each of some leases has a key.
+    /// Returns a conflict set with one attached key from each of `leases`.
     fn why_each_has_keys(
         &self,
         state: &StoreState<'h>,
@@ -227,7 +224,7 @@ impl<'h> CandidateWrites<'_, 'h> {
         why
     }
 
-    /// What it depends on that no other lease can have ended.
+    /// Returns the keys that explain why no other lease removal is a candidate.
     fn why_no_end(
         &self,
         (state, lease_states): (&StoreState<'h>, &LeaseStates),
@@ -247,7 +244,8 @@ impl<'h> CandidateWrites<'_, 'h> {
             if self.index.known_leases.granted.is_empty() {
                 return Conflict::default();
             }
-            // The end of one lease leaves the keys of the others, which must go, too.
+            // Removing one lease leaves the keys of the other revoked leases, which must be deleted
+            // too.
             let options = revoked.leases.iter().all(|lease| is_option(*lease));
             return if revoked.leases.is_empty() || !options {
                 Conflict::Everything
@@ -255,7 +253,8 @@ impl<'h> CandidateWrites<'_, 'h> {
                 self.why_each_has_keys(state, gap, &revoked.leases)
             };
         };
-        // A lease without keys may have some in another state, and end there.
+        // A lease without keys may have some in another state, where its removal would fill the
+        // gap.
         let without_keys = |lease: Lease| {
             state.attached(lease).is_none() && self.may_end(lease_states, gap, lease)
         };
@@ -284,7 +283,7 @@ impl<'h> CandidateWrites<'_, 'h> {
     }
 }
 
-/// Whether an answered revoke may have ended a lease at a gap.
+/// Whether a revocation of `lease` returned the gap's revision.
 fn is_revoked_at(gap: &Gap<'_>, lease: Lease) -> bool {
     gap.revokes.iter().any(|(_, revoked)| *revoked == lease)
 }

@@ -1,18 +1,14 @@
-//! The writes that may have filled a gap, the likeliest first.
+//! Finds and ranks the writes that may have filled a gap.
 //!
-//! A candidate is a write without an answer, a revoke that was answered with the gap's revision, or
-//! the end of a lease that nobody recorded. Two kinds of rules narrow the choice:
+//! A candidate is an indeterminate write, a revocation that returned the gap's revision, or an
+//! unrecorded lease expiration. Two kinds of rule exclude candidates:
 //!
-//! ```text
-//! whatever was chosen before    invoked in time, leaves what somebody saw, fits the next answers
-//! depends on earlier choices    not used up yet, has an effect in the present state of its keys
-//! ```
+//! - Static: the write must have been invoked in time, produce the observed key-value, and be
+//!   consistent with later responses.
+//! - Dependent on earlier choices: the write must be unused, and have an effect in the current
+//!   state.
 //!
-//! The difference matters when the search steps back: what the first kind ruled out stays out, what
-//! the second ruled out may become a candidate again.
-//!
-//! Not here: trying them in turn (`search.rs`), what the next answers say (`lookahead.rs`), what
-//! another choice could change (`backjumping.rs`).
+//! After backtracking, only a write that the second kind excluded can become a candidate again.
 
 use std::collections::BTreeMap;
 
@@ -34,13 +30,13 @@ use crate::history::Lease;
 pub(super) enum Candidate {
     /// The next unused write of a class.
     Write(ClassId),
-    /// A revoke that was answered with this revision.
+    /// A revocation that returned this revision.
     Revoke { op: usize, lease: Lease },
-    /// The end of a lease that nobody recorded.
+    /// An unrecorded lease expiration.
     Expiry(Lease),
 }
 
-/// Whether the leases that a change names may be alive, as far as can be told without applying it.
+/// Whether a plain put's lease may exist. Other changes must be applied to find out, so they pass.
 pub(super) fn leases_may_be_alive(
     change: Change<'_>,
     lease_states: &LeaseStates,
@@ -56,8 +52,9 @@ pub(super) fn leases_may_be_alive(
     }
 }
 
-/// The keys of leases that were revoked with the revision of a gap. A revoke removes all keys of
-/// its lease. So either it filled the gap, or another write did, which left the lease without keys.
+/// The keys of the leases whose revocation returned a gap's revision. A revocation deletes all
+/// attached keys, so either it filled the gap, or another write did and left the lease without
+/// keys.
 #[derive(Default)]
 pub(super) struct RevokedKeys {
     pub(super) leases: Vec<Lease>,
@@ -77,13 +74,12 @@ impl RevokedKeys {
         revoked
     }
 
-    /// Whether the span covers all of them.
+    /// Whether `keys` covers all the revoked keys.
     fn are_within(&self, keys: Span) -> bool {
         self.keys.is_empty() || self.keys.with(keys) == keys
     }
 
-    /// One of them that a write leaves: it is in none of the write's spans. `hull` covers these
-    /// spans.
+    /// Returns a revoked key that is in none of a write's `spans`. `hull` covers all the spans.
     pub(super) fn missed_by(
         &self,
         state: &StoreState<'_>,
@@ -95,14 +91,15 @@ impl RevokedKeys {
         attached.find(|key| !reached(**key)).copied()
     }
 
-    /// One of them that the end of a lease leaves, since it belongs to another lease.
+    /// Returns a revoked key that survives the removal of `lease`, because it belongs to another
+    /// lease.
     pub(super) fn missed_by_end(&self, state: &StoreState<'_>, lease: Lease) -> Option<KeyId> {
         let other = self.leases.iter().find(|other| **other != lease)?;
         state.attached(*other)?.first().copied()
     }
 
-    /// Whether a candidate leaves no revoked lease with keys, as far as can be told without
-    /// applying it.
+    /// Whether a candidate may delete all the revoked keys. Writes must be applied to find out, so
+    /// they pass.
     fn are_removed_by(&self, candidate: Candidate) -> bool {
         let ended = match candidate {
             Candidate::Write(_) => return true,
@@ -112,8 +109,8 @@ impl RevokedKeys {
     }
 }
 
-/// How a class ranks among the candidates for a gap; the smallest is tried first. Among equally
-/// likely ones a put is tried before a delete, and a put of which many are left before a rare one.
+/// The sort key of a candidate class; the smallest is tried first. At equal likelihood, puts come
+/// before deletes, and larger pools before smaller ones.
 type Rank = (Likelihood, bool, usize, ClassId);
 
 pub(super) struct CandidateWrites<'c, 'h> {
@@ -124,11 +121,11 @@ pub(super) struct CandidateWrites<'c, 'h> {
     timelines: LeaseTimelines,
     /// For each class, a span that covers all keys that it may change.
     pub(super) written: Vec<Span>,
-    /// For each class, the spans of these keys themselves.
+    /// For each class, the individual spans that it may change.
     pub(super) spans: Vec<Vec<Span>>,
     /// For each class, the leases that it may need.
     pub(super) needed: Vec<Vec<Lease>>,
-    /// For each class, how many of its writes the present choices use.
+    /// For each class, how many of its writes the current choices use.
     pub(super) used: Vec<usize>,
 }
 
@@ -155,7 +152,7 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
         self.gaps.classes[class].change
     }
 
-    /// Takes the next unused write of a class: its operation.
+    /// Marks the next unused write of a class as used, and returns its operation index.
     pub(super) fn take(&mut self, class: ClassId) -> usize {
         let (_, op) = self.gaps.classes[class].members[self.used[class]];
         self.used[class] += 1;
@@ -163,12 +160,12 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
     }
 
     pub(super) fn give_back(&mut self, class: ClassId) {
-        assert!(self.used[class] > 0, "R1: only what was taken comes back");
+        assert!(self.used[class] > 0, "released a write that was not taken");
         self.used[class] -= 1;
     }
 
-    /// Finds out which classes may fill a gap and those behind it, when the search first comes to
-    /// it.
+    /// Caches the classes that may fill this gap and the following ones, on the search's first
+    /// visit.
     pub(super) fn prepare(&mut self, gap: &Gap<'h>) {
         if !self.fitting.are_wanted(gap.number) {
             return;
@@ -176,8 +173,8 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
         let gaps = self.gaps.gaps.iter().skip(gap.number).take(BLOCK);
         let mut found = vec![Vec::new(); gaps.len()];
         for (id, class) in self.gaps.classes.iter().enumerate() {
-            // A pair that somebody saw decides, even if another answer contradicts it: then that
-            // contradiction is reported, and not that nobody can have written the pair.
+            // An observed key-value takes precedence over responses that contradict it, so that the
+            // report shows that contradiction instead of a missing writer.
             let believed = |gap: &Gap<'h>| gap.seen_pair.is_some() || self.is_possible(gap, class);
             for (gap, found) in gaps.clone().zip(&mut found) {
                 if self.fits(gap, class) && believed(gap) {
@@ -188,18 +185,18 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
         self.fitting.keep(gap.number, found);
     }
 
-    /// Whether a class may fill a gap in some state, as far as the answers tell.
+    /// Like `is_possible` for a class from `fitting`, but skips the check if the cache has made it.
     pub(super) fn may_fill(&self, gap: &Gap<'h>, class: &Class<'h>) -> bool {
         gap.seen_pair.is_none() && self.fitting.are_known(gap.number)
             || self.is_possible(gap, class)
     }
 
-    /// The classes that may fill a gap in some state.
+    /// Returns the classes that may fill a gap in some state.
     pub(super) fn fitting(&self, gap: &Gap<'h>) -> impl Iterator<Item = (ClassId, &Class<'h>)> {
         self.fitting.of(gap.number).map(|id| (id, &self.gaps.classes[id]))
     }
 
-    /// The candidates for a gap in the present state, the likeliest first.
+    /// Returns the candidates for a gap in the current state, most likely first.
     pub(super) fn options(
         &self,
         state: &mut StoreState<'h>,
@@ -208,7 +205,8 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
         gap: &Gap<'h>,
     ) -> Vec<Candidate> {
         let revoked = RevokedKeys::new(state, gap);
-        // Most gaps with a revoke were filled by it, and few classes reach all keys of its lease.
+        // A gap with a revocation was usually filled by it, and few classes cover all keys of its
+        // lease.
         let within = self.fitting(gap).filter(|(id, _)| revoked.are_within(self.written[*id]));
         let spare = within.filter(|(id, class)| {
             class.has_spare(gap.revision, self.used[*id])
@@ -217,8 +215,8 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
         let spare = spare.map(|(id, _)| id);
         if gap.seen_pair.is_some() {
             let fits = spare.filter(|id| self.fits(gap, &self.gaps.classes[*id]));
-            // Lookahead reckons with the pair that was seen. What is left to find out is whether a
-            // write that depends on the state has an effect.
+            // The lookahead already accounts for the observed key-value. It remains to check that a
+            // state-dependent write has an effect.
             let may_be = |id: &ClassId| match self.change(*id) {
                 change @ (Change::Txn(_) | Change::KeepingPut(_)) => {
                     let likelihood = self.attempt(state, lease_states, (gap, &revoked), change);
@@ -233,12 +231,12 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
             self.lease_ends(state, lease_states, order, gap);
         options.retain(|(_, candidate)| revoked.are_removed_by(*candidate));
         options.extend(self.ranked(state, lease_states, (gap, &revoked), spare));
-        // The sort is stable: of equally likely candidates, the ends of leases come first.
+        // The sort is stable, so lease removals come first among equally likely candidates.
         options.sort_by_key(|(likelihood, _)| *likelihood);
         options.into_iter().map(|(_, candidate)| candidate).collect()
     }
 
-    /// The ends of leases that may have made a revision, revoked or expired.
+    /// Returns the revocations and expirations that may have filled a gap.
     fn lease_ends(
         &self,
         state: &StoreState<'h>,
@@ -259,14 +257,13 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
         let by_revoke = gap.revokes.iter().filter_map(|(op, lease)| {
             let seen = order.is_seen_before(gap.revision, self.index.operations[*op].invoked);
             let candidate = Candidate::Revoke { op: *op, lease: *lease };
-            // The answer says this revision, so the revoke is tried first, and even if a later
-            // answer speaks against it: then that contradiction is reported.
+            // The revocation returned this revision, so try it first. If a later response
+            // contradicts it, the report shows that contradiction.
             possible(*lease).filter(|_| !seen).map(|_| (*lease, candidate))
         });
         let by_revoke: Vec<(Lease, Candidate)> = by_revoke.collect();
-        // A lease that was revoked here need not be tried as expired, too: had it expired, been
-        // granted again and then been revoked without keys, the order could as well be the other
-        // way round.
+        // A lease that was revoked here need not also be tried as expired. The order "expire, grant
+        // again, revoke without keys" is equivalent to one that revokes first.
         let other = |lease: &Lease| !by_revoke.iter().any(|(other, _)| other == lease);
         let expired = state.leases_with_keys().filter(other);
         let expired =
@@ -328,7 +325,7 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
         }
     }
 
-    /// The likelihood of a write whose effect depends on the state: it is applied to find out.
+    /// Applies a state-dependent write to find its likelihood. The caller must rewind the state.
     pub(super) fn attempt(
         &self,
         state: &mut StoreState<'h>,
@@ -342,15 +339,15 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
         (served && freed).then(|| self.lookahead.made(state, gap.revision))
     }
 
-    /// Whether any put of the same key can stand in for those of a class. Not for a put with a
-    /// lease, which needs that lease alive.
+    /// Whether the class is interchangeable with other puts of the same key. A put with a lease is
+    /// not, because it requires the lease to exist.
     pub(super) fn is_pooled(&self, class: ClassId) -> bool {
         let pool = &self.gaps.pools[self.gaps.classes[class].pool];
         let leased = matches!(self.change(class), Change::Put { lease: Some(_), .. });
         !(pool.conditional || pool.distinct || leased)
     }
 
-    /// Whether a lease can have expired in a revision, as far as the answers tell.
+    /// Whether the responses allow `lease` to expire at `revision`.
     pub(super) fn can_end(&self, lease: Lease, revision: i64) -> bool {
         self.timelines.can_end(lease, revision)
             && !self.index.known_leases.always_alive.contains(&lease)

@@ -1,8 +1,8 @@
-//! What a contradiction depends on: the conflict set of backjumping.
+//! Conflict sets for backjumping: the keys and leases that a contradiction depends on.
 //!
-//! A contradiction is about some keys, or about a lease. Only choices that changed one of these can
-//! be the reason for it. Where an answer showed all that a key held, choices before that do not
-//! matter either: whatever was chosen, it must have led to the state that was shown.
+//! Only choices that changed one of them can have caused the contradiction. If a response showed a
+//! key's complete state, earlier choices are irrelevant too, because they must all lead to that
+//! state.
 //!
 //! ```text
 //! revision      5 gap      6 read       7 gap      8 read
@@ -10,17 +10,14 @@
 //!               |-- cannot matter --|   |-- may matter: the conflict is "a since 6" --|
 //! ```
 //!
-//! Two states that agree on the keys and leases of a conflict therefore run into the same
-//! contradiction. This holds because between two gaps the pair of a key depends on nothing but that
-//! pair: an answered write says what it did, and the end of a lease asks each key only for its own
-//! lease. Whether a lease is alive depends on whether it was; a key attached to a lease that cannot
-//! be alive is a contradiction of its own.
+//! Two states that agree on a conflict's keys and leases therefore reach the same contradiction.
+//! Between gaps, a key's state depends only on its own previous state: an acknowledged write
+//! reports what it did, and a lease removal tests only each key's own lease. Likewise, whether a
+//! lease exists depends only on whether it existed before. A key attached to a lease that cannot
+//! exist is a separate contradiction.
 //!
-//! Invariants:
-//! - T1. A contradiction stays whatever happens to other keys and leases, and whatever is chosen at
-//!   gaps that the conflict excludes.
-//!
-//! Not here: which choices change which keys (`backjumping.rs`).
+//! Invariant: a contradiction persists regardless of other keys and leases, and of the choices at
+//! gaps that the conflict excludes.
 
 use std::collections::BTreeSet;
 
@@ -30,9 +27,9 @@ use crate::history::Lease;
 /// What a contradiction depends on.
 #[derive(Clone)]
 pub(super) enum Conflict {
-    /// Every earlier choice may be the reason.
+    /// Any earlier choice may be the cause.
     Everything,
-    /// Only choices that changed one of these can be.
+    /// Only choices that changed these keys or leases may be the cause.
     Only(Dependencies),
 }
 
@@ -81,7 +78,7 @@ impl Conflict {
         }
     }
 
-    /// Whether a change of some of these keys at a gap may be the reason.
+    /// Whether a change to any key in the span at revision `gap` may be the cause.
     pub(super) fn depends_on_keys(&self, gap: i64, keys: Span) -> bool {
         match self {
             Self::Everything => true,
@@ -91,13 +88,13 @@ impl Conflict {
         }
     }
 
-    /// Whether a change of one of these keys at a gap may be the reason.
+    /// Whether a change to any of `keys` at revision `gap` may be the cause.
     pub(super) fn depends_on_any(&self, gap: i64, mut keys: impl Iterator<Item = KeyId>) -> bool {
         matches!(self, Self::Everything)
             || keys.any(|key| self.depends_on_keys(gap, Span::one(key)))
     }
 
-    /// The leases that it names; none if it is `Everything`.
+    /// Returns the explicitly listed leases. `Everything` lists none.
     pub(super) fn leases(&self) -> impl Iterator<Item = Lease> {
         let some = match self {
             Self::Everything => None,
@@ -106,7 +103,7 @@ impl Conflict {
         some.into_iter().flatten()
     }
 
-    /// Whether a change of a lease's state may be the reason.
+    /// Whether a change to the state of `lease` may be the cause.
     pub(super) fn depends_on_lease(&self, lease: Lease) -> bool {
         match self {
             Self::Everything => true,

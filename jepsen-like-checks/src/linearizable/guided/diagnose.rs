@@ -1,11 +1,8 @@
-//! From a mismatch between answer and state to what it says about the store.
+//! Turns a mismatch between a response and the state into a specific diagnosis.
 //!
-//! The mismatch alone is "expected this, got that". A person wants to know more: was the value ever
-//! written, was that write refused, which acknowledged write is missing, do the pairs belong to
-//! different revisions? The history and the undo log of the state tell. This runs once per verdict,
-//! so it may be slow.
-//!
-//! Not here: finding the mismatch (`answers.rs`).
+//! The history and the state's undo log show whether the value was ever written, whether that write
+//! was rejected, which acknowledged write is missing, and whether the response mixes revisions.
+//! This is off the hot path, so it may be slow.
 
 use super::super::{ContentFault, Flaw, OrderFault, Rejection, Witness};
 use super::answers::{Held, Mismatch};
@@ -16,17 +13,17 @@ use crate::history::{
     ByteString, KeyValue, Lease, Operation, Outcome, RangeRequest, Request, Response, Revision,
 };
 
-/// Where a mismatch came up: an answer, and the revision whose state it must show.
+/// The response that did not match, and the revision whose state it should show.
 pub(super) struct MismatchContext<'c, 'h> {
     pub(super) index: &'c HistoryIndex<'h>,
     pub(super) state: &'c StoreState<'h>,
     pub(super) by: By,
     pub(super) at: i64,
-    /// The writes that fill gaps in the present state, by revision.
+    /// The writes that currently fill the gaps, by revision.
     pub(super) placed: &'c [(i64, By)],
 }
 
-/// The rejection for a revision that no write can have made.
+/// Reports a revision that no write can have created.
 pub(super) fn no_writer(
     index: &HistoryIndex<'_>,
     revision: i64,
@@ -45,11 +42,11 @@ pub(super) fn no_writer(
     let first = showing.map(|(_, operation)| operation).min_by_key(|showing| showing.returned());
     let told = || index.lease_ends.iter().find(|end| end.revision >= Some(Revision(revision)));
     let witness = first.map(Witness::from).or_else(|| told().map(Witness::from));
-    let witness = witness.expect("gaps end at the newest revision of an answer");
+    let witness = witness.expect("gaps end at the newest revision in a response");
     OrderFault::NobodyWrote(Revision(revision), witness).into()
 }
 
-/// What is wrong with a pair that no put can have written.
+/// Diagnoses a key-value that was never put, or only by a rejected request.
 fn origin(index: &HistoryIndex<'_>, op: usize, pair: &KeyValue) -> Option<Flaw> {
     let mut keys_only = false;
     each_shown(&index.operations[op], &mut |_, only| keys_only |= only);
@@ -59,8 +56,8 @@ fn origin(index: &HistoryIndex<'_>, op: usize, pair: &KeyValue) -> Option<Flaw> 
             put.key == pair.key && value
         })
     };
-    // The search may meet many mismatches before it finds its way. Mostly the pair was written by
-    // the write of that revision, or by one without an answer.
+    // Fast path, because the search may hit many mismatches. The writer is usually the acknowledged
+    // write at that revision, or an indeterminate one.
     let answered = index.writes.binary_search_by_key(&pair.mod_revision.0, |write| write.revision);
     let answered = answered.ok().and_then(|at| match index.writes[at].by {
         By::Operation(op) => Some(op),
@@ -85,7 +82,7 @@ fn origin(index: &HistoryIndex<'_>, op: usize, pair: &KeyValue) -> Option<Flaw> 
 }
 
 impl MismatchContext<'_, '_> {
-    /// The rejection for a mismatch.
+    /// Converts a mismatch into a violation report.
     pub(super) fn rejection(&self, mismatch: Mismatch<'_>) -> Box<Rejection> {
         let flaw = match mismatch {
             Mismatch::Pair(held, seen) => self.pair(held, seen),
@@ -118,7 +115,7 @@ impl MismatchContext<'_, '_> {
         keys.map(|key| self.index.keys.bytes(*key).into()).collect()
     }
 
-    /// The pairs that a range lists.
+    /// Returns the key-values in the response, if the operation is a range request.
     fn told(&self) -> &[KeyValue] {
         match self.operation().and_then(Operation::response) {
             Some(Response::Range(range)) => &range.kvs,
@@ -141,7 +138,7 @@ impl MismatchContext<'_, '_> {
         held.map(|(key, pair)| pair.report(self.index.keys.bytes(key)))
     }
 
-    /// The most helpful reason why a range does not show what was there.
+    /// Returns the most specific diagnosis for a wrong key-value in a range response.
     fn pair(&self, held: Held<'_>, seen: Option<&KeyValue>) -> Flaw {
         self.list()
             .or_else(|| self.origin(seen?))
@@ -159,7 +156,7 @@ impl MismatchContext<'_, '_> {
         }
     }
 
-    /// A list that is wrong in every state.
+    /// Detects a result that is invalid in any state: too long, outside the range, or unsorted.
     fn list(&self) -> Option<Flaw> {
         let Request::Range(asked) = &self.operation()?.request else { return None };
         let pairs = self.told();
@@ -175,7 +172,7 @@ impl MismatchContext<'_, '_> {
         disordered.map(|two| Flaw::OutOfOrder(two[1].clone()))
     }
 
-    /// Two pairs of one answer of which the first was gone when the second was written.
+    /// Detects two key-values in the response that never existed at the same revision.
     fn mixed(&self) -> Option<Flaw> {
         let pairs = self.told();
         let newer = pairs.iter().max_by_key(|pair| pair.mod_revision)?;
@@ -189,8 +186,7 @@ impl MismatchContext<'_, '_> {
         })
     }
 
-    /// A write that the answer should include: of a newer pair, or the delete of a pair that it
-    /// shows.
+    /// Detects a put or delete that the response should reflect, but does not.
     fn lost(&self, held: Held<'_>, seen: Option<&KeyValue>) -> Option<Flaw> {
         let revision = match (held, seen) {
             (Some((_, pair)), None) => pair.modified,
@@ -213,7 +209,7 @@ impl MismatchContext<'_, '_> {
     }
 }
 
-/// A version or create revision that is wrong in an otherwise right pair.
+/// Detects a wrong version or create revision in a key-value with the right mod revision.
 fn wrong_number(held: Held<'_>, seen: &KeyValue) -> Option<Flaw> {
     let (_, pair) = held.filter(|(_, pair)| pair.modified == seen.mod_revision.0)?;
     if seen.version != pair.version {
@@ -227,7 +223,7 @@ fn newer(pair: KeyValue) -> Flaw {
     Flaw::NewerThanRevision(pair)
 }
 
-/// How many pairs a range asks for at most.
+/// Returns the maximum number of key-values that a range response may contain.
 fn most(asked: &RangeRequest) -> u64 {
     if asked.count_only { 0 } else { asked.limit.map_or(u64::MAX, std::num::NonZeroU64::get) }
 }

@@ -1,14 +1,12 @@
-//! Which keys a write without an answer may change, and which leases it needs.
+//! The keys that an indeterminate write may change, and the leases that it may need.
 //!
-//! The effect of such a write is not known, so this is an upper bound:
+//! Its actual effect is unknown, so these are upper bounds:
 //!
 //! ```text
 //! put a                          a
 //! delete b..d                    b, c
 //! if .. then put a else put e    a, e       both branches count
 //! ```
-//!
-//! Not here: what answers rule out (`lookahead.rs`).
 
 use super::gaps::Gaps;
 use super::index::{Change, HistoryIndex};
@@ -34,14 +32,14 @@ pub(super) fn each_written(
     }
 }
 
-/// The keys that a write may change, span by span.
+/// Returns the spans of keys that a write may change.
 pub(super) fn written_keys(index: &HistoryIndex<'_>, change: Change<'_>) -> Vec<Span> {
     let mut spans = Vec::new();
     each_written(index, change, &mut |keys, _| spans.push(keys));
     spans
 }
 
-/// The leases that a write may need.
+/// Returns the leases that a write may need.
 pub(super) fn needed_leases(change: Change<'_>) -> Vec<Lease> {
     match change {
         Change::Put { lease, .. } => lease.into_iter().collect(),
@@ -58,8 +56,8 @@ fn put_lease(operation: &TxnOperation) -> Option<Lease> {
     }
 }
 
-/// The keys that may change without an answer that says so, sorted: those that unanswered writes
-/// may change, and those that may go with a lease.
+/// Returns, in order, the keys that may change without an acknowledgment: through an indeterminate
+/// write or a lease removal.
 pub(super) fn uncertain_keys(index: &HistoryIndex<'_>, gaps: &Gaps<'_>) -> Vec<KeyId> {
     let mut touched = vec![false; index.keys.len()];
     for class in &gaps.classes {

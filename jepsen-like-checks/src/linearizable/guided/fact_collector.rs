@@ -1,16 +1,14 @@
-//! Collects what the answers show of the uncertain keys.
+//! Collects what the responses reveal about the uncertain keys.
 //!
-//! One pass over writes and observations together, in the order of revisions; of a large history,
-//! both halves are read at once. An observation shows the state of its revision, a write's answer
-//! that of the revision before. What a transaction shows is of the state before it only for keys
-//! that it has not written itself by then.
+//! It makes one pass over writes and observations in revision order, with the two halves of a large
+//! history in parallel. An observation shows the state at its revision, and a write's response
+//! shows the preceding state. A transaction shows the preceding state only for keys that it has not
+//! written yet.
 //!
 //! ```text
-//! revision      5 put a        6 gap        7 range a..d         8 put a, with the pair before
-//! facts         a put at 5                  a, c; b is gone      a at 7, a put at 8
+//! revision      5 put a        6 gap        7 range a..d         8 put a, with prev_kv
+//! facts         a put at 5                  a, c; b is absent    a at 7, a put at 8
 //! ```
-//!
-//! Not here: what these facts rule out (`lookahead.rs`, `key_facts.rs`).
 
 use std::ops::Range;
 
@@ -26,7 +24,7 @@ use crate::history::{
 };
 use crate::model::txn::repeated_keys;
 
-/// A transaction on its way through its branches.
+/// The state of a traversal of a transaction's executed branches.
 struct Path<'c> {
     /// The revision before it.
     at: i64,
@@ -41,21 +39,21 @@ impl<'c> Path<'c> {
     }
 }
 
-/// Collects facts from some of the answers.
+/// Collects facts from the responses in a range of revisions.
 struct FactCollector<'c, 'h> {
     index: &'c HistoryIndex<'h>,
     uncertain: &'c UncertainKeys,
     /// The facts of each uncertain key.
     known: Vec<KeyFacts>,
-    /// How many more facts may be kept. Without one the search may take longer; the verdict is the
-    /// same.
+    /// How many more facts may be stored. Dropping facts may slow the search, but does not change
+    /// its result.
     room: usize,
 }
 
-/// The most facts to keep, of 50 bytes each.
+/// Each fact takes about 50 bytes.
 const ROOM: usize = 4 << 20;
 
-/// Collects what all answers show of the uncertain keys.
+/// Collects the facts about each uncertain key from all responses.
 pub(super) fn collect(
     index: &HistoryIndex<'_>,
     gaps: &Gaps<'_>,
@@ -75,7 +73,7 @@ pub(super) fn collect(
     if collector.kept() + rest.kept() <= ROOM {
         collector.append(rest);
     } else {
-        // Which of these facts are kept depends on how much room the first half left.
+        // Which of these facts fit depends on the capacity that the first half left.
         collector.collect(middle..i64::MAX);
     }
     collector.finish(gaps);
@@ -84,8 +82,8 @@ pub(super) fn collect(
 
 impl<'c, 'h> FactCollector<'c, 'h> {
     fn new(index: &'c HistoryIndex<'h>, uncertain: &'c UncertainKeys) -> Self {
-        // As much as there is for a key on average, so that most lists need not grow. One fact for
-        // each gap is kept.
+        // Preallocate the average per key, so that most lists need not grow. At most one fact per
+        // gap is stored.
         let (writes, all) = (index.writes.len(), index.writes.len() + index.observations.len());
         let (puts, facts) = (writes / index.keys.len().max(1), all / index.keys.len().max(1));
         let facts = facts.min(uncertain.hidden.len());
@@ -93,12 +91,11 @@ impl<'c, 'h> FactCollector<'c, 'h> {
         Self { index, uncertain, known, room: ROOM }
     }
 
-    /// How many facts are kept.
     fn kept(&self) -> usize {
         ROOM - self.room
     }
 
-    /// Collects what is shown of the states of some revisions. A write's answer shows the state
+    /// Collects facts about the states at these revisions. A write's response shows the state
     /// before it.
     fn collect(&mut self, states: Range<i64>) {
         let index = self.index;
@@ -132,7 +129,7 @@ impl<'c, 'h> FactCollector<'c, 'h> {
         }
     }
 
-    /// Adds what does not come in the order of revisions.
+    /// Adds the facts that are not found in revision order.
     fn finish(&mut self, gaps: &Gaps<'_>) {
         for gap in &gaps.gaps {
             let key = gap.seen_pair.and_then(|seen_pair| seen_pair.key);
@@ -153,7 +150,7 @@ impl<'c, 'h> FactCollector<'c, 'h> {
         &mut self.known[places]
     }
 
-    /// Notes from which revision on an unanswered write may change each key.
+    /// Records the earliest revision at which an indeterminate write may change each key.
     fn note_earliest_changes(&mut self, gaps: &Gaps<'_>) {
         for class in &gaps.classes {
             let earliest = class.members.first().map(|(earliest, _)| *earliest);
@@ -190,8 +187,7 @@ impl<'c, 'h> FactCollector<'c, 'h> {
         }
     }
 
-    /// Notes what a transaction shows of the state before it, apart from what it wrote itself, and
-    /// what it surely wrote.
+    /// Records a transaction's writes, and what it reveals about the state before it.
     fn txn(
         &mut self,
         path: &mut Path<'_>,
@@ -234,7 +230,7 @@ impl<'c, 'h> FactCollector<'c, 'h> {
                 }
                 path.written.push(span);
             }
-            // The index admits only answers of the same shape as the request.
+            // The index has verified that the response has the same shape as the request.
             (
                 TxnOperation::Range(_)
                 | TxnOperation::Put(_)
@@ -287,8 +283,8 @@ impl<'c, 'h> FactCollector<'c, 'h> {
         self.of(span).iter_mut().for_each(|known| known.deletes.push(revision));
     }
 
-    /// Notes a list of pairs; if it is `whole`, also that the span held no other key. In a list out
-    /// of order pairs may be missed, but such an answer contradicts every state anyway.
+    /// Records a list of key-values and, if it is complete, that the span's other keys are absent.
+    /// Entries of an unsorted list may be missed, but such a response is invalid in any state.
     fn list(
         &mut self,
         at: i64,
@@ -306,8 +302,8 @@ impl<'c, 'h> FactCollector<'c, 'h> {
         });
     }
 
-    /// Notes what is shown of each key of a span. Only the first fact behind a gap is ever asked
-    /// for, so others are not kept.
+    /// Records a fact for each key of a span. Only the first fact after each gap is ever used, so
+    /// the others are dropped.
     fn note(&mut self, at: i64, span: Span, shown: impl Fn(KeyId) -> Option<Shown>) {
         let gaps = self.uncertain.gaps_up_to(at);
         for place in self.uncertain.places(span) {

@@ -1,27 +1,23 @@
-//! Revisions that no answered write made, and the unanswered writes that may have made them.
+//! Gaps: revisions that no acknowledged write created, and the indeterminate writes that may fill
+//! them.
 //!
-//! Each revision is made by one write. If no answered write has it, a write whose answer never came
-//! must have made it, and often somebody saw what it wrote:
+//! Each revision is created by exactly one write, and a later response often shows what it wrote:
 //!
 //! ```text
-//! revision       2      3      4      5      6
-//! answered       put    put    gap    put    gap
-//! somebody saw                 a=x           nothing
-//! so it was                    put a=x       put b=y, put c=z, or a delete
+//! revision       2      3      4         5      6
+//! acknowledged   put    put    gap       put    gap
+//! observed                     a=x              nothing
+//! candidates                   put a=x          put b=y, put c=z, or a delete
 //! ```
 //!
-//! Unanswered writes that would do the same form a *class*, from which they are taken in the order
-//! in which they become possible. Where nobody saw what was put, it does not matter which value a
-//! put of a key had: the classes of these puts form a *pool*, of which one class is tried for all.
-//! A delete's class is a pool of its own.
+//! Identical indeterminate writes form a *class*, and are used in order of their earliest possible
+//! revision. If the value was never observed, all puts of a key are interchangeable: their classes
+//! form a *pool*, and the search tries only one. Every other class has its own pool.
 //!
 //! Invariants:
-//! - G1. An unanswered write may fill any gap from its earliest revision on, since it never
+//! - An indeterminate write may fill any gap from its earliest revision onward, since it never
 //!   returned.
-//! - G2. However many gaps there are up to a revision, as many unanswered writes are possible by
-//!   then.
-//!
-//! Not here: trying the ways to fill them (`search.rs`).
+//! - Up to any revision, there are at least as many possible writes as gaps.
 
 use std::collections::HashMap;
 
@@ -35,28 +31,28 @@ use crate::history::{
     TxnRequest, TxnResult,
 };
 
-/// The place of a class among all classes.
+/// An index into `Gaps::classes`.
 pub(super) type ClassId = usize;
 
-/// Unanswered writes that would do the same.
+/// Indeterminate writes with the same effect.
 pub(super) struct Class<'h> {
     pub(super) change: Change<'h>,
     pub(super) span: Span,
     pub(super) pool: PoolId,
-    /// The earliest revision that each can have made, and its operation; sorted.
+    /// The earliest possible revision and the operation index of each write, sorted.
     pub(super) members: Vec<(i64, usize)>,
     /// The gaps that only this class can fill, sorted.
     pub(super) reserved: Vec<i64>,
 }
 
 impl Class<'_> {
-    /// How many of its writes may have made a revision.
+    /// Returns how many of the writes may have taken effect by `revision`.
     pub(super) fn available(&self, revision: i64) -> usize {
         self.members.partition_point(|(earliest, _)| *earliest <= revision)
     }
 
-    /// Whether one of its writes can fill the gap at `revision` when `used` are used up, and still
-    /// leave enough for the gaps behind it that are reserved for the class.
+    /// Whether, with `used` writes taken, another can fill the gap at `revision` and still leave
+    /// enough for the later reserved gaps.
     pub(super) fn has_spare(&self, revision: i64, used: usize) -> bool {
         let later = self.reserved.partition_point(|gap| *gap <= revision);
         let met = |(after, gap): (usize, &i64)| self.available(*gap) >= used + after + 2;
@@ -64,35 +60,35 @@ impl Class<'_> {
     }
 }
 
-/// The place of a pool among all pools.
+/// An index into `Gaps::pools`.
 pub(super) type PoolId = usize;
 
-/// Classes that can stand in for each other where nobody saw the value.
+/// Classes that are interchangeable as long as the written value was not observed.
 pub(super) struct Pool {
     /// Whether the effect of its writes depends on the state: deletes, transactions.
     pub(super) conditional: bool,
-    /// Whether its classes must be told apart after all: some gap asks for a put with a certain
-    /// lease, or some request of the history depends on values or leases that nobody else saw.
+    /// Whether the classes must be tried separately, because a gap requires a specific lease, or
+    /// some request depends on unobserved values or leases.
     pub(super) distinct: bool,
 }
 
-/// How much somebody saw of what a write put.
+/// How much of a put's result was observed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Detail {
-    /// Its key: a pair that it created, and that has been overwritten since.
+    /// Only the key, from the create revision of a later version.
     Creation,
-    /// The pair without its value.
+    /// Everything but the value.
     WithoutValue,
-    /// The pair.
+    /// The complete key-value.
     Whole,
 }
 
-/// A pair that somebody saw and that the write of a gap put.
+/// A key-value in a response that reveals what was put at a gap.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SeenPair<'h> {
     pub(super) detail: Detail,
     pub(super) pair: &'h KeyValue,
-    /// Its key as a number; none if no request puts it.
+    /// The key's ID, or `None` if no request puts it.
     pub(super) key: Option<KeyId>,
     pub(super) op: usize,
 }
@@ -104,7 +100,7 @@ impl SeenPair<'_> {
         reached && self.may_be_of(class.change)
     }
 
-    /// Whether a change that reaches its key can have put it.
+    /// Whether a change that covers the key can have written this key-value.
     fn may_be_of(&self, change: Change<'_>) -> bool {
         match change {
             Change::Put { value, lease, .. } => {
@@ -125,19 +121,19 @@ impl SeenPair<'_> {
     }
 }
 
-/// A revision that no answered write made.
+/// A revision that no acknowledged write created.
 pub(super) struct Gap<'h> {
-    /// Its place among all gaps.
+    /// The index into `Gaps::gaps`.
     pub(super) number: usize,
     pub(super) revision: i64,
     pub(super) seen_pair: Option<SeenPair<'h>>,
-    /// Revokes that were answered with this revision: their operations and leases.
+    /// The operation index and lease of each revocation that returned this revision.
     pub(super) revokes: Vec<(usize, Lease)>,
-    /// Whether the pair that was seen leaves only one class to fill it.
+    /// Whether the observed key-value leaves only one class that can fill the gap.
     pub(super) determined: bool,
 }
 
-/// All gaps, and all unanswered writes that may fill them.
+/// All gaps, and all indeterminate writes that may fill them.
 pub(super) struct Gaps<'h> {
     pub(super) gaps: Vec<Gap<'h>>,
     pub(super) classes: Vec<Class<'h>>,
@@ -145,7 +141,7 @@ pub(super) struct Gaps<'h> {
 }
 
 impl<'h> Gaps<'h> {
-    /// Finds the gaps, what was seen of them, and the classes that may fill them.
+    /// Finds the gaps, their observed key-values, and the classes that may fill them.
     pub(super) fn new(index: &HistoryIndex<'h>, order: &Order) -> Result<Self, Box<Rejection>> {
         let (classes, pools) = classes(index, order);
         let gaps = gaps(index, &classes)?;
@@ -154,9 +150,9 @@ impl<'h> Gaps<'h> {
         Ok(gaps)
     }
 
-    /// Reserves each gap of which a pair was seen for the one class that can fill it.
+    /// Reserves each gap whose observed key-value matches only one class.
     fn reserve(&mut self, index: &HistoryIndex<'h>) -> Result<(), Box<Rejection>> {
-        // Which of several state-dependent writes put a pair, only the replay can tell.
+        // Only the replay can determine whether a state-dependent write put a key-value.
         let state_dependent: Vec<ClassId> = self
             .classes
             .iter()
@@ -206,7 +202,7 @@ fn classes<'h>(index: &HistoryIndex<'h>, order: &Order) -> (Vec<Class<'h>>, Vec<
         let earliest = order.earliest(op);
         let conditional = !matches!(change, Change::Put { .. });
         if span.is_empty() {
-            continue; // A delete of keys that nobody ever puts.
+            continue; // A delete of keys that no request puts.
         }
         let alike = conditional.then_some(change);
         let pool = *pool_numbers.entry((alike, span)).or_insert(pools.len());
@@ -223,7 +219,7 @@ fn classes<'h>(index: &HistoryIndex<'h>, order: &Order) -> (Vec<Class<'h>>, Vec<
     (classes, pools)
 }
 
-/// Whether the effect of a request may depend on a value or a lease that is there.
+/// Whether the effect of a request may depend on a stored value or lease.
 fn looks_at_values(request: &Request) -> bool {
     match request {
         Request::Put(put) => put.ignore_value || put.ignore_lease,
@@ -239,7 +235,7 @@ fn looks_at_values(request: &Request) -> bool {
     }
 }
 
-/// The revisions without an answered write. There must be enough unanswered writes for them (G2).
+/// Returns the revisions without an acknowledged write. Fails if too few writes could fill them.
 fn gaps<'h>(
     index: &HistoryIndex<'h>,
     classes: &[Class<'h>],
@@ -249,7 +245,7 @@ fn gaps<'h>(
     earliest.sort_unstable();
     let mut gaps: Vec<Gap<'h>> = Vec::new();
     let mut writes = index.writes.iter().peekable();
-    // Ends of leases may fill gaps, too: at most one for each grant.
+    // Lease removals may fill gaps too, at most one per grant.
     let mut spare = index.known_leases.granted.len();
     for revision in 2..=index.newest {
         if writes.next_if(|write| write.revision == revision).is_some() {
@@ -274,7 +270,7 @@ fn gaps<'h>(
     Ok(gaps)
 }
 
-/// The revokes that were answered with a revision.
+/// Returns the revocations whose response has this revision.
 fn revokes(index: &HistoryIndex<'_>, revision: i64) -> Vec<(usize, Lease)> {
     let from = index.lease_changes.partition_point(|lease_change| lease_change.at < revision);
     let here =
@@ -283,10 +279,10 @@ fn revokes(index: &HistoryIndex<'_>, revision: i64) -> Vec<(usize, Lease)> {
     ends.map(|LeaseChange { op, lease, .. }| (*op, *lease)).collect()
 }
 
-/// Finds what answers show of the writes that filled the gaps.
+/// Finds the key-values in responses that reveal what was written at the gaps.
 fn find_seen_pairs<'h>(index: &HistoryIndex<'h>, gaps: &mut [Gap<'h>]) {
     let Some(last) = gaps.last() else { return };
-    // There may be a million pairs to look up, and there are few gaps.
+    // There may be a million key-values to look up, but there are few gaps.
     let mut is_gap = vec![false; usize::try_from(last.revision).unwrap_or(0) + 1];
     for gap in &*gaps {
         is_gap[usize::try_from(gap.revision).unwrap_or(0)] = true;
@@ -312,7 +308,7 @@ fn find_seen_pairs<'h>(index: &HistoryIndex<'h>, gaps: &mut [Gap<'h>]) {
     }
 }
 
-/// Visits all pairs that an answer shows, and whether they are without their values.
+/// Visits each key-value in a response, with a flag that is true if its value was omitted.
 pub(super) fn each_shown<'h>(operation: &'h Operation, see: &mut impl FnMut(&'h KeyValue, bool)) {
     let Some(exchange) = operation.exchange() else { return };
     match exchange {

@@ -1,24 +1,17 @@
-//! The history sorted by revision: what the judge works on.
+//! The history sorted by revision, which is the input of the guided checker.
 //!
-//! ```text
-//! writes              answered, and changed something    one for each revision, sorted by it
-//! observations        answered, and show some state      sorted by the revision of that state
-//! unanswered_writes   no answer, may have taken effect   they fill the revisions without a write
-//! lease_changes       answered grants and revokes        sorted by the revision in their header
-//! ```
+//! - `writes`: acknowledged changes, sorted by the revision that they created.
+//! - `observations`: responses that show some state, sorted by the revision of that state.
+//! - `unanswered_writes`: writes with an unknown outcome, which fill the remaining revisions.
+//! - `lease_changes`: successful grants and revocations, sorted by their header revision.
 //!
-//! A revoke does not say whether it removed keys, so it may have made the revision in its header or
-//! found it there. It is a lease change in any case; where no other answered write has that
-//! revision, it is also the first candidate for having made it.
+//! A revocation does not report whether it deleted keys, so it may or may not have created its
+//! header revision. It is always a lease change. If no acknowledged write has that revision, it is
+//! also the first candidate for it.
 //!
 //! Invariants:
-//! - C1. Writes have revisions from 2 on, no two the same.
-//! - C2. An observation shows no state above the revision in its header, and no header is above
-//!   `newest`.
-//!
-//! Not here: sorting one part of a history (`partial_index.rs`), what an operation contributes
-//! (`role.rs`), keys as numbers (`keys.rs`), real-time order (`order.rs`), which unanswered write
-//! made which revision (`gaps.rs`).
+//! - Writes have distinct revisions of at least 2.
+//! - An observation's revision is at most its header revision, which is at most `newest`.
 
 use super::super::known_leases::KnownLeases;
 use super::super::{OrderFault, Rejection, Witness};
@@ -44,19 +37,20 @@ pub(super) enum Change<'h> {
     Delete(Span),
     /// A transaction: what it does depends on the state.
     Txn(&'h TxnRequest),
-    /// A put that keeps the old value or lease.
+    /// A put with `ignore_value` or `ignore_lease`.
     KeepingPut(&'h PutRequest),
-    /// The end of a lease, revoked or expired, with all its keys.
+    /// The revocation or expiration of a lease, which deletes its keys.
     End(Lease),
 }
 
-/// What made a change. Operations and recorded ends are named by their place in the history.
+/// The origin of a change. A `usize` is an index into the history's operations or lease
+/// expirations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum By {
     Operation(usize),
-    /// The end of a lease that the history records.
+    /// A lease expiration that the history records.
     RecordedEnd(usize),
-    /// The end of a lease that is not on record, but may have happened.
+    /// An unrecorded lease expiration that the search assumes.
     AssumedEnd(Lease),
 }
 
@@ -68,7 +62,7 @@ pub(super) struct Write<'h> {
     pub(super) span: Span,
 }
 
-/// An answer that shows the state of a revision.
+/// A response that shows the state at revision `at`.
 pub(super) struct Observation<'h> {
     pub(super) at: i64,
     pub(super) op: usize,
@@ -76,7 +70,7 @@ pub(super) struct Observation<'h> {
     pub(super) answer: Answer<'h>,
 }
 
-/// The request and its answer.
+/// A request that changed nothing, with its response.
 #[derive(Clone, Copy)]
 pub(super) enum Answer<'h> {
     Range(&'h RangeRequest, &'h RangeResponse),
@@ -84,14 +78,14 @@ pub(super) enum Answer<'h> {
     Txn(&'h TxnRequest, &'h TxnResponse),
 }
 
-/// A write without an answer.
+/// A write whose outcome is unknown.
 pub(super) struct UnansweredWrite<'h> {
     pub(super) op: usize,
     pub(super) change: Change<'h>,
     pub(super) span: Span,
 }
 
-/// An answered grant or revoke.
+/// A successful lease grant or revocation.
 #[derive(Clone, Copy)]
 pub(super) struct LeaseChange {
     pub(super) at: i64,
@@ -102,7 +96,7 @@ pub(super) struct LeaseChange {
 
 /// A history, sorted by revision.
 pub(super) struct HistoryIndex<'h> {
-    /// Whether independent passes over it run one after the other or at once.
+    /// Whether independent passes run sequentially or in parallel.
     pub(super) passes: Passes,
     pub(super) operations: &'h [Operation],
     pub(super) lease_ends: &'h [LeaseEnd],
@@ -115,9 +109,9 @@ pub(super) struct HistoryIndex<'h> {
     pub(super) lease_changes: Vec<LeaseChange>,
     /// What each operation contributes.
     pub(super) roles: Vec<Role>,
-    /// The refusals that say something about the state: operations and reasons.
+    /// The operations whose error reveals something about the state.
     pub(super) refused: Vec<(usize, Refused)>,
-    /// Operations that ask for a compaction.
+    /// Compaction requests.
     pub(super) compactions: Vec<usize>,
     /// Operations that grant, need or revoke a lease.
     pub(super) lease_users: Vec<usize>,
@@ -126,7 +120,7 @@ pub(super) struct HistoryIndex<'h> {
 }
 
 impl<'h> HistoryIndex<'h> {
-    /// Sorts the operations, and rejects answers that no state can give.
+    /// Sorts the operations, and rejects responses that are invalid in any state.
     pub(super) fn new(history: &'h History, passes: Passes) -> Result<Self, Box<Rejection>> {
         let operations = history.operations();
         let (known_leases, keys) =
@@ -198,7 +192,7 @@ impl<'h> HistoryIndex<'h> {
         }
     }
 
-    /// Whether an answered write or a recorded lease end has a revision.
+    /// Whether an acknowledged write or a recorded lease expiration created `revision`.
     pub(super) fn is_written(&self, revision: i64) -> bool {
         self.writes.binary_search_by_key(&revision, |write| write.revision).is_ok()
     }

@@ -1,11 +1,9 @@
-//! What the answers show of one key, and which changes that leaves possible at a gap.
+//! What the responses reveal about one key, and which changes at a gap are consistent with that.
 //!
 //! ```text
 //! revision      5     6 gap   7     8 range
 //! the key       v2            put   v4 seen      one more put is needed, and only this gap is left
 //! ```
-//!
-//! Not here: collecting the facts (`fact_collector.rs`).
 
 use std::cell::Cell;
 
@@ -13,7 +11,7 @@ use super::lookahead::Likelihood;
 use super::store_state::Pair;
 use crate::history::{KeyValue, Lease};
 
-/// What an answer shows of a key at a revision.
+/// The state of a key at revision `at`, according to a response.
 #[derive(Clone, Copy)]
 pub(super) struct Fact {
     pub(super) at: i64,
@@ -24,13 +22,13 @@ pub(super) struct Fact {
 
 #[derive(Clone, Copy)]
 pub(super) enum Shown {
-    /// It held no pair.
+    /// The key did not exist.
     Nothing,
-    /// It held a pair: a delete says that it removed one.
+    /// The key existed, because a delete reports removing it.
     Something,
-    /// It held a pair with these numbers; the value is not shown.
+    /// The key existed with this metadata, but the response omits its value.
     WithoutValue(Numbers),
-    /// It held a pair with these numbers.
+    /// The key existed with this metadata, and the response includes its value.
     Pair(Numbers),
 }
 
@@ -52,36 +50,36 @@ impl From<&KeyValue> for Numbers {
 #[derive(Default)]
 pub(super) struct KeyFacts {
     pub(super) facts: Vec<Fact>,
-    /// Revisions of puts that surely happened.
+    /// The revisions of known puts.
     pub(super) puts: Vec<i64>,
-    /// Revisions of deletes that surely happened and whose range holds the key.
+    /// The revisions of known deletes whose range includes the key.
     pub(super) deletes: Vec<i64>,
-    /// The first revision that an unanswered put of the key can have made.
+    /// The earliest possible revision of an indeterminate put of the key.
     pub(super) earliest_put: Option<i64>,
-    /// The first revision that an unanswered delete of the key can have made.
+    /// The earliest possible revision of an indeterminate delete of the key.
     pub(super) earliest_delete: Option<i64>,
     /// Whether a transaction may delete the key and put it again (TX-17). A new generation then does
     /// not show that the key was gone at the revision before.
     pub(super) may_repeat: bool,
-    /// The place of the fact that was asked for last. The search goes from gap to gap, so the next
-    /// one is near.
+    /// The index of the last fact looked up. The search moves from gap to gap, so the next one is
+    /// nearby.
     near: Cell<usize>,
 }
 
-/// A hidden gap, and what may happen around it.
+/// A hidden gap (one whose write no response identifies), and what may happen around it.
 #[derive(Clone, Copy)]
 pub(super) struct GapContext<'o> {
     pub(super) gap: i64,
     /// All hidden gaps.
     pub(super) hidden: &'o [i64],
-    /// The recorded ends of leases, by revision.
+    /// The recorded lease expirations, by revision.
     pub(super) ends: &'o [(i64, Lease)],
-    /// Whether leases may end without a record.
+    /// Whether leases may expire without a record.
     pub(super) ending: bool,
 }
 
 impl GapContext<'_> {
-    /// Whether the history records the end of a lease after the gap and up to `up_to`.
+    /// Whether the history records the expiration of `lease` after the gap and up to `up_to`.
     fn is_ended(self, lease: Option<Lease>, up_to: i64) -> bool {
         let from = self.ends.partition_point(|(revision, _)| *revision <= self.gap);
         let mut ends = self.ends[from..].iter().take_while(|(revision, _)| *revision <= up_to);
@@ -95,13 +93,13 @@ impl GapContext<'_> {
     }
 }
 
-/// Whether one of some sorted revisions is above `after` and at most `up_to`.
+/// Whether the sorted `revisions` contain one above `after` and at most `up_to`.
 pub(super) fn any_within(revisions: &[i64], after: i64, up_to: i64) -> bool {
     let next = revisions.partition_point(|revision| *revision <= after);
     revisions.get(next).is_some_and(|revision| *revision <= up_to)
 }
 
-/// The likelihood of a change that another unanswered write must undo.
+/// Returns the likelihood of a change that another indeterminate write would have to undo.
 fn doubtful(possible: bool) -> Likelihood {
     if possible { Likelihood::Doubtful } else { Likelihood::Impossible }
 }
@@ -115,7 +113,7 @@ impl KeyFacts {
     fn next_fact(&self, gap: i64) -> Option<Fact> {
         let is_below = |place: usize| self.facts.get(place).is_some_and(|fact| fact.at < gap);
         let near = self.near.get();
-        // Double the step until the wanted fact lies between two of them.
+        // Exponential search, starting from the last lookup.
         let (mut from, mut to, mut step) = (near, near, 1);
         while is_below(to) {
             (from, to, step) = (to + 1, to + step, step * 2);
@@ -129,15 +127,15 @@ impl KeyFacts {
         self.facts.get(place).copied()
     }
 
-    /// The newest revision below `at` at which an answer shows all that the key held; 0 if there is
-    /// none.
+    /// Returns the latest revision before `at` for which a response shows the key's complete state,
+    /// or 0.
     pub(super) fn known_since(&self, at: i64) -> i64 {
         let before = self.facts.partition_point(|fact| fact.at < at);
         let shows_all = |fact: &&Fact| matches!(fact.shown, Shown::Nothing | Shown::Pair(_));
         self.facts[..before].iter().rev().find(shows_all).map_or(0, |fact| fact.at)
     }
 
-    /// Whether the next answer shows a pair that is older than the gap.
+    /// Whether the next response shows that the key was last modified before the gap.
     pub(super) fn is_untouched(&self, gap: i64) -> bool {
         match self.next_fact(gap).map(|fact| fact.shown) {
             Some(Shown::WithoutValue(pair) | Shown::Pair(pair)) => pair.modified < gap,
@@ -145,7 +143,7 @@ impl KeyFacts {
         }
     }
 
-    /// The likelihood of a put of the key, with a lease or without.
+    /// Returns the likelihood that the key was put at the gap.
     pub(super) fn put(
         &self,
         context: GapContext<'_>,
@@ -179,7 +177,8 @@ impl KeyFacts {
         }
     }
 
-    /// The likelihood that the key, which holds a pair, is deleted or goes with its lease.
+    /// Returns the likelihood that the existing key was deleted at the gap, directly or with its
+    /// lease.
     pub(super) fn delete(&self, context: GapContext<'_>, held: Pair<'_>) -> Likelihood {
         let GapContext { gap, .. } = context;
         assert!(held.modified < gap, "the state is the one before the gap");
@@ -193,13 +192,13 @@ impl KeyFacts {
             }
             Shown::Something => return doubtful(context.is_followed(self.earliest_put, fact.at)),
         };
-        // If it is deleted or put again anyway, this change need not be the one that counts.
+        // If the key is deleted or put again anyway, this delete is not required.
         let settled = self.is_decided_later(gap, by) || context.is_ended(held.lease, by);
         if settled { Likelihood::Possible } else { Likelihood::Needed(by) }
     }
 
-    /// The likelihood of a put of a key that is gone by a later revision. `held` is what the key
-    /// holds before, `lease` what the put attaches it to.
+    /// Returns the likelihood of a put with `lease`, given the key's previous state and a later
+    /// revision by which it must be gone.
     fn before_removal(
         &self,
         context: GapContext<'_>,
@@ -210,22 +209,23 @@ impl KeyFacts {
             return Likelihood::Possible;
         }
         if context.is_ended(lease, by) {
-            // If the put did not happen, the pair that the key holds would still be there.
+            // Without the put, the existing key would outlive the lease.
             let stays = held.is_some_and(|held| !context.is_ended(held.lease, by));
             return if stays { Likelihood::Needed(by) } else { Likelihood::Possible };
         }
-        // Another unanswered put may attach the key to a lease that ends, on record or not.
+        // Another indeterminate put may attach the key to a lease that is then removed.
         let attached = lease.is_some() || context.is_followed(self.earliest_put, by);
         let ends = context.ending && attached && any_within(context.hidden, context.gap, by);
         doubtful(ends || context.is_followed(self.earliest_delete, by))
     }
 
-    /// Whether a later write that surely happened decides whether the key is gone.
+    /// Whether a known later write determines whether the key exists.
     fn is_decided_later(&self, gap: i64, by: i64) -> bool {
         any_within(&self.deletes, gap, by) || any_within(&self.puts, gap, by)
     }
 
-    /// How many puts are missing from the gap on, beside those that are known.
+    /// Returns how many unknown puts, from the gap onward, are needed to reach the observed
+    /// version.
     fn missing(&self, gap: i64, held: Pair<'_>, seen: Numbers) -> i64 {
         let from = self.puts.partition_point(|put| *put < gap);
         let to = self.puts.partition_point(|put| *put <= seen.modified);

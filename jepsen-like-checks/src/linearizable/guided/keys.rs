@@ -1,21 +1,16 @@
-//! Keys as numbers, in key order, so that a range of keys is a range of numbers.
+//! Maps keys to dense IDs in byte order, so that a key range becomes a range of IDs.
 //!
-//! Only keys that some put names have a number: no other can ever hold a pair.
-//!
-//! Invariants:
-//! - O1. Numbers are in the order of the keys' bytes, without holes.
-//!
-//! Not here: what the keys hold (`store_state.rs`).
+//! Only keys that appear in a put have an ID, because no other key can exist.
 
 use std::ops::Range;
 
 use super::fast_map::FastMap;
 use crate::history::{Compare, KeyRange, Operation, Outcome, Request, TxnOperation, TxnRequest};
 
-/// The place of a key among all keys of the history, in key order.
+/// The index of a key among the sorted keys of the history.
 pub(super) type KeyId = usize;
 
-/// Neighbouring keys: from the first to before the second.
+/// The key IDs in `from..to`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(super) struct Span {
     pub(super) from: KeyId,
@@ -42,7 +37,7 @@ impl Span {
         self.from..self.to
     }
 
-    /// The smallest span that covers both.
+    /// Returns the smallest span that covers both.
     pub(super) fn with(self, other: Self) -> Self {
         match (self.is_empty(), other.is_empty()) {
             (true, _) => other,
@@ -56,7 +51,7 @@ impl Span {
     }
 }
 
-/// The keys that puts name, by number.
+/// The mapping between keys and their IDs.
 pub(super) struct Keys<'h> {
     sorted: Vec<&'h [u8]>,
     numbers: FastMap<&'h [u8], KeyId>,
@@ -102,7 +97,7 @@ impl<'h> Keys<'h> {
         }
     }
 
-    /// A span that covers all keys that a transaction changes, reads or compares.
+    /// Returns a span that covers all keys that a transaction changes, reads or compares.
     pub(super) fn hull(&self, txn: &TxnRequest) -> Span {
         let operations = txn.operations().filter_map(|operation| operation.keys());
         let compares = txn.compares().map(Compare::keys);

@@ -1,24 +1,21 @@
-//! Which leases can be alive at the replayed revision, as far as answers tell.
+//! Tracks which leases may exist at the current revision of the replay.
 //!
-//! Most of a lease's life leaves no trace among the revisions: a grant makes none, nor does the end
-//! of a lease without keys. So for each lease the replay keeps not one state but all that are
-//! possible:
+//! Granting a lease creates no revision, and neither does removing one without keys. So the replay
+//! tracks the set of possible states of each lease:
 //!
 //! ```text
-//!             grant (behind this revision)         put with it: only alive
-//!       dead -----------------------------> alive
-//!            <-----------------------------        key attached: only alive
-//!             revoke, or expiry without a record   revision that removed its keys: only dead
+//!         grant                                 put with the lease: must be alive
+//!   dead -----------------------------> alive   key attached: must be alive
+//!        <-----------------------------         revision that deleted its keys: must be dead
+//!         revocation or unrecorded expiry
 //! ```
 //!
-//! An unanswered grant may have taken effect at any moment after its invocation, but only once. So
-//! with each possible state goes the least number of unanswered grants that lead to it.
+//! An indeterminate grant may take effect at any time after its invocation, but only once. So each
+//! possible state records the minimum number of such grants needed to reach it.
 //!
 //! Invariants:
-//! - L1. A lease has at least one possible state, or the history is illegal.
-//! - L2. Revisions in the undo log never fall.
-//!
-//! Not here: refusals, which have no place among the revisions (`refusals.rs`).
+//! - A lease has at least one possible state, or the history is illegal.
+//! - Revisions in the undo log never decrease.
 
 use super::answers::Mismatch;
 use super::fast_map::FastMap;
@@ -27,8 +24,8 @@ use super::order::Order;
 use crate::history::{Lease, Micros, Outcome, Request};
 use crate::linearizable::known_leases;
 
-/// The states that a lease can be in, each with the least number of unanswered grants that lead to
-/// it.
+/// For each state, the minimum number of indeterminate grants needed to reach it, or `None` if it
+/// is impossible.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct PossibleStates {
     alive: Option<usize>,
@@ -39,7 +36,7 @@ impl PossibleStates {
     const NEVER_GRANTED: Self = Self { alive: None, dead: Some(0) };
     const ALWAYS_ALIVE: Self = Self { alive: Some(0), dead: None };
 
-    /// All states that are possible in one of two cases.
+    /// Returns the union of two sets of states.
     fn or(self, other: Self) -> Self {
         let least = |one: Option<usize>, two: Option<usize>| match (one, two) {
             (Some(one), Some(two)) => Some(one.min(two)),
@@ -49,25 +46,25 @@ impl PossibleStates {
     }
 }
 
-/// A grant without an answer.
+/// A grant whose outcome is unknown.
 #[derive(Clone, Copy)]
 struct UnansweredGrant {
-    /// The revision that surely existed when it was invoked.
+    /// The highest revision known to exist when it was invoked.
     revision: i64,
     invoked: Micros,
 }
 
-/// The possible states of each lease at the replayed revision, with what it takes to step back.
+/// The possible states of each lease at the replayed revision, with an undo log for backtracking.
 pub(super) struct LeaseStates {
     states: FastMap<Lease, PossibleStates>,
-    /// The unanswered grants of each lease.
     unanswered: FastMap<Lease, Vec<UnansweredGrant>>,
     undo_log: Vec<(i64, Lease, PossibleStates)>,
-    /// Whether the history records leases at all. If not, they never end.
+    /// Whether the history records leases at all. If not, they never expire.
     recorded: bool,
 }
 
-/// The most grants and revokes of one lease behind one revision for which all orders are tried.
+/// The limit on the grants and revocations of one lease at one revision for which all orders are
+/// tried.
 const MOST: usize = 6;
 
 impl LeaseStates {
@@ -83,7 +80,7 @@ impl LeaseStates {
             let grant = UnansweredGrant { revision: order.floor(*op), invoked: operation.invoked };
             match known_leases::granted_by(operation) {
                 Some(lease) => unanswered.entry(lease).or_default().push(grant),
-                // It may have made any lease that no other grant names.
+                // It may have created any lease that appears in no other grant.
                 None => {
                     let first = index
                         .known_leases
@@ -109,10 +106,13 @@ impl LeaseStates {
     }
 
     fn set(&mut self, revision: i64, lease: Lease, state: PossibleStates) {
-        assert!(state.alive.is_some() || state.dead.is_some(), "L1: {lease}");
+        assert!(
+            state.alive.is_some() || state.dead.is_some(),
+            "no possible state for lease {lease}"
+        );
         assert!(
             self.undo_log.last().is_none_or(|(last, _, _)| *last <= revision),
-            "L2: {revision}"
+            "undo log out of order at revision {revision}"
         );
         let before = self.state(lease);
         if before != state {
@@ -121,21 +121,21 @@ impl LeaseStates {
         }
     }
 
-    /// Steps back to before a revision.
+    /// Undoes all changes at or after `revision`.
     pub(super) fn rewind(&mut self, revision: i64) {
         while let Some((_, lease, state)) = self.undo_log.pop_if(|(at, _, _)| *at >= revision) {
             self.states.insert(lease, state);
         }
     }
 
-    /// The leases whose possible states were changed by a revision, the newest.
+    /// Returns the leases whose states changed at `revision`, which must be the latest.
     pub(super) fn changes(&self, revision: i64) -> impl Iterator<Item = Lease> {
         let newest = self.undo_log.iter().rev().take_while(move |(at, ..)| *at == revision);
         newest.map(|(_, lease, _)| *lease)
     }
 
-    /// Adds the states that unrecorded events may have led to, behind the revision `at` and not
-    /// after the moment `by`. Only a lease without keys can end so.
+    /// Adds the states that unrecorded grants and expirations can reach at revision `at`, by the
+    /// given time. Only a lease without keys can expire without creating a revision.
     fn with_unrecorded(
         &self,
         lease: Lease,
@@ -152,7 +152,7 @@ impl LeaseStates {
         state.or(PossibleStates { alive: born, dead: None })
     }
 
-    /// The first revision behind which an unanswered grant of a lease may have taken effect.
+    /// Returns the earliest revision after which an indeterminate grant of `lease` may take effect.
     pub(super) fn first_unanswered(&self, lease: Lease) -> Option<i64> {
         self.unanswered.get(&lease)?.iter().map(|grant| grant.revision).min()
     }
@@ -165,7 +165,7 @@ impl LeaseStates {
             .is_some()
     }
 
-    /// Applies that a write of this revision, which returned at the moment `by`, used a lease.
+    /// Records that the write at `revision`, which returned at the given time, used `lease`.
     pub(super) fn use_lease(
         &mut self,
         revision: i64,
@@ -178,7 +178,7 @@ impl LeaseStates {
         Ok(())
     }
 
-    /// Applies that a lease ended in this revision, with its keys.
+    /// Records that `revision` removed `lease` and its keys.
     pub(super) fn end_lease(
         &mut self,
         revision: i64,
@@ -191,7 +191,8 @@ impl LeaseStates {
         Ok(())
     }
 
-    /// Applies grants and revokes of one lease behind one revision.
+    /// Applies the grants and revocations of one lease between revision `at` and the next, each
+    /// with its invocation and return time.
     pub(super) fn change_behind(
         &mut self,
         at: i64,
@@ -203,7 +204,7 @@ impl LeaseStates {
         };
         let state = self.state(lease);
         if !without_keys {
-            // It has keys, so it is alive: it cannot begin, and its end would make a revision.
+            // The lease has keys, so it cannot be granted, and revoking it would create a revision.
             return Err(if begins {
                 Mismatch::Alive(lease)
             } else {
@@ -220,8 +221,8 @@ impl LeaseStates {
         Ok(())
     }
 
-    /// The same as `ordered` for many. Only those that overlap can change places; if these are many, too, anything may
-    /// follow from them.
+    /// Runs `ordered` on each group of concurrent changes, since only those can be reordered. After
+    /// a group that is still too large, any state is possible.
     fn one_group_after_the_other(
         &self,
         mut state: PossibleStates,
@@ -243,8 +244,7 @@ impl LeaseStates {
         Some(state)
     }
 
-    /// The possible states after some grants and revokes, in any order that agrees with their
-    /// times.
+    /// Returns the states that the changes can reach in any order consistent with real time.
     fn ordered(
         &self,
         state: PossibleStates,

@@ -1,13 +1,11 @@
-//! When answers need a lease alive: in which revisions it cannot have ended without a record.
+//! Tracks when responses require a lease to exist, which rules out unrecorded expirations.
 //!
 //! ```text
-//! moments     4w  4b     5w       6b       9w
-//! lease 1     .   grant  put      .        put        an end at 6w needs another grant by 9w
+//! position    4w  4a     5w       6a       9w
+//! lease 1     .   grant  put      .        put      expiry at 6w needs another grant by 9w
 //! ```
 //!
-//! `6w` is the write of revision 6, `6b` the place behind it, where grants and revokes stand.
-//!
-//! Not here: whether the lease can be alive at the replayed revision (`lease_states.rs`).
+//! `6w` is the write of revision 6, and `6a` is just after it, where grants and revocations occur.
 
 use super::fast_map::FastMap;
 use super::index::{By, Change, HistoryIndex};
@@ -15,19 +13,19 @@ use super::lease_states::LeaseStates;
 use crate::history::Lease;
 use crate::linearizable::known_leases;
 
-/// A revision, and whether it is the place behind the write of it (`b` in the picture).
+/// A revision, and whether the position is after its write (`a` in the diagram).
 type Moment = (i64, bool);
 
-/// What answers say of one lease, in the order of moments.
+/// The sorted positions at which one lease is used and granted.
 #[derive(Default)]
 struct Timeline {
     needs: Vec<Moment>,
     grants: Vec<Moment>,
-    /// From which moment on an unanswered grant may have taken effect.
+    /// The earliest position at which an indeterminate grant may take effect.
     unanswered: Option<Moment>,
 }
 
-/// The timelines of all leases that can end without a record.
+/// The timelines of all leases that can expire without a record.
 pub(super) struct LeaseTimelines(FastMap<Lease, Timeline>);
 
 impl LeaseTimelines {
@@ -68,7 +66,8 @@ impl LeaseTimelines {
         Self(timelines)
     }
 
-    /// Whether a lease can have ended in a revision: a grant may come before it is needed again.
+    /// Whether `lease` can expire at `revision`: it is not used again, or may be granted again
+    /// first.
     pub(super) fn can_end(&self, lease: Lease, revision: i64) -> bool {
         let end = (revision, false);
         let Some(timeline) = self.0.get(&lease) else { return true };

@@ -1,20 +1,16 @@
-//! What the next answers say about a change: whether it is needed, possible or ruled out.
+//! Uses later responses to decide whether a change at a gap is needed, possible or impossible.
 //!
-//! A gap could have been made by any unanswered write. But most keys are read again soon, and what
-//! is seen then rules most of these writes out:
+//! Any indeterminate write could fill a gap, but most keys are soon read again, which rules out
+//! most candidates. With a gap at revision 6 and a read at 8:
 //!
 //! ```text
-//! revision                     5     6 gap   7     8 range
-//! a: create 2, mod 5, version 3 at 8            no put or delete of a at 6: its last change is 5
-//! b: version 3 at 5, put at 7, version 5 at 8   a put of b is needed at 6: the version rose by two
-//! c: held a pair at 5, gone at 8                a delete of c is needed by 8
+//! a: mod revision 5 at 8                        a was not put or deleted at 6
+//! b: version 3 at 5, put at 7, version 5 at 8   b was put at 6: its version rose by two
+//! c: exists at 5, absent at 8                   c must be deleted by 8
 //! ```
 //!
-//! All of this follows from answers on record. So the true order of a legal history is never ruled
-//! out; it only is found sooner. What is needed soonest is tried first.
-//!
-//! Not here: collecting the facts (`fact_collector.rs`), one key alone (`key_facts.rs`), the choice
-//! (`candidate_writes.rs`).
+//! These deductions use only recorded responses, so they never exclude the true order of a valid
+//! history. The change that is needed soonest is tried first.
 
 use super::fact_collector;
 use super::gaps::Gaps;
@@ -30,26 +26,26 @@ use crate::history::Lease;
 pub(super) enum Likelihood {
     /// It must happen at this revision or before.
     Needed(i64),
-    /// No answer speaks for or against it.
+    /// No response requires or excludes it.
     Possible,
-    /// Possible only if another unanswered write undoes it in time.
+    /// Possible only if another indeterminate write undoes it in time.
     Doubtful,
-    /// It would contradict an answer.
+    /// It would contradict a response.
     Impossible,
 }
 
-/// What is known of the uncertain keys.
+/// The known facts about the uncertain keys.
 pub(super) struct Lookahead {
     uncertain: UncertainKeys,
-    /// The recorded ends of leases, by revision.
+    /// The recorded lease expirations, by revision.
     ends: Vec<(i64, Lease)>,
-    /// Whether leases may end without a record.
+    /// Whether leases may expire without a record.
     ending: bool,
     /// The facts of each uncertain key.
     known: Vec<KeyFacts>,
 }
 
-/// From so many keys on it does not pay to ask for each when it was last shown.
+/// Above this number of keys, `known_since` is not worth computing.
 const MANY: usize = 32;
 
 impl Lookahead {
@@ -64,7 +60,6 @@ impl Lookahead {
         Self { uncertain, ends, ending, known }
     }
 
-    /// What is known of the keys of a span.
     fn of(&self, span: Span) -> &[KeyFacts] {
         &self.known[self.uncertain.places(span)]
     }
@@ -77,7 +72,7 @@ impl Lookahead {
         self.of(Span::one(key)).first()
     }
 
-    /// The likelihood of a change at a gap; `state` is that before it.
+    /// Returns the likelihood of a change at a gap. `state` is the state before the gap.
     pub(super) fn likelihood(
         &self,
         state: &StoreState<'_>,
@@ -93,8 +88,8 @@ impl Lookahead {
             Change::Delete(span) => span,
             Change::Txn(_) | Change::KeepingPut(_) | Change::End(_) => return Likelihood::Possible,
         };
-        // It must remove something, or it would have made no revision. One key for which it
-        // contradicts an answer rules it out; one that needs it makes it needed.
+        // A delete must remove a key to create a revision. It is impossible if that is so for any
+        // key, and otherwise needed if any key needs it.
         let mut best = Likelihood::Impossible;
         for (key, pair) in state.list(span) {
             match self.known(key).map_or(Likelihood::Possible, |known| known.delete(context, pair))
@@ -110,7 +105,7 @@ impl Lookahead {
         best
     }
 
-    /// The likelihood of the end of a lease to which these keys are attached.
+    /// Returns the likelihood that the lease with these keys was removed at a gap.
     pub(super) fn end<'h>(
         &self,
         gap: i64,
@@ -119,13 +114,13 @@ impl Lookahead {
         self.all(keys.map(|(key, pair)| (key, Some(pair), None)), gap)
     }
 
-    /// The likelihood of the change that the newest revision, a gap, made to the state.
+    /// Returns the likelihood of the change that was just applied to `state` at a gap.
     pub(super) fn made(&self, state: &StoreState<'_>, gap: i64) -> Likelihood {
         let changes = state.changes(gap);
         self.all(changes.map(|(key, before)| (key, before, state.get(key))), gap)
     }
 
-    /// The likelihood that some keys change from what they held to what they hold.
+    /// Combines the likelihoods of `(key, before, after)` changes.
     fn all<'h>(
         &self,
         changes: impl Iterator<Item = (KeyId, Option<Pair<'h>>, Option<Pair<'h>>)>,
@@ -150,8 +145,7 @@ impl Lookahead {
         best
     }
 
-    /// The newest revision below `at` from which on answers show all that each of some keys held; 0
-    /// if there is none.
+    /// Returns the minimum of `KeyFacts::known_since` over `keys`, or 0 if that is unknown.
     pub(super) fn known_since(&self, keys: Span, at: i64) -> i64 {
         let known = self.of(keys);
         // A conflict about many keys is rare.
@@ -161,7 +155,7 @@ impl Lookahead {
         known.iter().map(|known| known.known_since(at)).min().unwrap_or(0)
     }
 
-    /// Whether the answers rule out any change of all these keys at a gap, in every state.
+    /// Whether a response proves that at least one of `keys` was unchanged at a gap.
     pub(super) fn forbids(&self, gap: i64, keys: Span) -> bool {
         self.of(keys).iter().any(|known| known.is_untouched(gap))
     }

@@ -1,21 +1,18 @@
-//! Revision order against real-time order: one sweep over the moments of the history.
+//! Checks that revision order agrees with real-time order, in one chronological sweep.
 //!
-//! Revisions say in which order the operations took effect; times say which of them returned before
-//! others began. Where both speak they must agree. So each operation gets a place, a write at its
-//! revision, a read right behind the write whose state it shows:
+//! Each operation gets a position: a write at its revision, and a read just after the write whose
+//! state it observed.
 //!
 //! ```text
-//! places    2w 2r 2r 3w 4w 4r 5w ...        w: the write of that revision, r: reads of its state
+//! 2w 2r 2r 3w 4w 4r 5w ...        w: the write of that revision, r: a read of its state
 //! ```
 //!
-//! An order that agrees with time exists exactly if no operation has a lower place than one that
-//! returned before it was invoked. So it is enough to remember the highest place that has returned.
+//! The orders agree if and only if no operation has a lower position than one that returned before
+//! it was invoked. So the sweep only tracks the highest position that has returned.
 //!
-//! A serializable read may be stale, so its own place is not checked. But it proves that its
-//! revision existed when it returned, so operations that begin later are checked against it. An
-//! unanswered write has no place; the sweep notes the earliest revision that it can have made.
-//!
-//! Not here: whether the answers show what was there (`search.rs`).
+//! A serializable read may be stale, so its own position is not checked. But it proves that its
+//! revision existed when it returned, which constrains later operations. An indeterminate write has
+//! no position; the sweep records its earliest possible revision.
 
 use super::super::{OrderFault, Rejection};
 use super::index::{By, HistoryIndex};
@@ -24,59 +21,58 @@ use crate::history::{Micros, Operation, Request, Revision};
 use crate::model::kv::Refused;
 use crate::suffix_min::SuffixMin;
 
-/// A revision, and whether it is the place behind the write of it.
+/// A point in revision order: a revision's write, or just after it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Place {
     revision: i64,
     behind: bool,
 }
 
-/// An operation that returned, or a recorded lease end: from then on its place is known to exist.
+/// The return of an operation or a recorded lease expiration, which proves that its position was
+/// reached.
 struct Return {
     at: Micros,
     place: Place,
     by: By,
 }
 
-/// An operation that begins.
 struct Begin {
     at: Micros,
     op: usize,
 }
 
-/// What the times say about operations whose place is not known.
+/// The bounds that real time places on operations whose position is unknown.
 pub(super) struct Order {
     /// For each operation, the highest revision that had returned before it began; 1 if none had.
     floors: Vec<i64>,
-    /// For each revision that some answer shows, when the first such answer returned. Only if there
-    /// is a revoke: it cannot have made a revision that somebody saw before it began.
+    /// The time at which each revision was first observed. Only computed if there is a revocation,
+    /// which cannot have created a revision that was observed before its invocation.
     seen: SuffixMin<i64, Micros>,
-    /// When operations with a place were invoked, each with the lowest revision of it and all later
-    /// ones. Only if something was refused because of a compaction.
+    /// By invocation time, the lowest revision that any operation from then on started from. Only
+    /// computed if a request failed with a "compacted" error.
     ceilings: SuffixMin<Micros, i64>,
 }
 
 impl Order {
-    /// The earliest revision that an unanswered operation can have made.
+    /// Returns the earliest revision that an indeterminate operation can have created.
     pub(super) fn earliest(&self, op: usize) -> i64 {
         // Above all that had returned before it began, and above revision 1, the empty store.
         self.floors[op].saturating_add(1)
     }
 
-    /// The highest revision that surely existed when an operation began.
+    /// Returns the highest revision known to exist when an operation was invoked.
     pub(super) fn floor(&self, op: usize) -> i64 {
         self.floors[op]
     }
 
-    /// The highest revision that can have existed at a moment, as operations tell that began after
-    /// it.
+    /// Returns an upper bound on the store's revision at time `at`, based on later operations.
     pub(super) fn ceiling(&self, at: Micros) -> i64 {
         self.ceilings.after(&at).unwrap_or(i64::MAX)
     }
 
-    /// Whether somebody had seen a revision, or a higher one, before an operation began.
+    /// Whether `revision` or a higher one was observed before the given time.
     pub(super) fn is_seen_before(&self, revision: i64, begun: Micros) -> bool {
-        // Whoever saw a higher revision knew that this one existed.
+        // Observing a higher revision proves that this one exists.
         self.seen.from(&revision).is_some_and(|first| first < begun)
     }
 }
@@ -86,7 +82,7 @@ pub(super) fn check(index: &HistoryIndex<'_>) -> Result<Order, Box<Rejection>> {
     let (returns, begins) = index.passes.two(|| returns(index), || begins(index));
     let mut returned = returns.iter().peekable();
     let mut highest: Option<&Return> = None;
-    // Indexed by operation, while the sweep meets them in the order of time.
+    // Indexed by operation, although the sweep is in chronological order.
     let mut floors = vec![1; index.operations.len()];
     for begin in &begins {
         while let Some(over) = returned.next_if(|over| over.at < begin.at) {
@@ -109,7 +105,7 @@ pub(super) fn check(index: &HistoryIndex<'_>) -> Result<Order, Box<Rejection>> {
 fn seen(returns: &[Return]) -> Vec<(i64, Micros)> {
     let mut seen: Vec<(i64, Micros)> = Vec::new();
     for over in returns {
-        // Only an answer with a new highest revision says something new.
+        // Only a new highest revision adds information.
         if seen.last().is_none_or(|(highest, _)| *highest < over.place.revision) {
             seen.push((over.place.revision, over.at));
         }
@@ -129,13 +125,13 @@ fn ceilings(index: &HistoryIndex<'_>, begins: &[Begin]) -> Vec<(Micros, i64)> {
     begins.iter().filter_map(ceiling).collect()
 }
 
-/// What returned, in the order of time.
+/// Returns the completed operations and recorded expirations in chronological order.
 fn returns(index: &HistoryIndex<'_>) -> Vec<Return> {
     let mut returns = Vec::with_capacity(index.operations.len());
     for (op, operation) in index.operations.iter().enumerate() {
         let role = index.roles[op];
         if let (Some(revision), Some(at)) = (role.revision(), operation.returned()) {
-            // A revoke may have made its revision, so it need not be behind the write of it.
+            // A revocation may have created its revision, in which case it is the write.
             let makes = matches!(operation.request, Request::LeaseRevoke(_));
             let behind = !(matches!(role, Role::Write(_)) || makes && !index.is_written(revision));
             let by = By::Operation(op);
@@ -152,7 +148,7 @@ fn returns(index: &HistoryIndex<'_>) -> Vec<Return> {
     returns
 }
 
-/// The operations whose place is checked, in the order in which they began.
+/// Returns the invocations of all operations but serializable reads, in chronological order.
 fn begins(index: &HistoryIndex<'_>) -> Vec<Begin> {
     let checked = index.roles.iter().map(|role| !matches!(role, Role::SerializableRead(_)));
     let all = index.operations.iter().enumerate().zip(checked);
@@ -164,7 +160,7 @@ fn begins(index: &HistoryIndex<'_>) -> Vec<Begin> {
     begins
 }
 
-/// Checks an operation against the highest place that had returned before it began.
+/// Checks an operation against the highest position that had returned before its invocation.
 fn check_place(
     index: &HistoryIndex<'_>,
     highest: &Return,

@@ -1,9 +1,7 @@
-//! Sorting one part of a history.
+//! Indexes one part of a history.
 //!
-//! What an operation contributes depends on nothing but itself and the names of keys and leases. So
-//! the parts of a history can be sorted in any order, or at once, and put together afterwards.
-//!
-//! Not here: the whole (`index.rs`), what an operation contributes (`role.rs`).
+//! An operation's entries depend only on itself and on the known keys and leases, so parts can be
+//! indexed in parallel and then merged.
 
 use std::ops::Range;
 
@@ -19,14 +17,14 @@ use crate::history::{
 };
 use crate::model::kv::Refused;
 
-/// What is known of the keys and leases that requests name.
+/// The keys and leases of the whole history.
 #[derive(Clone, Copy)]
 pub(super) struct Names<'n, 'h> {
     pub(super) known_leases: &'n KnownLeases,
     pub(super) keys: &'n Keys<'h>,
 }
 
-/// A part of a history, sorted. The fields are those of the whole index.
+/// The index of a part of a history. See `HistoryIndex` for the fields.
 #[derive(Default)]
 pub(super) struct PartialIndex<'h> {
     pub(super) txn_keys: TxnKeys,
@@ -42,7 +40,7 @@ pub(super) struct PartialIndex<'h> {
 }
 
 impl<'h> PartialIndex<'h> {
-    /// Sorts some of the operations, and rejects answers that no state can give.
+    /// Indexes the operations in `part`, and rejects responses that are invalid in any state.
     pub(super) fn sort(
         operations: &'h [Operation],
         part: Range<usize>,
@@ -78,15 +76,15 @@ impl<'h> PartialIndex<'h> {
         self.newest = self.newest.max(next.newest);
     }
 
-    /// Sorts everything by revision, and what has the same one by its place in the history. The
-    /// sort is stable and fast, since the two halves are sorted already.
+    /// Sorts by revision, preserving history order for ties. This is fast after a merge, because
+    /// both halves are already sorted.
     pub(super) fn arrange(&mut self) {
         self.writes.sort_by_key(|write| write.revision);
         self.observations.sort_by_key(|observation| (observation.at, observation.op));
         self.lease_changes.sort_by_key(|change| (change.at, change.lease, change.op));
     }
 
-    /// Adds the recorded end of a lease.
+    /// Adds a recorded lease expiration.
     pub(super) fn add_lease_end(
         &mut self,
         number: usize,
@@ -155,7 +153,7 @@ impl<'h> PartialIndex<'h> {
         Ok(())
     }
 
-    /// Notes requests of kinds that are looked at separately.
+    /// Records compactions and requests that involve leases, which have their own checks.
     fn note_kind(&mut self, op: usize, request: &Request) {
         if matches!(request, Request::Compact(_)) {
             self.compactions.push(op);
@@ -177,7 +175,7 @@ impl<'h> PartialIndex<'h> {
         self.lease_changes.push(LeaseChange { at, lease, op, begins });
     }
 
-    /// Notes the states that an answer shows; `newest` is that where the request names no
+    /// Records the states that a response shows. `newest` applies where the request has no
     /// revision.
     fn add_observations(
         &mut self,
@@ -217,7 +215,7 @@ impl<'h> PartialIndex<'h> {
         }
     }
 
-    /// What a write does if it takes effect, and to which keys; none if it cannot have an effect.
+    /// Returns a write's change and the keys that it covers, or `None` if it cannot have an effect.
     fn change(names: Names<'_, 'h>, request: &'h Request) -> Option<(Change<'h>, Span)> {
         match request {
             Request::Put(put) => {
@@ -247,7 +245,7 @@ impl<'h> PartialIndex<'h> {
     }
 }
 
-/// Visits the ranges of a branch that ask for an old revision.
+/// Visits the range requests in a branch that specify a revision.
 fn old_ranges<'h>(
     branch: &'h [TxnOperation],
     told: &'h [TxnResult],

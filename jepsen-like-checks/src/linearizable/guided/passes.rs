@@ -1,38 +1,35 @@
-//! Independent passes over a history: one after the other, or two at once.
+//! Runs independent passes over a history, sequentially or in parallel.
 //!
 //! ```text
-//! in turn     [leases][keys]  [first half][second half]  [returns][begins]  [refusals][search....]
-//! at once     [leases]        [first half]               [returns]          [refusals][facts]
-//!             [keys  ]        [second half]              [begins ]          [gaps] [facts][replay]
+//! sequential  [leases][keys]  [first half][second half]  [returns][invocations]  [errors][search]
+//! parallel    [leases]        [first half]               [returns]      [errors][facts]
+//!             [keys  ]        [second half]              [invocations]  [gaps]  [facts][replay]
 //! ```
 //!
-//! Invariants:
-//! - Q1. The verdict is the same either way, and so is the fault that is reported.
-//!
-//! Not here: the passes.
+//! The verdict and the reported violation are the same either way.
 
 use super::super::Rejection;
 
-/// How two passes are made of which neither needs the other.
+/// How to run two independent passes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Passes {
     /// One after the other, on the caller's thread.
     InTurn,
-    /// At once, one of them on a thread of its own.
+    /// In parallel, using one extra thread.
     AtOnce,
 }
 
-/// From so many operations on a second thread pays. The simulator judges many histories, all far
-/// smaller, inside a runtime that must not see a second thread: else its runs would not repeat.
+/// The number of operations at which a second thread pays off. The simulator's histories are far
+/// smaller, which matters because a second thread would make its runs nondeterministic.
 const LARGE: usize = 100_000;
 
 impl Passes {
-    /// What suits a history of so many operations.
+    /// Chooses the mode for a history of the given size.
     pub(super) fn suiting(operations: usize) -> Self {
         if operations < LARGE { Self::InTurn } else { Self::AtOnce }
     }
 
-    /// Makes two passes. If both fail, the fault of the first counts.
+    /// Runs two passes. If both fail, returns the error of the first.
     pub(super) fn both<A: Send, B>(
         self,
         one: impl FnOnce() -> Result<A, Box<Rejection>> + Send,
@@ -47,7 +44,7 @@ impl Passes {
         }
     }
 
-    /// Makes two passes that cannot fail.
+    /// Runs two infallible passes.
     pub(super) fn two<A: Send, B>(
         self,
         one: impl FnOnce() -> A + Send,
@@ -58,7 +55,7 @@ impl Passes {
             Self::AtOnce => std::thread::scope(|scope| {
                 let one = scope.spawn(one);
                 let other = other();
-                // A failed assertion ends the caller, too, with the same message.
+                // Propagate a failed assertion with its original message.
                 let one = one.join().unwrap_or_else(|broken| std::panic::resume_unwind(broken));
                 (one, other)
             }),

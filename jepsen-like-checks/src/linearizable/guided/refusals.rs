@@ -1,9 +1,8 @@
-//! Compactions, reads of old revisions, and refusals: answers that have no place among the
-//! revisions.
+//! Checks compactions, historical reads and error responses, which the replay does not order.
 //!
-//! A compaction makes no revision, but compact revisions only grow. So a contradiction always shows
-//! in a pair: a read of a revision that was compacted before, a compaction that is not above the
-//! one before it. Sorting finds these pairs:
+//! A compaction creates no revision, but the compact revision only grows. So every contradiction
+//! involves two operations: a compaction and a later read below it, or two compactions that do not
+//! ascend. Sorting finds them:
 //!
 //! ```text
 //! compact revision                  5       9       12
@@ -12,11 +11,9 @@
 //! a read of revision 7              has no header above 10, and does not begin after 65
 //! ```
 //!
-//! A refusal is held against what is surely so during the whole of the request: that nobody has
-//! compacted so far, that the lease is alive, that it is not. Two refusals that only contradictory
-//! states could explain together pass this judge; the search by trial finds them (`wgl.rs`).
-//!
-//! Not here: refusals of reads at future revisions, which `order.rs` checks.
+//! An error is checked against what must hold throughout the request: that the revision is not
+//! compacted, or that the lease does or does not exist. Two errors that contradict only each other
+//! pass this check, but `wgl.rs` detects them. `order.rs` checks "future revision" errors.
 
 use std::cell::LazyCell;
 use std::cmp::Reverse;
@@ -36,13 +33,13 @@ use crate::suffix_min::SuffixMin;
 struct Compaction {
     compact_revision: i64,
     op: usize,
-    /// The revision in its header, if it was answered.
+    /// The revision in its response header, if it was acknowledged.
     at: Option<i64>,
     invoked: Micros,
     returned: Option<Micros>,
 }
 
-/// Checks compactions, reads of old revisions, and refusals.
+/// Checks compactions, historical reads and error responses.
 pub(super) fn check(index: &HistoryIndex<'_>, order: &Order) -> Result<(), Box<Rejection>> {
     let compactions = compactions(index);
     let answered: Vec<Compaction> =
@@ -50,7 +47,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, order: &Order) -> Result<(), Box<R
     check_ascending(index, &answered)?;
     let shown = check_old_reads(index, &answered)?;
     let ceilings = ceilings(&answered);
-    // Few histories have a refusal that needs it.
+    // Few histories have an error that needs this.
     let by_lease = LazyCell::new(|| EvidenceByLease::new(index));
     for (op, reason) in &index.refused {
         let operation = &index.operations[*op];
@@ -76,7 +73,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, order: &Order) -> Result<(), Box<R
     Ok(())
 }
 
-/// The compactions that took or may have taken effect, by compact revision.
+/// Returns the compactions that may have taken effect, sorted by compact revision.
 fn compactions(index: &HistoryIndex<'_>) -> Vec<Compaction> {
     let compaction = |op: &usize| {
         let (op, operation) = (*op, &index.operations[*op]);
@@ -127,8 +124,8 @@ fn check_ascending(
     Ok(())
 }
 
-/// Checks the answers that show an old revision. Returns when those were invoked that must be up to
-/// date, each with the lowest revision that it and all later ones show.
+/// Checks that no historical read returns a compacted revision. Returns, by invocation time, the
+/// lowest revision that a linearizable one reads from then on.
 fn check_old_reads(
     index: &HistoryIndex<'_>,
     answered: &[Compaction],
@@ -178,8 +175,8 @@ fn check_old_reads(
     Ok(SuffixMin::of(shown))
 }
 
-/// When answered compactions were invoked, each with the highest compact revision that can have
-/// been in force before it and all later ones.
+/// Returns, by time, the upper bound on the compact revision that later successful compactions
+/// imply.
 fn ceilings(answered: &[Compaction]) -> SuffixMin<Micros, i64> {
     SuffixMin::of(
         answered
@@ -189,7 +186,7 @@ fn ceilings(answered: &[Compaction]) -> SuffixMin<Micros, i64> {
     )
 }
 
-/// Whether some compaction can be the reason for a refusal.
+/// Whether some compaction can explain a "compacted" error.
 fn was_compacted(
     operation: &Operation,
     order: &Order,
@@ -197,7 +194,7 @@ fn was_compacted(
     shown: &SuffixMin<Micros, i64>,
 ) -> bool {
     let least = match &operation.request {
-        // A read is refused below the compact revision, a compaction at it, too.
+        // A read fails below the compact revision. A compaction also fails at it.
         Request::Range(range) => match range.revision {
             Some(asked) => asked.0.saturating_add(1),
             None => return false,
@@ -226,7 +223,7 @@ fn was_compacted(
         })
 }
 
-/// The lease that a refused request names.
+/// Returns the lease in a rejected request.
 fn lease_of(request: &Request) -> Option<Lease> {
     match request {
         Request::Put(put) => put.lease,
@@ -242,8 +239,8 @@ fn lease_of(request: &Request) -> Option<Lease> {
     }
 }
 
-/// Whether a lease is alive during the whole of an operation: it was before, it is afterwards, and
-/// nobody can have granted it again in between.
+/// Whether the lease must exist throughout an operation: it exists before and after, and cannot
+/// have been granted again in between.
 fn is_surely_alive(
     index: &HistoryIndex<'_>,
     by_lease: &EvidenceByLease,
@@ -260,8 +257,8 @@ fn is_surely_alive(
     !again && index.known_leases.possibly_granted.iter().all(|(other, _)| *other != lease)
 }
 
-/// Whether a lease is dead during the whole of an operation: nobody granted it, or it was revoked
-/// before and nobody can have granted it since.
+/// Whether the lease cannot exist during an operation: it was never granted, or was revoked earlier
+/// and cannot have been granted since.
 fn is_surely_dead(
     index: &HistoryIndex<'_>,
     by_lease: &EvidenceByLease,
@@ -281,7 +278,7 @@ fn is_surely_dead(
         .is_none_or(|Reverse(end)| revoked.is_some_and(|Reverse(revoked)| end < revoked))
 }
 
-/// What operations say of one lease, as collected.
+/// The unsorted form of `Evidence`.
 #[derive(Default)]
 struct Collected {
     grants: Vec<(Reverse<Micros>, Reverse<Micros>)>,
@@ -290,17 +287,17 @@ struct Collected {
     needs: Vec<(Micros, Micros)>,
 }
 
-/// What operations say of one lease, sorted for the questions that are asked.
+/// What the operations reveal about one lease, indexed by time.
 struct Evidence {
-    /// When grants were invoked, answered or not, each with the last return of it and all earlier
-    /// ones; an unanswered one never returns.
+    /// By invocation time, the latest return of any grant invoked so far. An indeterminate grant
+    /// never returns.
     grants: SuffixMin<Reverse<Micros>, Reverse<Micros>>,
-    /// When revokes returned, each with the last invocation of it and all earlier ones.
+    /// By return time, the latest invocation of any revocation that has returned so far.
     revokes: SuffixMin<Reverse<Micros>, Reverse<Micros>>,
-    /// The first return of an answer that shows the lease alive.
+    /// The time of the first response that proves that the lease exists.
     first_alive: Option<Micros>,
-    /// When operations were invoked that need the lease alive, each with the first return of it and
-    /// all later ones.
+    /// By invocation time, the earliest return of any operation from then on that requires the
+    /// lease.
     needs: SuffixMin<Micros, Micros>,
 }
 
@@ -312,7 +309,6 @@ impl From<Collected> for Evidence {
     }
 }
 
-/// What operations say of each lease.
 struct EvidenceByLease(FastMap<Lease, Evidence>);
 
 impl EvidenceByLease {
@@ -325,7 +321,7 @@ impl EvidenceByLease {
                 let end = operation.returned().unwrap_or(Micros(u64::MAX));
                 collected.entry(lease).or_default().grants.push((Reverse(invoked), Reverse(end)));
             }
-            // A refusal, or the lack of an answer, says nothing about a lease.
+            // Only successful operations are used as evidence below.
             let (Some(returned), Some(_)) = (operation.returned(), operation.response()) else {
                 continue;
             };
@@ -352,7 +348,7 @@ impl EvidenceByLease {
     }
 }
 
-/// Whether an answer shows that the lease was alive when it returned: a grant, or a put.
+/// Whether the lease existed just after the operation took effect: a successful grant or put.
 fn shows_alive(operation: &Operation) -> bool {
     match operation.response() {
         Some(Response::LeaseGrant(_) | Response::Put(_)) => true,
@@ -370,7 +366,7 @@ fn shows_alive(operation: &Operation) -> bool {
     }
 }
 
-/// Whether an answer shows that the lease was alive when it was asked for: a put, or a revoke.
+/// Whether the lease existed just before the operation took effect: a successful put or revocation.
 fn needs_alive(operation: &Operation) -> bool {
     match operation.response() {
         Some(Response::LeaseRevoke(_) | Response::Put(_)) => true,

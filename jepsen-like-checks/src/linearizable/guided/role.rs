@@ -1,16 +1,5 @@
-//! What an operation contributes to the judgement, and whether any state at all can give its
-//! answer.
-//!
-//! ```text
-//! put, answered at revision 5             Write(5)
-//! range, answered at revision 5           Read(5)
-//!   and serializable                      SerializableRead(5)
-//! range at revision 9, refused: future    RefusedAsFuture(9)
-//! delete, no answer                       UnansweredWrite
-//! range, no answer                        Irrelevant
-//! ```
-//!
-//! Not here: the content of its answer (`index.rs`, `answers.rs`).
+//! Classifies each operation by its role in the check, and rejects responses that are invalid in
+//! any state.
 
 use super::super::{OrderFault, Rejection, Witness};
 use crate::history::{
@@ -20,26 +9,25 @@ use crate::history::{
 use crate::model::kv::{MOST_TTL, Refused};
 use crate::model::txn;
 
-/// What an operation contributes to the judgement.
+/// What an operation reveals about the order of revisions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Role {
-    /// It made this revision.
+    /// It created this revision.
     Write(i64),
-    /// It was answered from this revision, the newest at that moment. A revoke may have made it.
+    /// It observed this revision as the current one. A revocation may also have created it.
     Read(i64),
-    /// It was answered from this revision, the newest or an older one.
+    /// It observed this revision, which may have been stale.
     SerializableRead(i64),
-    /// It was refused because this revision did not exist.
+    /// It failed because this revision did not exist yet.
     RefusedAsFuture(i64),
-    /// It has no answer, and may have made a revision.
+    /// Its outcome is unknown, and it may have created a revision.
     UnansweredWrite,
-    /// It says nothing about revisions.
+    /// It reveals nothing about revisions, like a read without a response.
     Irrelevant,
 }
 
 impl Role {
-    /// The role of an operation; `reason` is what its refusal says about the state, if it says
-    /// anything.
+    /// Classifies an operation. `reason` is its error, if that reveals something about the state.
     pub(super) fn of(operation: &Operation, reason: Option<Refused>) -> Self {
         let request = &operation.request;
         match &operation.outcome {
@@ -67,8 +55,8 @@ impl Role {
                 Request::Txn(txn) if !txn.is_read_only() && txn::check(txn).is_ok() => {
                     Self::UnansweredWrite
                 }
-                // Grants and compactions make no revision. A revoke does what the expiry of its
-                // lease does, which is reckoned with in any case.
+                // Grants and compactions create no revision. A revocation has the same effect as an
+                // expiration, which the search always considers.
                 Request::Txn(_)
                 | Request::Range(_)
                 | Request::Compact(_)
@@ -81,7 +69,7 @@ impl Role {
         }
     }
 
-    /// The revision in the header of its answer.
+    /// Returns the revision in the response header.
     pub(super) fn revision(self) -> Option<i64> {
         match self {
             Self::Write(revision) | Self::Read(revision) | Self::SerializableRead(revision) => {
@@ -92,7 +80,7 @@ impl Role {
     }
 }
 
-/// Whether any state at all can give this answer.
+/// Checks that some state can produce the operation's response.
 pub(super) fn check_possible(operation: &Operation, role: Role) -> Result<(), Box<Rejection>> {
     let (revision, least) = match role {
         Role::Write(revision) => (revision, 2),
@@ -122,7 +110,7 @@ pub(super) fn check_possible(operation: &Operation, role: Role) -> Result<(), Bo
     }
 }
 
-/// Why every state must refuse a request that was answered from a revision.
+/// Returns the error that a request must have received at `revision`, regardless of the state.
 fn forbidden(operation: &Operation, revision: i64) -> Option<Refused> {
     let request = &operation.request;
     if request.keys().is_some_and(|keys| keys.first().is_empty()) {
@@ -161,7 +149,7 @@ fn forbidden(operation: &Operation, revision: i64) -> Option<Refused> {
     }
 }
 
-/// Whether some range of a branch asks for a revision above the one before the transaction.
+/// Whether a range in the branch reads a revision above `before`.
 fn is_ahead(branch: &[TxnOperation], told: &[TxnResult], before: i64) -> bool {
     branch.iter().zip(told).any(|(asked, told)| match (asked, told) {
         (TxnOperation::Range(range), _) => range.revision.is_some_and(|asked| asked.0 > before),

@@ -1,28 +1,23 @@
-//! The replay: all revisions in order, each answer checked when the state that it shows is reached.
+//! Replays all revisions in order, and checks each response when the replay reaches its state.
 //!
 //! ```text
 //! revision    2         3         4            5         6
-//! write       answered  answered  gap: b or c  answered  answered
-//! answers     ok ok     ok        ok           ok        mismatch: back to 4, take c
+//! write       known     known     gap: b or c  known     known
+//! responses   ok ok     ok        ok           ok        mismatch: back to 4, try c
 //! ```
 //!
-//! Without gaps one pass over the writes is enough. At a gap the replay chooses an unanswered
-//! write, the likeliest first, and goes on. At a mismatch it steps back to the last choice that may
-//! be the reason for it, and takes the next candidate there.
+//! Without gaps, one pass is enough. At a gap, the replay chooses the most likely candidate and
+//! continues. On a mismatch, it backtracks to the last choice that may have caused it, and tries
+//! the next candidate.
 //!
-//! A mismatch is about some keys, or about a lease: its conflict. A choice that could not have
-//! changed one of these is skipped. If the write that was chosen touched none of them, only
-//! candidates that do are worth trying. When a choice has none left, its own conflict is that of
-//! all its mismatches together, and of what kept further candidates out (conflict-directed
-//! backjumping).
+//! Each mismatch has a conflict set of keys and leases. Choices that cannot change any of them are
+//! skipped. If the chosen write touched none of them, only candidates that do are tried. An
+//! exhausted choice passes on the union of its conflicts and of the reasons that excluded further
+//! candidates (conflict-directed backjumping).
 //!
 //! Invariants:
-//! - R1. `placed`, `chosen` and `candidates` agree: as many writes of a class are used as are
-//!   placed.
-//! - R2. If the search ends without a placement, there is none.
-//!
-//! Not here: which write is likely (`candidate_writes.rs`), which choice may be the reason
-//! (`backjumping.rs`), comparing an answer with the state (`answers.rs`).
+//! - `placed`, `chosen` and `candidates` agree: each class has as many used writes as placed ones.
+//! - The search is complete: it reports a mismatch only if no placement exists.
 
 use super::super::Rejection;
 use super::answers::{self, Held, Mismatch};
@@ -40,27 +35,32 @@ use super::watched::Watched;
 use crate::history::{KeyValue, Lease, Micros, Operation};
 use crate::linearizable::known_leases;
 
-/// How the replay ended.
 pub(super) enum End {
-    /// Every answer agrees. So many unanswered writes and unrecorded ends of leases took effect.
-    Agreed { took_effect: usize, steps: u64 },
-    /// Some answer disagrees, however the gaps are filled. `tried` tells whether there was a
-    /// choice.
-    Disagreed { closest: Box<Rejection>, tried: bool },
-    /// The budget ran out.
+    /// All responses match. `took_effect` counts the indeterminate writes and unrecorded
+    /// expirations that were placed.
+    Agreed {
+        took_effect: usize,
+        steps: u64,
+    },
+    /// Every way to fill the gaps contradicts a response. `tried` is true if the search
+    /// backtracked.
+    Disagreed {
+        closest: Box<Rejection>,
+        tried: bool,
+    },
     Spent,
 }
 
-/// A gap that several writes may have made.
+/// A backtracking point: a gap that several writes may have filled.
 struct Choice {
     gap: usize,
     options: Vec<Candidate>,
-    /// How many of them were tried so far; the last of these is in force.
+    /// The number of options tried so far. The last of them is currently applied.
     taken: usize,
-    /// What the mismatches depend on that refuted the options tried so far.
+    /// The union of the conflicts that refuted those options.
     refuted_by: Conflict,
-    /// Of these, the conflicts that the option in force had not touched: another option that does
-    /// not touch them meets the same mismatch.
+    /// The conflicts that the refuted option did not touch. Any other option that does not touch
+    /// them would hit the same mismatch.
     untouched: Vec<Conflict>,
 }
 
@@ -81,7 +81,8 @@ pub(super) struct Search<'c, 'h> {
     /// The first grant or revoke that is not checked yet.
     next_lease_change: usize,
     choices: Vec<Choice>,
-    /// What fills the gaps up to here: the revision with what made it, and the candidate.
+    /// The revision and source of each gap filled so far. `chosen` has the corresponding
+    /// candidates.
     placed: Vec<(i64, By)>,
     chosen: Vec<Candidate>,
     closest: Option<(i64, Box<Rejection>)>,
@@ -140,11 +141,11 @@ impl<'c, 'h> Search<'c, 'h> {
     }
 
     fn disagreed(self) -> End {
-        let (_, closest) = self.closest.expect("a search that fails has met a mismatch");
+        let (_, closest) = self.closest.expect("a search that fails has recorded a mismatch");
         End::Disagreed { closest, tried: self.tried }
     }
 
-    /// Checks the answers that show the replayed revision.
+    /// Checks the responses that show the current revision.
     fn check_observations(&mut self) -> Result<(), Conflict> {
         while let Some(observation) = self
             .index
@@ -162,8 +163,8 @@ impl<'c, 'h> Search<'c, 'h> {
         self.check_lease_changes()
     }
 
-    /// Checks the grants and revokes with this revision in their header, lease by lease. A revoke
-    /// that made the revision is left out.
+    /// Checks the grants and revocations at the current revision, lease by lease. Skips a
+    /// revocation that created the revision.
     fn check_lease_changes(&mut self) -> Result<(), Conflict> {
         let index = self.index;
         while let Some(first) = index
@@ -209,7 +210,7 @@ impl<'c, 'h> Search<'c, 'h> {
         // Each revision from 2 on is a gap or a write, so this is the number of writes before it.
         let before = usize::try_from(self.revision - 2).unwrap_or(usize::MAX) - self.next_gap;
         let write = &self.index.writes[before];
-        assert_eq!(write.revision, self.revision, "C1: each revision has a write or is a gap");
+        assert_eq!(write.revision, self.revision, "each revision has a write or is a gap");
         let operation = match write.by {
             By::Operation(op) => Some(&self.index.operations[op]),
             By::RecordedEnd(_) | By::AssumedEnd(_) => None,
@@ -222,7 +223,7 @@ impl<'c, 'h> Search<'c, 'h> {
         })
     }
 
-    /// Checks that the leases which a write needs can be alive, and applies what that tells.
+    /// Checks that the leases that a write needs can exist, and narrows their possible states.
     fn use_leases(
         &mut self,
         change: Change<'h>,
@@ -287,7 +288,7 @@ impl<'c, 'h> Search<'c, 'h> {
         })
     }
 
-    /// Applies a change that no answer shows.
+    /// Applies the change that fills a gap. There is no response to compare it with.
     fn apply_unanswered(&mut self, change: Change<'h>) -> Result<(), Mismatch<'h>> {
         match change {
             Change::Txn(txn) => {
@@ -318,8 +319,8 @@ impl<'c, 'h> Search<'c, 'h> {
         }
     }
 
-    /// Steps back to the last choice that may be the reason for a conflict, and takes the next
-    /// option there. None if there is no such choice.
+    /// Backtracks to the last choice that may have caused `conflict`, and applies its next option.
+    /// Returns `None` if there is no such choice.
     fn backtrack(&mut self, mut conflict: Conflict) -> Option<Result<(), Conflict>> {
         while let Some(mut choice) = self.choices.pop() {
             self.steps += self.gaps.pools.len() as u64;
@@ -352,7 +353,7 @@ impl<'c, 'h> Search<'c, 'h> {
         None
     }
 
-    /// The next option that touches all conflicts which an earlier option left untouched.
+    /// Returns the next option that touches every conflict in `choice.untouched`.
     fn next_option(&mut self, choice: &mut Choice) -> Option<Candidate> {
         let gap = &self.gaps.gaps[choice.gap];
         while let Some(option) = choice.options.get(choice.taken).copied() {
@@ -366,7 +367,7 @@ impl<'c, 'h> Search<'c, 'h> {
         None
     }
 
-    /// What it depends on that no option of a choice is left.
+    /// Returns the conflict set of a choice that has no options left.
     fn exhausted(&mut self, gap: &Gap<'h>, choice: Choice) -> Conflict {
         let Choice { options, mut refuted_by, untouched, .. } = choice;
         // Without an untouched conflict, a further option of any kind might have helped.
@@ -377,7 +378,7 @@ impl<'c, 'h> Search<'c, 'h> {
         refuted_by
     }
 
-    /// Steps back to before a gap, which is the next revision to be made.
+    /// Rewinds to the state just before a gap is filled.
     fn rewind(&mut self, number: usize) {
         self.revision = self.gaps.gaps[number].revision;
         self.next_gap = number + 1;
@@ -388,14 +389,14 @@ impl<'c, 'h> Search<'c, 'h> {
         self.state.rewind(self.revision);
         self.lease_states.rewind(self.revision);
         while self.placed.pop_if(|(revision, _)| *revision >= self.revision).is_some() {
-            match self.chosen.pop().expect("R1: each placed write was chosen") {
+            match self.chosen.pop().expect("each placed write was chosen") {
                 Candidate::Write(class) => self.candidates.give_back(class),
                 Candidate::Revoke { .. } | Candidate::Expiry(_) => {}
             }
         }
     }
 
-    /// Keeps the mismatch that is furthest, and returns what it depends on.
+    /// Records the mismatch if it is the furthest so far, and returns its conflict set.
     fn note_mismatch(&mut self, by: By, at: i64, span: Span, mismatch: Mismatch<'h>) -> Conflict {
         if self.closest.as_ref().is_none_or(|(furthest, _)| *furthest < self.revision) {
             let Self { index, ref state, ref placed, .. } = *self;
@@ -421,9 +422,9 @@ impl<'c, 'h> Search<'c, 'h> {
         self.candidates.key_conflict(keys, at)
     }
 
-    /// What it depends on whether a lease is alive. A key that is attached to it shows that it is.
-    /// Answers about the state behind `at` are not checked yet: they do not rule out that a choice
-    /// there has attached the key.
+    /// Returns the conflict set for whether `lease` exists, including an attached key that proves
+    /// it. Responses about revision `at` are not checked yet, so a choice there may have attached
+    /// the key.
     fn lease_conflict(&self, lease: Lease, at: i64) -> Conflict {
         let mut why = Conflict::on_lease(lease);
         if let Some(key) = self.state.attached(lease).and_then(|keys| keys.first()) {
@@ -432,7 +433,8 @@ impl<'c, 'h> Search<'c, 'h> {
         why
     }
 
-    /// The key of a pair that should or should not be there; none if no request puts it.
+    /// Returns the key of a missing or unexpected key-value, or an empty span if no request puts
+    /// it.
     fn key_of(&self, held: Held<'h>, seen: Option<&'h KeyValue>) -> Span {
         let number = match (held, seen) {
             (Some((key, _)), _) => Some(key),

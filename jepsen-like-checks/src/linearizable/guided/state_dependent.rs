@@ -1,22 +1,19 @@
-//! Writes whose effect depends on the state: transactions, and puts that keep the old value or
-//! lease.
+//! Executes writes whose effect depends on the state: transactions, and puts with `ignore_value` or
+//! `ignore_lease`.
 //!
-//! Without an answer, nobody tells what they did. So they are run on the replayed state, as a store
-//! would run them:
+//! Without a response their effect is unknown, so they run against the replayed state as they would
+//! in a store:
 //!
-//! ```text
-//! 1. compares choose the branches, nested ones too, all on the state before     TX-2
-//! 2. the operations on that path change the state one after the other           TX-3
-//! ```
-//!
-//! Not here: transactions with an answer, which says what they did (`answers.rs`).
+//! 1. All compares, including nested ones, are evaluated on the initial state (TX-2).
+//! 2. The operations of the chosen branches are applied in order (TX-3).
 
 use super::index::{Change, HistoryIndex};
 use super::keys::{KeyId, Span};
 use super::store_state::{Pair, StoreState};
 use crate::history::{Compare, Comparison, Lease, PutRequest, Target, TxnOperation, TxnRequest};
 
-/// What a put does to a key that holds `held`; none if it keeps what is not there.
+/// Resolves `ignore_value` and `ignore_lease`. Returns `None` if they are set and the key does not
+/// exist.
 pub(super) fn resolve_put<'h>(
     key: KeyId,
     held: Option<Pair<'h>>,
@@ -27,7 +24,7 @@ pub(super) fn resolve_put<'h>(
     Some(Change::Put { key, value, lease })
 }
 
-/// Which branches a transaction takes, in the order in which it comes to them.
+/// Returns the branches that a transaction takes, in execution order.
 fn path(index: &HistoryIndex<'_>, state: &StoreState<'_>, txn: &TxnRequest) -> Vec<bool> {
     let mut path = Vec::with_capacity(1);
     extend(index, state, txn, &mut path);
@@ -59,8 +56,8 @@ pub(super) fn compare_holds(state: &StoreState<'_>, compare: &Compare, keys: Spa
     }
 }
 
-/// Whether a compare holds for a pair, or for the lack of one. A missing pair counts as zeros, but
-/// has no value that could be compared (TX-5).
+/// Evaluates a compare on one key. A missing key has zero in every field, but fails any value
+/// comparison (TX-5).
 fn compare_pair(compare: &Compare, pair: Option<Pair<'_>>) -> bool {
     let (left, right) = match (&compare.target, pair) {
         (Target::Value(value), Some(pair)) => {
@@ -86,7 +83,7 @@ fn is_related(result: Comparison, order: std::cmp::Ordering) -> bool {
     }
 }
 
-/// Applies a write without an answer. Returns the leases that it needs, or none if it cannot make a
+/// Applies an indeterminate write. Returns the leases that it needs, or `None` if it creates no
 /// revision.
 pub(super) fn apply<'h>(
     index: &HistoryIndex<'h>,
@@ -113,8 +110,8 @@ pub(super) fn apply<'h>(
     state.has_changed(revision).then_some(leases)
 }
 
-/// Applies a transaction without an answer, each operation on the state that those before it left.
-/// Returns the leases that it needs, or none if a store would have refused it.
+/// Applies an indeterminate transaction. Returns the leases that it needs, or `None` if a store
+/// would reject it.
 pub(super) fn apply_txn<'h>(
     index: &HistoryIndex<'h>,
     state: &mut StoreState<'h>,
@@ -139,7 +136,7 @@ fn run<'h>(
     *path = rest;
     txn.branch(*taken).iter().all(|operation| match operation {
         TxnOperation::Put(asked) => {
-            let key = index.keys.number(&asked.key).expect("keys of unanswered puts have numbers");
+            let key = index.keys.number(&asked.key).expect("every key that may be put has an ID");
             leases.extend(asked.lease);
             let change = resolve_put(key, state.get(key), asked);
             change.is_some_and(|change| state.apply(revision, change) > 0)

@@ -1,23 +1,19 @@
-//! The keys and their pairs at the replayed revision, with an undo log to step back.
+//! The keyspace at the current revision of the replay, with an undo log for backtracking.
 //!
-//! Answers are checked in the order of the revisions that they show, so one state is enough: it
-//! only has to be at the right revision when they come. What a change replaced goes into the undo
-//! log. The log is also the memory that explains a mismatch.
+//! Responses are checked in revision order, so one mutable state is enough. The undo log records
+//! what each change replaced, and is also used to diagnose mismatches.
 //!
 //! ```text
-//! revision   2: put a     3: put b    4: put a         step back to 3:
+//! revision   2: put a     3: put b    4: put a         rewind to 3:
 //! undo log   a was -      b was -     a was (2)        a becomes (2) again
 //! ```
 //!
-//! How many keys of a range hold a pair is asked often, so it is kept in a Fenwick tree: sums over
-//! prefixes of the keys, updated and asked for in O(log keys).
+//! A Fenwick tree counts the existing keys of a range in O(log keys).
 //!
 //! Invariants:
-//! - N1. The tree counts exactly the keys that hold a pair.
-//! - N2. Revisions in the undo log never fall.
-//! - N3. A key is attached to the lease of its pair, and to no other.
-//!
-//! Not here: comparing it with answers (`answers.rs`), which leases are alive (`lease_states.rs`).
+//! - The tree counts exactly the keys that exist.
+//! - Revisions in the undo log never decrease.
+//! - `attached` lists each key under its own lease only.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +21,7 @@ use super::index::{Change, HistoryIndex};
 use super::keys::{KeyId, Span};
 use crate::history::{ByteString, KeyValue, Lease, Revision};
 
-/// The pair of a key.
+/// The value and metadata of an existing key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Pair<'h> {
     pub(super) value: &'h ByteString,
@@ -36,7 +32,6 @@ pub(super) struct Pair<'h> {
 }
 
 impl Pair<'_> {
-    /// The pair as a store would report it.
     pub(super) fn report(&self, key: &[u8]) -> KeyValue {
         KeyValue {
             key: ByteString::from(key),
@@ -56,11 +51,11 @@ struct Undo<'h> {
     before: Option<Pair<'h>>,
 }
 
-/// The pairs at one revision.
+/// The keyspace at one revision.
 pub(super) struct StoreState<'h> {
     pairs: Vec<Option<Pair<'h>>>,
     live: Fenwick,
-    /// The keys that are attached to each lease; a lease without keys is not there.
+    /// The keys attached to each lease. Leases without keys are omitted.
     attached: BTreeMap<Lease, BTreeSet<KeyId>>,
     undo_log: Vec<Undo<'h>>,
 }
@@ -80,7 +75,7 @@ impl<'h> StoreState<'h> {
         self.pairs[key]
     }
 
-    /// How many keys of the span hold a pair.
+    /// Returns the number of existing keys in a span.
     pub(super) fn count(&self, span: Span) -> usize {
         if span.is_empty() {
             return 0;
@@ -91,7 +86,7 @@ impl<'h> StoreState<'h> {
         self.live.before(span.to) - self.live.before(span.from)
     }
 
-    /// The keys of the span that hold a pair, in order.
+    /// Returns the existing keys of a span, in order.
     pub(super) fn list(&self, span: Span) -> impl Iterator<Item = (KeyId, Pair<'h>)> {
         let one = span.is_one();
         let first = if one || span.is_empty() { 0 } else { self.live.before(span.from) };
@@ -122,16 +117,15 @@ impl<'h> StoreState<'h> {
                 doomed.iter().for_each(|key| self.set(revision, *key, None));
                 doomed.len()
             }
-            Change::Txn(_) | Change::KeepingPut(_) => unreachable!("made one change at a time"),
+            Change::Txn(_) | Change::KeepingPut(_) => unreachable!("must be resolved first"),
         }
     }
 
-    /// The keys that are attached to a lease; none if there are none.
+    /// Returns the keys attached to a lease. The set is never empty.
     pub(super) fn attached(&self, lease: Lease) -> Option<&BTreeSet<KeyId>> {
         self.attached.get(&lease)
     }
 
-    /// The leases that have keys.
     pub(super) fn leases_with_keys(&self) -> impl Iterator<Item = Lease> {
         self.attached.keys().copied()
     }
@@ -141,8 +135,8 @@ impl<'h> StoreState<'h> {
         self.undo_log.last().is_some_and(|undo| undo.revision == revision)
     }
 
-    /// The keys that a revision, the newest, changed, each with what it held before. A key that it
-    /// deleted and then put appears again, as having held nothing.
+    /// Returns the keys changed at `revision`, which must be the latest, with their previous state.
+    /// A key that was deleted and then put appears a second time, with `None`.
     pub(super) fn changes(&self, revision: i64) -> impl Iterator<Item = (KeyId, Option<Pair<'h>>)> {
         let newest = self.undo_log.iter().rev().take_while(move |undo| undo.revision == revision);
         let is_own = move |pair: Pair<'_>| pair.modified == revision;
@@ -151,14 +145,14 @@ impl<'h> StoreState<'h> {
             .map(|undo| (undo.key, undo.before))
     }
 
-    /// Steps back to before a revision.
+    /// Undoes all changes at or after `revision`.
     pub(super) fn rewind(&mut self, revision: i64) {
         while let Some(undo) = self.undo_log.pop_if(|undo| undo.revision >= revision) {
             self.replace(undo.key, undo.before);
         }
     }
 
-    /// The first revision above `after` that changed a key.
+    /// Returns the first revision above `after` that changed `key`.
     pub(super) fn changed_after(&self, key: KeyId, after: i64) -> Option<i64> {
         let from = self.undo_log.partition_point(|undo| undo.revision <= after);
         self.undo_log[from..].iter().find(|undo| undo.key == key).map(|undo| undo.revision)
@@ -167,7 +161,7 @@ impl<'h> StoreState<'h> {
     fn set(&mut self, revision: i64, key: KeyId, pair: Option<Pair<'h>>) {
         assert!(
             self.undo_log.last().is_none_or(|last| last.revision <= revision),
-            "N2: {revision}"
+            "undo log out of order at revision {revision}"
         );
         let before = self.replace(key, pair);
         self.undo_log.push(Undo { revision, key, before });
@@ -191,7 +185,7 @@ impl<'h> StoreState<'h> {
 impl StoreState<'_> {
     fn attach(&mut self, key: KeyId, old: Option<Lease>, new: Option<Lease>) {
         if let Some(lease) = old {
-            let keys = self.attached.get_mut(&lease).expect("N3: a pair's lease has its key");
+            let keys = self.attached.get_mut(&lease).expect("a leased key is in `attached`");
             keys.remove(&key);
             if keys.is_empty() {
                 self.attached.remove(&lease);
@@ -225,13 +219,13 @@ impl Fenwick {
     fn remove(&mut self, key: KeyId) {
         let mut at = key + 1;
         while at < self.sums.len() {
-            assert!(self.sums[at] > 0, "N1: key {key} was not counted");
+            assert!(self.sums[at] > 0, "key {key} was not counted");
             self.sums[at] -= 1;
             at += lowest_bit(at);
         }
     }
 
-    /// How many of the first `keys` keys are marked.
+    /// Returns how many of the first `keys` keys are marked.
     fn before(&self, keys: usize) -> usize {
         let mut at = keys;
         let mut sum = 0;
@@ -242,7 +236,7 @@ impl Fenwick {
         sum
     }
 
-    /// The marked key that has `rank` marked keys before it.
+    /// Returns the marked key that has `rank` marked keys before it.
     fn nth(&self, rank: usize) -> KeyId {
         let mut at = 0;
         let mut left = rank;

@@ -1,21 +1,17 @@
-//! The keys of answered transactions as numbers, in the order in which they are needed.
+//! Caches the key spans of successful transactions, in execution order.
 //!
-//! A transaction's keys are asked for several times: by the collector of facts, by its compares, by
-//! each of its operations. So they are looked up once, along the branches that the answer names:
+//! The fact collector and the replay need a transaction's keys several times, so they are looked up
+//! once, along the branches that the response reports:
 //!
 //! ```text
 //! if a = 1   then  put b   if c = 2  then ...  else  get d..f      get g
 //!    a             b          c                      d..f          g         one span for each
 //! ```
 //!
-//! Whoever goes through the transaction in the same order takes the next span for each compare and
-//! for each operation. A nested transaction has no span of its own, but those of its compares and
-//! operations.
+//! A traversal in the same order takes one span for each compare and each operation. A nested
+//! transaction contributes only the spans of its own compares and operations.
 //!
-//! Invariants:
-//! - U1. Going along the answered branches uses up exactly the spans on record.
-//!
-//! Not here: transactions without an answer, whose branches nobody names (`state_dependent.rs`).
+//! Invariant: following the reported branches consumes exactly the recorded spans.
 
 use super::keys::{Keys, Span};
 use crate::history::{Compare, TxnOperation, TxnRequest, TxnResult};
@@ -24,9 +20,9 @@ use crate::history::{Compare, TxnOperation, TxnRequest, TxnResult};
 pub(super) struct TxnKeyCursor<'s>(std::slice::Iter<'s, Span>);
 
 impl TxnKeyCursor<'_> {
-    /// The keys of the next compare or operation.
+    /// Returns the keys of the next compare or operation.
     pub(super) fn next_span(&mut self) -> Span {
-        *self.0.next().expect("U1: the answer names the branches")
+        *self.0.next().expect("the traversal follows the reported branches")
     }
 
     /// Skips the keys of some compares.
@@ -37,11 +33,11 @@ impl TxnKeyCursor<'_> {
     }
 }
 
-/// The keys of all answered transactions.
+/// The key spans of all successful transactions.
 #[derive(Default)]
 pub(super) struct TxnKeys {
     spans: Vec<Span>,
-    /// Where the spans of each operation begin; an operation that is no transaction has none.
+    /// For each operation, the index of its first span. Only transactions have spans.
     first: Vec<usize>,
 }
 
@@ -62,8 +58,8 @@ impl TxnKeys {
         self.first.push(self.spans.len());
     }
 
-    /// Looks up the keys of an answered transaction. If the answer does not have the shape of the
-    /// request, it is rejected anyway.
+    /// Looks up the keys of a successful transaction. A response of the wrong shape is rejected
+    /// elsewhere.
     pub(super) fn add(
         &mut self,
         keys: &Keys<'_>,
@@ -81,12 +77,12 @@ impl TxnKeys {
         }
     }
 
-    /// The spans of an operation, from the first on.
+    /// Returns a cursor over the spans of an operation.
     pub(super) fn of(&self, op: usize) -> TxnKeyCursor<'_> {
         TxnKeyCursor(self.spans[self.first[op]..].iter())
     }
 
-    /// The smallest span that covers all keys of the newest operation.
+    /// Returns the smallest span that covers all keys of the last operation added.
     pub(super) fn hull(&self) -> Span {
         let newest = self.first.last().map_or(&[][..], |first| &self.spans[*first..]);
         newest.iter().fold(Span::NONE, |hull, keys| hull.with(*keys))

@@ -1,15 +1,13 @@
-//! The keys that may change without an answer that says so, and the gaps at which they may.
+//! The keys that may change without an acknowledgment, and the gaps at which they may.
 //!
-//! The search asks for no other keys and gaps, so only for these the facts are collected.
+//! The search only queries these keys and gaps, so facts are collected only for them.
 //!
 //! ```text
 //! hidden gaps       5        9    12
-//! gaps_up_to   0    |   1    |  2 |   3        answers with one number lie between the same gaps
+//! gaps_up_to   0    |   1    |  2 |   3        equal counts lie between the same gaps
 //! ```
 //!
-//! A gap is *hidden* unless a pair that somebody saw leaves only one class to fill it.
-//!
-//! Not here: what the answers say of these keys (`fact_collector.rs`).
+//! A gap is *hidden* unless an observed key-value leaves only one class that can fill it.
 
 use std::ops::Range;
 
@@ -24,7 +22,7 @@ pub(super) struct UncertainKeys {
     pub(super) hidden: Vec<i64>,
     /// The keys that may change there, sorted.
     pub(super) keys: Vec<KeyId>,
-    /// For each key number, how many of `keys` are below it.
+    /// For each key ID, how many of `keys` are below it.
     below: Vec<usize>,
 }
 
@@ -38,20 +36,20 @@ impl UncertainKeys {
         Self { hidden, keys, below }
     }
 
-    /// The places of the keys of a span in `keys`.
+    /// Returns the indexes in `keys` that a span covers.
     pub(super) fn places(&self, span: Span) -> Range<usize> {
         let below = |key: KeyId| self.below[key.min(self.below.len() - 1)];
         let from = below(span.from);
         from..below(span.to).max(from)
     }
 
-    /// How many hidden gaps there are up to a revision.
+    /// Returns the number of hidden gaps up to and including revision `at`.
     pub(super) fn gaps_up_to(&self, at: i64) -> usize {
         self.hidden.partition_point(|gap| *gap <= at)
     }
 }
 
-/// For each number up to that of all keys, how many of some sorted keys are below it.
+/// Returns, for each ID in `0..=all`, how many of the sorted `keys` are below it.
 fn below(keys: &[KeyId], all: usize) -> Vec<usize> {
     let mut place = 0;
     let count = |number: KeyId| {

@@ -6,8 +6,6 @@
 //!
 //! Events only reorder the candidates; they never add or remove one. Missing or wrong events can
 //! therefore slow the search down, but cannot make a history legal or illegal.
-//!
-//! Not here: whether the events are correct (`watch.rs`).
 
 use std::collections::BTreeMap;
 

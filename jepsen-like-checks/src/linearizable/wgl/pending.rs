@@ -1,35 +1,34 @@
-//! What a search has yet to place, as a linked list in the order of time.
+//! The entries that the search has yet to place, as chronological linked lists.
 //!
 //! ```text
-//!   answered   1( 2( )1 3( )2 )3        candidates up to the first return: 1 and 2
-//!   optional   4(        5(             of these, those invoked before that return: 4
+//!   required   1( 2( )1 3( )2 )3        candidates up to the first return: 1 and 2
+//!   optional   4(        5(             candidates invoked before that return: 4
 //! ```
 //!
-//! `1(` is the invocation of 1, `)1` its return. Placing an entry takes its nodes out. Taking it
-//! back puts them where they were, which works because entries come back in the reverse order of
-//! their leaving (Knuth's dancing links).
+//! `1(` is the invocation of 1, and `)1` its return. Placing an entry unlinks its nodes.
+//! Backtracking relinks them in place, which works because it happens in reverse order (Knuth's
+//! dancing links).
 //!
 //! Invariants:
-//! - P1. A node that is out still knows the neighbours that it had when it left.
-//! - P2. A candidate was invoked before anything pending has returned (W1).
-//!
-//! Not here: which candidate fits (`wgl.rs`).
+//! - An unlinked node still points to the neighbors that it had when it was unlinked.
+//! - A candidate was invoked before any pending entry returned.
 
 use crate::history::{Lease, LeaseEnd, Micros, Operation};
 
-/// What is to be placed.
+/// Something that the search places in the order.
 #[derive(Clone, Copy)]
 pub(super) enum Event<'h> {
     Operation(&'h Operation),
-    /// The end of a lease that the history records.
+    /// A recorded lease expiration.
     RecordedEnd(&'h LeaseEnd),
     /// A grant without a record.
     AssumedGrant(Lease),
-    /// The end of a lease without a record.
+    /// A lease expiration without a record.
     AssumedEnd(Lease),
 }
 
-/// An event with the span in which it takes effect. Without a return: at any time, or never.
+/// An event and the interval in which it takes effect. Without a return, it may happen at any later
+/// time, or never.
 pub(super) struct Entry<'h> {
     pub(super) event: Event<'h>,
     pub(super) invoked: Micros,
@@ -45,13 +44,13 @@ struct Node {
     previous: usize,
 }
 
-/// The node that is looked at while the candidates are tried in turn.
+/// A position in the iteration over the candidates.
 #[derive(Clone, Copy)]
 pub(super) struct Cursor(usize);
 
 pub(super) struct Pending<'h> {
     entries: Vec<Entry<'h>>,
-    /// All nodes in the order of time, behind the heads of the two lists.
+    /// The heads of the two lists, followed by all nodes in chronological order.
     nodes: Vec<Node>,
     /// For each entry the node of its invocation and, if it has one, of its return.
     ends: Vec<(usize, Option<usize>)>,
@@ -59,7 +58,7 @@ pub(super) struct Pending<'h> {
     left: usize,
 }
 
-/// The head of the list of answered operations, which must be placed.
+/// The head of the list of entries that must be placed.
 const ANSWERED: usize = 0;
 /// The head of the list of events that may never have happened.
 const OPTIONAL: usize = 1;
@@ -81,8 +80,8 @@ impl<'h> Pending<'h> {
         pending
     }
 
-    /// Invocations and returns in the order of time. At one moment invocations come first:
-    /// operations that touch only at their ends overlap, since a clock of microseconds cannot tell.
+    /// Returns invocations and returns in chronological order. At equal times invocations come
+    /// first, so operations that the clock cannot order are concurrent.
     fn events(&self) -> Vec<(Micros, bool, usize)> {
         let mut events = Vec::with_capacity(2 * self.entries.len());
         for (at, entry) in self.entries.iter().enumerate() {
@@ -108,12 +107,12 @@ impl<'h> Pending<'h> {
         }
     }
 
-    /// How many entries must be placed, counted at the start.
+    /// Returns the total number of entries that must be placed.
     pub(super) fn required(&self) -> usize {
         self.required
     }
 
-    /// Whether all that must be placed is placed.
+    /// Whether all required entries are placed.
     pub(super) fn is_done(&self) -> bool {
         self.left == 0
     }
@@ -127,27 +126,27 @@ impl<'h> Pending<'h> {
         self.entries[entry].returned.is_none()
     }
 
-    /// The first candidate.
+    /// Returns a cursor at the first candidate.
     pub(super) fn first(&self) -> Cursor {
         self.skip_to_optional(self.nodes[ANSWERED].next)
     }
 
-    /// The candidate after one that did not fit.
+    /// Returns a cursor at the next candidate.
     pub(super) fn after(&self, cursor: Cursor) -> Cursor {
         self.skip_to_optional(self.nodes[cursor.0].next)
     }
 
-    /// The place of an entry that is pending.
+    /// Returns a cursor at a pending entry.
     pub(super) fn place_of(&self, entry: usize) -> Cursor {
         Cursor(self.ends[entry].0)
     }
 
-    /// The first return ends the list of answered candidates; the optional ones follow.
+    /// Switches to the optional list at the first return, which ends the required candidates.
     fn skip_to_optional(&self, node: usize) -> Cursor {
         Cursor(if self.nodes[node].is_return { self.nodes[OPTIONAL].next } else { node })
     }
 
-    /// The entry at the cursor, or none if there are no more candidates (P2).
+    /// Returns the entry at the cursor, or `None` if there are no more candidates.
     pub(super) fn candidate(&self, cursor: Cursor) -> Option<usize> {
         let node = self.nodes[cursor.0];
         if cursor.0 == OPTIONAL || cursor.0 == ANSWERED {
@@ -158,7 +157,7 @@ impl<'h> Pending<'h> {
         (answered || in_time).then_some(node.entry)
     }
 
-    /// The entry of the first pending return: nothing invoked after it can come before it.
+    /// Returns the pending entry that returns first. Nothing invoked after that can precede it.
     pub(super) fn first_return(&self) -> Option<usize> {
         self.first_return_node().map(|node| self.nodes[node].entry)
     }

@@ -1,4 +1,4 @@
-//! What a damaged member may do.
+//! Tests which reactions to storage faults are acceptable.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 

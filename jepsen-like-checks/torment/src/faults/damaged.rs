@@ -1,14 +1,9 @@
-//! A member whose directory is damaged while it is stopped, and what it does when it is started.
+//! Injects a storage fault into one member, and checks how it reacts.
 //!
-//! ```text
-//! all are well --> stop it --> damage --> (the others go on) --> start it --> whole, or ended in words?
-//!                                                                                 |
-//!                     whole <-- start it <-- make the damage good <-- ended ------+
-//! ```
-//!
-//! The second start matters: a refusal that changes files makes the damage worse.
-//!
-//! Not here: which of the two it may do (`expected.rs`), the damage itself (`faults/files.rs`).
+//! Once the cluster is healthy, the member is stopped and its directory corrupted, while the others
+//! keep running. On restart, it must either serve or exit with an error, as `expected.rs`
+//! specifies. If it exits, the corruption is undone and the next start must succeed, which shows
+//! that the failed start did not make things worse.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,13 +18,13 @@ use crate::cluster::Cluster;
 use crate::expected::{Promises, Return};
 use crate::schedule::Harm;
 
-/// How long members that must not answer are asked.
+/// How long to poll a member that must not serve requests.
 const SILENCE: Duration = Duration::from_secs(5);
 
-/// Does harm to one member, and makes it good again.
+/// Injects a storage fault into one member, and undoes it.
 ///
 /// # Errors
-/// The cluster did what it must not do, or this program could not do its part.
+/// The cluster misbehaved, or the harness failed.
 pub async fn carry_out(
     cluster: &mut Cluster,
     harm: Harm,
@@ -87,7 +82,7 @@ fn in_file(damage: &Damage) -> String {
     }
 }
 
-/// Starts a member, and waits for what it does.
+/// Starts a member, and waits until it serves or exits.
 async fn start(cluster: &mut Cluster, who: usize) -> Result<Return, Stop> {
     let before = cluster.members[who].said().len();
     cluster.members[who].start().map_err(unstarted)?;
@@ -104,7 +99,7 @@ async fn start(cluster: &mut Cluster, who: usize) -> Result<Return, Stop> {
     }
 }
 
-/// Starts a member that must be whole.
+/// Starts a member that must recover.
 async fn whole(cluster: &mut Cluster, who: usize, how: &str) -> Result<(), Stop> {
     match start(cluster, who).await? {
         Return::Whole => Ok(()),
@@ -116,7 +111,7 @@ async fn whole(cluster: &mut Cluster, who: usize, how: &str) -> Result<(), Stop>
     }
 }
 
-/// A copy of a member's directory, from before it went on for a while.
+/// Copies a member's directory, lets the member make more progress, and stops it. Returns the copy.
 async fn older(cluster: &mut Cluster, who: usize, lasts: Duration) -> Result<PathBuf, Stop> {
     let data = cluster.members[who].data().to_owned();
     let old = data.with_extension("old");
@@ -129,8 +124,8 @@ async fn older(cluster: &mut Cluster, who: usize, lasts: Duration) -> Result<Pat
     Ok(old)
 }
 
-/// Writes are acknowledged without `behind`. Then `who` loses its directory and meets only `behind`: the
-/// two must not take themselves for a quorum.
+/// Lets one member fall behind, wipes another, and starts only these two. They must not form a
+/// quorum, which would lose acknowledged writes.
 async fn forget(
     cluster: &mut Cluster,
     who: usize,
@@ -165,7 +160,7 @@ async fn forget(
     Ok(cluster.ready(RECOVERY).await?)
 }
 
-/// Lets a member's disk be full for a while.
+/// Fills a member's disk for a while.
 async fn full(
     cluster: &mut Cluster,
     who: usize,
@@ -190,7 +185,7 @@ async fn full(
     if ended {
         return whole(cluster, who, "after disk space was freed").await;
     }
-    // It may have given up just now, for lack of room.
+    // It may have run out of space just before the disk was freed.
     match cluster.answers(who, Instant::now() + RECOVERY).await {
         Err(_) if cluster.members[who].ended().is_some() => {
             cluster.members[who].stop(Signal::KILL).await?;

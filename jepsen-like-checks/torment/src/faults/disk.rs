@@ -1,12 +1,8 @@
-//! Small disks that can be full: file systems in memory, one for a member that will need it.
+//! Simulates full disks with a tmpfs per member, which is shrunk to the space in use.
 //!
-//! ```text
-//! own namespace --> mount: SIZE for a member --> full: no larger than what is used --> SIZE again
-//! ```
-//!
-//! They live in a mount namespace of this program's own, so they are gone when it is. To get one, the
-//! program starts itself again by `unshare` (of util-linux): as root, or as its own root where the system
-//! allows that. Where it does not, there are no full disks, and whoever asked is told.
+//! The mounts are in a private mount namespace, so they disappear when this process exits. To enter
+//! it, the binary re-executes itself through util-linux's `unshare`, as root or in a user
+//! namespace. If the system allows neither, disk faults are unavailable, and that is reported.
 
 use std::env;
 use std::io;
@@ -19,14 +15,14 @@ use rustix::process::getuid;
 
 use crate::platform::{mount_tmpfs, resize_tmpfs, unmount};
 
-/// Set in the environment of the program that has its own mounts.
+/// The environment variable that marks the re-executed process.
 const MARK: &str = "QUORATE_TORMENT_OWN_MOUNTS";
 /// The size of a disk that is not full, in bytes. It takes memory only as it is used.
 const SIZE: u64 = 1 << 30;
-/// How often a disk is measured anew when somebody writes to it at the same time.
+/// How often to try shrinking a disk that is being written to.
 const ATTEMPTS: usize = 50;
 
-/// Starts this program again with mounts of its own, unless it has them.
+/// Re-executes this binary in a private mount namespace, unless it is already in one.
 ///
 /// # Errors
 /// The system does not allow it.
@@ -54,7 +50,7 @@ pub fn own_mounts() -> Result<(), String> {
     Err(format!("cannot run `unshare`: {error}"))
 }
 
-/// Makes `directory` a disk of its own.
+/// Mounts a tmpfs at `directory`.
 ///
 /// # Errors
 /// The system does not allow it.
@@ -64,15 +60,15 @@ pub fn make(directory: &Path) -> io::Result<()> {
     free(directory)
 }
 
-/// Makes it a directory like others again, with nothing in it. Any other stays as it is.
+/// Unmounts the tmpfs at `directory`, if there is one, discarding its contents.
 pub fn unmake(directory: &Path) {
     unmount(directory).ok();
 }
 
-/// Leaves no room on it.
+/// Shrinks a disk so that it has no free space.
 ///
 /// # Errors
-/// It is none of ours.
+/// `directory` is not a tmpfs that can be resized.
 pub fn fill(directory: &Path) -> io::Result<()> {
     let mut last = None;
     for _ in 0..ATTEMPTS {
@@ -87,10 +83,10 @@ pub fn fill(directory: &Path) -> io::Result<()> {
     Err(last.unwrap_or_else(|| io::Error::other("nothing was tried")))
 }
 
-/// Gives it room again.
+/// Restores a disk to its full size.
 ///
 /// # Errors
-/// It is none of ours.
+/// `directory` is not a tmpfs that can be resized.
 pub fn free(directory: &Path) -> io::Result<()> {
     resize_tmpfs(directory, SIZE)
 }

@@ -1,43 +1,38 @@
-//! Damage to a stopped member's directory, and how it is made good again.
+//! Reversible corruption of a stopped member's data directory.
 //!
-//! ```text
-//! flip   one bit of one byte, somewhere in the written part of one of its files
-//! wipe   the directory is gone: it is moved aside
-//! old    the directory is what it was at an earlier stop
-//! ```
-//!
-//! Not here: what the member may do about it (`expected.rs`), full disks (`faults/disk.rs`).
+//! - flip: inverts one bit in the written part of a file.
+//! - wipe: moves the directory aside.
+//! - old: replaces the directory with an earlier copy.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
-/// What was done, and what is needed to undo it.
+/// A corruption, with the information needed to undo it.
 #[derive(Debug)]
 pub enum Damage {
-    /// One bit is not what it was.
+    /// One bit was inverted.
     Flipped {
-        /// Of this file,
         file: PathBuf,
-        /// in this byte,
+        /// The byte offset.
         at: u64,
-        /// from the lowest on.
+        /// The bit's index, where 0 is the least significant.
         bit: u8,
     },
-    /// The directory is another one, or none.
+    /// The directory was replaced or removed.
     Replaced {
-        /// Where it was,
+        /// The data directory's path.
         data: PathBuf,
-        /// and where it is.
+        /// Where the original was moved to.
         aside: PathBuf,
     },
 }
 
 impl Damage {
-    /// Flips one bit below `data`. `draw` decides which.
+    /// Flips one bit in a file under `data`, chosen by the given random number.
     ///
     /// # Errors
-    /// There is nothing written below it, or it cannot be read.
+    /// No file has any content, or I/O fails.
     pub fn flip(data: &Path, draw: u64) -> io::Result<Self> {
         let mut files = Vec::new();
         collect(data, &mut files)?;
@@ -56,7 +51,7 @@ impl Damage {
         Ok(flipped)
     }
 
-    /// Takes the directory away, and puts another one in its place, if there is one.
+    /// Moves `data` aside, and optionally moves another directory into its place.
     ///
     /// # Errors
     /// It cannot be moved.
@@ -69,7 +64,7 @@ impl Damage {
         Ok(Self::Replaced { data: data.to_owned(), aside })
     }
 
-    /// The damaged file, below the member's directory.
+    /// Returns the path of the corrupted file, relative to `data`.
     pub fn file(&self, data: &Path) -> Option<String> {
         match self {
             Self::Flipped { file, .. } => {
@@ -79,7 +74,7 @@ impl Damage {
         }
     }
 
-    /// Makes it good again: everything is as it was at the stop, but for what a start changed.
+    /// Flips the bit back, or restores the original directory.
     ///
     /// # Errors
     /// The directory cannot be written.
@@ -104,7 +99,7 @@ impl Damage {
     }
 }
 
-/// All files below a directory that hold something.
+/// Recursively collects the files that contain a nonzero byte.
 fn collect(directory: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
@@ -117,13 +112,13 @@ fn collect(directory: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
     Ok(())
 }
 
-/// Where the zeros begin that a file made ahead ends with.
+/// Returns a file's length without the trailing zeros of preallocation.
 fn written(file: &Path) -> io::Result<u64> {
     let bytes = fs::read(file)?;
     Ok(bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1))
 }
 
-/// Removes a directory with all that is in it, if there is one.
+/// Removes a directory recursively, if it exists.
 ///
 /// # Errors
 /// It is there and cannot be removed.
@@ -137,10 +132,10 @@ pub fn remove(directory: &Path) -> io::Result<()> {
 /// Copies a stopped member's directory.
 ///
 /// # Errors
-/// It cannot be read, or there is no room.
+/// It cannot be read, or the disk is full.
 pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
-    // Some servers refuse a directory that others may read.
+    // Some servers reject a directory that other users can read.
     fs::set_permissions(to, fs::metadata(from)?.permissions())?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;

@@ -1,34 +1,34 @@
-//! Which member opened a connection: the system knows which process holds its other end.
+//! Identifies the member that opened a connection, by finding the process that owns its socket.
 //!
 //! ```text
 //! /proc/net/tcp        port 40112 --> inode 81234
 //! /proc/<pid>/fd/*     socket:[81234] is open in process 4711, which belongs to group 4700: m2
 //! ```
 //!
-//! So it works for every program, whatever it says first, and with TLS as well. A member is a process
-//! group: a server that was started by a script is found, too.
+//! This works for any protocol, including TLS. A member is a process group, so it also works for a
+//! server started by a wrapper script.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// The process groups of the members, by their places; 0 while one does not run.
+/// The process group ID of each member, or 0 while it is not running.
 #[derive(Debug)]
 pub struct Groups(Box<[AtomicU32]>);
 
 impl Groups {
-    /// None of so many members runs.
+    /// Creates the table with all members stopped.
     pub fn new(members: usize) -> Self {
         Self((0..members).map(|_| AtomicU32::new(0)).collect())
     }
 
-    /// Tells that a member runs, or that it does no more.
+    /// Records a member's process group, or `None` when it stops.
     pub fn set(&self, member: usize, group: Option<u32>) {
         self.0[member].store(group.unwrap_or(0), Ordering::SeqCst);
     }
 
-    /// The member that holds the socket with this inode.
+    /// Returns the member that owns the socket with this inode.
     pub fn owner(&self, inode: &str) -> Option<usize> {
         let socket = format!("socket:[{inode}]");
         let groups = || self.0.iter().map(|group| group.load(Ordering::SeqCst));
@@ -42,7 +42,7 @@ impl Groups {
     }
 }
 
-/// The inodes of the sockets that are connected to a port, by their local ports.
+/// Returns the inodes of the sockets connected to port `remote`, by local port.
 pub fn sockets_to(remote: u16) -> BTreeMap<u16, String> {
     let port = |field: Option<&&str>| u16::from_str_radix(field?.rsplit_once(':')?.1, 16).ok();
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).ok());
@@ -69,7 +69,7 @@ fn processes() -> Vec<u32> {
     entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
 
-/// The group of a process: the third field behind its name, which may hold anything.
+/// Returns a process's group: the third field after its name, which may contain any character.
 fn group(process: u32) -> Option<u32> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
     stat.rsplit_once(')')?.1.split_whitespace().nth(2)?.parse().ok()

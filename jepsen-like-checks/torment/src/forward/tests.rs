@@ -1,6 +1,4 @@
-//! The forwarder between two ends that this test holds itself.
-//!
-//! This process is the only member: it dials, and it is what is dialled.
+//! Tests of the proxy. The test process acts as member 0, and holds both ends of each connection.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -24,7 +22,7 @@ struct Ends {
     way: u16,
 }
 
-/// A way to a listener. The process is member 0 in the first place, and the listener is its own.
+/// Starts a listener behind a proxy, and registers this process as member 0.
 async fn ends() -> Ends {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let groups = Groups::new(1);

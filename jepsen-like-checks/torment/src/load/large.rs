@@ -1,8 +1,7 @@
-//! Bursts of large values: log files fill in a moment, and whatever is made ahead is needed at once.
+//! Bursts of large values, which fill WAL segments quickly and stress their preallocation.
 //!
-//! The values are of one byte each, so that a kept history shrinks well; their beginnings differ.
-//!
-//! Bound: `BUDGET` bytes a round, since a history is kept in memory.
+//! Each value is a unique prefix followed by one repeated byte, so a saved history compresses well.
+//! A round writes at most `BUDGET` bytes, because the history is kept in memory.
 
 use std::time::Duration;
 
@@ -12,15 +11,15 @@ use tokio::time::sleep;
 use super::{Scene, put};
 use crate::random::Random;
 
-/// Behind all others, so that a read of those does not bring them along.
+/// These sort after all other keys, so that the other workloads' range reads exclude them.
 const KEYS: [&str; 2] = ["z0", "z1"];
 const LARGEST: usize = 500_000;
-/// The most that is written in a round.
+/// The maximum number of bytes written in a round.
 const BUDGET: usize = 32 << 20;
-/// The longest burst.
+/// The limit on the puts in one burst.
 const BURST: usize = 24;
 
-/// Works until it is over, or until the budget is.
+/// Runs the workload until the round stops, within the budget.
 pub async fn work(scene: Scene, mut random: Random) {
     let mut client = scene.client(random.fork());
     let mut left = BUDGET;
@@ -38,7 +37,7 @@ pub async fn work(scene: Scene, mut random: Random) {
             let key = *random.pick(&KEYS);
             client.ask(Request::Put(put(key, ByteString::from(value)))).await;
         }
-        // In short steps, so that nobody has to wait for it at the end.
+        // Sleep in short steps, so that stopping is quick.
         for _ in 0..random.below(40) {
             if !scene.is_over() {
                 sleep(Duration::from_millis(100)).await;

@@ -1,16 +1,12 @@
-//! A lock made of a transaction and a lease, as etcd's own clients make it, and a counter behind it.
+//! A counter guarded by a lock that is built from a transaction and a lease, as in etcd's clients.
 //!
-//! ```text
-//! grant a lease --> if the lock has no key: put it, with the lease
-//!                      |
-//!                      +-- taken: read the counter, renew the lease, write the counter + 1
-//!                      |          if the lock is still ours, then give it back
-//!                      +-- not: look again later
-//! ```
+//! A client grants a lease, and puts the lock key with it if the key does not exist. If that
+//! succeeds, it increments the counter, sometimes renews the lease, and releases the lock.
+//! Otherwise it retries later.
 //!
-//! The counter is written in a transaction that looks at the lock, so a holder who slept too long
-//! changes nothing. No rule is checked here: that two hold the lock at once shows in the history, as
-//! a transaction that should have failed or as a lease that ended before its time.
+//! Each increment is conditional on the lock key, so a former holder changes nothing. Nothing is
+//! asserted here: two simultaneous holders appear in the history as a transaction that should have
+//! failed, or as an early lease expiry.
 
 use quorate_checks::history::{
     ByteString, Compare, Comparison, Lease, LeaseGrantRequest, LeaseKeepAliveRequest,
@@ -24,12 +20,12 @@ use crate::random::Random;
 
 const LOCK: &str = "lock";
 const COUNTER: &str = "lock/counter";
-/// The time to live of a lock whose holder is gone, in seconds.
+/// The TTL of the lock's lease, in seconds.
 const TTL: i64 = 2;
 /// The longest wait before the next attempt, in milliseconds.
 const PAUSE: u64 = 60;
 
-/// Works until it is over.
+/// Runs the workload until the round stops.
 pub async fn work(scene: Scene, mut random: Random) {
     let mut client = scene.client(random.fork());
     while !scene.is_over() {
@@ -41,7 +37,7 @@ pub async fn work(scene: Scene, mut random: Random) {
     }
 }
 
-/// Takes the lock, uses it, and gives it back in one of the ways in which that happens.
+/// Acquires and uses the lock, and then releases it by a delete, a revocation or expiry.
 async fn hold(client: &mut Client, random: &mut Random, lease: Lease) {
     let mine = ByteString::from(format!("{}", lease.id()));
     let free = compare(LOCK, Target::CreateRevision(Revision(0)));
@@ -59,7 +55,7 @@ async fn hold(client: &mut Client, random: &mut Random, lease: Lease) {
             change(client, held, vec![TxnOperation::DeleteRange(delete(LOCK))]).await;
         }
     }
-    // One in ten forgets it: the store has to end the lease, and the lock with it.
+    // One time in ten, let the lease expire instead.
     if random.chance(90) {
         client.ask(Request::LeaseRevoke(LeaseRevokeRequest { lease })).await;
     }
@@ -73,7 +69,7 @@ async fn count(client: &mut Client, held: Compare) {
     change(client, held, vec![TxnOperation::Put(next)]).await;
 }
 
-/// Whether the condition held, if there is an answer.
+/// Runs a conditional transaction. Returns whether the condition held, or `None` on an error.
 async fn change(client: &mut Client, if_so: Compare, then: Vec<TxnOperation>) -> Option<bool> {
     let txn = TxnRequest { compare: vec![if_so], success: then, failure: Vec::new() };
     match client.ask(Request::Txn(txn)).await {

@@ -1,8 +1,6 @@
-//! Whoever uses a store without a plan: everything, on a handful of keys.
+//! A random mix of KV and lease requests on a few keys.
 //!
-//! Every value is written once, so that a read tells which write it saw.
-//!
-//! Not here: locks, large values, watches.
+//! Every value is unique, so a read identifies the write that it observed.
 
 use quorate_checks::history::{
     ByteString, CompactRequest, Compare, Comparison, DeleteRangeRequest, Lease, LeaseGrantRequest,
@@ -17,7 +15,7 @@ use crate::random::Random;
 const KEYS: [&str; 6] = ["k0", "k1", "k2", "k3", "k4", "k5"];
 /// The longest pause between two requests, in milliseconds.
 const PAUSE: u64 = 6;
-/// How many leases a client thinks of.
+/// The number of recent leases that a client keeps using.
 const LEASES: usize = 3;
 
 struct Mixed {
@@ -25,13 +23,13 @@ struct Mixed {
     random: Random,
     /// How many values were written.
     written: u64,
-    /// The newest revision that was heard of.
+    /// The highest revision observed.
     newest: i64,
     leases: Vec<Lease>,
     compacts: bool,
 }
 
-/// Works until it is over.
+/// Runs the workload until the round stops.
 pub async fn work(scene: Scene, mut random: Random, compacts: bool) {
     let client = scene.client(random.fork());
     let mut this = Mixed { client, random, written: 0, newest: 1, leases: Vec::new(), compacts };
@@ -72,10 +70,10 @@ impl Mixed {
         reply
     }
 
-    /// One key or all, the present or the past, surely up to date or from one member.
+    /// Reads a key or a range, at the current or a past revision, linearizably or serializably.
     async fn read(&mut self, key: &str) {
         let all = self.random.chance(20);
-        // Without the large values: a history holds every answer.
+        // Exclude the large values, because the history stores every response.
         let (key, range_end) = if all { ("k", "m") } else { (key, "") };
         let past = self.newest > 10 && self.random.chance(15);
         let ask = RangeRequest {
@@ -88,7 +86,7 @@ impl Mixed {
         self.ask(Request::Range(ask)).await;
     }
 
-    /// Reads a key, and writes it if nobody did so in the meantime.
+    /// Reads a key, and writes it if its mod revision is unchanged.
     async fn swap(&mut self, key: &str) {
         let Reply::Ok(Response::Range(seen)) = self.ask(get(key)).await else { return };
         let modified = seen.kvs.first().map_or(Revision(0), |kv| kv.mod_revision);

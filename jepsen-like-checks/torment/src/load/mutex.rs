@@ -1,17 +1,12 @@
-//! Locks of the store's own service, and writes that ask whether the lock is still held.
+//! Uses the Lock service, and guards writes with the fencing token.
 //!
-//! ```text
-//! grant a lease --> Lock --> read its key's revision: the fencing token
-//!                    |           |
-//!                    |           +--> write if the key still has it, sleep, write again --> Unlock
-//!                    +-- no answer in time: whatever it did may still happen
-//! ```
-//! Some sleep for longer than their leases live, and then write what must not count.
+//! A client grants a lease, calls `Lock`, and reads its key's create revision as the token. It then
+//! makes writes that are conditional on that token, and calls `Unlock`. Some holders sleep past
+//! their lease's TTL, so their later writes must fail.
 //!
-//! The judge of the order must know all writes, also those that the service makes for its callers. So each
-//! call is on record as what it may do to the keys, by a client of its own.
-//!
-//! Not here: whether a lock had one holder at a time (`quorate_checks::lock`).
+//! The linearizability checker must know about all writes, including those that the service makes
+//! for its callers. So each call is recorded as the KV operations that it may perform, each under a
+//! new client ID.
 
 use std::time::Duration;
 
@@ -31,13 +26,13 @@ use crate::wire::locks::{LockRequest, UnlockRequest};
 use crate::wire::revision;
 
 const NAME: &str = "mutex";
-/// What is written under the lock.
+/// The key that is written under the lock.
 const GUARDED: &str = "guarded";
 /// The time to live of a contender's lease, in seconds.
 const TTL: i64 = 3;
 /// The longest pause between two steps, in milliseconds.
 const PAUSE: u64 = 60;
-/// How long a holder sleeps that loses its lock by that.
+/// A sleep that outlasts the lease, so that the holder loses its lock.
 const LONG: Duration = Duration::from_millis(4500);
 
 /// A client that takes the lock again and again.
@@ -47,13 +42,13 @@ struct Contender {
     client: Client,
 }
 
-/// A call of the service, as it was seen.
+/// The invocation and return times of a `Lock` call.
 struct Call {
     invoked: Micros,
     returned: Micros,
 }
 
-/// Works until it is over.
+/// Runs the workload until the round stops.
 pub async fn work(scene: Scene, mut random: Random) {
     let client = scene.client(random.fork());
     let mut this = Contender { scene, random, client };
@@ -76,13 +71,13 @@ impl Contender {
                 self.unlock(&key).await;
             }
         }
-        // One in ten forgets it: the store has to end the lease, and the lock with it.
+        // One time in ten, let the lease expire instead.
         if self.random.chance(90) {
             self.client.ask(Request::LeaseRevoke(LeaseRevokeRequest { lease })).await;
         }
     }
 
-    /// Waits for the lock; none if there is no answer, or if it was lost before its key was read.
+    /// Acquires the lock. Returns `None` if the call fails, or its key cannot be read afterward.
     async fn lock(&mut self, key: &ByteString, lease: Lease) -> Option<HeldLock> {
         let channel = self.connect().await?;
         let client = self.client.id();
@@ -93,7 +88,7 @@ impl Contender {
         let told = timeout(PATIENCE, LockClient::new(channel).lock(request)).await;
         let call = Call { invoked, returned: self.scene.recorder.now() };
         let Ok(Ok(told)) = told else {
-            // It may have put the key, and taken it away.
+            // The service may have put the key, and may have deleted it again.
             self.keep_put(key, lease, &call, None);
             self.keep_delete(key, call.invoked);
             return None;
@@ -116,7 +111,7 @@ impl Contender {
         })
     }
 
-    /// Writes what counts only while the lock's key has the revision that was read.
+    /// Makes writes that succeed only while the lock key still has the fencing token.
     async fn use_lock(&mut self, lock: &mut HeldLock) {
         for round in 0..=self.random.below(3) {
             let value = format!("{}.{round}", lock.created.0);
@@ -138,7 +133,7 @@ impl Contender {
         let Some(channel) = self.connect().await else { return };
         let invoked = self.scene.recorder.now();
         let ask = UnlockRequest { key: key.to_vec() };
-        // Answered or not: the key is gone, or may go later.
+        // Whatever the result, the delete is recorded as indeterminate.
         let _ = timeout(PATIENCE, LockClient::new(channel).unlock(ask)).await;
         self.keep_delete(key, invoked);
     }
@@ -148,8 +143,7 @@ impl Contender {
         connect(&self.scene.members[place]).await
     }
 
-    /// Puts on record that a call puts the key of the lock if there is none; `created` if it is known to have
-    /// done so.
+    /// Records the put-if-absent that a `Lock` call performs. `created` is its revision, if known.
     fn keep_put(&self, key: &ByteString, lease: Lease, call: &Call, created: Option<Revision>) {
         let take = PutRequest { key: key.clone(), lease: Some(lease), ..PutRequest::default() };
         let request = Request::Txn(TxnRequest {
@@ -171,7 +165,7 @@ impl Contender {
         self.keep(call.invoked, request, outcome);
     }
 
-    /// Puts on record that a call may delete the key of the lock.
+    /// Records that a call may delete the lock key.
     fn keep_delete(&self, key: &ByteString, invoked: Micros) {
         let request = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
         let outcome = Outcome::Unknown { why: "a call that gives a lock back".to_owned() };
@@ -186,7 +180,7 @@ impl Contender {
     }
 }
 
-/// That the key was created in this revision; 0: that it is not there.
+/// Returns the condition that `key` has this create revision, where 0 means that it does not exist.
 fn compare(key: &ByteString, created: Revision) -> Compare {
     Compare {
         key: key.clone(),

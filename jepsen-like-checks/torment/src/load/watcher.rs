@@ -1,15 +1,8 @@
-//! A watcher that comes, listens, is cut off or has enough, and goes on where it was.
+//! Watchers that repeatedly connect to a random member, and resume after the last revision that
+//! they received.
 //!
-//! ```text
-//! watch from the present --> created, events, progress ... --> broken, dropped or canceled
-//!          ^                                                              |
-//!          +---------- from the revision after the last one heard --------+
-//! ```
-//!
-//! Where a store keeps that promise, it asks for progress all the time: the answer vouches for everything
-//! before it, so that what is missing shows.
-//!
-//! Not here: what a watcher must be told (`quorate_checks::watch`).
+//! If the store's progress responses are reliable, they request them periodically. Each one
+//! promises that all earlier events were delivered, which exposes missing events.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -29,18 +22,16 @@ use crate::wire::api::watch_client::WatchClient;
 use crate::wire::api::watch_request::RequestUnion;
 use crate::wire::{self, api};
 
-/// What they watch, by turns.
+/// The key ranges, assigned to the watchers in turn.
 const RANGES: [(&str, &str); 4] = [("\0", "\0"), ("k0", ""), ("k1", "k4"), ("lock", "")];
-/// How often they ask how far they are.
 const PROGRESS: Duration = Duration::from_millis(500);
-/// How long a stream may take to begin.
 const BEGINNING: Duration = Duration::from_secs(4);
 /// How long the journal stays with one member.
 const JOURNAL_SESSION: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_millis(50);
 const LARGEST: usize = 256 << 20;
 
-/// Works until it is over.
+/// Runs one watcher until the round stops.
 pub async fn work(scene: Scene, mut random: Random, place: usize) {
     let (key, range_end) = RANGES[place % RANGES.len()];
     let id = scene.recorder.client();
@@ -116,7 +107,7 @@ async fn listen(
         end: WatchEnd::Running,
     };
     let create = RequestUnion::CreateRequest(wire::watch(&watch.request));
-    // The queue is empty, so there is room.
+    // This cannot fail, because the queue is empty.
     asks.try_send(api::WatchRequest { request_union: Some(create) }).ok();
     let mut client = WatchClient::new(channel).max_decoding_message_size(LARGEST);
     let told = timeout(BEGINNING, client.watch(ReceiverStream::new(requests))).await;
@@ -132,7 +123,7 @@ async fn listen(
     Some(watch)
 }
 
-/// Keeps every message. An error is what broke the stream.
+/// Records messages until the watch ends. Returns an error if the stream breaks.
 async fn hear(
     scene: &Scene,
     watch: &mut Watch,
@@ -154,7 +145,7 @@ async fn hear(
                     continue;
                 }
                 let progress = RequestUnion::ProgressRequest(api::WatchProgressRequest {});
-                // A full queue is a member that does not read: it knows the question already.
+                // If the queue is full, a progress request is already pending.
                 asks.try_send(api::WatchRequest { request_union: Some(progress) }).ok();
                 continue;
             }
@@ -171,7 +162,7 @@ async fn hear(
     }
 }
 
-/// The revision from which to go on. None: it heard nothing that says so.
+/// Returns the revision at which to resume a watch, if any message determines it.
 fn after(watch: &Watch) -> Option<Revision> {
     let next = |revision: Revision| Revision(revision.0 + 1);
     watch.messages.iter().rev().find_map(|message: &WatchMessage| {
@@ -179,7 +170,7 @@ fn after(watch: &Watch) -> Option<Revision> {
             return message.compact_revision;
         }
         if message.created {
-            // From here on the watch shows all: whoever began at the present goes on behind it.
+            // A watch without a start revision began after this header's revision.
             return watch.request.start_revision.or(Some(next(message.revision)));
         }
         match message.events.last() {

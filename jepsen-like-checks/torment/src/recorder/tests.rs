@@ -1,4 +1,4 @@
-//! What is recorded is a history, whoever records at the same time.
+//! Concurrent clients record a well-formed history.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -38,7 +38,7 @@ fn clients_that_record_at_the_same_time_make_one_history() {
     let clients: Vec<ClientId> =
         clients.collect::<Vec<_>>().into_iter().map(|client| client.join().unwrap()).collect();
     assert_eq!(recorder.tally(), Tally { answered: 1600, unknown: 400, events: 0, locks: 0 });
-    // It refuses numbers that are used twice, and answers that came before their questions.
+    // This rejects duplicate numbers, and responses that precede their requests.
     let history = History::of(recorder.take()).unwrap();
     for client in clients {
         let of = history.operations().iter().filter(|operation| operation.client == client);

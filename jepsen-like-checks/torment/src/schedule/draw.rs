@@ -1,7 +1,7 @@
-//! Schedules from seeds.
+//! Generates schedules from seeds.
 //!
-//! What passes by itself (a kill, a pause, a cut) may hit any number of members at once: all of them are
-//! whole afterwards. Harm hits one member at a time, and only where that is a minority.
+//! Kills, pauses and network faults lose no data, so they may affect any number of members. A
+//! storage fault affects one member, and only if that is a minority.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use crate::random::Random;
 const STEPS: usize = 40;
 
 impl Schedule {
-    /// The schedule of a seed, with faults of these kinds.
+    /// Generates the schedule for a seed, using only these kinds of fault.
     pub fn draw(seed: u64, kinds: &[Kind]) -> Self {
         assert!(!kinds.is_empty(), "a round without faults shows nothing");
         let mut random = Random::new(seed);
         let members = *random.pick(&[3, 3, 3, 3, 3, 3, 5, 1]);
-        // One member has no links, and is no minority.
+        // A single member has no peer links, and is not a minority.
         let alone = |kind: &Kind| matches!(kind, Kind::Kill | Kind::Pause);
         let members = if kinds.iter().any(alone) { members } else { members.max(3) };
         let kinds: Vec<Kind> =
@@ -32,7 +32,7 @@ impl Schedule {
 
 fn flags(random: &mut Random) -> Vec<String> {
     let heartbeat = *random.pick(&[50, 100]);
-    // Few entries between two snapshots: whoever was away comes back by one.
+    // A low snapshot count makes restarted members catch up from a snapshot.
     let snapshot = *random.pick(&[100, 1000, 10_000]);
     vec![
         format!("--heartbeat-interval={heartbeat}"),
@@ -61,7 +61,7 @@ fn fault(random: &mut Random, members: usize, kinds: &[Kind]) -> Fault {
         Kind::Flip => Fault::Harm(Harm::Flip(random.below(members), random.bits())),
         Kind::Wipe => {
             let who = random.below(members);
-            // Of five, two others would have to be behind.
+            // With five members, two others would have to lag.
             let beside = members == 3 && random.chance(40);
             let behind = (who + 1 + random.below(members - 1)) % members;
             Fault::Harm(Harm::Wipe(who, beside.then_some(behind)))
@@ -70,7 +70,7 @@ fn fault(random: &mut Random, members: usize, kinds: &[Kind]) -> Fault {
     }
 }
 
-/// Mostly one, sometimes more, sometimes all.
+/// Picks usually one member, and otherwise a random nonempty subset.
 fn some(random: &mut Random, members: usize) -> Members {
     let one = random.below(members);
     if random.chance(70) {

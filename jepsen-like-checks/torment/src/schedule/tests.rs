@@ -1,4 +1,4 @@
-//! Schedules: the same from the same seed, of the kinds that were asked for, and possible.
+//! Schedules are deterministic and valid, and contain exactly the requested kinds of fault.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 

@@ -1,6 +1,4 @@
-//! Requests of a history as the API's messages.
-//!
-//! Not here: answers (`told.rs`).
+//! Converts history requests to gRPC messages.
 
 use quorate_checks::history as said;
 use said::{Comparison, Lease, Revision, Target, TxnOperation};
@@ -10,7 +8,7 @@ use super::api::compare::{CompareResult, CompareTarget, TargetUnion};
 use super::api::request_op::Request as Inner;
 use super::api::watch_create_request::FilterType;
 
-/// A put.
+/// Converts a put.
 pub fn put(ask: &said::PutRequest) -> api::PutRequest {
     api::PutRequest {
         key: ask.key.to_vec(),
@@ -22,7 +20,7 @@ pub fn put(ask: &said::PutRequest) -> api::PutRequest {
     }
 }
 
-/// A range.
+/// Converts a range request.
 pub fn range(ask: &said::RangeRequest) -> api::RangeRequest {
     let number = |revision: Option<Revision>| revision.map_or(0, |revision| revision.0);
     api::RangeRequest {
@@ -41,7 +39,7 @@ pub fn range(ask: &said::RangeRequest) -> api::RangeRequest {
     }
 }
 
-/// A delete.
+/// Converts a delete.
 pub fn delete(ask: &said::DeleteRangeRequest) -> api::DeleteRangeRequest {
     api::DeleteRangeRequest {
         key: ask.key.to_vec(),
@@ -50,7 +48,7 @@ pub fn delete(ask: &said::DeleteRangeRequest) -> api::DeleteRangeRequest {
     }
 }
 
-/// A transaction.
+/// Converts a transaction.
 pub fn txn(ask: &said::TxnRequest) -> api::TxnRequest {
     api::TxnRequest {
         compare: ask.compare.iter().map(compare).collect(),
@@ -59,7 +57,7 @@ pub fn txn(ask: &said::TxnRequest) -> api::TxnRequest {
     }
 }
 
-/// What creates a watcher.
+/// Converts a watch create request.
 pub fn watch(ask: &said::WatchRequest) -> api::WatchCreateRequest {
     let no_put = ask.no_put.then_some(FilterType::Noput);
     let no_delete = ask.no_delete.then_some(FilterType::Nodelete);

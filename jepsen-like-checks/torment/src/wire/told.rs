@@ -1,6 +1,4 @@
-//! The API's answers in the words of a history, as they were said: nonsense is for the judges.
-//!
-//! Not here: requests (`ask.rs`).
+//! Converts gRPC responses to history types without validating them, which is the checkers' job.
 
 use quorate_checks::history as said;
 use said::{ByteString, Lease, Micros, Revision};
@@ -10,17 +8,17 @@ use super::api::{self, ResponseHeader};
 use super::mvccpb::event::EventType;
 use super::mvccpb::{Event, KeyValue};
 
-/// The revision in a header; 0 where there is none.
+/// Returns the revision in a header, or 0 if the header is missing.
 pub fn revision(header: Option<&ResponseHeader>) -> Revision {
     Revision(header.map_or(0, |header| header.revision))
 }
 
-/// The answer to a put.
+/// Converts the response to a put.
 pub fn put_done(told: api::PutResponse) -> said::PutResponse {
     said::PutResponse { revision: revision(told.header.as_ref()), prev_kv: told.prev_kv.map(pair) }
 }
 
-/// The answer to a range.
+/// Converts the response to a range request.
 pub fn range_done(told: api::RangeResponse) -> said::RangeResponse {
     said::RangeResponse {
         revision: revision(told.header.as_ref()),
@@ -30,7 +28,7 @@ pub fn range_done(told: api::RangeResponse) -> said::RangeResponse {
     }
 }
 
-/// The answer to a delete.
+/// Converts the response to a delete.
 pub fn delete_done(told: api::DeleteRangeResponse) -> said::DeleteRangeResponse {
     said::DeleteRangeResponse {
         revision: revision(told.header.as_ref()),
@@ -39,7 +37,7 @@ pub fn delete_done(told: api::DeleteRangeResponse) -> said::DeleteRangeResponse 
     }
 }
 
-/// The answer to a transaction.
+/// Converts the response to a transaction.
 pub fn txn_done(told: api::TxnResponse) -> said::TxnResponse {
     said::TxnResponse {
         revision: revision(told.header.as_ref()),
@@ -48,7 +46,7 @@ pub fn txn_done(told: api::TxnResponse) -> said::TxnResponse {
     }
 }
 
-/// The answer to a question for the time left.
+/// Converts the response to a TTL query.
 pub fn time_to_live(told: api::LeaseTimeToLiveResponse) -> said::LeaseTimeToLiveResponse {
     said::LeaseTimeToLiveResponse {
         revision: revision(told.header.as_ref()),
@@ -58,7 +56,7 @@ pub fn time_to_live(told: api::LeaseTimeToLiveResponse) -> said::LeaseTimeToLive
     }
 }
 
-/// A message to a watcher, read at `at`.
+/// Converts a watch response that arrived at time `at`.
 pub fn watch_message(told: api::WatchResponse, at: Micros) -> said::WatchMessage {
     said::WatchMessage {
         at,
@@ -74,7 +72,7 @@ pub fn watch_message(told: api::WatchResponse, at: Micros) -> said::WatchMessage
 }
 
 fn results(told: Vec<api::ResponseOp>) -> Vec<said::TxnResult> {
-    // An operation without an answer is left out, and the judge misses it.
+    // An empty response is dropped, and the checker then reports it as missing.
     told.into_iter().filter_map(|told| told.response).map(result).collect()
 }
 

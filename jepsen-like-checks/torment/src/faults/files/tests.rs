@@ -1,4 +1,4 @@
-//! Damage does what it says, and can be undone to the last byte.
+//! Each corruption has the intended effect, and can be undone exactly.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
