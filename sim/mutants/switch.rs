@@ -1,9 +1,9 @@
-//! Which of the changes in this copy is made, and who comes by which of them.
+//! Selects the active mutant at run time, or records mutant coverage.
 //!
-//! `QUORATE_MUTANT=7` makes one. `QUORATE_REACHED=file` makes none, and writes a line `who 7` for each that a thread
-//! comes by first: tests have threads with their names.
+//! `QUORATE_MUTANT=7` enables mutant 7. `QUORATE_REACHED=file` enables none, and appends a line
+//! `<thread> 7` when a thread first reaches mutant 7. Test threads are named after their tests.
 //!
-//! This becomes a module of the Raft crate in a copy of the project (`src/weave.rs`).
+//! `weave.rs` adds this module to the Raft crate in a copy of the workspace.
 
 extern crate std;
 
@@ -26,11 +26,11 @@ static REACHED: LazyLock<Option<File>> = LazyLock::new(|| {
 });
 
 std::thread_local! {
-    // An array, since tests count what is allocated.
+    // An array, because some tests count allocations.
     static SEEN: [Cell<bool>; crate::MUTANTS] = const { [const { Cell::new(false) }; crate::MUTANTS] };
 }
 
-/// Whether it is this one.
+/// Returns whether mutant `number` is enabled.
 #[inline]
 pub fn is(number: usize) -> bool {
     let chosen = *CHOSEN;
@@ -42,7 +42,7 @@ pub fn is(number: usize) -> bool {
 
 #[cold]
 fn reached(number: usize) {
-    // What a thread does while it ends has been seen, or matters to nobody.
+    // Ignore code that runs during thread teardown.
     let is_new = SEEN.try_with(|seen| !seen[number].replace(true)).unwrap_or_default();
     if let (true, Some(mut file)) = (is_new, REACHED.as_ref()) {
         let thread = std::thread::current();

@@ -1,9 +1,9 @@
 //! The command line of the simulator.
 //!
-//! Exit codes: 0, everything held, or a failure was shrunk; 1, something did not hold; 2, the
-//! command could not be run, or its output was closed.
+//! Exit codes: 0 if all invariants held or a failure was shrunk; 1 on a violation; 2 if the command
+//! could not run or stdout was closed.
 
-/// Like `println!`, but ends the process if the output is closed.
+/// Like `println!`, but exits if stdout is closed.
 macro_rules! say {
     ($($text:tt)*) => {
         $crate::show(&format_args!("{}\n", format_args!($($text)*)))
@@ -91,6 +91,7 @@ impl From<PlanError> for CliError {
     }
 }
 
+/// Whether the command passed, or why it could not run.
 type Answer = Result<bool, CliError>;
 
 fn main() -> ExitCode {
@@ -119,7 +120,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Prints, and ends the process if the output is closed.
+/// Prints `text`, and exits if stdout is closed.
 fn show(text: &dyn Display) {
     if write!(io::stdout(), "{text}").is_err() {
         process::exit(2);
@@ -140,7 +141,7 @@ fn file_error(file: &Path, why: &dyn Display) -> CliError {
     CliError(format!("{}: {why}", file.display()))
 }
 
-/// A progress bar, which is shown only on a terminal.
+/// Returns a progress bar, which is shown only on a terminal.
 fn progress(length: u64, what: &'static str) -> ProgressBar {
     let bar = ProgressBar::new(length).with_message(what);
     let style = "{msg} [{bar:40}] {pos}/{len} {per_sec} {eta} left";

@@ -1,14 +1,14 @@
-//! Small changes of a source file, each a mistake that a programmer could make.
+//! Finds the possible mutations of a source file. Each imitates a programming error.
 //!
 //! ```text
 //!   a < b         a <= b            a && b     a              f(x);       (forgotten)
 //!   if c {        if true {         n + 1      n              x.min(y)    x
 //!   f(applied)    f(committed)      self.a     self.b         1           0
 //! ```
-//! Nothing knows types here, so some changes do not compile: `weave.rs` drops these.
+//! Mutations ignore types, so some do not compile; `weave.rs` drops those.
 //!
-//! What is left alone: tests, constants, types, text for people, and what macros hold (assertions among
-//! them).
+//! Tests, constants, types, `Display` and `Debug` implementations, and macro arguments (including
+//! assertions) are not mutated.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -20,27 +20,27 @@ use syn::{
     Attribute, BinOp, Expr, ExprBinary, ExprClosure, ExprMethodCall, Lit, Member, Pat, Stmt,
 };
 
-/// The kinds of mistakes.
+/// The mutation operators.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Kind {
-    /// Another comparison.
+    /// Replaces a comparison operator.
     Comparison,
-    /// A condition that always or never holds.
+    /// Replaces a condition with `true` or `false`.
     Condition,
-    /// A part of a condition that is left out.
+    /// Drops an operand of `&&` or `||`.
     Operand,
-    /// A number that is one off, or an operation that is left out.
+    /// Changes a number by one, or drops an addition or subtraction.
     Number,
-    /// A statement that is left out.
+    /// Deletes a statement.
     Statement,
-    /// A call that is left out of an expression, or another method.
+    /// Drops a method call, or replaces it with its opposite.
     Method,
-    /// Another variable or field.
+    /// Substitutes another variable or field.
     Name,
 }
 
 impl Kind {
-    /// All of them.
+    /// All mutation operators.
     pub const ALL: [Self; 7] = [
         Self::Comparison,
         Self::Condition,
@@ -52,7 +52,7 @@ impl Kind {
     ];
 }
 
-/// One change of a file.
+/// One edit to a source file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
     pub kind: Kind,
@@ -61,7 +61,7 @@ pub struct Change {
     pub new: String,
 }
 
-/// Finds all changes of a source file.
+/// Returns all possible mutations of a source file.
 pub fn find(source: &str) -> syn::Result<Vec<Change>> {
     let file = syn::parse_file(source)?;
     let mut finder =
@@ -73,9 +73,9 @@ pub fn find(source: &str) -> syn::Result<Vec<Change>> {
 struct Finder<'a> {
     source: &'a str,
     changes: Vec<Change>,
-    /// The variables of the function so far.
+    /// The variables in scope.
     locals: Vec<String>,
-    /// The fields of `self` that the file speaks of.
+    /// The fields of `self` that the file uses.
     fields: BTreeSet<String>,
 }
 
@@ -158,7 +158,8 @@ impl Finder<'_> {
         self.change(Kind::Method, it.span(), new);
     }
 
-    /// Another variable that is known here, and another field, for each that is handed on.
+    /// Replaces each variable with every other one in scope, and each field of `self` with every
+    /// other field.
     fn visit_values<'b>(&mut self, values: impl Iterator<Item = &'b Expr>) {
         for value in values {
             match value {
@@ -188,7 +189,7 @@ impl Finder<'_> {
         }
     }
 
-    /// A function or a closure, whose variables are known only in it.
+    /// Runs `visit` in a new variable scope.
     fn within(&mut self, visit: impl FnOnce(&mut Self)) {
         let known = self.locals.len();
         visit(self);
@@ -204,7 +205,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_impl_item_fn(&mut self, it: &'ast syn::ImplItemFn) {
-        // Invariants are no mistakes, and a name is what it is.
+        // Invariant checks and `const fn`s are not mutated.
         let is_check = it.sig.ident.to_string().starts_with("check_invariants");
         if it.sig.constness.is_none() && !is_left_alone(&it.attrs) && !is_check {
             self.within(|this| visit::visit_impl_item_fn(this, it));
@@ -241,7 +242,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
                 self.visit_condition(&guarded.guard);
                 self.visit_expr(&guarded.guard);
             }
-            // Numbers in patterns cannot be chosen when the program runs.
+            // Literals in patterns cannot be switched at run time.
             Pat::Lit(_) | Pat::Range(_) | Pat::Const(_) => {}
             _ => visit::visit_pat(self, it),
         }
@@ -324,7 +325,7 @@ fn is_left_alone(attributes: &[Attribute]) -> bool {
     })
 }
 
-/// The fields that some method assigns, reads or hands on as `self.field`.
+/// Returns the fields that the file accesses as `self.field`.
 fn fields(file: &syn::File) -> BTreeSet<String> {
     struct Fields(BTreeSet<String>);
     impl<'ast> Visit<'ast> for Fields {
@@ -368,9 +369,9 @@ mod tests {
         }
     "#;
 
-    /// What is replaced by what, on one line each.
+    /// Returns the mutations of one kind as `old -> new`.
     fn changes(kind: Kind) -> Vec<String> {
-        let found = find(SOURCE).expect("it is a program");
+        let found = find(SOURCE).expect("the source parses");
         let found = found.into_iter().filter(|change| change.kind == kind);
         found.map(|it| format!("{} -> {}", &SOURCE[it.range], it.new)).collect()
     }

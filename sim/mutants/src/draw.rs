@@ -1,9 +1,8 @@
-//! Draws changes from all that are possible: first a kind of mistake, then one of that kind, so that the
-//! commonest syntax does not crowd out the rest.
+//! Samples mutants. It picks the kind first, so that common syntax does not crowd out the rest.
 //!
 //! Invariants:
-//! - D1. The same source and the same seed give the same changes.
-//! - D2. No two drawn changes overlap, so that all can be in one program.
+//! - The same source and seed give the same mutants.
+//! - Sampled mutants never overlap, so one binary can contain them all.
 
 use std::path::PathBuf;
 
@@ -12,10 +11,10 @@ use rand::{RngExt, SeedableRng};
 
 use crate::changes::{Change, Kind};
 
-/// A change, and the file that it is in.
+/// A mutation and the file that it applies to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Mutant {
-    /// From the top of the workspace.
+    /// Relative to the workspace root.
     pub file: PathBuf,
     pub change: Change,
 }
@@ -27,7 +26,7 @@ impl Mutant {
     }
 }
 
-/// Draws up to `count` changes.
+/// Samples up to `count` mutants.
 pub fn draw(possible: Vec<Mutant>, seed: u64, count: usize) -> Vec<Mutant> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut kinds: Vec<Vec<Mutant>> = vec![Vec::new(); Kind::ALL.len()];

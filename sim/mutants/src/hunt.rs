@@ -1,13 +1,10 @@
-//! Puts a change through seeds, and then through the core's tests.
+//! Runs a mutant against the simulator's seeds, and then against the core's tests.
 //!
 //! ```text
-//!   change --> the seeds that come by it --> found by "leader completeness", after 12
-//!                            |
-//!                            +--by none--> the tests that come by it --> found by `traces::..`
+//!   mutant --> the seeds that reach it --all pass--> the tests that reach it
 //! ```
-//! What only tests find is what the simulator does not see. What a seed has found is not put to them.
-//!
-//! Not here: who comes by what (`reach.rs`).
+//! Tests run only if no seed fails, so a mutant that a test detects is one that the simulator
+//! misses.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -20,35 +17,35 @@ use crate::reach::{Seed, Tests, hash};
 use crate::weave::Tree;
 use crate::{Failed, at_once};
 
-/// How many seeds are tried first: most changes need no more.
+/// The size of the first batch of seeds, which detects most mutants.
 const FIRST: usize = 8;
-/// A change that leaves so many runs as they are is not put to further seeds.
+/// If a mutant leaves this many runs unchanged, the remaining seeds are skipped.
 const ENOUGH: usize = 32;
-/// Seconds of a processor that a program may take in any case. A seed takes a thirtieth of one.
+/// The base CPU time limit of a process. One seed takes about 1/30 s.
 const LEAST: u64 = 6;
 
-/// The programs that look for changes.
+/// The simulator and test binaries, with their baseline results.
 pub struct Hunters {
     simulator: PathBuf,
     seeds: Vec<Seed>,
     tests: Vec<Tests>,
-    /// Where tests run.
+    /// The working directory for tests.
     core: PathBuf,
 }
 
-/// What has found a change.
+/// What detected a mutant.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FoundBy {
-    /// The seed, and what did not hold.
+    /// A seed, with the violated invariant.
     Seed(u64, String),
-    /// A test of the core, and no seed.
+    /// A test of the core, after all seeds passed.
     Test(String),
-    /// No seed and no test. Whether runs differ with the change.
+    /// The mutant survived. `differs` is true if it changed any run.
     Nothing { differs: bool },
 }
 
 impl Hunters {
-    /// Builds the programs, and sees that they find nothing where nothing is changed.
+    /// Builds the binaries, and checks that they pass with no mutant enabled.
     pub fn build(tree: &Tree, seeds: Range<u64>) -> Result<Self, Failed> {
         tree.build(&["build", "--package", "quorate-sim"])?;
         let simulator = tree.root.join("../build/release/quorate-sim");
@@ -77,7 +74,7 @@ impl Hunters {
         Ok(Self { simulator, seeds, tests, core })
     }
 
-    /// Looks for a change with the seeds, then with the tests.
+    /// Tries to detect a mutant with the seeds, then with the tests.
     pub fn hunt(&self, mutant: usize) -> Result<FoundBy, Failed> {
         let reaching: Vec<_> = self.seeds.iter().filter(|seed| seed.reaches(mutant)).collect();
         let (first, rest) = reaching.split_at(FIRST.min(reaching.len()));
@@ -87,7 +84,7 @@ impl Hunters {
             if number == 2 && !differs {
                 break;
             }
-            // A sweep takes seeds in a row.
+            // A sweep takes a range of consecutive seeds.
             for row in part.chunk_by(|one, next| one.number + 1 == next.number) {
                 match self.sweep(mutant, row)? {
                     Ok(hash) => {
@@ -106,7 +103,8 @@ impl Hunters {
         Ok(FoundBy::Nothing { differs })
     }
 
-    /// Runs seeds until one fails, and tells it and why, or else their hash.
+    /// Runs consecutive seeds. Returns their combined hash, or the first failing seed and the
+    /// reason.
     fn sweep(&self, mutant: usize, row: &[&Seed]) -> Result<Result<u64, (u64, String)>, Failed> {
         let (Some(first), Some(last)) = (row.first(), row.last()) else { return Ok(Ok(0)) };
         let mut sweep = Command::new(&self.simulator);
@@ -127,7 +125,7 @@ impl Hunters {
         })
     }
 
-    /// The test in this program that finds a change.
+    /// Returns the first test in this binary that detects the mutant.
     fn test(&self, mutant: usize, tests: &Tests) -> Result<Option<String>, Failed> {
         let reaching = tests.reaching(mutant);
         if reaching.is_empty() {
@@ -143,7 +141,7 @@ impl Hunters {
     }
 }
 
-/// The first test that failed, in what a program of tests tells.
+/// Returns the first failed test in a test binary's output.
 pub fn failed_test(told: &str) -> Option<&str> {
     let mut lines = told.lines().filter_map(|line| line.strip_prefix("test "));
     lines.find_map(|line| line.strip_suffix(" ... FAILED"))

@@ -1,4 +1,4 @@
-//! Changes that nobody has to read again, since somebody has found out why they change nothing.
+//! Parses the list of equivalent mutants, which are known not to change behavior.
 //!
 //! ```text
 //!   core/raft/src/log.rs
@@ -6,24 +6,24 @@
 //!   +        if index <= self.first {
 //!   The first entry is .. (the reason, until an empty line)
 //! ```
-//! An entry whose lines are gone from the core is reported: the code has moved on without it.
+//! Entries whose lines no longer exist in the core are reported as stale.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// A changed place as it is printed: the lines before with `-`, the lines after with `+`.
+/// A mutant as a diff, with `-` for the original lines and `+` for the mutated ones.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Difference {
     pub file: PathBuf,
-    /// Without indentation, so that it may change.
+    /// Trimmed, so that reindenting does not invalidate an entry.
     lines: Vec<(char, String)>,
 }
 
-/// The reasons in a file of them.
+/// The equivalent mutants, each with its justification.
 pub struct Known(BTreeMap<Difference, String>);
 
 impl Difference {
-    /// Reads the marked lines.
+    /// Parses the lines that start with `-` or `+`.
     pub fn new(file: &Path, marked: &str) -> Self {
         let lines = marked.lines().filter_map(|line| {
             let mark = line.chars().next().filter(|mark| "-+".contains(*mark))?;
@@ -40,7 +40,7 @@ impl Difference {
 }
 
 impl Known {
-    /// Reads the entries, which empty lines separate. Lines that begin with `#` are remarks.
+    /// Parses entries separated by blank lines. Lines that start with `#` are comments.
     pub fn read(text: &str) -> Self {
         let text: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
         let entries = text.split(|line| line.trim().is_empty()).filter(|entry| !entry.is_empty());
@@ -57,12 +57,12 @@ impl Known {
         )
     }
 
-    /// Why a change changes nothing, if that is known.
+    /// Returns why a mutant is equivalent, if it is listed.
     pub fn reason(&self, difference: &Difference) -> Option<&str> {
         self.0.get(difference).map(String::as_str)
     }
 
-    /// The entries whose lines are no longer there.
+    /// Returns the entries whose original lines no longer exist.
     pub fn gone(&self, sources: &BTreeMap<PathBuf, String>) -> Vec<&Difference> {
         let is_there = |it: &&Difference| sources.get(&it.file).is_some_and(|text| it.is_in(text));
         self.0.keys().filter(|it| !is_there(it)).collect()

@@ -1,13 +1,13 @@
-//! Changes the core by itself, one small mistake at a time, and counts what finds them.
+//! Mutation testing: changes the core one small edit at a time, and reports what detects each
+//! mutant.
 //!
 //! ```text
-//!   core/src --changes--> all possible --draw--> some --weave--> one program with a switch for each
-//!                                                                      |
-//!                     found by which test, by which seed, or by nothing <--hunt--
+//!   core --> all mutations --> random sample --> one build, with a switch per mutant
+//!                                                          |
+//!                    detected by a seed, by a test, or not at all
 //! ```
-//! Planted bugs prove that the simulator finds what somebody has thought of. These are mistakes that nobody
-//! has thought of. A change that nothing finds either alters nothing that matters, or shows where the
-//! simulator is blind.
+//! Planted bugs show that the simulator finds anticipated bugs; mutants test it against
+//! unanticipated ones. A surviving mutant is either equivalent, or reveals a gap in the simulator.
 
 mod changes;
 mod draw;
@@ -65,11 +65,11 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
     }
 }
 
-/// Why there is no result.
+/// A fatal error, with its message.
 pub struct Failed(pub String);
 
 impl Failed {
-    /// A file that could not be used.
+    /// Creates an error that names the affected file.
     pub fn file(file: &Path, why: &dyn Display) -> Self {
         Self(format!("{}: {why}", file.display()))
     }
@@ -91,7 +91,7 @@ fn hunt_all(options: &Options) -> Result<(), Failed> {
         options.folder.canonicalize().map_err(|why| Failed::file(&options.folder, &why))?;
     let tree = Tree::copy(Path::new("."), &folder)?;
     eprintln!("building the core with {} mutants", options.count);
-    // A fifth does not compile.
+    // Draw extra mutants, because about a fifth do not compile.
     let drawn = draw(possible(&tree, &options.within)?, options.seed, options.count * 3 / 2 + 10);
     let mutants = tree.weave(drawn, options.count)?;
     let hunters = Hunters::build(&tree, options.seeds.clone())?;
@@ -112,7 +112,7 @@ fn hunt_all(options: &Options) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Does something with each of these, as many at a time as there are processors. The results are in order.
+/// Runs `job` on each item, with one thread per CPU. Returns the results in input order.
 fn at_once<T: Send, R: Send>(
     items: impl Iterator<Item = T> + Send,
     job: impl Fn(T) -> Result<R, Failed> + Sync,
@@ -136,7 +136,7 @@ fn at_once<T: Send, R: Send>(
     Ok(results.into_iter().map(|(_, result)| result).collect())
 }
 
-/// All changes of the core that can be made.
+/// Returns all possible mutants of the files whose path contains `within`.
 fn possible(tree: &Tree, within: &str) -> Result<Vec<Mutant>, Failed> {
     let is_meant = |file: &Path| {
         let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
@@ -152,7 +152,7 @@ fn possible(tree: &Tree, within: &str) -> Result<Vec<Mutant>, Failed> {
     Ok(possible)
 }
 
-/// The output of a command that must succeed.
+/// Runs a command and returns its stdout, or an error if it fails.
 pub fn run(command: &mut Command) -> Result<String, Failed> {
     let output = command.output().map_err(|why| Failed(format!("{command:?}: {why}")))?;
     if output.status.success() {

@@ -1,6 +1,6 @@
-//! Runs a program that may have a change in it, and so may run for ever or take all memory.
+//! Runs a binary under resource limits, because a mutant may loop forever or exhaust memory.
 //!
-//! What bounds it is processor time, which does not depend on what else the machine does.
+//! The main limit is CPU time, which does not depend on the machine's load.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -13,31 +13,31 @@ use std::time::{Duration, Instant};
 
 use crate::{Failed, weave};
 
-/// The address space of a program with a change, in KiB.
+/// The address space limit.
 const MEMORY: u32 = 6 << 20;
-/// How much longer than its processor time a program may take, since others use the machine, too.
+/// The wall-clock limit as a multiple of the CPU limit, which allows for a busy machine.
 const CROWD: u64 = 40;
 
-/// How a program is run.
+/// Whether a binary runs a mutant or records coverage.
 #[derive(Clone, Copy)]
 pub enum With<'a> {
-    /// This change.
+    /// Enables this mutant.
     Mutant(usize),
-    /// No change: it writes to this file which ones it comes by.
+    /// Enables no mutant, and writes the mutants that it reaches to this file.
     Reached(&'a Path),
 }
 
-/// How a program has ended.
+/// How a process exited.
 pub enum End {
-    /// With this output.
+    /// It succeeded, with this output.
     Passed(String),
-    /// With this output.
+    /// It failed, with this output.
     Failed(String),
-    /// It would not end.
+    /// It exceeded its time limit.
     Endless,
 }
 
-/// A program that cannot take all memory, nor more than these seconds of a processor.
+/// Runs `program` with limited memory and at most `seconds` of CPU time.
 pub fn run(program: &mut Command, with: With<'_>, seconds: u64) -> Result<End, Failed> {
     let mut command = Command::new("sh");
     let bounded = format!("ulimit -v {MEMORY}; exec \"$0\" \"$@\"");
@@ -58,7 +58,7 @@ pub fn run(program: &mut Command, with: With<'_>, seconds: u64) -> Result<End, F
     let noted = Arc::clone(&has_failed);
     let reader = spawn(move || {
         let mut told = String::new();
-        // What cannot be read is not there.
+        // Treat a read error as the end of the output.
         for line in BufReader::new(output).lines().map_while(Result::ok) {
             noted.fetch_or(line.ends_with(" ... FAILED"), Ordering::Relaxed);
             told += &line;
@@ -88,10 +88,10 @@ pub fn run(program: &mut Command, with: With<'_>, seconds: u64) -> Result<End, F
     Ok(if status.success() { End::Passed(told) } else { End::Failed(told) })
 }
 
-/// What a process has used of a processor so far, as Linux tells it, in hundredths of seconds.
+/// Returns the CPU time that a Linux process has used, in hundredths of a second.
 fn processor_time(process: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    // The name of the program stands before, in brackets, and may hold blanks.
+    // Skip the process name, which is in parentheses and may contain spaces.
     let fields = status.rsplit_once(')').map(|(_, fields)| fields.split_whitespace());
     let times = fields.into_iter().flatten().skip(11).take(2);
     times.filter_map(|time| time.parse::<u64>().ok()).sum()

@@ -1,12 +1,10 @@
-//! Who comes by which change: no other seed and no other test can find it.
+//! Records which mutants each seed and test reaches in a baseline run, with no mutant enabled.
 //!
 //! ```text
-//!   seed 1, nothing changed --> hash 4711, comes by changes 3, 7, 12
-//!   tests, nothing changed  --> `traces::..` comes by change 3, `quorum::..` by change 9
+//!   seed 1 --> hash 4711, reaches mutants 3, 7, 12
+//!   tests  --> `traces::..` reaches mutant 3, `quorum::..` reaches mutant 9
 //! ```
-//! A run is decided by its seed until it comes by a change. So a run that never does is the same with it.
-//!
-//! Not here: what is then run (`hunt.rs`).
+//! Runs are deterministic, so a seed or test that never reaches a mutant cannot detect it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -17,30 +15,30 @@ use std::time::{Duration, Instant};
 use crate::Failed;
 use crate::program::{End, With, run};
 
-/// Seconds of a processor that anything may take without a change.
+/// The CPU time limit of a baseline run.
 const PATIENCE: u64 = 600;
 
-/// The changes that each thread comes by.
+/// The mutants reached, by thread name.
 type Reached = BTreeMap<String, BTreeSet<usize>>;
 
-/// What a seed does without a change.
+/// The baseline result of a seed.
 pub struct Seed {
     pub number: u64,
-    /// Stands for all that happens in its run.
+    /// The hash of all events in the run.
     pub hash: u64,
     mutants: BTreeSet<usize>,
 }
 
-/// A program of tests, and what each of them comes by.
+/// A test binary, and the mutants that each of its tests reaches.
 pub struct Tests {
     pub program: PathBuf,
-    /// How long all of them take.
+    /// The duration of the baseline run.
     pub seconds: u64,
     by_test: Reached,
 }
 
 impl Seed {
-    /// Runs a seed without a change.
+    /// Runs a seed with no mutant enabled.
     pub fn observe(simulator: &Path, number: u64, folder: &Path) -> Result<Self, Failed> {
         let mut command = Command::new(simulator);
         let range = format!("{number}..{}", number + 1);
@@ -56,31 +54,31 @@ impl Seed {
 }
 
 impl Tests {
-    /// Runs a program of tests without a change.
+    /// Runs a test binary with no mutant enabled.
     pub fn observe(program: PathBuf, core: &Path, folder: &Path) -> Result<Self, Failed> {
         let file = folder.join(program.file_name().unwrap_or_default());
         let mut command = Command::new(&program);
-        // With one thread only, it would have no names of tests.
+        // With a single thread, tests would not run on threads named after them.
         command.args(["--test-threads", "2"]).current_dir(core);
         let (seconds, by_test) = observe(&mut command, &file, |_, took| took.as_secs() + 1)?;
         Ok(Self { program, seconds, by_test })
     }
 
-    /// The tests that come by a change.
+    /// Returns the tests that reach `mutant`.
     pub fn reaching(&self, mutant: usize) -> Vec<&str> {
         let reaching = self.by_test.iter().filter(|(_, mutants)| mutants.contains(&mutant));
         reaching.map(|(name, _)| name.as_str()).collect()
     }
 }
 
-/// The hash in what a sweep prints. Those of several seeds are added up.
+/// Parses the hash in a sweep's output, which is the sum of the hashes of its seeds.
 pub fn hash(told: &str) -> u64 {
     let hash = told.lines().find_map(|line| line.strip_prefix("hash: "));
     hash.and_then(|hash| u64::from_str_radix(hash, 16).ok()).unwrap_or_default()
 }
 
-/// A number that describes how a program runs without a change, and what it comes by. Both are in a file
-/// then, and are read from there until the program is built anew.
+/// Runs a baseline, and returns its summary value and coverage. Both are cached in files until the
+/// binary is rebuilt.
 fn observe(
     program: &mut Command,
     file: &Path,
@@ -89,7 +87,7 @@ fn observe(
     let modified = |file: &Path| fs::metadata(file).and_then(|it| it.modified()).ok();
     let done = file.with_extension("done");
     if modified(&done) <= modified(Path::new(program.get_program())) {
-        // Whoever comes by nothing writes nothing.
+        // A run that reaches no mutant writes nothing.
         fs::write(file, "").map_err(|why| Failed::file(file, &why))?;
         let start = Instant::now();
         let told = match run(program, With::Reached(file), PATIENCE)? {

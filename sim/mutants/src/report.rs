@@ -1,4 +1,4 @@
-//! What is told of each change, and of all together.
+//! Prints the result of each mutant, and a summary.
 
 use std::ops::Range;
 
@@ -6,26 +6,26 @@ use crate::draw::Mutant;
 use crate::hunt::FoundBy;
 use crate::known::{Difference, Known};
 
-/// The changes so far.
+/// The results so far.
 pub struct Report {
     known: Known,
-    /// How many seeds it took to find each that seeds have found.
+    /// The detecting seed of each mutant that the simulator found.
     seeds: Vec<u64>,
     by_tests_alone: usize,
-    /// Those that nothing has found, and that are known to change nothing.
+    /// The number of undetected mutants that are listed as equivalent.
     equivalent: usize,
-    /// The lines before and after each other one that nothing has found.
+    /// The diffs of the other undetected mutants.
     survivors: Vec<String>,
 }
 
 impl Report {
-    /// Nothing so far.
+    /// Creates an empty report.
     pub fn new(known: Known) -> Self {
         let (seeds, survivors) = (Vec::new(), Vec::new());
         Self { known, seeds, by_tests_alone: 0, equivalent: 0, survivors }
     }
 
-    /// Tells of one change, with its number.
+    /// Prints and records the result of one mutant.
     pub fn add(&mut self, source: &str, (number, mutant): (usize, &Mutant), found: FoundBy) {
         let (line, marked) = difference(source, mutant);
         let known = self.known.reason(&Difference::new(&mutant.file, &marked));
@@ -56,7 +56,7 @@ impl Report {
         }
     }
 
-    /// Tells of all together.
+    /// Prints the survivors and the totals.
     pub fn finish(mut self, seeds: &Range<u64>) {
         self.seeds.sort_unstable();
         let (found, tests, equivalent) = (self.seeds.len(), self.by_tests_alone, self.equivalent);
@@ -74,7 +74,7 @@ impl Report {
     }
 }
 
-/// The number of the first changed line, and all of them before and after.
+/// Returns the number of the first mutated line, and the diff.
 fn difference(source: &str, mutant: &Mutant) -> (usize, String) {
     let range = &mutant.change.range;
     let start = source[..range.start].rfind('\n').map_or(0, |at| at + 1);

@@ -1,15 +1,12 @@
-//! One program with all changes in it, each behind a switch: a build takes minutes, a switch nothing.
+//! Compiles all mutants into one build, each behind a run-time switch, because a build takes
+//! minutes.
 //!
 //! ```text
-//!   tracked files --copied--> draft/   `a < b`  becomes  `(if crate::mutant::is(7) { a <= b } else { a < b })`
-//!                               |
-//!                         cargo check --errors--> the changes at these places are taken out --> again
-//!                               |
-//!                               +--what has changed since the last time--> tree/ --> the programs
+//!   a < b   -->   (if crate::mutant::is(7) { a <= b } else { a < b })
 //! ```
-//! `QUORATE_MUTANT=7` switches one on for a process.
-//!
-//! Not here: which changes there are (`changes.rs`), and what the programs are then put through (`hunt.rs`).
+//! The tracked files are copied to `draft/`, where mutants are dropped until `cargo check` passes.
+//! The changed files are then written to `tree/`, where the binaries are built. `QUORATE_MUTANT=7`
+//! enables one mutant for a process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -23,10 +20,10 @@ use crate::changes::Kind;
 use crate::draw::Mutant;
 use crate::{Failed, run};
 
-/// The variable that says which change is made.
+/// The environment variable that selects the mutant.
 pub const SWITCH: &str = "QUORATE_MUTANT";
 
-/// The variable that names a file for who comes by which change.
+/// The environment variable that names the coverage file.
 pub const REACHED: &str = "QUORATE_REACHED";
 
 /// The sources that are mutated.
@@ -37,15 +34,15 @@ const CHOSEN: (&str, &str) = ("core/raft/src/mutant.rs", include_str!("../switch
 
 /// The copies of the workspace.
 pub struct Tree {
-    /// Where the programs are built.
+    /// The copy in which the binaries are built.
     pub root: PathBuf,
-    /// Where changes are tried.
+    /// The copy in which mutants are type-checked.
     draft: PathBuf,
-    /// The core's files as they are without a change.
+    /// The core's original sources.
     pub sources: BTreeMap<PathBuf, String>,
 }
 
-/// A change in the copy: its number, and where its text ended up.
+/// The location of a mutant in the instrumented source.
 struct Woven {
     number: usize,
     file: PathBuf,
@@ -53,7 +50,7 @@ struct Woven {
 }
 
 impl Tree {
-    /// Copies the workspace into a folder, without the changes.
+    /// Copies the workspace into `folder`, and loads the sources to be mutated.
     pub fn copy(workspace: &Path, folder: &Path) -> Result<Self, Failed> {
         let (root, draft) = (folder.join("tree"), folder.join("draft"));
         let mut sources = BTreeMap::new();
@@ -71,7 +68,7 @@ impl Tree {
         Ok(Self { root, draft, sources })
     }
 
-    /// Puts changes in until there are `count` that compile, and returns these.
+    /// Instruments the sources with up to `count` mutants that compile, and returns those.
     pub fn weave(&self, mut mutants: Vec<Mutant>, count: usize) -> Result<Vec<Mutant>, Failed> {
         loop {
             let woven = self.write_all(&mutants, &self.draft)?;
@@ -117,7 +114,7 @@ impl Tree {
         Ok(woven)
     }
 
-    /// The changes that the compiler complains of.
+    /// Returns the mutants that cause compile errors.
     fn wrong(&self, woven: &[Woven]) -> Result<BTreeSet<usize>, Failed> {
         let mut check = cargo(&self.draft, "check");
         // Each round changes less than the one before.
@@ -142,17 +139,17 @@ impl Tree {
         Ok(wrong)
     }
 
-    /// Builds programs with the changes, and returns what cargo tells.
+    /// Runs cargo in the instrumented copy, and returns its output.
     pub fn build(&self, arguments: &[&str]) -> Result<String, Failed> {
         run(cargo(&self.root, arguments[0]).args(&arguments[1..]))
     }
 }
 
-/// Cargo in a copy, with a place for what it builds that all copies share.
+/// Returns a cargo command for a copy. All copies share one target directory.
 fn cargo(copy: &Path, command: &str) -> Command {
     let mut cargo = Command::new("cargo");
     cargo.current_dir(copy).args([command, "--quiet", "--release"]);
-    // What makes a release faster takes most of its build.
+    // Disable the release settings that dominate build time.
     cargo.env("CARGO_PROFILE_RELEASE_LTO", "off").env("CARGO_PROFILE_RELEASE_DEBUG", "none");
     for package in ["quorate-core", "quorate-sim"] {
         let units = format!("profile.release.package.{package}.codegen-units=16");
@@ -162,8 +159,8 @@ fn cargo(copy: &Path, command: &str) -> Command {
     cargo
 }
 
-/// The change to blame for an error: the one at that place, or else the last one before it, which has
-/// moved or borrowed something.
+/// Returns the mutant that caused an error: the one at that location, or else the preceding one,
+/// which may have moved or borrowed a value.
 fn blamed(woven: &[Woven], span: &Value) -> Option<usize> {
     let file = Path::new(span["file_name"].as_str()?);
     let at = usize::try_from(span["byte_start"].as_u64()?).ok()?;
@@ -180,7 +177,7 @@ fn switched(number: usize, mutant: &Mutant, old: &str) -> String {
     }
 }
 
-/// Writes a file unless it is like that already: what has not changed is not built again.
+/// Writes a file only if its content differs, to avoid needless rebuilds.
 fn write(file: &Path, content: &[u8]) -> Result<(), Failed> {
     if fs::read(file).is_ok_and(|old| old == content) {
         return Ok(());

@@ -1,10 +1,10 @@
-//! The way into the browser: questions and answers in the memory of the module.
+//! The WebAssembly exports, which pass requests and responses through the module's memory.
 //!
 //! ```text
 //!   page: room(length) -> address, writes the question there, ask() -> length, reads the answer at answer()
 //! ```
-//! A failed assertion ends the module. What it said can still be read (`last_words`); then the page begins
-//! with a new one.
+//! A panic aborts the module. The page can still read the panic message (`last_words`), and then
+//! starts a new instance.
 
 use std::panic;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -25,7 +25,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Where to write a question of this length.
+/// Allocates a request buffer of `length` bytes, and returns its address.
 #[unsafe(no_mangle)]
 extern "C" fn room(length: usize) -> *mut u8 {
     let mut state = lock(&STATE);
@@ -33,7 +33,7 @@ extern "C" fn room(length: usize) -> *mut u8 {
     state.question.as_mut_ptr()
 }
 
-/// Answers the question that was written. Returns the length of the answer.
+/// Handles the request in the buffer, and returns the length of the response.
 #[unsafe(no_mangle)]
 extern "C" fn ask() -> usize {
     panic::set_hook(Box::new(|info| {
@@ -46,19 +46,19 @@ extern "C" fn ask() -> usize {
     state.answer.len()
 }
 
-/// Where the answer is.
+/// Returns the address of the response.
 #[unsafe(no_mangle)]
 extern "C" fn answer() -> *const u8 {
     lock(&STATE).answer.as_ptr()
 }
 
-/// Where the words of the assertion are that has ended the module.
+/// Returns the address of the panic message.
 #[unsafe(no_mangle)]
 extern "C" fn last_words() -> *const u8 {
     lock(&LAST_WORDS).as_ptr()
 }
 
-/// How long these are.
+/// Returns the length of the panic message.
 #[unsafe(no_mangle)]
 extern "C" fn last_words_length() -> usize {
     lock(&LAST_WORDS).len()

@@ -1,9 +1,10 @@
-//! A golden transcript as a story, so that the page can draw it in lanes.
+//! Converts a golden transcript to the trace format that the page draws in lanes.
 //!
 //! ```text
 //!   n1: send n1 -> n2 @1 request-vote        0.005000 n1 send 1 -> 2 @1 request-vote
 //! ```
-//! A transcript has no times: its lines are a millisecond apart. Its remarks stand outside of all lanes.
+//! Transcripts have no timestamps, so lines are placed one millisecond apart. Comments belong to no
+//! lane.
 
 use quorate_sim::plan::types::Plan;
 use quorate_sim::report::page::Story;
@@ -12,7 +13,7 @@ use serde_json::Value;
 /// The time between two lines, in microseconds.
 const STEP: usize = 1000;
 
-/// The story of a transcript.
+/// Converts a transcript to the page's JSON.
 pub fn story(text: &str) -> Value {
     let members =
         (1..=7).rev().find(|member| text.contains(&format!("\nn{member}: "))).unwrap_or(1);
@@ -40,7 +41,7 @@ pub fn story(text: &str) -> Value {
     news
 }
 
-/// Members have numbers in messages: `send n1 -> n2 @1 vote` becomes `send 1 -> 2 @1 vote`.
+/// Drops the member prefix: `send n1 -> n2 @1 vote` becomes `send 1 -> 2 @1 vote`.
 fn as_in_traces(said: &str) -> String {
     match said.split_once(" @") {
         Some((way, rest)) if said.starts_with("send n") || said.starts_with("receive n") => {

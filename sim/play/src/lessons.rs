@@ -1,14 +1,12 @@
-//! The lessons: the cluster that each begins with, and when its task is done.
-//!
-//! Not here: what they say, in each language (`web/lessons.js`).
+//! The starting plan and the goal of each lesson. The lesson texts are in `web/lessons.js`.
 
 use quorate_sim::base::counters::Counter;
 use serde::Serialize;
 
 use crate::past::Past;
 
-/// The usual cluster. Its messages take long enough to be seen, and nobody is in a hurry. The last client is an
-/// operator.
+/// The default plan. Latencies are long enough to watch messages travel, and timeouts are generous.
+/// The last client is an operator.
 pub const CLUSTER: &str = "\
 quorate plan 2
 seed 1
@@ -42,29 +40,29 @@ patience 8s
 moves 0
 ";
 
-/// A lesson.
+/// An exercise: a starting plan and a goal.
 #[derive(Debug, Serialize)]
 pub struct Lesson {
-    /// Its name.
+    /// The identifier that the page uses.
     pub name: &'static str,
-    /// Where it comes from.
+    /// Where the topic comes from: a section of the Raft paper or thesis, or etcd.
     pub source: &'static str,
-    /// The file of the core to read beside it.
+    /// The source file that implements the topic.
     pub file: &'static str,
-    /// Lines of the plan that differ from the usual cluster.
+    /// Plan lines that override `CLUSTER`.
     pub plan: &'static str,
-    /// Whether its task is done.
+    /// Returns whether the goal has been reached.
     #[serde(skip)]
     pub goal: fn(&Past) -> bool,
 }
 
-/// The lesson of this name.
+/// Looks up a lesson by name.
 pub fn find(name: &str) -> Result<&'static Lesson, String> {
     let found = LESSONS.iter().find(|lesson| lesson.name == name);
     found.ok_or_else(|| format!("unknown lesson: {name}"))
 }
 
-/// All of them, in the order of the Raft paper, and then of etcd.
+/// All lessons: first Raft, in the order of the paper, then etcd.
 pub static LESSONS: &[Lesson] = &[
     Lesson {
         name: "elections",
@@ -77,7 +75,7 @@ pub static LESSONS: &[Lesson] = &[
         name: "split-votes",
         source: "Raft §5.2",
         file: "core/raft/src/node/election.rs",
-        // Messages take nearly as long as members wait, so that two lose patience before they hear of each other.
+        // High latency lets two members time out before either receives the other's vote request.
         plan: "members 4\nseed 4\nlatency 600ms\njitter 100ms\nelection 2s",
         goal: Past::had_split_vote,
     },

@@ -1,18 +1,14 @@
-//! The playground: the simulator in a browser, and people who disturb it.
+//! The playground: runs the simulator in a browser, where the user injects faults.
 //!
 //! ```text
-//!   click --> a line of the plan --> the same run from its beginning, with that line --> news
-//!             \________ the page (web/) ________/  \______________ here ______________/
+//!   click --> new line in the plan --> rerun from the start --> new events
 //! ```
-//! A run is its plan, so nothing ever has to be put into a running world, or taken back: whoever clicks gets
-//! another run, which is the same up to the click. The page computes ahead of what it shows, so that it knows
-//! when a message will arrive.
+//! A plan determines its run, so the new run is identical up to the click, and no running world is
+//! ever modified or rolled back. The page (`web/`) simulates ahead of what it displays, so that it
+//! knows when each message will arrive.
 //!
-//! Everything here is questions and answers in JSON ([`Playground::ask`]). The browser passes them through the
-//! memory of the module (`border.rs`); tests ask directly.
-//!
-//! Not here: the page (`web/`), the program that puts it into one file (`main.rs`), the world itself
-//! (`quorate-sim`).
+//! The API consists of JSON requests and responses ([`Playground::ask`]). The browser passes them
+//! through WebAssembly memory (`border.rs`); tests call it directly.
 
 mod border;
 mod golden;
@@ -31,30 +27,30 @@ use serde_json::{Value, json};
 pub use lessons::{CLUSTER, LESSONS, Lesson};
 use session::Session;
 
-/// What the page asks.
+/// A request from the page.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 enum Question {
-    /// The lessons and the bugs that there are.
+    /// Lists the lessons and planted bugs.
     About,
-    /// Begin this plan, perhaps with a planted bug, perhaps for a lesson.
+    /// Starts a plan, optionally with a planted bug or for a lesson.
     Open { plan: String, bug: Option<String>, lesson: Option<String> },
-    /// Go on up to this time, and tell what is new.
+    /// Runs until this time, and returns the new events.
     Run { to: Micros },
-    /// Judge what clients have seen so far.
+    /// Checks the client history so far.
     Judge,
-    /// The plan of a seed, as it is run with this bug. Without a seed: one that finds the bug.
+    /// Generates the plan for a seed and bug. The default seed is one that detects the bug.
     Draw { seed: Option<u64>, bug: Option<String> },
-    /// The story of a golden transcript.
+    /// Converts a golden transcript for display.
     Transcript { text: String },
 }
 
-/// One page's simulator.
+/// The simulator behind one page.
 #[derive(Default)]
 pub struct Playground(Option<Session>);
 
 impl Playground {
-    /// Answers a question. Both are JSON; an answer with `error` says what was wrong.
+    /// Handles a JSON request and returns a JSON response, which has an `error` field on failure.
     pub fn ask(&mut self, question: &str) -> String {
         let question = serde_json::from_str(question).map_err(|why| why.to_string());
         let answer = question.and_then(|question| self.answer(question));
@@ -93,7 +89,6 @@ impl Playground {
     }
 }
 
-/// The planted bug of this name.
 fn find(name: &str) -> Result<Bug, String> {
     if !is_planted() {
         return Err("this build has no planted bugs".to_owned());

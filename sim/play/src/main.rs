@@ -1,9 +1,9 @@
-//! Puts the playground into one page, and serves it on loopback.
+//! Bundles the playground into one HTML file, and optionally serves it on loopback.
 //!
 //! ```text
 //!   core (a WebAssembly module), plans and transcripts --packed--> index.html <-- page, style, scripts (web/)
 //! ```
-//! The page needs nothing else: any static host will do, or the file itself.
+//! The page is self-contained: it works from any static host, or as a local file.
 
 mod handlers;
 
@@ -27,7 +27,7 @@ const PAGE: &str = include_str!("../web/index.html");
 const WORKER: &str = include_str!("../web/worker.js");
 const STYLES: [&str; 2] =
     [include_str!("../../src/report/page/style.css"), include_str!("../web/play.css")];
-/// In the order in which they run: first those of the page of a finished run.
+/// The scripts in execution order, starting with those shared with the report page.
 const SCRIPTS: [&str; 12] = [
     include_str!("../../src/report/page/data.js"),
     include_str!("../../src/report/page/layout.js"),
@@ -42,7 +42,6 @@ const SCRIPTS: [&str; 12] = [
     include_str!("../web/lessons.js"),
     include_str!("../web/start.js"),
 ];
-/// How long a browser may take to ask.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Build the playground as a single HTML file.
@@ -80,7 +79,7 @@ fn build(options: &Options) -> Result<(), Box<dyn Error>> {
         "transcripts": texts(&options.traces, "trace")?,
     "handlers": handlers::excerpts()?,
     });
-    // The data come last, so that nothing is replaced inside of them.
+    // Insert the data last, so that no placeholder is replaced inside it.
     let page = PAGE
         .replace("@STYLE@\n", &STYLES.concat())
         .replace("@WORKER@\n", WORKER)
@@ -94,7 +93,7 @@ fn build(options: &Options) -> Result<(), Box<dyn Error>> {
     options.port.map_or(Ok(()), |port| serve(port, &page))
 }
 
-/// The files in a folder and those below that end like this, by name.
+/// Recursively reads the files with this extension, keyed by file stem.
 fn texts(folder: &Path, extension: &str) -> Result<BTreeMap<String, String>, Box<dyn Error>> {
     let mut found = BTreeMap::new();
     let entries = fs::read_dir(folder).map_err(|why| format!("{}: {why}", folder.display()))?;
@@ -121,7 +120,7 @@ fn serve(port: u16, page: &str) -> Result<(), Box<dyn Error>> {
         .map_err(|why| format!("cannot listen on 127.0.0.1:{port}: {why}"))?;
     println!("http://{} (press Ctrl-C to stop)", listener.local_addr()?);
     for browser in listener.incoming() {
-        // Whoever leaves early gets no page.
+        // Ignore clients that disconnect early.
         let _ = browser.and_then(|browser| answer(browser, page));
     }
     Ok(())
@@ -132,7 +131,7 @@ fn answer(mut browser: TcpStream, page: &str) -> std::io::Result<()> {
     let mut request = String::new();
     let mut lines = BufReader::new(browser.try_clone()?);
     lines.read_line(&mut request)?;
-    // The rest of what it asks says nothing that matters, but must be read before the connection ends.
+    // The headers are irrelevant, but must be read before the connection is closed.
     let mut line = String::new();
     while lines.read_line(&mut line)? > 2 {
         line.clear();

@@ -1,4 +1,4 @@
-//! What has happened in a run so far, as far as the tasks of lessons ask for it.
+//! Tracks the facts about a run that lesson goals depend on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,10 +12,10 @@ use quorate_sim::run::world::Look;
 pub struct Past {
     members: usize,
     unfenced: bool,
-    /// Who has led each term.
+    /// The leader of each term.
     leaders: BTreeMap<u64, usize>,
     candidates: BTreeMap<u64, BTreeSet<usize>>,
-    /// For each member that was away, what had been committed without it when it came back.
+    /// For each member that restarted with a lagging log, the cluster's commit index at that time.
     missed: BTreeMap<usize, u64>,
     was_away: BTreeSet<usize>,
     has_caught_up: bool,
@@ -23,9 +23,9 @@ pub struct Past {
     old_entry_on_majority: bool,
     most_voters: usize,
     counters: Counters,
-    /// How many events watchers had been told when the first watch was resumed.
+    /// The number of watch events delivered when the first watch was resumed.
     told_when_resumed: Option<u64>,
-    /// Whether the run is over, and everything has held.
+    /// Whether the run has finished without a violation.
     has_held: bool,
 }
 
@@ -38,7 +38,7 @@ impl Past {
         }
     }
 
-    /// Takes in the members as they are.
+    /// Records the current state of the members.
     pub fn note(&mut self, looks: &[Look], counters: &Counters) {
         let committed = looks.iter().map(|look| look.commit).max().unwrap_or(0);
         for (member, look) in looks.iter().enumerate() {
@@ -71,18 +71,18 @@ impl Past {
         self.counters = counters.clone();
     }
 
-    /// Takes in the verdict.
+    /// Records the outcome of the run.
     pub fn end(&mut self, outcome: &Outcome) {
         self.has_held = outcome.verdict.is_ok();
         self.counters = outcome.counters.clone();
     }
 
-    /// Different members have led.
+    /// Returns whether more than one member has been leader.
     pub fn has_changed_leader(&self) -> bool {
         self.leaders.values().collect::<BTreeSet<_>>().len() > 1
     }
 
-    /// A term had several candidates, and ended without a leader.
+    /// Returns whether a term had several candidates and ended without a leader.
     pub fn had_split_vote(&self) -> bool {
         let newest = self.candidates.keys().chain(self.leaders.keys()).max();
         self.candidates.iter().any(|(term, candidates)| {
@@ -90,37 +90,37 @@ impl Past {
         })
     }
 
-    /// A member was away while others committed something, and has all of that now.
+    /// Returns whether a member has applied the entries that were committed while it was down.
     pub fn has_caught_up(&self) -> bool {
         self.has_caught_up
     }
 
-    /// Two members believed to lead at the same time.
+    /// Returns whether two members considered themselves leader at the same time.
     pub fn had_two_leaders(&self) -> bool {
         self.had_two_leaders
     }
 
-    /// An entry of an older term was on a majority of disks, and not committed.
+    /// Returns whether an entry of an older term was stored on a majority without being committed.
     pub fn had_old_entry_on_majority(&self) -> bool {
         self.old_entry_on_majority
     }
 
-    /// More members vote than founded the cluster.
+    /// Returns whether the number of voters has exceeded the initial cluster size.
     pub fn has_grown(&self) -> bool {
         self.most_voters > self.members
     }
 
-    /// How often something has happened.
+    /// Returns the value of a counter.
     pub fn count(&self, what: Counter) -> u64 {
         self.counters.get(what)
     }
 
-    /// A watch went on at another process, and told of changes there.
+    /// Returns whether watch events were delivered after a watch was resumed.
     pub fn has_resumed_watch(&self) -> bool {
         self.told_when_resumed.is_some_and(|told| self.count(Counter::WatchEvents) > told)
     }
 
-    /// The run is over, its clients have written under locks with their fencing tokens, and all held.
+    /// Returns whether the run finished without a violation, and included fenced writes.
     pub fn was_fenced(&self) -> bool {
         !self.unfenced && self.has_held && self.count(Counter::FencedWrites) > 0
     }
@@ -130,7 +130,7 @@ fn has_old_entry_on_majority(looks: &[Look]) -> bool {
     let Some(leader) = looks.iter().filter(|look| look.leads()).max_by_key(|look| look.term) else {
         return false;
     };
-    // Term 1 has only the entry that founds the cluster, and never had a leader.
+    // Term 1 has only the bootstrap entry, and never had a leader.
     let is_old =
         |(index, term): &&(u64, u64)| (2..leader.term).contains(term) && *index > leader.commit;
     leader.log.iter().filter(is_old).any(|entry| {

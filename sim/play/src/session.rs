@@ -1,7 +1,7 @@
-//! One run, taken on piece by piece.
+//! A simulation that advances incrementally.
 //!
-//! What clients have seen is judged on the way as well: the same plan runs a second time up to the present, and
-//! ends there. That costs less than to keep every judge's books twice.
+//! To check the client history mid-run, the plan is replayed up to the current time and closed
+//! there. That is cheaper than duplicating the state of every checker.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use crate::lessons::Lesson;
 use crate::past::Past;
 
-/// A run that goes on.
+/// A run in progress.
 pub struct Session {
     plan: Plan,
     bug: Option<Bug>,
@@ -33,7 +33,7 @@ pub struct Session {
     timers: Changes<Option<ElectionTimer>>,
     past: Past,
     lesson: Option<&'static Lesson>,
-    /// When the task of the lesson was done.
+    /// When the lesson's goal was reached.
     done: Option<Micros>,
 }
 
@@ -71,7 +71,7 @@ impl fmt::Debug for Session {
 }
 
 impl Session {
-    /// A run before its first event.
+    /// Creates a run that has not processed any event yet.
     pub fn new(plan: Plan, bug: Option<Bug>, lesson: Option<&'static Lesson>) -> Self {
         let lines = Recorder::default();
         let world = World::new(plan.clone(), bug, Some(lines.reader(None)));
@@ -92,7 +92,7 @@ impl Session {
         }
     }
 
-    /// Goes on up to a time, and tells what is new.
+    /// Runs until time `to`, and returns the changes since the last call.
     pub fn run(&mut self, to: Micros) -> Value {
         while let Some(steps) = &mut self.steps {
             match steps.due() {
@@ -152,7 +152,7 @@ impl Session {
         self.outcome = Some(outcome);
     }
 
-    /// What the judges say of what clients have seen so far.
+    /// Checks the client history so far, and returns the verdict.
     pub fn judge(&self) -> Value {
         if let Some(outcome) = &self.outcome {
             return judgement(&self.plan, outcome);

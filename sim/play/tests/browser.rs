@@ -1,5 +1,5 @@
-//! The playground in a real browser: each lesson's task is done by clicks, the checkers agree,
-//! and the page displays the state of Figure 2 (`figure2.js`).
+//! Runs the playground in a real browser: clicks reach each lesson's goal, the checkers pass, and
+//! the page displays the state of Figure 2 (`figure2.js`).
 //!
 //! ```text
 //!   target/play/index.html + clicks.js --served on loopback--> headless Chromium --results--> here
@@ -18,15 +18,14 @@ use quorate_sim::plan::types::Plan;
 use quorate_sim::run::{Engine, simulate};
 use serde_json::Value;
 
-/// How long all of it may take.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// A browser that ends with its test.
+/// A browser process that is killed on drop.
 struct Browser(Child);
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // It may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -70,14 +69,14 @@ fn lessons_are_done_by_clicks() {
         assert_eq!(
             result["hash"],
             format!("{hash:016x}"),
-            "{}: another run in a terminal",
+            "{}: the native run differs",
             lesson.name
         );
     }
     let broken = results["fencing"]["broken"].as_str().unwrap_or_default();
     assert!(broken.starts_with("Violation of"), "a lock without fencing: {broken}");
     let found = results["bug"]["verdict"].as_str().unwrap_or_default();
-    // Two judges find it. Which one speaks depends on where the browser's frames end.
+    // Two checkers detect it. Which one reports first depends on the browser's frame timing.
     let by = ["Violation of linearizability", "Violation of an answer holds"];
     assert!(by.iter().any(|judge| found.starts_with(judge)), "a planted bug: {found}");
     assert!(results["bug"]["now"].as_f64().is_some_and(|now| now < 20e6), "the page stops at once");
@@ -86,11 +85,11 @@ fn lessons_are_done_by_clicks() {
     assert_eq!(results["numbers"], serde_json::json!([5, 5]), "requests, and their numbers");
 }
 
-/// Opens the page in a browser, and waits for what it sends.
+/// Opens the page in a browser, and waits for the results that it posts.
 fn results_of(page: &str) -> Value {
     let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
     let address = format!("http://{}", listener.local_addr().expect("it listens"));
-    let profile = tempfile::tempdir().expect("there is room for a profile");
+    let profile = tempfile::tempdir().expect("a temporary directory");
     let _browser = Browser(start(&address, profile.path()));
     listener.set_nonblocking(true).expect("it is a socket");
     let start = Instant::now();
@@ -102,7 +101,7 @@ fn results_of(page: &str) -> Value {
         browser.set_nonblocking(false).expect("it is a socket");
         let mut lines = BufReader::new(browser.try_clone().expect("it is open"));
         let (mut request, mut length) = (String::new(), 0);
-        lines.read_line(&mut request).expect("a browser asks");
+        lines.read_line(&mut request).expect("a request line");
         loop {
             let mut line = String::new();
             if lines.read_line(&mut line).expect("a header") <= 2 {
@@ -117,7 +116,7 @@ fn results_of(page: &str) -> Value {
         let answer = if request.starts_with("GET / ") { page } else { "" };
         let head =
             "HTTP/1.1 200 OK\r\nContent-Type: text/html; charset=utf-8\r\nConnection: close\r\n";
-        // A browser that has what it wanted may be gone.
+        // The browser may have closed the connection already.
         let _ = write!(browser, "{head}Content-Length: {}\r\n\r\n{answer}", answer.len());
         if request.starts_with("POST /results") {
             return serde_json::from_slice(&body).expect("the page sends JSON");

@@ -1,9 +1,9 @@
-//! The task of each lesson can be done, and what one does for that breaks nothing.
+//! Every lesson has a solution that violates no invariant.
 
 use quorate_play::{CLUSTER, LESSONS, Playground};
 use serde_json::{Value, json};
 
-/// For each lesson, what somebody adds to its plan. By default n3 leads from 2.7 s on.
+/// The plan lines that solve each lesson. By default, n3 is leader from 2.7 s on.
 const SOLUTIONS: &[(&str, &str)] = &[
     ("elections", "fault 1 at 4s for 600s crash 3"),
     ("split-votes", "fault 1 at 12s for 600s crash leader"),
@@ -59,7 +59,7 @@ const SOLUTIONS: &[(&str, &str)] = &[
     ("fencing", "unfenced 0"),
 ];
 
-/// How far a run is followed, and when its faults end.
+/// How long to simulate at first, in microseconds. The faults are over by then.
 const LONG: u64 = 25_000_000;
 
 fn ask(playground: &mut Playground, question: &Value) -> Value {

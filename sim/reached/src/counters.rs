@@ -1,22 +1,23 @@
-//! The counters of the program, and sets of them.
+//! Reads the coverage counters.
 //!
-//! The compiler writes a call of the two functions `__sanitizer_cov_..` into each object file. They run
-//! before `main` and say where the linker has put all counters, and for each one the address of its code.
+//! The compiler inserts calls to the two `__sanitizer_cov_..` functions into each object file. They
+//! run before `main`, and report the location of the counters and of the table of their code
+//! addresses.
 //!
-//! A counter wraps: after 256 turns it shows nothing. So a long run is looked at now and then.
+//! A counter wraps to zero after 256 hits, so a long run must collect them periodically.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-/// A set of counters, and for each one how far it went, roughly: once, twice, 3 times, 4 to 7 times ..
+/// The coverage counters that were hit, with bucketed hit counts (1, 2, 3, 4 to 7, and so on).
 ///
-/// The counters belong to the process. If several threads run, what all of them reach is in the set.
+/// The counters are process-wide, so the set includes the coverage of all threads.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Reached(Vec<u8>);
 
 impl Reached {
-    /// Runs something, and returns with its result what it has reached. That costs a look at each counter
-    /// before and after, some microseconds for all of the core.
+    /// Runs `run`, and returns its coverage and result. Scanning the counters before and after
+    /// takes a few microseconds for the whole core.
     pub fn during<T>(run: impl FnOnce() -> T) -> (Self, T) {
         let mut reached = Self::default();
         reset();
@@ -25,7 +26,7 @@ impl Reached {
         (reached, result)
     }
 
-    /// Adds what was reached since the counters were last looked at, and returns how much of it is new.
+    /// Adds and resets the current counters. Returns the number of newly hit buckets.
     pub fn take_up(&mut self) -> usize {
         self.0.resize(counters().len(), 0);
         let mut new = 0;
@@ -37,7 +38,7 @@ impl Reached {
         new
     }
 
-    /// Adds another set, and returns how much of it is new.
+    /// Merges another set, and returns the number of newly hit buckets.
     pub fn add(&mut self, other: &Self) -> usize {
         self.0.resize(self.0.len().max(other.0.len()), 0);
         let mut new = 0;
@@ -48,37 +49,37 @@ impl Reached {
         new
     }
 
-    /// Whether a counter moved. They are numbered as in [`places`].
+    /// Returns whether a counter was hit. Counters are indexed as in [`places`].
     #[must_use]
     pub fn has(&self, counter: usize) -> bool {
         self.0.get(counter).is_some_and(|extents| *extents != 0)
     }
 
-    /// How many counters moved.
+    /// Returns the number of counters that were hit.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.iter().filter(|extents| **extents != 0).count()
     }
 
-    /// Whether none did.
+    /// Returns whether no counter was hit.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// Whether this build counts anything.
+/// Returns whether this build is instrumented for coverage.
 #[must_use]
 pub fn is_counting() -> bool {
     !counters().is_empty()
 }
 
-/// For each counter the address of the code that it counts, as the program's file has it; 0 for code that
-/// the linker has left out.
+/// Returns the code address of each counter, relative to the start of the binary. The address is 0
+/// for code that the linker discarded.
 #[must_use]
 pub fn places() -> Vec<usize> {
     let Range { start, end } = PLACES.range();
-    // Each has a second word, which says whether a function begins there.
+    // Each entry has a second word, which flags function entry points.
     let words = (end - start) / size_of::<usize>();
     if words == 0 {
         return Vec::new();
@@ -88,7 +89,7 @@ pub fn places() -> Vec<usize> {
     table.iter().step_by(2).map(|place| place.saturating_sub(begin())).collect()
 }
 
-/// Where the program's file begins in memory.
+/// Returns the address at which the binary is loaded.
 fn begin() -> usize {
     #[cfg(reached)]
     {
@@ -106,7 +107,7 @@ fn reset() {
     take_moved(|_, _| {});
 }
 
-/// Gives each counter that has moved to `each`, and sets it to zero.
+/// Passes each nonzero counter to `each`, and resets it.
 fn take_moved(mut each: impl FnMut(usize, u8)) {
     let counters = counters();
     let mut look = |range: Range<usize>| {
@@ -118,7 +119,7 @@ fn take_moved(mut each: impl FnMut(usize, u8)) {
             }
         }
     };
-    // Nearly all are zero, so eight are looked at together.
+    // Nearly all counters are zero, so scan eight at a time.
     // SAFETY: eight atomic bytes are an atomic word, if it is aligned.
     let (before, words, after) = unsafe { counters.align_to::<AtomicU64>() };
     look(0..before.len());
@@ -129,7 +130,7 @@ fn take_moved(mut each: impl FnMut(usize, u8)) {
     look(counters.len() - after.len()..counters.len());
 }
 
-/// One bit for each range of counts that makes a difference.
+/// Maps a hit count to the bit of its bucket.
 fn extent(count: u8) -> u8 {
     match count {
         0 => 0,
@@ -149,16 +150,16 @@ fn counters() -> &'static [AtomicU8] {
     if start == end {
         return &[];
     }
-    // SAFETY: the linker's table of bytes, which was given to `__sanitizer_cov_8bit_counters_init`, is
-    // there as long as the process. Counted code adds to it without atomic operations: an increment may be
-    // lost between threads, and nothing else depends on it.
+    // SAFETY: the table passed to `__sanitizer_cov_8bit_counters_init` lives as long as the
+    // process. Instrumented code increments it non-atomically: threads may lose an increment, but
+    // nothing else depends on it.
     unsafe { std::slice::from_raw_parts(start as *const AtomicU8, end - start) }
 }
 
 static COUNTERS: Table = Table::new();
 static PLACES: Table = Table::new();
 
-/// Where a table of the linker is. Every object file names the same one.
+/// The bounds of a linker-generated table. Every object file reports the same bounds.
 struct Table {
     start: AtomicUsize,
     end: AtomicUsize,

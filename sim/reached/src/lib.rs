@@ -1,18 +1,15 @@
-//! Which code a run has reached, and inputs that reach more of it.
+//! Code coverage counters and a coverage-guided fuzzer.
 //!
 //! ```text
-//!   sim/reached/rustc.sh   each branch of the program gets a counter: one byte, where the linker puts
-//!                          all of them side by side
-//!   Reached                the counters that a run has moved
-//!   fuzz::Fuzz             inputs that move counters which no earlier one has moved are kept and varied
+//!   sim/reached/rustc.sh   instruments each branch with a one-byte counter
+//!   Reached                the counters that a run has hit
+//!   fuzz::Fuzz             keeps and mutates inputs that hit new counters
 //! ```
-//! Only `make fuzz` builds that way, with `--cfg reached`. In any other build nothing
-//! counts, and [`Reached`] stays empty.
+//! Only `make fuzz` builds with instrumentation and `--cfg reached`. In other builds, [`Reached`]
+//! stays empty.
 //!
-//! It is what libFuzzer does, without its C++ and without a nightly compiler: the pass that adds the
-//! counters is in every rustc.
-//!
-//! Not here: Quorate. What is read, and what must hold of it, is said in the tests of each crate.
+//! This works like libFuzzer, but needs neither C++ nor a nightly compiler: every rustc includes
+//! the instrumentation pass. The fuzz targets are in the tests of each crate.
 
 mod counters;
 pub mod fuzz;

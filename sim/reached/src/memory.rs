@@ -1,10 +1,10 @@
-//! An allocator that counts what each thread has in use.
+//! An allocator that tracks the memory usage of each thread.
 //!
 //! ```no_run
 //! #[global_allocator]
 //! static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;
 //! ```
-//! Not here: memory that one thread takes and another one gives back. It counts with both.
+//! Memory that one thread allocates and another frees skews the counts of both.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -14,16 +14,16 @@ thread_local! {
     static MOST: Cell<isize> = const { Cell::new(0) };
 }
 
-/// An allocator, counted.
+/// Wraps an allocator to count the bytes in use.
 #[derive(Debug)]
 pub struct Memory<A = System>(pub A);
 
 impl Memory {
-    /// That of the system.
+    /// Wraps the system allocator.
     pub const SYSTEM: Self = Self(System);
 }
 
-/// Runs something, and returns with its result how many bytes it had in use at most.
+/// Runs `run`, and returns its peak additional memory in bytes and its result.
 pub(crate) fn during<T>(run: impl FnOnce() -> T) -> (usize, T) {
     let before = IN_USE.get();
     MOST.set(before);
@@ -32,15 +32,15 @@ pub(crate) fn during<T>(run: impl FnOnce() -> T) -> (usize, T) {
 }
 
 fn count(taken: usize, returned: usize) {
-    // A thread that ends may still return memory, and is not counted any more.
+    // An exiting thread may still free memory, which is no longer counted.
     let _ = IN_USE.try_with(|in_use| {
         in_use.set(in_use.get().wrapping_add_unsigned(taken).wrapping_sub_unsigned(returned));
         let _ = MOST.try_with(|most| most.set(most.get().max(in_use.get())));
     });
 }
 
-// SAFETY: all is left to the allocator. Counting takes no memory: the cells are constants that
-// nothing has to drop.
+// SAFETY: every call is forwarded to the inner allocator. Counting does not allocate: the cells are
+// const-initialized and have no destructors.
 unsafe impl<A: GlobalAlloc> GlobalAlloc for Memory<A> {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size(), 0);

@@ -30,7 +30,7 @@ thread_local! {
 }
 
 impl Bug {
-    /// All bugs, except for the wrong solutions to the exercises.
+    /// Returns all bugs, except the wrong solutions to the exercises.
     pub fn all() -> impl Iterator<Item = Self> {
         (0..CATALOG.len()).filter(|index| !CATALOG[*index].is_mistake).map(Self)
     }
@@ -39,25 +39,25 @@ impl Bug {
         Self(index)
     }
 
-    /// The name in commands and plans.
+    /// Returns the name used in commands and plans.
     #[must_use]
     pub fn name(self) -> &'static str {
         CATALOG[self.0].name
     }
 
-    /// The description and the origin.
+    /// Returns the bug's description and origin.
     #[must_use]
     pub fn about(self) -> &'static str {
         CATALOG[self.0].about
     }
 
-    /// The file that defines the bug, relative to the workspace.
+    /// Returns the file that defines the bug, relative to the workspace.
     #[must_use]
     pub fn file(self) -> &'static str {
         CATALOG[self.0].file
     }
 
-    /// The seed that is recorded to find the bug.
+    /// Returns a seed that is known to detect the bug.
     #[must_use]
     pub fn seed(self) -> Option<u64> {
         CATALOG[self.0].seed
@@ -95,7 +95,7 @@ impl Bug {
     }
 }
 
-/// The make variable that enables a bug, after a space.
+/// Returns the `BUG=` argument for make with a leading space, or an empty string.
 #[must_use]
 pub fn bug_variable(planted: Option<Bug>) -> String {
     planted.map_or_else(String::new, |bug| format!(" BUG={bug}"))

@@ -1,6 +1,4 @@
-//! Counts what happened in a run. A sweep in which some of it never happened has not tested it.
-//!
-//! Not here: which counters a sweep must reach (`tests/suite/raw.rs`).
+//! Counts the events of a run. A counter that stays at zero in a sweep reveals untested behavior.
 
 use std::fmt;
 
@@ -8,7 +6,7 @@ use super::overlaps::Overlaps;
 
 macro_rules! counters {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
-        /// Something that is counted. The names are part of stored plans.
+        /// An event that is counted. The names appear in stored plans.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         #[non_exhaustive]
         pub enum Counter {
@@ -19,7 +17,7 @@ macro_rules! counters {
             /// Every counter, in the order of reports.
             pub const ALL: &[Self] = &[$(Self::$variant,)+];
 
-            /// The name in reports.
+            /// Returns the counter's name in reports.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -48,29 +46,29 @@ counters! {
     Sent = "messages sent",
     /// Messages that reached a member.
     Delivered = "messages delivered",
-    /// Messages that a fault lost.
+    /// Messages that a fault dropped.
     Lost = "messages lost",
     /// Messages that arrived twice.
     Duplicated = "messages duplicated",
-    /// Messages that later ones of their link could overtake.
+    /// Messages that later ones on the same link could overtake.
     Reordered = "messages reordered",
     /// Messages that a fault delayed.
     Delayed = "messages delayed",
-    /// Messages that were not sent because of a cut.
+    /// Messages that were not sent because of a network partition.
     CutOff = "messages cut off",
-    /// Messages in flight that a cut dropped.
+    /// Messages in flight that a partition dropped.
     CutInFlight = "messages cut in flight",
-    /// Links that were cut both ways or one way.
+    /// Network partitions, in one or both directions.
     Cuts = "cuts",
-    /// Cuts in one direction only.
+    /// Partitions in one direction only.
     OneWayCuts = "one-way cuts",
-    /// Cuts that leave some member able to reach both sides.
+    /// Partitions in which some member can reach both sides.
     PartialCuts = "partial cuts",
-    /// Connections between members that were dialled and accepted.
+    /// Peer connections that were dialed and accepted.
     Dialled = "connections dialled",
-    /// Attempts to dial a member that cannot be dialled.
+    /// Attempts to dial a member that accepts no connections.
     Undialled = "members not dialled",
-    /// Attempts to dial a member at an address that leads nowhere.
+    /// Attempts to dial a member at an unreachable address.
     DeadDialled = "dead addresses dialled",
     /// Connections that began to carry messages one way only.
     OneWayConnections = "one-way connections",
@@ -78,47 +76,47 @@ counters! {
     Muted = "messages muted",
     /// Messages that were not sent because there was no connection.
     Unconnected = "messages unconnected",
-    /// Messages that were sent over a connection which their receiver has dialled.
+    /// Messages sent over a connection that the receiver had opened.
     OverPeers = "messages over peer's own",
     /// Members that reported that a peer does not dial them.
     OneWayTold = "one-way dialling told",
     /// Messages that were dropped because the inbox of the member was full.
     Unheard = "messages without room",
-    /// Connections without a greeting that were closed to make room for others.
+    /// Connections without a handshake that were closed to admit new ones.
     SilentReplaced = "silent connections replaced",
     /// Processes that were killed.
     Crashes = "crashes",
     /// Machines that lost power.
     PowerLosses = "power losses",
-    /// Steps on disks after which power could have gone.
+    /// Disk steps after which a hypothetical power loss was checked.
     ImaginedOutages = "imagined power losses",
-    /// Members that were told to stop.
+    /// Graceful shutdowns.
     Stops = "orderly stops",
-    /// Of these, leaders that handed leadership over first.
+    /// Graceful shutdowns in which a leader transferred leadership first.
     Resigned = "leaders resigned",
     /// Members that started again.
     Restarts = "restarts",
-    /// Crashes while the log was being founded or repaired.
+    /// Crashes while the WAL was being created or repaired.
     StartCrashes = "crashes while starting",
-    /// Unsynced sectors that a power loss took back.
+    /// Unsynced sectors that a power loss discarded.
     SectorsLost = "sectors lost",
     /// Unsynced sectors that survived a power loss.
     SectorsKept = "sectors kept",
-    /// Creations, renames and removals that a power loss took back.
+    /// File creations, renames and removals that a power loss undid.
     NamesLost = "directory changes lost",
-    /// Restarts that found a torn batch at the end of the log.
+    /// Restarts that found a torn batch at the end of the WAL.
     TornTails = "torn tails",
-    /// Segments that were begun.
+    /// WAL segments that were started.
     Segments = "segments begun",
-    /// Segments that were to be made ahead.
+    /// Attempts to preallocate a WAL segment.
     SegmentsAhead = "segments made ahead",
-    /// Of these, segments for which there was no room.
+    /// Preallocations that failed because the disk was full.
     SegmentsNotMade = "segments without room",
-    /// Writes that had to wait for a segment that was being made ahead.
+    /// Writes that waited for a preallocation.
     PlansHeldUp = "writes held up by a segment",
-    /// Segments that were removed.
+    /// WAL segments that were removed.
     SegmentsRemoved = "segments removed",
-    /// Crashes that took the durable copy of a store back to an earlier batch.
+    /// Crashes that rolled a backend back to an earlier batch.
     Fallbacks = "image fallbacks",
     /// Members that were suspended for a while.
     Pauses = "pauses",
@@ -126,31 +124,31 @@ counters! {
     Stalls = "stalls",
     /// Disks that were slow for a while.
     SlowDisks = "slow disks",
-    /// Processes that ended because a sync failed.
+    /// Processes that exited because an fsync failed.
     DiskErrors = "disk errors",
-    /// Processes that ended because there was no room for a new file.
+    /// Processes that exited because there was no disk space for a new file.
     FullDisks = "full disks",
-    /// Bits that turned over in a file at rest.
+    /// Bits that were flipped in a file at rest.
     BitsRotten = "bits rotten",
-    /// A member has lost its log, and nothing else.
+    /// Members that lost their WAL, and nothing else.
     LogsLost = "logs lost",
-    /// Starts that found such damage.
+    /// Startups that detected corruption.
     RotFound = "rot found",
-    /// Damaged logs that were mended.
+    /// Corrupted WALs that were repaired.
     LogsMended = "logs mended",
-    /// Those that lack entries which their members had acknowledged.
+    /// Repairs that lost entries which the member had acknowledged.
     EntriesLost = "logs mended with a loss",
-    /// Damaged logs that cannot be mended, so that their members stay down.
+    /// Corrupted WALs that could not be repaired, so that the member stayed down.
     LogsBeyondRepair = "logs beyond repair",
     /// Data directories that were lost.
     DirectoriesLost = "directories lost",
-    /// Key spaces that were lost while the log was whole.
+    /// Backends that were lost while the WAL stayed intact.
     StoresLost = "key spaces lost",
-    /// Those that were replaced by another member's.
+    /// Lost backends that were replaced from another member.
     StoresReplaced = "key spaces replaced",
     /// Data directories that were replaced by an older copy.
     CopiesBroughtBack = "older copies brought back",
-    /// Members that were refused because they had another data directory than before.
+    /// Members that were rejected because their data directory had been replaced.
     DirectoriesRefused = "directories refused",
     /// Members that joined with a new data directory.
     Joins = "members joined",
@@ -158,39 +156,39 @@ counters! {
     ClockJumps = "clock jumps",
     /// Clocks that ran too fast or too slow, or stood still.
     ClockDrifts = "clock drifts",
-    /// Faults that waited for a moment of the protocol, which came.
+    /// Faults that were triggered at a specific point in the protocol.
     AimedFaults = "aimed faults",
     /// Client calls.
     Calls = "calls",
-    /// Calls answered with a result.
+    /// Calls that succeeded.
     Answered = "calls answered",
-    /// Calls that surely had no effect.
+    /// Calls that were rejected without effect.
     Refused = "calls refused",
     /// Calls whose outcome is unknown to the client.
     Unknown = "unknown outcomes",
-    /// Calls that a member gave up after a timeout.
+    /// Calls that timed out on a member.
     GivenUp = "calls given up by members",
-    /// Of these, calls that surely never left the member.
+    /// Timed-out calls that certainly never left the member.
     NeverProposed = "calls never proposed",
-    /// Clusters that have settled after the faults, so that their leader must stay.
+    /// Clusters that stabilized after the faults, so that their leader must not change.
     Settled = "clusters settled",
-    /// Calls that must succeed, because nothing could excuse a failure.
+    /// Calls that had to succeed, because no fault could explain a failure.
     JudgedCalls = "calls that must succeed",
-    /// Reads that used every field of a range, and were judged.
+    /// Checked reads that used every field of a range request.
     FieldReads = "reads with every field",
-    /// Answers that were judged by what was there when their questions came.
+    /// Responses that were checked against the state at the time of their request.
     AnswersJudged = "answers held against their questions",
-    /// Leases that ended under a leader that had not granted them, and were judged.
+    /// Checked lease expirations under a leader other than the one that granted the lease.
     LeaseGraces = "leases ended by a later leader",
-    /// Followers that were disturbed without others noticing.
+    /// Faults on one follower that must not affect the other members.
     Disturbances = "followers disturbed",
     /// Calls that waited until their member was ready.
     EarlyCalls = "calls before the member was ready",
-    /// Calls that were refused because too many waited.
+    /// Calls that were rejected because too many were waiting.
     Crowded = "calls refused for lack of room",
-    /// Requests of operators and health checks that were answered.
+    /// Operator requests and health checks that got a response.
     Observed = "looks at members",
-    /// Requests that nobody can fulfil, and that were refused for the right reason.
+    /// Invalid requests that were rejected with the right error.
     NonsenseRefused = "nonsense refused",
     /// Reads at an old revision.
     OldReads = "reads at old revisions",
@@ -198,27 +196,27 @@ counters! {
     StaleReads = "serializable reads stale",
     /// Reads that took more than one step.
     SteppedReads = "reads in steps",
-    /// Pages of streamed ranges behind which others followed.
+    /// Pages of streamed ranges, excluding the last of each.
     StreamedPages = "pages streamed",
     /// Clients that moved to another member.
     Moves = "clients moved",
     /// Snapshots that a leader began to send.
     SnapshotsBegun = "snapshots begun",
-    /// Parts of them that were captured.
+    /// Snapshot chunks that were captured.
     SnapshotParts = "snapshot parts",
     /// Followers that had to catch up while others wrote, after the faults.
     Races = "races to catch up",
-    /// Parts of snapshots that were spoilt before they were sent.
+    /// Snapshot chunks that were corrupted before they were sent.
     SnapshotsSpoilt = "snapshot parts spoilt",
-    /// Parts of snapshots that were refused because the disk was full.
+    /// Snapshot chunks that were rejected because the disk was full.
     SnapshotsWithoutRoom = "snapshot parts without room",
     /// Snapshots that replaced the store of a follower.
     SnapshotsInstalled = "snapshots installed",
     /// Restarts that finished the installation of a snapshot after a crash.
     SnapshotsResumed = "snapshots installed again",
-    /// Leaders that handed leadership over because a client asked for it.
+    /// Leadership transfers that a client requested.
     Transfers = "leaders moved",
-    /// Transactions that were answered.
+    /// Transactions that got a response.
     Txns = "txns answered",
     /// Of these, transactions with nested ones.
     TxnsNested = "txns nested",
@@ -234,13 +232,13 @@ counters! {
     SweepSteps = "sweep steps",
     /// Rows that were removed.
     RowsRemoved = "rows removed",
-    /// Such steps that removed nothing because of a read in progress.
+    /// Removal steps that removed nothing because a read was in progress.
     SweepsPinned = "sweeps pinned",
-    /// Changes behind which only the durable copy has the pairs that they replaced.
+    /// Changes after which the replaced key-values remain only in the backend.
     ChangesArchived = "changes archived",
-    /// Pairs that were read again from there.
+    /// Key-values that were read back from the backend.
     HistoryReads = "history reads",
-    /// Crashes between two such steps.
+    /// Crashes between two steps of removing compacted history.
     SweepsCut = "sweeps cut by crash",
     /// Leases that were granted.
     LeasesGranted = "leases granted",
@@ -250,7 +248,7 @@ counters! {
     LeasesGone = "leases found gone",
     /// Streams of keep-alives.
     KeepAliveStreams = "keep-alive streams",
-    /// Renewals that were answered on one.
+    /// Renewals that were acknowledged on a keep-alive stream.
     StreamedRenewals = "keep-alives streamed",
     /// Leases that expired.
     LeasesExpired = "leases expired",
@@ -258,7 +256,7 @@ counters! {
     LeaseEndsOvertaken = "lease ends overtaken",
     /// Watches that clients requested.
     Watches = "watches",
-    /// Watches that were refused.
+    /// Watches that were rejected.
     WatchesRefused = "watches refused",
     /// Watches that were started again after their stream had broken.
     WatchesResumed = "watches resumed",
@@ -272,51 +270,51 @@ counters! {
     StreamsFull = "watch streams full",
     /// Steps in which unsynced watchers caught up, with more to come.
     CatchUps = "watchers caught up in steps",
-    /// Hubs that were so far behind that they got no more changes.
+    /// Watch hubs that lagged so much that they stopped receiving changes.
     BacklogsFull = "backlogs of hubs full",
-    /// Watchers that ended because of a compaction.
+    /// Watchers that a compaction canceled.
     WatchersCompacted = "watchers compacted",
-    /// Events that were compared with the log or with an answer.
+    /// Events that were compared with the Raft log or a response.
     EventsConfirmed = "watch events confirmed",
     /// Events that a watcher had to get.
     EventsRequired = "watch events required",
-    /// Events of which it was checked whether they create their key.
+    /// Events whose create revision and version were checked.
     BirthsChecked = "watch births checked",
-    /// Previous pairs of events that were checked.
+    /// Events whose `prev_kv` was checked.
     PairsBefore = "watch pairs before checked",
-    /// Ends of leases whose time was checked.
+    /// Lease removals that were checked against the TTL.
     LeaseEndsTimed = "lease ends timed",
-    /// Renewals that were compared with the end of the lease.
+    /// Renewals that were checked against the lease's removal.
     RenewalsChecked = "lease renewals checked",
-    /// Reads that would have shown a key of a lease that had ended.
+    /// Observations of attached keys that were checked against the lease's removal.
     LeaseReads = "reads after a lease's end",
-    /// Ends of leases whose deletes were checked.
+    /// Lease removals whose deleted keys were checked.
     LeaseRemovals = "lease removals checked",
     /// Changes of users and roles.
     RightsChanged = "rights changed",
-    /// Answers about users, roles and permissions.
+    /// Responses about users, roles and permissions.
     RolesTold = "users and roles told",
-    /// Clients that logged in.
+    /// Clients that authenticated.
     LogIns = "log-ins",
     /// Passwords that were wrong.
     WrongPasswords = "passwords wrong",
-    /// Commands that were refused when they were applied, in plans with users.
+    /// Commands that were rejected at apply, in plans with users.
     CommandsRefused = "commands of users refused",
-    /// Watchers that were refused or ended for lack of a right.
+    /// Watchers that were rejected or canceled for lack of a permission.
     WatchersDenied = "watchers denied",
     /// Alarms that were raised or disarmed.
     AlarmsChanged = "alarms raised or disarmed",
-    /// Compactions by members themselves.
+    /// Automatic compactions.
     OwnCompactions = "compactions by members",
-    /// Comparisons in which at least two members told their hashes.
+    /// Corruption checks in which at least two members reported their hashes.
     Comparisons = "comparisons of members",
     /// Backups that were made, and restored.
     Backups = "backups",
     /// Machines that became members during a run.
     MembersAdded = "members added",
-    /// Members that were removed, and have ended because of that.
+    /// Members that exited because they were removed.
     MembersRemoved = "members removed",
-    /// Answers that reached a later process than that which had asked.
+    /// Responses that arrived after the requesting process had restarted.
     LateAnswers = "answers to an earlier process",
     /// Members that were removed, and were started again.
     RemovedStarted = "removed members started",
@@ -324,27 +322,27 @@ counters! {
     LocksGranted = "locks granted",
     /// Calls that waited for a lock.
     LocksAwaited = "locks waited for",
-    /// Calls for a lock whose client had gone.
+    /// Lock calls that their client abandoned.
     LocksGivenUp = "locks given up",
     /// Holders of a lock that were paused.
     HoldersPaused = "holders paused",
-    /// Writes under a lock that were held against the next holder.
+    /// Writes under a lock that were checked against the next holder.
     FencedWrites = "writes under a lock",
-    /// Leaders, and their new values, that observers of elections were told.
+    /// Leaders and proclaimed values that election observers received.
     LeadersObserved = "leaders observed",
-    /// Events of keys of API version 2.
+    /// Events on v2 keys.
     V2Events = "events of API version 2",
-    /// Reads of such keys, and looks for their events.
+    /// Reads of v2 keys, and polls for their events.
     V2Answers = "looks by API version 2",
-    /// Changes of who counts that were committed.
+    /// Committed changes to the set of voters.
     VotersChanged = "changes of voters",
-    /// Entries of leaders that changed the version of the cluster.
+    /// Entries that changed the cluster version.
     VersionsChanged = "changes of the version",
-    /// Processes that ran too early a release for their cluster, and ended.
+    /// Processes that exited because their release was too old for the cluster.
     ReleasesRefused = "releases refused",
-    /// Histories that were judged again, with the outcomes that the log knows.
+    /// Undecided histories that were rechecked with the outcomes from the Raft log.
     Revealed = "histories told more",
-    /// Histories that the second judge confirmed.
+    /// Histories that the WGL checker also accepted.
     SecondOpinions = "second opinions",
     /// Values that left memory, in plans with a value cache.
     ValuesEvicted = "values evicted",
@@ -389,7 +387,7 @@ counters! {
 }
 
 impl Counter {
-    /// What only happens in plans with clients that take locks.
+    /// The counters that apply only to plans with lock clients.
     pub const OF_LOCKS: [Self; 6] = [
         Self::LocksGranted,
         Self::LocksAwaited,
@@ -400,7 +398,7 @@ impl Counter {
     ];
 }
 
-/// How often each thing happened.
+/// The value of each counter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Counters {
     counts: [u64; Counter::ALL.len()],
@@ -414,17 +412,17 @@ impl Default for Counters {
 }
 
 impl Counters {
-    /// Adds one.
+    /// Increments a counter.
     pub fn count(&mut self, what: Counter) {
         self.add(what, 1);
     }
 
-    /// Adds `times`.
+    /// Adds `times` to a counter.
     pub fn add(&mut self, what: Counter, times: u64) {
         self.counts[what as usize] += times;
     }
 
-    /// The present count.
+    /// Returns the value of a counter.
     #[must_use]
     pub fn get(&self, what: Counter) -> u64 {
         self.counts[what as usize]
@@ -444,7 +442,8 @@ impl Counters {
         &self.overlaps
     }
 
-    /// The counters that are 0, but for those of locks, which no seed draws.
+    /// Returns the counters that are zero, except those for locks, which generated plans do not
+    /// use.
     #[must_use]
     pub fn missing(&self) -> Vec<Counter> {
         let drawn = Counter::ALL.iter().copied().filter(|what| !Counter::OF_LOCKS.contains(what));

@@ -1,13 +1,13 @@
-//! What runs cost: processor time, which does not depend on what else the machine does.
+//! Measures CPU time, which is independent of other load on the machine.
 
 use std::fs;
 use std::time::Duration;
 
-/// Processor time of this process so far, as Linux tells it, in hundredths of seconds.
+/// Returns the CPU time of this process, with a resolution of 10 ms. Linux only.
 #[must_use]
 pub fn processor_time() -> Option<Duration> {
     let status = fs::read_to_string("/proc/self/stat").ok()?;
-    // The name of the program stands before, in brackets, and may hold blanks.
+    // Skip the command name, which is in parentheses and may contain spaces.
     let fields = status.rsplit_once(')')?.1.split_whitespace();
     let times: Vec<u64> = fields.skip(11).take(2).filter_map(|time| time.parse().ok()).collect();
     Some(Duration::from_millis(10 * times.iter().sum::<u64>()))

@@ -1,4 +1,4 @@
-//! Takes as many elements out of a list as possible, in groups that become ever smaller.
+//! Minimizes a failing list by removing ever smaller groups of elements.
 //!
 //! ```text
 //!   a b c d e f g h      all? no. half? no.
@@ -8,14 +8,14 @@
 //! This is the half of Zeller's delta debugging (ddmin) that removes groups. Elements that need
 //! each other stay together as long as the groups are large.
 
-/// What is left of `items` when no single one can be taken out any more. `fails` says whether a run
-/// with only these still fails.
+/// Removes elements from `items` until no single one can be removed. `fails` reports whether a run
+/// with the given elements still fails.
 pub(crate) fn ddmin<T: Clone>(items: Vec<T>, mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
     let mut left = items;
     let mut group = left.len();
     while group > 0 && !left.is_empty() {
         let before = left.len();
-        // From the end, because what comes late is rarely the cause.
+        // Start at the end, because late elements are rarely the cause.
         let mut end = left.len();
         while end > 0 {
             let start = end.saturating_sub(group);
@@ -35,7 +35,8 @@ pub(crate) fn ddmin<T: Clone>(items: Vec<T>, mut fails: impl FnMut(&[T]) -> bool
 mod tests {
     use super::*;
 
-    /// What is left of 0..100 if some are needed together, and how many runs that took.
+    /// Minimizes `0..100` when the failure requires all of `needed`. Also returns the number of
+    /// runs.
     fn reduced(needed: &[u32]) -> (Vec<u32>, usize) {
         let mut asked = 0;
         let left = ddmin((0..100).collect(), |rest| {
@@ -50,13 +51,13 @@ mod tests {
         for needed in [&[][..], &[0], &[99], &[3, 4], &[0, 50, 99], &[7, 21, 22, 23, 80, 81]] {
             let (left, asked) = reduced(needed);
             assert_eq!(left, needed);
-            assert!(asked <= 20 + 16 * needed.len(), "{asked} questions for {needed:?}");
+            assert!(asked <= 20 + 16 * needed.len(), "{asked} runs for {needed:?}");
         }
     }
 
     #[test]
     fn things_that_need_each_other_go_together() {
-        // Either both of a pair or none: a single one cannot be taken out.
+        // Only lists of even length fail, so no element can be removed alone.
         let whole = |rest: &[u32]| rest.len().is_multiple_of(2);
         assert_eq!(ddmin((0..8).collect(), whole), Vec::<u32>::new());
     }

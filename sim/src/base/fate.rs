@@ -1,47 +1,44 @@
-//! Randomness without a generator: each decision is a hash of the seed and of what is decided.
+//! Stateless randomness: each decision is a hash of the seed and of a key that identifies the
+//! decision.
 //!
 //! ```text
 //!   seed + "link" + from + to + kind + term + index + copy --hash--> lost? how late? twice?
 //!   seed + "disk" + member + boot + file + sector          --hash--> kept or lost at a power loss?
 //! ```
-//! With one random generator for everything, each decision would depend on how many were made
-//! before. Taking one fault out of a plan would then change what happens to every later message,
-//! and neither shrinking a plan nor keeping an old one would work. So whoever needs a random number
-//! names what it is for: `Fate::new(seed, "link").of(from).of(to).happens(rate)`.
+//! With a shared generator, each decision would depend on how many came before it. Removing one
+//! fault from a plan would then affect every later message, which would break shrinking and stored
+//! plans. So each caller builds a key for its decision: `Fate::new(seed,
+//! "link").of(from).of(to).happens(rate)`.
 //!
-//! Invariants:
-//! - F1. The same seed and the same names and numbers give the same fate, on every platform.
-//! - F2. A fate depends on nothing else.
-//!
-//! Not here: drawing a plan from a seed, which may use an ordinary generator (`plan/generator/mod.rs`).
+//! The result depends only on the seed and the key, and is the same on every platform.
 
-/// The random decision about one thing, which is identified by the names and numbers given so far.
+/// A pseudorandom value that is determined by a seed and a key of names and numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fate(u64);
 
-/// A rate of one million in a million.
+/// A probability of 1, in millionths.
 pub const ALWAYS: u32 = 1_000_000;
 
 impl Fate {
-    /// Begins an identity: the seed, and the area that the decision belongs to, such as `"link"`.
+    /// Starts a key with the seed and the decision's area, such as `"link"`.
     #[must_use]
     pub fn new(seed: u64, area: &str) -> Self {
         Self(mix(seed)).named(area)
     }
 
-    /// Adds a number to the identity.
+    /// Appends a number to the key.
     #[must_use]
     pub const fn of(self, part: u64) -> Self {
         Self(mix(self.0 ^ mix(part.wrapping_add(GOLDEN))))
     }
 
-    /// Adds a name to the identity.
+    /// Appends a name to the key.
     #[must_use]
     pub fn named(self, name: &str) -> Self {
         self.of(fold(name.as_bytes()))
     }
 
-    /// A number in `0..bound`. `bound` must not be 0.
+    /// Returns a number in `0..bound`. `bound` must not be 0.
     #[must_use]
     pub fn below(self, bound: u64) -> u64 {
         assert!(bound > 0, "an empty range has no element");
@@ -49,13 +46,13 @@ impl Fate {
         (wide >> 64) as u64
     }
 
-    /// Whether it happens, at a rate in millionths.
+    /// Returns true with the given probability.
     #[must_use]
     pub fn happens(self, millionths: u32) -> bool {
         self.below(u64::from(ALWAYS)) < u64::from(millionths)
     }
 
-    /// The hash itself, to seed a generator.
+    /// Returns the raw hash, for seeding a generator.
     #[must_use]
     pub const fn number(self) -> u64 {
         self.0
@@ -64,7 +61,7 @@ impl Fate {
 
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// A bijection on 64 bits in which every input bit moves every output bit (splitmix64).
+/// Mixes 64 bits bijectively, so that every input bit affects every output bit (splitmix64).
 #[must_use]
 pub const fn mix(x: u64) -> u64 {
     let x = x.wrapping_add(GOLDEN);
@@ -73,7 +70,7 @@ pub const fn mix(x: u64) -> u64 {
     x ^ (x >> 31)
 }
 
-/// Folds bytes into a number: FNV-1a over words of eight bytes, mixed at the end.
+/// Hashes bytes with FNV-1a over eight-byte words, and mixes the result.
 #[must_use]
 pub fn fold(bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<8>();

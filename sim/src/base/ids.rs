@@ -1,13 +1,13 @@
-//! The ids of members, and their indices in the simulator's lists: ids count from 1, indices from 0.
+//! Converts between member IDs, which start at 1, and the simulator's indexes, which start at 0.
 
 use quorate_core::types::NodeId;
 
-/// The id of the member at that index.
+/// Returns the ID of the member at an index.
 pub fn id(member: usize) -> NodeId {
     NodeId(member as u64 + 1)
 }
 
-/// The index of the member with that id.
+/// Returns the index of the member with an ID.
 pub fn index_of(node: NodeId) -> usize {
     node.0 as usize - 1
 }

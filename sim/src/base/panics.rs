@@ -38,7 +38,7 @@ pub(crate) fn with_location(message: &str) -> String {
     LOCATION.take().map_or_else(|| message.to_owned(), |at| format!("{at}: {message}"))
 }
 
-/// The message of a panic.
+/// Extracts the message from a panic payload.
 pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
     let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));

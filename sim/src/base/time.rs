@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// Microseconds, of the virtual time or of one clock.
+/// Microseconds, in virtual time or on one member's clock.
 pub type Micros = u64;
 
 /// One millisecond.
@@ -12,10 +12,10 @@ pub const MILLI: Micros = 1_000;
 pub const SECOND: Micros = 1_000_000;
 /// The unit in which the core counts time.
 pub const TICK: Micros = 10 * MILLI;
-/// The rate of a clock that stands still, in millionths off the right one.
+/// The drift of a stopped clock, in parts per million.
 pub const FROZEN: i64 = -1_000_000;
 
-/// A span of time, written in the largest unit that needs no fraction.
+/// A duration, formatted in the largest unit that needs no fraction.
 pub(crate) struct Span(pub(crate) Micros);
 
 impl fmt::Display for Span {

@@ -4,18 +4,18 @@
 //!   2.041337 n2 send 2 -> 1 @4 append-accepted matched=17
 //!   2.041337 n2 apply 16@4..17@4          every line --FNV-1a--> hash
 //! ```
-//! Two runs are equal if their hashes are. A line is formatted only once, into the hash and, if
-//! there is a reader, into a text for it. No line contains an address, a thread or a real time.
+//! Two runs are equal if their hashes are. Each line is formatted once, into the hash and, if there
+//! is a reader, into a string. No line contains an address, a thread ID or a wall-clock time.
 //!
-//! Formatting takes much longer than what it tells of. So the most frequent lines go into the hash as
-//! the numbers that they consist of, and are formatted only for a reader.
+//! Formatting costs more than simulating the event. So the most frequent lines are hashed as
+//! numbers, and formatted only for a reader.
 
 use std::fmt;
 
 use crate::base::fate::mix;
 use crate::base::time::Micros;
 
-/// Gets each line, without its end.
+/// A callback that receives each line, without a newline.
 pub type Reader = Box<dyn FnMut(&str) + Send>;
 
 /// The trace of one run.
@@ -27,7 +27,7 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// An empty trace.
+    /// Creates an empty trace.
     #[must_use]
     pub fn new(reader: Option<Reader>) -> Self {
         Self { hash: 0xcbf2_9ce4_8422_2325, lines: 0, line: String::new(), reader }
@@ -42,7 +42,8 @@ impl Trace {
         self.show(now);
     }
 
-    /// Adds a line that says what these numbers say, but for what follows from earlier lines.
+    /// Adds a line, but hashes only `numbers`. They must cover everything in it that earlier lines
+    /// do not imply.
     pub fn numbers(&mut self, now: Micros, numbers: &[u64], what: fmt::Arguments<'_>) {
         self.lines += 1;
         self.hash = numbers.iter().fold(mix(self.hash ^ now), |hash, number| mix(hash ^ number));
@@ -68,13 +69,13 @@ impl Trace {
         }
     }
 
-    /// The hash of all lines so far.
+    /// Returns the hash of all lines so far.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// How many lines there were.
+    /// Returns the number of lines so far.
     #[must_use]
     pub fn lines(&self) -> u64 {
         self.lines

@@ -14,10 +14,10 @@ macro_rules! invariants {
         }
 
         impl Invariant {
-            /// Every one of them.
+            /// All invariants.
             pub const ALL: &[Self] = &[$(Self::$variant,)+];
 
-            /// The name in reports.
+            /// Returns the invariant's name in reports.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -225,7 +225,7 @@ pub struct Violation {
 }
 
 impl Violation {
-    /// A violation that ends its run.
+    /// Creates a violation that stops the run immediately.
     #[must_use]
     pub fn new(invariant: Invariant, what: String) -> Self {
         Self { invariant, what, time: None }

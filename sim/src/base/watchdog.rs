@@ -1,14 +1,12 @@
-//! Names the seed or the plan of a run that is caught in an endless loop.
+//! Detects a run that is stuck in an infinite loop, and reports its seed or plan.
 //!
-//! ```text
-//!   a run: step, step, step, st................
-//!   a thread looks each second:   |   |   |   |   30 times no step --> the failure is printed, exit code 1
-//! ```
-//! Such a run never comes to a verdict, and its thread cannot be ended alone. This is the only judge that goes by the
-//! machine's time. A look counts only when the process has had a second of processor time for each run, so one that is
-//! suspended, or has a low priority on a busy machine, is not accused. Each minute one counts anyway, for a run that is blocked.
+//! A thread polls each run's step counter once a second. After 30 polls without progress, it prints
+//! the failure and exits with code 1, because the stuck thread cannot be stopped alone. This is the
+//! only check that uses real time.
 //!
-//! Not here: runs that go on for ever with steps that end (`run/world/mod.rs`).
+//! A poll is skipped until the process has used one second of CPU time per run, so that a suspended
+//! or starved process is not blamed. One poll per minute happens regardless, to catch a blocked
+//! run.
 
 use std::cell::RefCell;
 use std::io::{self, Write};
@@ -20,10 +18,10 @@ use std::{process, thread};
 use crate::base::cpu_time::processor_time;
 use crate::base::violation::{Invariant, Violation};
 
-/// In seconds. The longest steps are those of the judges, whose budgets end far sooner.
+/// The longest steps are the history checkers, whose budgets run out far sooner.
 const PATIENCE: u32 = 30;
 
-/// After so many looks that did not count, the next one does.
+/// The maximum number of consecutive polls to skip.
 const SKIPPED: u32 = 59;
 
 static RUNS: Mutex<Vec<Watched>> = Mutex::new(Vec::new());
@@ -32,7 +30,7 @@ thread_local! {
     static STEPS: RefCell<Arc<AtomicU64>> = RefCell::default();
 }
 
-/// Makes the lines that tell which run has failed.
+/// Formats the failure report for a run.
 type Report = dyn Fn(Violation) -> String + Send + Sync;
 
 /// A run is watched until this is dropped.
@@ -41,32 +39,32 @@ pub struct Guard {
 }
 
 struct Watched {
-    /// Gone when the run has ended.
+    /// Dangling once the run has finished.
     report: Weak<Report>,
     steps: Arc<AtomicU64>,
-    /// The steps at the last look, and how many looks in a row have found no more.
+    /// The step count at the last poll.
     seen: u64,
     still: u32,
 }
 
-/// The last look that has counted: the processor time then, and how many have not counted since.
+/// The CPU time at the last poll, and the number of polls skipped since.
 #[derive(Default)]
 struct Looked {
     used: Duration,
     skipped: u32,
 }
 
-/// Watches the run that this thread begins.
+/// Starts monitoring the run on the current thread.
 pub fn watch(report: impl Fn(Violation) -> String + Send + Sync + 'static) -> Guard {
     static BEGUN: Once = Once::new();
-    // Where there are no threads, nobody watches.
+    // On platforms without threads, there is no watchdog.
     BEGUN.call_once(|| drop(thread::Builder::new().spawn(keep_watch)));
     let report: Arc<Report> = Arc::new(report);
     RUNS.lock().unwrap_or_else(PoisonError::into_inner).push(Watched::new(&report));
     Guard { _report: report }
 }
 
-/// Work for another thread, whose steps count as those of this one.
+/// Wraps `work` for another thread, so that its steps count toward the current thread's run.
 pub fn elsewhere<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let steps = STEPS.with_borrow(Arc::clone);
     move || {
@@ -75,7 +73,7 @@ pub fn elsewhere<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     }
 }
 
-/// The run of this thread takes a step.
+/// Records that the current thread's run has made progress.
 pub fn step() {
     STEPS.with_borrow(|steps| steps.store(steps.load(Ordering::Relaxed) + 1, Ordering::Relaxed));
 }
@@ -86,15 +84,15 @@ fn keep_watch() {
         thread::sleep(Duration::from_secs(1));
         let mut runs = RUNS.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(report) = look(&mut runs, &mut looked, processor_time()) {
-            // Past the test harness, which would drop what it has captured.
+            // Bypass the test harness's output capture, which would be lost on exit.
             let _ = writeln!(io::stdout(), "{report}");
             process::exit(1);
         }
     }
 }
 
-/// Looks at all runs, if they have `used` enough processor time since it last has `looked`, or nobody can tell. Returns the
-/// report of one that stands still.
+/// Polls all runs, unless too little CPU time has passed since the last poll. Returns the report of
+/// a stuck run.
 fn look(runs: &mut Vec<Watched>, looked: &mut Looked, used: Option<Duration>) -> Option<String> {
     runs.retain(|run| run.report.strong_count() > 0);
     let due = looked.used + Duration::from_secs(runs.len() as u64);

@@ -63,12 +63,13 @@ pub fn hunt_all(args: &BugsArgs) -> Answer {
     Ok(replay_all(args)? && caught == hunts.len())
 }
 
-/// Hunts several bugs at once. Prints the results in order, and records them if that is asked for.
+/// Searches for several bugs in parallel. Prints the results in order, and records the seeds if
+/// requested.
 fn hunt_each(asked: &[Bug], args: &BugsArgs) -> Result<Vec<Hunt>, CliError> {
     let known = read_seeds(args.seeds.as_deref())?;
     let mut all = Sweep::new(1..args.max_seeds + 1, args.engine);
     let processors = all.threads;
-    // A single bug gets all of them.
+    // Divide the CPUs among the bugs.
     all.threads = (processors / asked.len()).max(1);
     let bar = runs_bar("{spinner} {elapsed} {pos} runs, {msg} done");
     let hunt = |bug: &Bug| {

@@ -1,4 +1,4 @@
-//! `quorate-sim exhaust`: tries everything that can happen to a small cluster.
+//! `quorate-sim exhaust`: model-checks a small cluster.
 
 use std::time::Instant;
 use std::{env, fs, thread};
@@ -26,7 +26,7 @@ pub struct ExhaustArgs {
     planted: Option<Bug>,
 }
 
-/// Prints what was found, and the shortest way to a violation.
+/// Runs the searches, and prints their results and the shortest path to a violation.
 pub fn exhaust(args: &ExhaustArgs) -> Answer {
     check_build(Engine::Raw, args.planted)?;
     if !args.bounds.are_sound() {
@@ -53,7 +53,7 @@ pub fn exhaust(args: &ExhaustArgs) -> Answer {
     Ok(false)
 }
 
-/// The most memory that this process has used, where the system tells.
+/// Formats the peak memory of this process, or returns an empty string if it is unavailable.
 fn memory() -> String {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let most = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

@@ -1,6 +1,6 @@
-//! `quorate-sim explore`: searches for plans that break an invariant, guided by what runs reach.
+//! `quorate-sim explore`: a coverage-guided search for plans that violate an invariant.
 //!
-//! It ends with the first plan that fails, and writes it to a file.
+//! It stops at the first failing plan, and saves it to a file.
 
 use std::cmp::Reverse;
 use std::path::PathBuf;
@@ -21,9 +21,9 @@ use super::bugs::read_seeds;
 use super::shrink::runs_bar;
 use crate::{Answer, CliError, check_build, file_error};
 
-/// A hunt that is compared ends after so many runs, unless said otherwise.
+/// The default of `--runs` with `--compare`.
 const MOST: u64 = 1000;
-/// The first line of the comparison.
+/// The header of the comparison table.
 const HEAD: &str = "bug                             random     time guided     time";
 
 #[derive(Args)]
@@ -87,7 +87,7 @@ pub fn explore(args: &ExploreArgs) -> Answer {
     found.map_or(Ok(true), |found| report(args, &found).map(|()| false))
 }
 
-/// Writes a plan that fails, and says how to go on.
+/// Saves a failing plan, and prints its summary.
 fn report(args: &ExploreArgs, found: &Finding) -> Result<(), CliError> {
     let saved = found.save(&args.folder, args.bug, args.format);
     say!("{}", saved.map_err(|error| file_error(&args.folder, &error))?);
@@ -99,7 +99,8 @@ fn report(args: &ExploreArgs, found: &Finding) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Hunts the slowest planted bugs at random and guided, and prints what that took.
+/// Searches for the hardest planted bugs with the random and the guided strategy, and prints the
+/// costs.
 fn compare(args: &ExploreArgs, count: usize, seed: u64, threads: usize) -> Answer {
     let comparison =
         Comparison { seed, times: args.times, most: args.runs.unwrap_or(MOST), threads };
@@ -124,11 +125,11 @@ fn compare(args: &ExploreArgs, count: usize, seed: u64, threads: usize) -> Answe
     Ok(true)
 }
 
-/// The bugs with the highest recorded seeds.
+/// Returns the bugs with the highest recorded seeds.
 fn candidates(args: &ExploreArgs) -> Result<Vec<Bug>, CliError> {
     let seeds = read_seeds(args.seeds.as_deref())?;
     let mut all: Vec<Bug> = Bug::all().collect();
-    // One without a seed may take any number.
+    // A bug without a recorded seed ranks as the hardest.
     all.sort_by_key(|bug| Reverse(seeds.get(*bug).unwrap_or(u64::MAX)));
     all.truncate(args.among);
     Ok(all)

@@ -129,7 +129,7 @@ impl RunArgs {
         if self.quiet { None } else { Some(Box::new(|line| say!("{line}"))) }
     }
 
-    /// The variables that select this run in `make sim` and `make shrink`.
+    /// Returns the variables that select this run in `make sim` and `make shrink`.
     fn make_variables(&self) -> String {
         format!("{}{}", self.source.origin(), bug_variable(self.planted))
     }

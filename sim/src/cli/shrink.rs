@@ -1,4 +1,4 @@
-//! `quorate-sim shrink`: prints what is left of a failing plan, as text that can be stored and run.
+//! `quorate-sim shrink`: minimizes a failing plan, and prints it as text that can be saved and run.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -127,7 +127,7 @@ fn nothing_to_shrink(plan: &Plan, bug: Option<Bug>) -> CliError {
     })
 }
 
-/// The plan, with remarks above it about where it comes from and what it breaks.
+/// Formats the shrunk plan, preceded by comments that give its seed and its violation.
 fn text(shrunk: &Shrunk, bug: Option<Bug>, format: Format) -> String {
     let seed = shrunk.plan.settings.seed;
     let with = bug.map_or_else(String::new, |bug| format!(" with {bug}"));
@@ -141,7 +141,7 @@ fn text(shrunk: &Shrunk, bug: Option<Bug>, format: Format) -> String {
     text + &shrunk.plan.text(format)
 }
 
-/// Shrinks something, and shows the progress on a terminal.
+/// Runs `work` with a progress callback that updates a spinner on the terminal.
 fn with_progress<T>(work: impl FnOnce(&mut dyn FnMut(u64, Size)) -> T) -> T {
     let bar = runs_bar("{spinner} {elapsed} {pos} runs, {msg} left");
     let done = work(&mut |runs, size| {
@@ -152,7 +152,7 @@ fn with_progress<T>(work: impl FnOnce(&mut dyn FnMut(u64, Size)) -> T) -> T {
     done
 }
 
-/// Counts runs of which nobody knows how many there will be, on a terminal.
+/// Creates a spinner for an unknown number of runs.
 pub fn runs_bar(template: &str) -> ProgressBar {
     let bar = ProgressBar::new_spinner();
     if let Ok(style) = ProgressStyle::with_template(template) {

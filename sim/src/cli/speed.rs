@@ -1,10 +1,10 @@
-//! `quorate-sim speed`: how much of a usual run fits into a second of one processor.
+//! `quorate-sim speed`: measures simulated seconds per CPU second on a fixed plan.
 //!
 //! ```text
-//!   3 members, 20 calls a second, and every 4 seconds a crash, a cut or lost messages
-//!     --one run after the other, on one thread--> simulated seconds per CPU second
+//!   3 members, 20 calls per second; every 4 seconds a crash, a partition or message loss
+//!     --sequential runs on one thread--> simulated seconds per CPU second
 //! ```
-//! Seeds are no measure: what they draw changes with each new kind of fault.
+//! Generated plans would be a poor benchmark, because they change with each new kind of fault.
 
 use std::fmt::Write as _;
 
@@ -16,7 +16,7 @@ use quorate_sim::run::{Engine, simulate};
 
 use crate::{Answer, CliError, check_build};
 
-/// Times and sizes as in a cluster of three machines side by side.
+/// Timings and sizes typical of three machines on a local network.
 const SETTINGS: &str = "
 members 3
 heartbeat 100ms
@@ -44,13 +44,13 @@ watch-cohort 1000
 progress 10s
 patience 5s
 moves 1";
-/// What the clients ask, one after the other.
+/// The requests that the clients send, in rotation.
 const REQUESTS: [&str; 5] =
     ["put k1 size 24", "range k1", "put k2 size 100", "range k0..k5", "delete k2"];
-/// What goes wrong, one after the other.
+/// The faults to inject, in rotation.
 const FAULTS: [&str; 3] = ["crash leader", "isolate 2 with 0 both drops", "loss all 100000"];
 const CLIENTS: u64 = 4;
-/// Calls of each client: with the pause between them, as many as fit into the run.
+/// The number of calls per client. With `PAUSE`, it determines the duration of the run.
 const CALLS: u64 = 300;
 const PAUSE: u64 = 200;
 
@@ -65,7 +65,7 @@ pub struct SpeedArgs {
     seconds: u64,
 }
 
-/// Runs the usual plan with one seed after the other, and prints how fast that was.
+/// Runs the benchmark plan with successive seeds, and prints the simulation speed.
 pub fn speed(args: &SpeedArgs) -> Answer {
     check_build(args.engine, None)?;
     let unknown = || CliError("cannot measure CPU time on this platform".to_owned());
@@ -106,5 +106,5 @@ fn usual() -> Plan {
         let (client, request) = (number % CLIENTS, REQUESTS[number as usize % REQUESTS.len()]);
         line(format!("op {number} client {client} think {PAUSE}ms {request}"));
     }
-    text.parse().expect("the usual plan can be read")
+    text.parse().expect("the benchmark plan is valid")
 }

@@ -25,26 +25,24 @@ use crate::base::time::{Micros, SECOND, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::env::data_directory::DataDirectory;
 
-/// How often a member that has not joined is told the time.
+/// The tick interval of a member that has not joined yet.
 const STEP: Ticks = Ticks(5);
-/// If a cluster is founded during the run, its members start within this time.
+/// If the cluster bootstraps during the run, its members start within this time.
 const FIRST_STARTS: Micros = 2 * SECOND;
 
-/// A question of a member that has not joined yet.
+/// A request from a member that has not joined yet to one of its peers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct JoinQuestion {
-    /// The member that asks.
     pub(super) from: usize,
-    /// Which start of its process.
+    /// The sender's boot number.
     pub(super) boot: u64,
-    /// The member that is asked.
     pub(super) to: usize,
 }
 
-/// The newest start of each member that each one has accepted: by the one that has, and by the other one.
+/// The latest start of each peer that each member has accepted, keyed by (member, peer).
 pub type Introduced = BTreeMap<(usize, usize), Start>;
 
-/// The answer, and the introduction of the member that gave it. None if it was not reached.
+/// A peer's reply and introduction, or `None` if the peer was unreachable.
 pub type JoinAnswer = Option<Box<(JoinReply, Introduction)>>;
 
 /// Schedules the first start of every machine.
@@ -55,7 +53,7 @@ pub fn start_all(cluster: &mut Cluster, checker: &mut dyn Checker) {
     introduce_all(cluster, checker);
 }
 
-/// When a machine is started for the first time.
+/// Returns the time of a machine's first start.
 fn first_start(cluster: &Cluster, member: usize) -> Micros {
     if !cluster.plan.settings.bootstrap {
         return 0;
@@ -63,7 +61,8 @@ fn first_start(cluster: &Cluster, member: usize) -> Micros {
     cluster.fate("first start").of(member as u64).below(FIRST_STARTS)
 }
 
-/// If the cluster was founded before the run, every member knows all others from the beginning.
+/// If the cluster was bootstrapped before the run, records each member in every other member's
+/// roster.
 fn introduce_all(cluster: &mut Cluster, checker: &mut dyn Checker) {
     if cluster.plan.settings.bootstrap {
         return;
@@ -76,13 +75,13 @@ fn introduce_all(cluster: &mut Cluster, checker: &mut dyn Checker) {
     for (member, mut roster) in rosters.into_iter().enumerate() {
         for other in said.iter().filter(|said| said.member != id(member)) {
             let met = roster.meet(other, Status::default());
-            assert!(met.is_ok(), "a new directory knows nobody, and refuses nobody");
+            assert!(met.is_ok(), "a new roster rejects no peer");
         }
         save(cluster, checker, member, &roster);
     }
 }
 
-/// The number that tells a data directory apart, if this start creates one.
+/// Returns the unique ID of the data directory that this start would create.
 pub fn incarnation(cluster: &Cluster, member: usize) -> Incarnation {
     Incarnation(
         cluster.fate("directory").of(member as u64).of(cluster.hosts[member].boots).number(),
@@ -131,7 +130,7 @@ pub fn schedule_join_tick(cluster: &mut Cluster, member: usize) {
     cluster.schedule_after(STEP.0 * TICK, Event::JoinTick { host: member, boot });
 }
 
-/// Time passes for a member that does not take part yet.
+/// Ticks a member that is still starting or waiting for admission.
 pub fn pass_time_to_newcomer(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -148,7 +147,7 @@ pub fn pass_time_to_newcomer(
         Some(Stage::Running(_)) | None => return Ok(()),
     };
     if has_nobody_to_ask(cluster, member) || waits_for_the_lost(cluster, member) {
-        // It would wait until somebody replaces it.
+        // Otherwise it would wait until an operator replaces it.
         process::retire(cluster, hooks, member, Refusal::Replaced);
         return Ok(());
     }
@@ -159,7 +158,8 @@ pub fn pass_time_to_newcomer(
     tell_newcomer(cluster, hooks, member, Input::Tick(STEP))
 }
 
-/// Whether all founders have gone that a founder with a new directory knows by its flags.
+/// Whether an initial member with a new data directory has no peer to contact: its flags name only
+/// the other initial members, and all of them are retired.
 fn has_nobody_to_ask(cluster: &Cluster, member: usize) -> bool {
     let founders = cluster.plan.settings.members as usize;
     let mut others = (0..founders).filter(|other| *other != member);
@@ -168,8 +168,9 @@ fn has_nobody_to_ask(cluster: &Cluster, member: usize) -> bool {
         && others.all(|other| cluster.hosts[other].retired)
 }
 
-/// Whether only members that are gone for good could decide about a new directory, once the faults are over: all
-/// others have answered, and some of them remember another directory of its member.
+/// Whether, after the faults, only retired members could decide the admission of a new data
+/// directory. All others have replied, and some of them remember a different directory for this
+/// member.
 fn waits_for_the_lost(cluster: &Cluster, member: usize) -> bool {
     let Some(newcomer) = newcomer(cluster, member) else { return false };
     let (mut accept, mut refuse, mut lost) = (0, 0, 0);
@@ -177,7 +178,7 @@ fn waits_for_the_lost(cluster: &Cluster, member: usize) -> bool {
         match answer {
             Some(JoinReply::Remembered { joined: true, .. }) => accept += 1,
             Some(JoinReply::Refused(_)) => refuse += 1,
-            // One that has gone may have answered before it had joined itself.
+            // A retired member may have replied before it had joined.
             Some(JoinReply::Remembered { joined: false, .. } | JoinReply::CannotTell) | None => {
                 match cluster.hosts[index_of(other)].retired {
                     true => lost += 1,
@@ -224,7 +225,7 @@ fn tell_newcomer(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, input:
     Ok(())
 }
 
-/// A question arrives at its member.
+/// Handles a join request at its recipient, and schedules the response.
 pub fn on_join_question(cluster: &mut Cluster, hooks: &mut Hooks, question: JoinQuestion) {
     let JoinQuestion { from, to, .. } = question;
     let said = introduce(cluster, from).filter(|_| cluster.network.is_open(from, to));
@@ -244,7 +245,7 @@ pub fn on_join_question(cluster: &mut Cluster, hooks: &mut Hooks, question: Join
     );
 }
 
-/// The answer to a question arrives.
+/// Handles the response to a join request.
 pub fn on_join_answer(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -273,8 +274,8 @@ pub fn on_join_answer(
     )
 }
 
-/// Whether a member accepts messages of another one. On a real connection both introduce
-/// themselves first, so this is done once for each pair of processes.
+/// Returns whether `to` accepts messages from `from`. A real connection starts with a handshake, so
+/// this performs one for each pair of processes.
 pub fn is_heard(cluster: &mut Cluster, hooks: &mut Hooks, from: usize, to: usize) -> bool {
     let Some(running) = cluster.hosts[to].running() else { return false };
     let removed = running.store.has_removed(id(from));
@@ -284,8 +285,8 @@ pub fn is_heard(cluster: &mut Cluster, hooks: &mut Hooks, from: usize, to: usize
         return true;
     }
     let (Some(boot), Some(_)) = (boot, cluster.hosts[from].as_running()) else {
-        // It was sent by a process that has ended since. If that one had not introduced itself,
-        // there was no connection that could have carried the message.
+        // The sender has since exited. If it never completed a handshake, no connection could have
+        // carried the message.
         return met > 0;
     };
     let outcomes =
@@ -325,7 +326,8 @@ fn send_hello(
     Some(outcome)
 }
 
-/// A real member dials all others. Here two followers may never have had anything to say to each other.
+/// Performs a handshake with every reachable peer. A real member dials all peers, but two simulated
+/// followers may never exchange a message.
 pub fn introduce_to_all(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     for other in (0..cluster.hosts.len()).filter(|other| *other != member) {
         if cluster.hosts[member].running().is_some() && cluster.network.is_open(member, other) {
@@ -334,7 +336,7 @@ pub fn introduce_to_all(cluster: &mut Cluster, hooks: &mut Hooks, member: usize)
     }
 }
 
-/// Whether one member knows of a later start of another one than a copy of its directory does.
+/// Whether `by` has seen a later start of `member` than the one recorded in `copy`.
 pub fn knows_better(cluster: &Cluster, by: usize, member: usize, copy: &DataDirectory) -> bool {
     let Ok(Some(copied)) = startup::read(&copy.identity) else { return false };
     let Start { directory, number, .. } = copied.introduce(id(member)).start;

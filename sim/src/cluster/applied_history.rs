@@ -14,7 +14,7 @@ use crate::cluster::record;
 /// The records so far.
 #[derive(Debug, Default)]
 pub struct AppliedHistory {
-    /// By revision.
+    /// The events of each revision.
     revealed: BTreeMap<i64, history::Revealed>,
     lease_ends: Vec<history::LeaseEnd>,
     /// The last entry that some store has applied.
@@ -26,13 +26,13 @@ pub struct AppliedHistory {
 /// What an entry did when it was applied for the first time.
 #[derive(Clone, Copy, Debug)]
 pub struct FirstApplied {
-    /// Whether it ended a lease whose time was over.
+    /// Whether the entry removed an expired lease.
     pub lease_ended: bool,
 }
 
 impl AppliedHistory {
-    /// A store has applied entry `index`. `ends` is the lease that the entry ends because it has
-    /// expired. Returns none if another store has applied the entry before.
+    /// Records that a store applied entry `index`. `ends` is the lease that the entry expires, if
+    /// any. Returns `None` if another store applied the entry first.
     pub fn applied(
         &mut self,
         now: Micros,
@@ -50,7 +50,8 @@ impl AppliedHistory {
             let revision = history::Revision(main);
             self.revealed.insert(main, history::Revealed { revision, events });
         }
-        // It does not matter which kind of entry it is: a leader may also revoke a lease by itself.
+        // Either fact qualifies, because a leader may also revoke a lease without a client's
+        // request.
         let ended = |lease: &LeaseId| {
             let over = [Fact::LeaseExpired(*lease), Fact::LeaseRevoked(*lease)];
             effects.facts.iter().any(|fact| over.contains(fact))
@@ -71,14 +72,14 @@ impl AppliedHistory {
         self.mark
     }
 
-    /// Notes the compact revision of the store that applied last. Returns whether it is new.
+    /// Records the compact revision of the store that applied last. Returns whether it advanced.
     pub fn compacted(&mut self, mark: i64) -> bool {
         let new = mark > self.mark;
         self.mark = mark.max(self.mark);
         new
     }
 
-    /// What each revision has changed, in their order.
+    /// Returns the changes of each revision, in order.
     pub fn revisions(&self) -> impl Iterator<Item = &history::Revealed> {
         self.revealed.values()
     }

@@ -283,7 +283,8 @@ fn pass_effects(
     let mut held = effects.held.clone();
     held.synced(Some(i64::MAX));
     running.held.append(effects.held);
-    // As in the server: if nobody waits for this, consensus learns of it when it runs next.
+    // As in the server, consensus is woken only if it needs this input. Otherwise it sees it on its
+    // next turn.
     let awaited = !effects.facts.is_empty() || running.consensus.awaits_store();
     running.inbox.push(Input::Applied { id, facts: effects.facts });
     running.tokens.learn(effects.log_ins);
@@ -310,7 +311,8 @@ fn pass_effects(
     Ok(())
 }
 
-/// Writes one batch to the durable copy; if there is none, makes new ones or syncs.
+/// Writes the next batch to the backend. If there is nothing to write, syncs the backend when that
+/// is due.
 pub fn run_storage(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let settings = &cluster.plan.settings;
     let (every, sync_every, span) = (
@@ -323,7 +325,7 @@ pub fn run_storage(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if running.snapshots.refills() {
         return snapshotter::refill(cluster, hooks, member);
     }
-    // The last step of a removal may change no rows, and yet a call may wait for it.
+    // The last step of a compaction may change no rows, but a call may still be waiting for it.
     let (gone, told) = (running.store.removed(), running.removed);
     let awaited = running.held.would_release(gone) && !running.held.would_release(told);
     if running.batches.is_empty() && (running.image.bytes() > 0 || awaited) {
@@ -341,7 +343,7 @@ pub fn run_storage(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
         return hooks.moment(cluster, member, Moment::Stores);
     }
     let due = running.synced_at + sync_every;
-    // A call that waits for a removal waits until it is synced.
+    // A physical compaction responds only once the removal is synced.
     let hurry = running.held.would_release(running.removed);
     if hurry || (running.written > running.stored && cluster.now >= due) {
         sync_storage(cluster, hooks, member);
@@ -364,7 +366,7 @@ fn sync_storage(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     router::answer(cluster, hooks, member, answers);
 }
 
-/// The lease that an entry ends, if no client has asked for that.
+/// Returns the lease that an entry removes, unless a client requested the removal.
 fn lease_end(cluster: &Cluster, entry: &Entry, command: &Command) -> Option<LeaseId> {
     let asked = requester_of(&entry.command).is_some_and(|id| cluster.ledger.outcomes.knows(id));
     match command.action.as_ref()? {

@@ -11,12 +11,12 @@ use super::{Cluster, Name, backend_reads, values};
 use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros};
 
-/// Backups begin in such a span of time, and none begins in the next one.
+/// Periods of this length alternate: backups may begin in one, but not in the next.
 const PAUSE: Micros = 200 * MILLI;
-/// Bytes of records in a step, while there are faults: then whoever takes a backup is slow as well.
+/// The bytes of records per step during the faults, which models a slow client.
 const STEP: usize = 300;
 
-/// A backup under way.
+/// A backup in progress.
 #[derive(Debug)]
 pub struct BackupUnderWay {
     backup: Backup,
@@ -25,7 +25,7 @@ pub struct BackupUnderWay {
     content: Content,
 }
 
-/// What must be the same afterwards.
+/// The state that restoring a backup must reproduce.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Content {
     pub hash: KvHash,
@@ -47,7 +47,7 @@ pub fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if !cluster.plan.settings.backups {
         return;
     }
-    // While there is a backup, no history is removed. At the end all of it must be.
+    // A backup blocks the removal of compacted history, which must finish before the run does.
     let may_begin =
         cluster.timeline.phase == Phase::Safety && (cluster.now / PAUSE).is_multiple_of(2);
     let values = values::new(cluster);

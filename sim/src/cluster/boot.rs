@@ -46,10 +46,10 @@ use crate::env::archive::History;
 use crate::env::clock::Ticker;
 use crate::plan::types::{Actor, Moment};
 
-/// So short that some expire in a run.
+/// Short enough that some tokens expire during a run.
 const TOKEN_TTL: Ticks = Ticks::from_millis(1500);
 
-/// Starts the process of a machine, unless it runs.
+/// Starts a machine's process, unless it is already running or the machine is retired.
 pub fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let members = cluster.hosts.len();
     let host = &mut cluster.hosts[member];
@@ -133,7 +133,7 @@ pub fn open_store(
     Ok(())
 }
 
-/// Tells the Raft checker what a member has read.
+/// Reports the log that a member recovered to the Raft checker.
 fn check_log(
     cluster: &mut Cluster,
     member: usize,

@@ -8,7 +8,7 @@ use super::hooks::Hooks;
 use super::{Cluster, Name};
 use crate::base::counters::Counter;
 
-/// The records that a line names.
+/// The maximum number of records that a trace line lists.
 const MAX_LISTED: usize = 8;
 
 /// The effect of an eviction step or an admission.

@@ -16,7 +16,7 @@ use super::reply::Reply;
 use crate::base::time::Micros;
 use crate::cluster::record;
 
-/// The request ids of calls, and what the stores answered.
+/// The request IDs of calls, and the results of applying them.
 #[derive(Debug, Default)]
 pub struct CallOutcomes {
     asked: BTreeMap<u32, RequestId>,
@@ -26,7 +26,7 @@ pub struct CallOutcomes {
 }
 
 impl CallOutcomes {
-    /// A call has got a request id.
+    /// Records the request ID that was assigned to a call.
     pub fn asked(&mut self, number: u32, id: RequestId) {
         self.asked.insert(number, id);
         self.known.insert(id);
@@ -37,8 +37,8 @@ impl CallOutcomes {
         self.known.contains(&id)
     }
 
-    /// A store has answered requests. Only the first answer is kept: those of all members are
-    /// equal.
+    /// Records a store's responses. Only the first for each request is kept, because all members
+    /// compute the same.
     pub fn told(&mut self, answers: &[(RequestId, Answer)]) {
         for (id, answer) in answers {
             if !self.told.contains_key(id) {
@@ -47,7 +47,8 @@ impl CallOutcomes {
         }
     }
 
-    /// The operations with the outcomes of all writes filled in, as of the end of the run.
+    /// Returns the operations with each unknown write outcome resolved, as if it had arrived at
+    /// `end`.
     pub fn reveal(&self, record: &[Operation], end: Micros) -> Vec<Operation> {
         let mut record = record.to_vec();
         for operation in &mut record {
@@ -64,7 +65,7 @@ impl CallOutcomes {
         match id.and_then(|id| self.told.get(id)) {
             Some(reply) => {
                 let outcome = record::outcome(reply, end);
-                outcome.expect("what the log knows is part of the history")
+                outcome.expect("the history can represent every recorded reply")
             }
             None => {
                 let (code, message) = ("Unknown".to_owned(), "never applied".to_owned());
@@ -77,7 +78,7 @@ impl CallOutcomes {
 
 fn reply(answer: &Answer) -> Option<Reply> {
     match answer {
-        // A member or an operator has asked for this, so it is no part of the history.
+        // Requests of members and operators are not part of the history.
         Answer::Applied(Ok(
             Response::Done
             | Response::Alarm(_)

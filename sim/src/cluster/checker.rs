@@ -191,7 +191,7 @@ observations! {
     fn on_read_index_request(member: usize, id: RequestId);
     /// The router serves a linearizable read without a read index.
     fn on_local_read(member: usize);
-    /// Consensus or the store answers requests of the router.
+    /// Consensus or the store responds to requests from the router.
     fn on_answers(member: usize, answers: &[(RequestId, Answer)]);
     /// A member responds to a call of any origin.
     fn on_response(member: usize, origin: CallOrigin, result: &CallResult);

@@ -17,14 +17,14 @@ use crate::base::counters::Counter;
 use crate::base::time::TICK;
 use crate::cluster::record;
 
-/// The number of the first compaction by a member: above those of all clients.
+/// The operation number of the first automatic compaction. It exceeds those of all client calls.
 const FIRST: u32 = 4_000_000_000;
-/// The same for the numbers of clients.
+/// The client ID of the first member's compactor. It exceeds those of all clients.
 const CLIENT: u64 = 1000;
-/// Revisions that are kept where they are counted.
+/// The number of revisions to retain in revision mode.
 pub const KEPT: i64 = 20;
 
-/// The compactor of a new process, if the plan has a retention.
+/// Creates the compactor of a new process, if the plan sets a retention.
 pub fn new(cluster: &Cluster) -> Option<AutoCompaction> {
     let ticks = Ticks(cluster.plan.settings.auto_compaction_retention / TICK);
     let kept = if keeps_revisions(cluster) {
@@ -35,12 +35,12 @@ pub fn new(cluster: &Cluster) -> Option<AutoCompaction> {
     (ticks.0 > 0).then(|| AutoCompaction::new(kept, None))
 }
 
-/// Whether members count the revisions that they keep, and not their time.
+/// Whether compaction runs in revision mode rather than periodic mode.
 pub fn keeps_revisions(cluster: &Cluster) -> bool {
     cluster.plan.settings.revision_retention && cluster.fate("retention").below(3) == 0
 }
 
-/// Passes an input to a member's compactor, and does what it asks for.
+/// Passes an input to a member's compactor, and executes the resulting step.
 pub fn step(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, input: CompactionInput) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let Some(compactor) = &mut running.compactor else { return };
@@ -72,7 +72,7 @@ fn compact(cluster: &mut Cluster, member: usize, revision: i64) {
     cluster.submit(member, CallOrigin::Compaction(number), call);
 }
 
-/// A member's own compaction was answered.
+/// Handles the result of an automatic compaction.
 pub fn on_response(
     cluster: &mut Cluster,
     hooks: &mut Hooks,

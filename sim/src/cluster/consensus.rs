@@ -25,10 +25,10 @@ use crate::cluster::raft_model::Turn;
 use crate::env::network::{MessageId, Outgoing, encoded};
 use crate::plan::types::{Actor, Moment};
 
-/// A message of a leader: its sender, its term, and when it left.
+/// The sender, term and send time of a message from a leader.
 pub type Arrival = (usize, Term, Micros);
 
-/// A message arrives.
+/// Delivers a peer message to its recipient's inbox.
 pub fn deliver(cluster: &mut Cluster, hooks: &mut Hooks, message: MessageId) {
     let Some((envelope, over, sent)) = cluster.network.arrive(message) else { return };
     if over.is_some_and(|end| !links::on_heard(cluster, hooks, end)) {
@@ -51,7 +51,7 @@ pub fn deliver(cluster: &mut Cluster, hooks: &mut Hooks, message: MessageId) {
     cluster.wake(member, Actor::Consensus);
 }
 
-/// A tick of a member's own clock is over.
+/// Handles a tick of a member's local clock.
 pub fn tick(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -74,7 +74,7 @@ pub fn set_tick_timer(cluster: &mut Cluster, member: usize) {
     host.timer += 1;
     let (timer, clock, local) = (host.timer, host.clock, host.clock.local(cluster.now));
     let (Some(boot), Some(running)) = (host.boot(), host.running()) else { return };
-    // A clock that stands still has no next tick. When it runs again, this is called again.
+    // A stopped clock has no next tick. This function is called again when it resumes.
     if let Some(time) = clock.time(running.ticker.next(local)) {
         cluster.schedule_at(time.max(cluster.now + 1), Event::Tick { host: member, boot, timer });
     }
@@ -263,7 +263,7 @@ fn pass_sends(
     Ok(())
 }
 
-/// The member whose message an input is.
+/// Returns the sender, if the input is a peer message.
 fn sender(input: &Input) -> Option<NodeId> {
     match input {
         Input::Receive(envelope) => Some(envelope.from),
@@ -280,10 +280,10 @@ fn sender(input: &Input) -> Option<NodeId> {
     }
 }
 
-/// The numbers that the line of an input consists of, if it is a frequent one.
+/// Returns the numbers to hash instead of the trace line, for frequent kinds of input.
 fn numbers_of(input: &Input) -> Option<[u64; 3]> {
     match input {
-        // The rest is in its line when it was sent.
+        // The content was hashed when the message was sent.
         Input::Receive(envelope) => Some([0, envelope.from.0, 0]),
         Input::Persisted(receipt) => Some([1, receipt.number(), 0]),
         Input::Applied { id, .. } => Some([2, id.index.0, id.term.0]),
@@ -300,7 +300,7 @@ fn numbers_of(input: &Input) -> Option<[u64; 3]> {
     }
 }
 
-/// The same for the line of a write.
+/// Returns the numbers to hash instead of a write's trace line.
 fn numbers_of_write(member: usize, write: &Write) -> [u64; 8] {
     let Write { number, hard, entries, discard } = write;
     let (vote, last) = (hard.vote.map_or(0, |vote| vote.0), write.last().unwrap_or_default());
@@ -354,7 +354,7 @@ fn moment_of(message: &Message) -> Option<Moment> {
     }
 }
 
-/// What a message that was sent then says of who hears whom, if it is one of a leader.
+/// Returns the arrival record for an append or heartbeat, and `None` for other messages.
 pub fn arrival(envelope: &Envelope, sent: Micros) -> Option<Arrival> {
     let leads = matches!(envelope.message, Message::Append { .. } | Message::Heartbeat { .. });
     leads.then(|| (index_of(envelope.from), envelope.term, sent))

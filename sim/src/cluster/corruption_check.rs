@@ -15,30 +15,29 @@ use crate::base::ids::{id, index_of};
 use crate::base::time::{Micros, SECOND, TICK};
 use crate::base::violation::{Invariant, Violation};
 
-/// After this, a member that was asked counts as not reached: so short that some answers come in the next round.
+/// The timeout of a hash request. It is short enough that some responses arrive during the next
+/// round.
 const SHORT: Ticks = Ticks::from_millis(300);
-/// So many of a million questions and answers take up to so long.
+/// How many messages per million are delayed, and the maximum extra delay.
 const LATE: (u32, Micros) = (50_000, SECOND);
 
-/// A question for the hash of a member's keys, on its way.
+/// A request in flight for a member's keyspace hash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SentQuestion {
-    /// The member that asks.
     pub(super) from: usize,
-    /// Which start of its process.
+    /// The sender's boot number.
     pub(super) boot: u64,
-    /// Who is asked, and what.
     pub(super) asked: HashQuestion,
 }
 
 impl SentQuestion {
-    /// The member that is asked.
+    /// Returns the recipient.
     pub(super) fn to(self) -> usize {
         index_of(self.asked.member)
     }
 }
 
-/// Time has passed for a member.
+/// Advances a member's corruption check by `ticks`.
 pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
     if cluster.plan.settings.corrupt_check_interval == 0 {
         return;
@@ -77,7 +76,7 @@ fn ask_for_hash(cluster: &mut Cluster, from: usize, asked: HashQuestion) {
     cluster.schedule_after(takes, Event::HashQuestion(question));
 }
 
-/// A question arrives at its member.
+/// Computes the hash at the recipient, and schedules the response.
 pub fn on_hash_question(cluster: &mut Cluster, question: SentQuestion) {
     let (from, to, revision) = (question.from, question.to(), question.asked.revision);
     let store =
@@ -90,7 +89,7 @@ pub fn on_hash_question(cluster: &mut Cluster, question: SentQuestion) {
     cluster.schedule_after(takes, Event::HashAnswer(question, hash.map(Box::new)));
 }
 
-/// The answer to a question arrives.
+/// Passes a hash response to the requester, unless it has restarted.
 pub fn on_hash_answer(cluster: &mut Cluster, question: SentQuestion, hash: Option<KvHash>) {
     let (SentQuestion { from, boot, asked }, to) = (question, question.to());
     if cluster.is_alive(from, boot) {
@@ -107,7 +106,7 @@ fn hash_question_takes(cluster: &Cluster, question: SentQuestion, kind: &str) ->
     settings.latency + fate.below(settings.jitter + 1) + late
 }
 
-/// The comparisons of a process that starts; none if the plan has none.
+/// Creates the corruption check of a new process, or `None` if the plan disables it.
 pub fn comparison(interval: Micros, members: usize) -> Option<Comparison> {
     let interval = Some(Ticks(interval / TICK)).filter(|ticks| *ticks > Ticks(0));
     let when = Comparisons { regular: interval, compactions: interval };

@@ -13,7 +13,7 @@ use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::time::{Micros, Span, TICK};
 
-/// What a process knows of disks.
+/// A process's disk space state, and its peers' pending reports.
 #[derive(Debug, Default)]
 pub struct Disks {
     pub state: SpaceState,

@@ -56,7 +56,7 @@ pub fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
         let is_low = |fault: &u32| (run.of((*fault).into()).below(2) == 0) == (name == "data");
         let (free, merging) = match quota(cluster) {
             _ if cluster.hosts[member].low_space.iter().any(is_low) => (reserve / 2, 0),
-            // From slightly less than the reserve to as much more as the quota.
+            // Ranges from slightly below the reserve to about the reserve plus the quota.
             Some(quota) if fills && period.happens(NEARLY_FULL) => {
                 let free = reserve - PAIR + period.named("free").below(quota.min(MIB));
                 let is_merging = name == "data" && period.named("merges").below(4) == 0;

@@ -9,36 +9,36 @@ use crate::env::network::MessageId;
 use crate::env::network::connections::End;
 use crate::plan::types::{Actor, Stream};
 
-/// Something that happens at a certain time.
+/// A scheduled simulation event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Event {
     /// A machine starts its process.
     Start {
-        /// The member, counted from 0.
+        /// The member's index, from 0.
         host: usize,
     },
-    /// A process that was told to stop has done what it had to do before.
+    /// A process has finished its graceful shutdown.
     Stopped {
         /// The member.
         host: usize,
-        /// Which start of its process.
+        /// The boot number of its process.
         boot: u64,
     },
     /// An actor runs.
     Turn {
         /// The member.
         host: usize,
-        /// Which start of its process.
+        /// The boot number of its process.
         boot: u64,
         /// The actor.
         actor: Actor,
     },
-    /// A tick of a member's own clock is over.
+    /// A member's local clock ticks.
     Tick {
         /// The member.
         host: usize,
-        /// Which start of its process.
+        /// The boot number of its process.
         boot: u64,
         /// The number of the timer: when a clock is changed, a new timer replaces the old one.
         timer: u64,
@@ -47,20 +47,20 @@ pub enum Event {
     Deliver(MessageId),
     /// Something other than a message arrives at an end of a connection.
     Signal(End),
-    /// Time passes for a member that has not joined the cluster yet.
+    /// A member that has not joined the cluster yet receives a tick.
     JoinTick {
         /// The member.
         host: usize,
-        /// Which start of its process.
+        /// The boot number of its process.
         boot: u64,
     },
-    /// A question of a member that has not joined arrives at another one.
+    /// A join request arrives at a peer.
     JoinQuestion(JoinQuestion),
-    /// The answer to it arrives, or it turns out that there is none.
+    /// A join request completes with a response, or fails.
     JoinAnswer(JoinQuestion, JoinAnswer),
-    /// A question for the hash of a member's keys arrives.
+    /// A request for a member's keyspace hash arrives.
     HashQuestion(SentQuestion),
-    /// The answer to it arrives, or it turns out that there is none.
+    /// A hash request completes with a response, or fails.
     HashAnswer(SentQuestion, Option<Box<KvHash>>),
     /// A client sends its next request.
     Ask {
@@ -74,14 +74,14 @@ pub enum Event {
         /// The number of the call.
         number: u32,
     },
-    /// An answer arrives at its client.
+    /// A response arrives at its client.
     Reply {
         /// The client.
         client: usize,
         /// The number of the call.
         number: u32,
     },
-    /// A client gives up a call that was not answered in time.
+    /// A client's call times out.
     GiveUp {
         /// The client.
         client: usize,
@@ -102,36 +102,36 @@ pub enum Event {
         /// Its stream.
         stream: Stream,
     },
-    /// A client reads the next answer of its stream of keep-alives.
+    /// A client reads the next response from its keep-alive stream.
     ReadKeepAlive {
         /// The client.
         client: usize,
     },
-    /// A client that takes locks does the next thing.
+    /// A lock client takes its next step.
     LockClient {
-        /// Which of them.
+        /// The lock client's index.
         client: usize,
     },
-    /// It waits no longer for a call.
+    /// A lock client's call times out.
     LockPatienceOver {
         /// The call.
         call: u64,
     },
-    /// The member hears of that.
+    /// The member learns that a lock client has canceled its call.
     LockClientGone {
         /// The call.
         call: u64,
     },
     /// An observer of an election makes its next call.
     ObserveElection {
-        /// Which of them.
+        /// The observer's index.
         observer: usize,
     },
-    /// A client has taken a page of a streamed range.
+    /// A client has read a page of a streamed range.
     PageTaken {
         /// The member that sends it.
         host: usize,
-        /// Which start of its process.
+        /// The boot number of its process.
         boot: u64,
         /// The number of the call.
         number: u32,
@@ -140,9 +140,9 @@ pub enum Event {
     PasswordChecked {
         /// The member.
         host: usize,
-        /// Which start of its process.
+        /// The boot number of its process.
         boot: u64,
-        /// The attempt to log in.
+        /// The authentication attempt.
         attempt: Attempt,
     },
     /// A fault begins.
@@ -155,13 +155,13 @@ pub enum Event {
         /// Its index in the plan.
         index: usize,
     },
-    /// The time of the faults is over; after that: the progress of the cluster is checked.
+    /// Ends the fault phase, and from then on checks the cluster's progress.
     Inspect,
     /// A client's load or a slowly read response continues.
     Read {
         /// The member.
         host: usize,
-        /// Which start of its process.
+        /// The boot number of its process.
         boot: u64,
         /// What happens.
         event: ReadEvent,
@@ -206,14 +206,14 @@ pub enum Location {
 /// A process was killed or started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ProcessChange {
-    /// That of this member was killed.
+    /// This member's process was killed.
     Killed(usize),
-    /// That of this member was started.
+    /// This member's process was started.
     Started(usize),
 }
 
 impl Event {
-    /// Where it happens.
+    /// Returns where the event happens.
     #[must_use]
     pub fn location(&self) -> Location {
         match *self {

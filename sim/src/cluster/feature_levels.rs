@@ -21,7 +21,7 @@ use crate::base::time::{MILLI, Micros};
 
 /// The downtime of an upgrade.
 const UPGRADE: Micros = 100 * MILLI;
-/// With `feature-rollbacks`, so many restarts in a million are rollbacks.
+/// The number of restarts per million that are rollbacks, with `feature-rollbacks`.
 const ROLLBACKS: u32 = 300_000;
 
 /// The state of a machine's latest process.

@@ -12,7 +12,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::router::Request;
 
-/// How often each field had another value than the default, by message.
+/// How often each field had a non-default value, by message type.
 #[derive(Clone, Debug, Default)]
 pub struct Fields(BTreeMap<&'static str, Vec<(&'static str, u64)>>);
 
@@ -29,7 +29,7 @@ impl Fields {
         self.add(message, fields);
     }
 
-    /// The fields that were never set, of all messages that were sent: `message.field`.
+    /// Returns the fields that no sent message ever set, as `message.field`.
     pub fn unset(&self) -> impl Iterator<Item = String> {
         let all = self.0.iter().flat_map(|(message, fields)| {
             fields.iter().map(move |(field, times)| (message, field, times))
@@ -38,7 +38,7 @@ impl Fields {
             .map(|(message, field, _)| format!("{message}.{field}"))
     }
 
-    /// Adds those of another run.
+    /// Adds the counts of another run.
     pub fn merge(&mut self, other: &Self) {
         other.0.iter().for_each(|(message, fields)| self.add(message, fields.iter().copied()));
     }
@@ -52,7 +52,7 @@ impl Fields {
         known.iter_mut().zip(fields).for_each(|((_, times), (_, more))| *times += more);
     }
 
-    /// Notes a call.
+    /// Records the fields of a request.
     pub fn sent(&mut self, request: &Request) {
         match request {
             Request::Range(ask) | Request::RangeStream(ask) => self.range(ask),
@@ -66,12 +66,12 @@ impl Fields {
             Request::HashKv(revision) => {
                 self.note("HashKVRequest", &[("revision", is_set(revision))]);
             }
-            // Their messages have one field, or were drawn for an invariant of their own.
+            // The other requests have one field, or are generated for a dedicated invariant.
             _ => {}
         }
     }
 
-    /// Notes a request for a watcher.
+    /// Records the fields of a watch creation request.
     pub fn watch(&mut self, ask: &WatchCreateRequest) {
         note!(self, WatchCreateRequest ask {
             key,

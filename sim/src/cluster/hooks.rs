@@ -72,7 +72,8 @@ pub trait Callers {
     /// A member admits a call of the lock service. Returns whether the call is still wanted.
     fn admit_lock_call(&mut self, cluster: &mut Cluster, id: u64) -> bool;
 
-    /// Consensus answers a lease request. Returns whether a keep-alive stream was waiting for it.
+    /// Consensus responds to a lease request. Returns whether a keep-alive stream was waiting for
+    /// it.
     fn on_keep_alive(
         &mut self,
         cluster: &mut Cluster,

@@ -40,9 +40,9 @@ use crate::plan::types::Actor;
 #[derive(Debug, Default)]
 pub struct KeepAliveStreams {
     pub open: BTreeMap<u64, KeepAlives>,
-    /// The requests that each has not read yet.
+    /// The requests of each stream that the member has not read yet.
     pub unread: BTreeMap<u64, VecDeque<LeaseId>>,
-    /// Which stream asked about which lease.
+    /// The stream and lease of each renewal in progress.
     pub asked: BTreeMap<RequestId, (u64, LeaseId)>,
 }
 
@@ -51,48 +51,49 @@ pub struct KeepAliveStreams {
 pub struct Host {
     pub data: DataDirectory,
     pub clock: SkewClock,
-    /// How often its process was started.
+    /// The number of times that its process has started.
     pub boots: u64,
-    /// Whether its log was ever completed.
+    /// Whether its WAL was ever fully initialized.
     pub founded: bool,
     pub process: Option<Process>,
-    /// Faults that slow its disk: id and how many times.
+    /// The faults that slow its disk, as (fault ID, slowdown factor).
     pub slow: Vec<(u32, u64)>,
     /// The number of the timer for the next tick. Events of older timers do nothing.
     pub timer: u64,
-    /// Faults that let its syncs fail.
+    /// The faults that make fsync fail.
     pub failing: Vec<u32>,
-    /// Faults that leave no room for new files.
+    /// The faults that leave no disk space for new files.
     pub full: Vec<u32>,
     /// Faults that fill a disk to below its reserve.
     pub low_space: Vec<u32>,
-    /// Whether a bit of its files has turned over, and the log has not come as far again as it was.
+    /// Whether a bit in its files was flipped, and the log has not yet caught up to its earlier
+    /// position.
     pub rotten: bool,
-    /// The same until the log was mended, or the directory replaced.
+    /// Like `rotten`, but cleared as soon as the WAL is repaired or the directory is replaced.
     pub rot_unread: bool,
-    /// Whether its log was damaged and mended, and not read since.
+    /// Whether its WAL was repaired, and has not been read since.
     pub mended: bool,
-    /// Whether its key space is lost, and not replaced yet.
+    /// Whether its backend is lost and not yet replaced.
     pub store_lost: bool,
     /// Whether its data directory was ever lost, or replaced by an older copy.
     pub data_lost: bool,
     /// A copy of its data directory from before its newest start.
     pub copy: Option<Box<DataDirectory>>,
-    /// Whether a bit of that copy has turned over.
+    /// Whether `copy` contains a flipped bit.
     pub copy_is_rotten: bool,
-    /// Whether its log was founded by then.
+    /// Whether `copy` contains an initialized WAL.
     pub copy_has_log: bool,
-    /// Whether that copy has no key space.
+    /// Whether `copy` has no backend.
     pub copy_lacks_store: bool,
-    /// Whether it has refused to start, or was refused. It stays down for good.
+    /// Whether it must stay down, for example because its startup failed or its peers rejected it.
     pub retired: bool,
-    /// Whether it was never a member. It does not start until then.
+    /// Whether it is a spare machine, which starts only once it is added to the cluster.
     pub in_reserve: bool,
-    /// Whether an operator has asked to remove it.
+    /// Whether an operator has requested its removal.
     pub dismissed: bool,
-    /// Whether its process has ended because its member was removed.
+    /// Whether its process has exited because its member was removed.
     pub removed: bool,
-    /// When its process could first learn that.
+    /// When its process could first have learned of the removal.
     pub turned_away: Option<Micros>,
 }
 
@@ -100,31 +101,31 @@ pub struct Host {
 #[derive(Debug)]
 pub struct Process {
     pub boot: u64,
-    /// The file operations that the log has planned. The first is in progress.
+    /// The planned WAL file operations. The first is in progress.
     pub ops: VecDeque<FileOp>,
-    /// The offset of the last write to the log.
+    /// The offset of the last WAL write.
     pub wrote: u64,
     pub stage: Stage,
-    /// When each actor runs next, if it is to run.
+    /// The time of each actor's next turn, if one is scheduled.
     pub due: [Option<Micros>; Actor::ALL.len()],
-    /// The members that have answered its question whether it may join, or were not reached.
+    /// The peers that responded to its join request or were unreachable.
     pub tried: BTreeSet<usize>,
-    /// How many faults stall each actor. A pause of the process counts for all of them.
+    /// The number of faults that stall each actor. Pausing the process stalls every actor.
     pub stalls: [u32; Actor::ALL.len()],
     /// Set once the planner is done.
     pub admission: Option<Admission>,
-    /// For each other member, the start of the process that it has exchanged introductions with.
+    /// The boot number of each peer at the latest handshake with it.
     pub met: Vec<u64>,
 }
 
-/// How far start-up has come.
+/// The progress of startup.
 #[derive(Debug)]
 pub enum Stage {
     /// The planner prepares the data directory.
     Starting(Box<Startup>),
-    /// The member asks its peers whether it may join, or listens as the sole voter.
+    /// The member requests admission from its peers, or listens as the sole voter.
     Waiting(Box<Started>),
-    /// All actors work.
+    /// All actors are running.
     Running(Box<Running>),
 }
 
@@ -132,18 +133,18 @@ pub enum Stage {
 #[derive(Debug)]
 pub struct Running {
     pub consensus: Consensus,
-    /// Its state after its last turn.
+    /// The Raft state after the last turn of consensus.
     pub view: View,
     pub inbox: Inputs,
-    /// Counts the messages of other members in there.
+    /// Accounts for the peer messages in `inbox`.
     pub received: Inbox,
-    /// Those of leaders in there.
+    /// The appends and heartbeats in `inbox`.
     pub arrivals: Vec<Arrival>,
     pub ticker: Ticker,
     pub disks: Disks,
     /// The connections to each other member, in plans with connections.
     pub peer_links: BTreeMap<usize, PeerLink>,
-    /// Connections on which nobody has sent a greeting yet.
+    /// Accepted connections whose handshake has not begun.
     pub silent: Connections,
     pub lifecycle: Lifecycle,
     pub compactor: Option<AutoCompaction>,
@@ -154,7 +155,7 @@ pub struct Running {
     pub wal: Wal,
     pub writes: Vec<Write>,
     pub unsynced: Option<Unsynced>,
-    /// What the log does after the receipt: it removes files.
+    /// The WAL files to remove after the current write is confirmed.
     pub removals: Vec<FileOp>,
     pub preallocator: Preallocator,
 
@@ -166,17 +167,18 @@ pub struct Running {
     /// A record that this process cannot read correctly, and how often it has loaded it.
     pub corrupted: Option<(Revision, u32)>,
     pub image: Image,
-    /// What the store reads again from its durable copy.
+    /// The source from which the store reloads evicted records.
     pub history: Arc<History>,
 
-    /// Answers that wait until the removal of compacted history is durable, and how far that is
-    /// removed in the batches that were written.
+    /// Responses that wait until the removal of compacted history is durable.
     pub held: Held,
+    /// The revision up to which the written batches have removed compacted history.
     pub removed: Option<i64>,
 
     pub batches: VecDeque<Batch>,
-    /// The last entry whose rows are in the durable copy, and the last one that is synced there.
+    /// The last entry whose rows were written to the backend.
     pub written: Index,
+    /// The last entry whose rows are synced in the backend.
     pub stored: Index,
     pub synced_at: Micros,
 
@@ -190,7 +192,7 @@ pub struct Running {
     pub open_pages: OpenPages,
     pub readers: SlowReaders,
     pub calls: VecDeque<PendingCall>,
-    /// How many changes of the members it was asked for, and has not answered.
+    /// The number of membership change requests in progress.
     pub member_changes: usize,
     pub limits: Limits,
 }
@@ -202,7 +204,7 @@ impl Host {
         faults > 0 || self.is_stalled(Actor::Log)
     }
 
-    /// A machine of a member, or one `in_reserve`.
+    /// Creates the machine of an initial member, or a spare one.
     pub fn new(in_reserve: bool) -> Self {
         Self { retired: in_reserve, in_reserve, ..Self::default() }
     }
@@ -220,7 +222,7 @@ impl Host {
         self.process.as_mut()?.running()
     }
 
-    /// Like [`Self::running`], to look at.
+    /// Like [`Self::running`], but returns a shared reference.
     pub fn as_running(&self) -> Option<&Running> {
         match &self.process.as_ref()?.stage {
             Stage::Running(running) => Some(running),
@@ -232,7 +234,7 @@ impl Host {
         Some(&self.as_running()?.peer_links)
     }
 
-    /// When its hub last had watchers that were behind.
+    /// Returns when its hub last had lagging watchers.
     pub fn hub_behind_at(&self) -> Option<Micros> {
         self.as_running()?.hub.behind_at
     }
@@ -249,17 +251,18 @@ impl Host {
         Some(&self.as_running()?.store)
     }
 
-    /// How many calls have no answer yet.
+    /// Returns the number of calls that await a response.
     pub fn waiting(&self) -> usize {
         self.as_running().map_or(0, |running| running.waiters.len())
     }
 
-    /// Whether an operator waits here for a change of the members.
+    /// Whether it has a membership change request in progress.
     pub fn changes_members(&self) -> bool {
         self.as_running().is_some_and(|running| running.member_changes > 0)
     }
 
-    /// Notes when an actor runs next. None if it is to run already, or if there is no process.
+    /// Records the time of an actor's next turn, and returns the boot number. Returns `None` if a
+    /// turn is already scheduled or there is no process.
     pub fn schedule_turn(&mut self, actor: Actor, time: Micros) -> Option<u64> {
         let process = self.process.as_mut()?;
         let due = &mut process.due[actor as usize];
@@ -270,7 +273,8 @@ impl Host {
         Some(process.boot)
     }
 
-    /// Whether an actor may run now. A stalled one runs when it is no longer stalled.
+    /// Consumes an actor's turn if it is due, and returns whether it was. A stalled actor keeps its
+    /// turn until it resumes.
     pub fn begin_turn(&mut self, boot: u64, actor: Actor, now: Micros) -> bool {
         let Some(process) = self.process.as_mut().filter(|process| process.boot == boot) else {
             return false;
@@ -281,7 +285,8 @@ impl Host {
         process.due[actor as usize].take_if(|due| *due <= now).is_some()
     }
 
-    /// Stalls an actor, or ends that. Returns whether it should have run in the meantime.
+    /// Adds or removes one stall of an actor. Returns whether the actor has resumed and missed a
+    /// turn.
     pub fn stall(&mut self, actor: Actor, on: bool, now: Micros) -> bool {
         let Some(process) = &mut self.process else { return false };
         let stalls = &mut process.stalls[actor as usize];
@@ -313,7 +318,7 @@ impl Process {
         }
     }
 
-    /// The name of the log file that is being preallocated.
+    /// Returns the name of the WAL segment that is being preallocated.
     pub fn draft(&self) -> Option<&str> {
         match &self.stage {
             Stage::Running(running) => running.preallocator.draft(),
@@ -330,5 +335,5 @@ impl Process {
     }
 }
 
-/// The streams of one process whose client has not taken the last page yet, by the number of the call.
+/// The streamed ranges whose client has not read the latest page, by call number.
 pub type OpenPages = BTreeMap<u32, (CallOrigin, Route)>;

@@ -7,10 +7,10 @@ use quorate_core::wal::Write;
 
 use crate::base::time::{MILLI, Micros};
 
-/// How long proposals gather at most.
+/// The longest that proposals wait to be batched.
 const GATHER: Duration = Duration::from_micros(MILLI);
 
-/// The inputs, in the order in which they came.
+/// The pending inputs, in order of arrival.
 #[derive(Debug)]
 pub struct Inputs {
     waiting: Vec<Input>,
@@ -18,8 +18,8 @@ pub struct Inputs {
 }
 
 impl Inputs {
-    /// The inbox of a process that starts. Proposals gather while at least `crowd` requests wait
-    /// for an answer; with 0 they never do.
+    /// Creates an inbox. Proposals are batched while at least `crowd` requests await a response; 0
+    /// disables batching.
     pub fn new(first: Option<Input>, crowd: u64) -> Self {
         let gathering = (crowd > 0).then(|| Gathering::new(crowd as usize, GATHER));
         Self { waiting: first.into_iter().collect(), gathering }
@@ -33,8 +33,8 @@ impl Inputs {
         &self.waiting
     }
 
-    /// What consensus handles now: everything if a tick is over, else perhaps not the proposals.
-    /// Proposals come last.
+    /// Takes the inputs for one turn. With batching, proposals come last, and may be held back
+    /// unless a tick has elapsed.
     pub fn take(&mut self, local: Micros, ticked: bool) -> Vec<Input> {
         let waiting = std::mem::take(&mut self.waiting);
         let Some(gathering) = &mut self.gathering else { return waiting };
@@ -50,15 +50,14 @@ impl Inputs {
         taken
     }
 
-    /// Takes an emptied list back: there is one for each tick.
+    /// Recycles an emptied buffer, to avoid an allocation on every tick.
     pub fn reuse(&mut self, emptied: Vec<Input>) {
         if self.waiting.capacity() == 0 {
             self.waiting = emptied;
         }
     }
 
-    /// Notes what consensus has written. Returns whether the proposals that wait can be handled
-    /// now.
+    /// Records the writes of a turn. Returns whether held-back proposals can now be handled.
     pub fn go_on(&mut self, writes: &[Write], requests: usize, local: Micros) -> bool {
         let Some(gathering) = &mut self.gathering else { return false };
         let now = Duration::from_micros(local);

@@ -11,12 +11,12 @@ use super::{Cluster, consensus};
 use crate::base::counters::Counter;
 use crate::base::ids::index_of;
 
-/// What a question is about, whichever run of a process has asked it.
+/// Identifies a request, regardless of which boot of a process sent it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Topic {
     /// A read index, with the number of the round.
     Read(u64),
-    /// Leases, with the number of the first question.
+    /// A batch of lease requests, with the number of the first.
     Lease(u64),
 }
 
@@ -24,8 +24,8 @@ enum Topic {
 #[derive(Debug, Default)]
 pub struct LateResponses(BTreeMap<(usize, Topic), (u64, Envelope, usize)>);
 
-/// In plans with late answers: keeps an answer, and sends those again that the asker's former process got
-/// to the same question.
+/// Saves an outgoing response. For an outgoing request, resends the response that an earlier boot
+/// of the requester received on the same topic.
 pub fn on_send(cluster: &mut Cluster, member: usize, envelope: &Envelope, size: usize) {
     if !cluster.plan.settings.late_responses || cluster.timeline.phase != Phase::Safety {
         return;
@@ -47,7 +47,7 @@ pub fn on_send(cluster: &mut Cluster, member: usize, envelope: &Envelope, size: 
     }
 }
 
-/// The run that an answer is meant for, and what it is about.
+/// Returns the recipient's boot number and the topic, if the message is a response.
 fn answer(message: &Message) -> Option<(u64, Topic)> {
     match message {
         Message::ReadIndex { boot, round, .. } => Some((*boot, Topic::Read(*round))),
@@ -58,7 +58,7 @@ fn answer(message: &Message) -> Option<(u64, Topic)> {
     }
 }
 
-/// The run that asks a question, and what it is about.
+/// Returns the sender's boot number and the topic, if the message is a request.
 fn question(message: &Message) -> Option<(u64, Topic)> {
     match message {
         Message::AskReadIndex { boot, round } => Some((*boot, Topic::Read(*round))),

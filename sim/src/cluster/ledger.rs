@@ -19,7 +19,7 @@ pub struct Ledger {
     pub tokens: BTreeMap<TokenId, Login>,
     /// The automatic compactions, as operations of the history.
     pub compactions: Vec<Operation>,
-    /// Unanswered lease requests, with their arrival time and the commit index at that time.
+    /// Pending lease requests, with their arrival time and the commit index at that time.
     pub lease_requests: BTreeMap<RequestId, (Micros, u64)>,
     /// How many requests members have received.
     pub requests: u64,
@@ -28,7 +28,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// The oldest lease request that this process has not answered.
+    /// Returns the oldest pending lease request of a process.
     pub fn oldest_lease_request(
         &self,
         member: NodeId,

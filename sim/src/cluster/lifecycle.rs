@@ -27,28 +27,28 @@ use crate::base::ids::id;
 use crate::base::time::{MILLI, Micros, SECOND, Span};
 use crate::base::violation::{Invariant, Violation};
 
-/// A member that is told to stop does so within this time on its own clock.
+/// The time limit for a graceful shutdown, on the member's own clock.
 const STOP_TIMEOUT: Micros = 3 * SECOND;
-/// How long it may take until its process has ended, once it has handed over.
+/// The maximum delay between the leadership transfer and the exit of the process.
 const GOODBYE: Micros = 5 * MILLI;
 
-/// What a process does for itself: publish its URLs, hand leadership over.
+/// The state of a process's URL publication and graceful shutdown.
 #[derive(Debug)]
 pub struct Lifecycle {
     publish: Option<Publish>,
     resign: Option<Resign>,
-    /// When it was told to stop.
+    /// When its shutdown began.
     stopping: Option<MemberTime>,
 }
 
 impl Lifecycle {
-    /// That of a process that starts.
+    /// Creates the state of a new process.
     pub fn new(publishes: bool) -> Self {
         Self { publish: publishes.then(|| Publish::new(None)), resign: None, stopping: None }
     }
 }
 
-/// Time has passed for a member, and it may have lost or found a leader.
+/// Advances a member's background tasks after a turn of consensus.
 pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64) -> Check {
     membership::end_if_removed(cluster, hooks, member);
     let Some(view) = cluster.hosts[member].view() else { return Ok(()) };
@@ -79,10 +79,10 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64)
     Ok(())
 }
 
-/// A member is told to stop.
+/// Begins a graceful shutdown.
 pub fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let (leads, now) = (cluster.hosts[member].leads(), cluster.time_of(member));
-    // A process that has only begun to start has nothing to hand over.
+    // A process that is still starting has no leadership to transfer.
     let Some(running) = cluster.hosts[member].running() else {
         return process::crash(cluster, hooks, member, false);
     };
@@ -92,7 +92,7 @@ pub fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     step_resign(cluster, member, ResignInput::Told { leads });
 }
 
-/// A member's own call was answered.
+/// Handles the result of a publication or a leadership transfer.
 pub fn on_response(cluster: &mut Cluster, member: usize, origin: CallOrigin, told: &CallResult) {
     if origin == CallOrigin::Publish {
         return step_publish(cluster, member, PublishInput::Answered(told.is_ok()));
@@ -105,7 +105,7 @@ pub fn on_response(cluster: &mut Cluster, member: usize, origin: CallOrigin, tol
     step_resign(cluster, member, ResignInput::Answered(answer));
 }
 
-/// Consensus answers a member's publication. A store that lags is no reason to refuse it (KV-35).
+/// Checks that a member's publication is not throttled, even if its store lags (KV-35).
 pub fn check_publication(cluster: &mut Cluster, member: usize, answer: &Answer) {
     if *answer == Answer::Failed(Unavailable::TooManyRequests) {
         let what = format!("{} throttles the publication of its own name", Name(member));
@@ -147,7 +147,7 @@ fn step_resign(cluster: &mut Cluster, member: usize, input: ResignInput) -> bool
             running.lifecycle.resign = None;
             cluster.out.add(Counter::Resigned, u64::from(resigned == Resigned::HandedOver));
             cluster.log(format_args!("{} stops: {resigned:?}", Name(member)));
-            // Watchers are told, if there is time for that.
+            // Watchers are notified if the hub runs before the process exits.
             watch_hub::send(cluster, member, WatchInput::Stop);
             let goodbye = cluster.fate("goodbye").of(member as u64).of(boot).below(GOODBYE);
             cluster.schedule_after(goodbye, Event::Stopped { host: member, boot });
@@ -156,7 +156,7 @@ fn step_resign(cluster: &mut Cluster, member: usize, input: ResignInput) -> bool
     }
 }
 
-/// The members whose present URLs some member does not list.
+/// Returns the members whose current URLs are missing from some member's list.
 pub fn unlisted(cluster: &Cluster) -> Vec<String> {
     let in_service = |member: &usize| !cluster.hosts[*member].retired;
     let listed = |member: usize, by: usize| {
@@ -171,7 +171,7 @@ pub fn unlisted(cluster: &Cluster) -> Vec<String> {
     all().filter(unlisted).map(|member| Name(member).to_string()).collect()
 }
 
-/// The name of a member, and the URLs of its present process.
+/// Returns a member's name and the URLs of its current process.
 fn introduction(cluster: &Cluster, member: usize) -> (String, Vec<String>) {
     let url = format!("sim://{}/{}", Name(member), cluster.hosts[member].boots);
     (Name(member).to_string(), vec![url])

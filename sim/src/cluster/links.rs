@@ -23,13 +23,13 @@ use crate::plan::types::Actor;
 const REFUSED: &str = "connection refused";
 /// The time until the system reports that a machine cannot be reached.
 const UNREACHED: Micros = SECOND;
-/// What arrives for a stalled process is tried again after this time.
+/// The delay before a signal for a stalled process is delivered again.
 const RETRY: Micros = 20 * MILLI;
 /// After the faults, members that can dial each other must be connected within this time. It takes
 /// up to 3 s to notice that a connection is dead or that an attempt has failed. After a pause the
 /// next attempt must succeed.
 pub const CONNECTED: Micros = 6 * SECOND;
-/// How many connections a member accepts on which nobody has sent a greeting yet.
+/// The maximum number of accepted connections whose handshake has not begun.
 pub const SILENT_CONNECTIONS: usize = 16;
 
 /// The connections to one peer.
@@ -41,21 +41,21 @@ pub struct PeerLink {
     /// The last attempt that the peer has accepted.
     dialled: Option<u64>,
     route: Option<End>,
-    /// Those of the peer, once the store has listed it.
+    /// The peer's URLs, once the store lists it.
     urls: Option<Vec<String>>,
 }
 
-/// How an envelope leaves.
+/// The path of an outgoing message.
 pub enum Route {
     /// Members are always connected in this plan.
     Any,
-    /// Over this connection.
+    /// The message is sent over this connection.
     Over(End),
-    /// Not at all.
+    /// There is no connection, so the message is dropped.
     None,
 }
 
-/// The connections of a process that starts, by peer.
+/// Creates the links of a new process, by peer.
 pub fn new_peer_links(cluster: &Cluster, member: usize) -> BTreeMap<usize, PeerLink> {
     if !cluster.plan.settings.peer_connections {
         return BTreeMap::new();
@@ -90,7 +90,7 @@ pub fn has_socket(cluster: &Cluster, member: usize, peer: usize) -> bool {
     link.is_some_and(|link| !link.open.is_empty())
 }
 
-/// The store of a member lists a peer with these URLs.
+/// Records the URLs that a member's store lists for a peer, and notifies the link if they changed.
 pub fn readdress(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -106,7 +106,7 @@ pub fn readdress(
     }
 }
 
-/// How a message to a member leaves.
+/// Returns the path for a message from `member` to `to`.
 pub fn route(cluster: &mut Cluster, member: usize, to: usize) -> Route {
     if !cluster.plan.settings.peer_connections {
         return Route::Any;
@@ -124,7 +124,7 @@ pub fn route(cluster: &mut Cluster, member: usize, to: usize) -> Route {
     Route::Over(end)
 }
 
-/// An envelope has arrived over a connection. Returns whether a process still has this end.
+/// Notifies the link that a message arrived at `end`. Returns whether a live process owns that end.
 pub fn on_heard(cluster: &mut Cluster, hooks: &mut Hooks, end: End) -> bool {
     let Some(owner) = live_owner(cluster, end) else {
         reset(cluster, end);
@@ -140,7 +140,7 @@ pub fn on_heard(cluster: &mut Cluster, hooks: &mut Hooks, end: End) -> bool {
     true
 }
 
-/// Time has passed for a member.
+/// Advances the timers of a member's links, tokens and authentication attempts.
 pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64) {
     if let Some(running) = cluster.hosts[member].running() {
         running.silent.tick(Ticks(ticks));
@@ -154,7 +154,7 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64)
     }
 }
 
-/// A process has ended. Its machine closes the connections, unless it has lost power.
+/// Drops the connections of a dead process. Peers see them close, unless the machine lost power.
 pub fn end_connections(cluster: &mut Cluster, member: usize, boot: u64, power: bool) {
     for end in cluster.network.connections.ends_of(member, boot) {
         cluster.network.connections.drop_end(end);
@@ -164,11 +164,11 @@ pub fn end_connections(cluster: &mut Cluster, member: usize, boot: u64, power: b
     }
 }
 
-/// The next signal has arrived at an end of a connection.
+/// Handles the next signal at one end of a connection.
 pub fn on_signal(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
     let host = cluster.network.connections.host(end);
     if cluster.hosts[host].is_stalled(Actor::Consensus) {
-        // The machine keeps it until the process runs again.
+        // The kernel buffers it until the process resumes.
         return cluster.schedule_after(RETRY, Event::Signal(end));
     }
     let Some(signal) = cluster.network.connections.take(end) else { return };
@@ -239,8 +239,7 @@ pub fn reject(cluster: &mut Cluster, fault: u32, links: &[(usize, usize)]) {
     }
 }
 
-/// Whether all members that can dial each other are connected. One that nobody can dial must
-/// have dialled the others.
+/// Whether every member in service is connected to every peer that it can dial.
 pub fn are_connected(cluster: &Cluster) -> bool {
     let in_service = |member: &usize| !cluster.hosts[*member].retired;
     let dialled = |member: usize, peer: usize| {
@@ -257,7 +256,7 @@ pub fn are_connected(cluster: &Cluster) -> bool {
         })
 }
 
-/// Whether a member speaks to another one, or that one to it, over a connection that has died unnoticed.
+/// Whether messages from or to a member are routed over a connection that has died undetected.
 pub fn has_dead_route(cluster: &Cluster, member: usize) -> bool {
     let is_dead = |from: usize, to: usize| {
         route_to(cluster, from, to).is_some_and(|end| !cluster.network.connections.carries(end))
@@ -278,7 +277,7 @@ fn route_to(cluster: &Cluster, member: usize, peer: usize) -> Option<End> {
     cluster.hosts[member].peer_links()?.get(&peer)?.route
 }
 
-/// Whether the time for that is over.
+/// Whether the deadline for reconnecting after the faults has passed.
 pub fn must_be_connected(cluster: &Cluster) -> bool {
     cluster.now > cluster.plan.settings.duration + CONNECTED
 }
@@ -287,7 +286,7 @@ fn peer_link(cluster: &mut Cluster, member: usize, peer: usize) -> Option<&mut P
     cluster.hosts[member].running()?.peer_links.get_mut(&peer)
 }
 
-/// The process that has an end, if it still runs.
+/// Returns the process that owns an end, if it is still running.
 fn live_owner(cluster: &Cluster, end: End) -> Option<EndOwner> {
     let owner = cluster.network.connections.owner(end)?;
     (cluster.hosts[owner.host].boot() == Some(owner.boot)).then_some(owner)
@@ -391,7 +390,7 @@ fn is_connected(cluster: &mut Cluster, member: usize, peer: usize) -> bool {
     dialled.is_some_and(|end| live_owner(cluster, end.other()).is_some())
 }
 
-/// A greeting has arrived: the member at this end was dialled.
+/// Accepts or rejects an incoming connection.
 fn on_greeting(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
     let (host, peer) =
         (cluster.network.connections.host(end), cluster.network.connections.host(end.other()));
@@ -419,7 +418,7 @@ fn on_greeting(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
     step_link(cluster, hooks, host, peer, Input::Accepted(number, TWO_WAY));
 }
 
-/// Whether a member accepts one more connection before its dialler has sent a greeting.
+/// Whether a member can accept another connection that has yet to send its handshake.
 fn has_room(cluster: &mut Cluster, member: usize) -> bool {
     let Some(running) = cluster.hosts[member].running() else { return false };
     let entered = running.silent.enter();
@@ -429,7 +428,7 @@ fn has_room(cluster: &mut Cluster, member: usize) -> bool {
     })
 }
 
-/// Opens more connections to a member than it accepts, and sends no greeting on them.
+/// Opens more connections to a member than it accepts, and sends no handshake on them.
 pub fn connect_strangers(cluster: &mut Cluster, member: usize) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let replaced =
@@ -450,8 +449,8 @@ fn send_signal(cluster: &mut Cluster, end: End, signal: Signal) -> bool {
     carried
 }
 
-/// Something has arrived at an end that no process has any more: the sender is told, if it can
-/// be reached.
+/// Resets a connection after data arrived at an end that no process owns, if the sender is
+/// reachable.
 fn reset(cluster: &mut Cluster, end: End) {
     if cluster.hosts[cluster.network.connections.host(end)].boot().is_some() {
         send_signal(cluster, end, Signal::Gone("connection reset"));

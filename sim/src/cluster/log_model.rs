@@ -1,10 +1,8 @@
 //! A model of one member's log and hard state, as the Raft checker sees them: terms and hashes, no
 //! commands.
 //!
-//! The Raft checker applies every write that a member asks for to such a model. So it knows what the
-//! member's disk must hold without reading it.
-//!
-//! Not here: what is checked with it (`invariants/raft/mod.rs`).
+//! The Raft checker applies every write that a member requests to this model, so it knows what the
+//! member's disk must contain without reading it.
 
 use std::collections::VecDeque;
 
@@ -14,7 +12,7 @@ use quorate_core::wal::Write;
 
 use crate::base::fate::fold;
 
-/// Stands for an entry: two entries of an index are equal if their digests are.
+/// Identifies an entry: two entries at the same index are equal if their digests are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EntryDigest {
     /// Its term.
@@ -24,7 +22,7 @@ pub struct EntryDigest {
 }
 
 impl EntryDigest {
-    /// The digest of an entry.
+    /// Computes the digest of an entry.
     #[must_use]
     pub fn of(entry: &Entry) -> Self {
         Self { term: entry.term, hash: fold(&entry.command) }
@@ -42,12 +40,12 @@ pub struct LogWrite {
     pub first: Index,
     /// The entries.
     pub entries: Vec<EntryDigest>,
-    /// Up to where the log may be discarded.
+    /// The entry up to which the log may be discarded.
     pub discard: Option<LogId>,
 }
 
 impl LogWrite {
-    /// The same as the core has it.
+    /// Converts a WAL write of the core.
     #[must_use]
     pub fn of(write: &Write) -> Self {
         Self {
@@ -65,13 +63,13 @@ impl LogWrite {
 pub struct LogModel {
     /// Term and vote.
     pub hard: HardState,
-    /// The entry before the first one kept.
+    /// The entry that precedes the first retained one.
     pub base: LogId,
     entries: VecDeque<EntryDigest>,
 }
 
 impl LogModel {
-    /// The state that a restart read back.
+    /// Creates a model from the state that a restart recovered.
     #[must_use]
     pub fn new(hard: HardState, base: LogId, entries: &[Entry]) -> Self {
         Self { hard, base, entries: entries.iter().map(EntryDigest::of).collect() }
@@ -90,14 +88,14 @@ impl LogModel {
         LogId { index, term: self.term_at(index).unwrap_or_default() }
     }
 
-    /// The entry at `index`; none outside, nor at the base.
+    /// Returns the entry at `index`, or `None` at the base or outside the log.
     #[must_use]
     pub fn at(&self, index: Index) -> Option<EntryDigest> {
         let offset = index.0.checked_sub(self.base.index.0 + 1)?;
         self.entries.get(offset as usize).copied()
     }
 
-    /// The term at `index`, the base's included.
+    /// Returns the term at `index`, which may be the base.
     #[must_use]
     pub fn term_at(&self, index: Index) -> Option<Term> {
         if index == self.base.index {
@@ -140,7 +138,8 @@ impl LogModel {
         self.base = discard;
     }
 
-    /// Whether `rest` is in this state but for entries that are in the store, and so left out of it.
+    /// Whether `rest` equals this state, except for a prefix that it omits because the store covers
+    /// it.
     #[must_use]
     pub fn ends_with(&self, rest: &Self) -> bool {
         let from = self.base.index.max(rest.base.index).0 + 1;
@@ -149,8 +148,8 @@ impl LogModel {
             && (from..=self.last().0).all(|index| rest.at(Index(index)) == self.at(Index(index)))
     }
 
-    /// Whether the log that a restart has read, `back`, is in this state. It may begin earlier:
-    /// what is discarded need not be removed at once.
+    /// Whether a recovered log matches this state. It may start earlier, because discarded entries
+    /// need not be removed immediately.
     #[must_use]
     pub fn matches_recovered(&self, back: &Self) -> bool {
         let from = self.base.index.0 + 1;

@@ -9,7 +9,7 @@ use super::Cluster;
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 
-/// Tells a member without a store which others know the question.
+/// Informs a member without a backend which peers support keyspace requests.
 pub fn tell_who_may_be_asked(cluster: &mut Cluster, member: usize) {
     for other in (0..cluster.hosts.len()).filter(|other| *other != member) {
         if cluster.hosts[other].in_reserve {
@@ -22,7 +22,8 @@ pub fn tell_who_may_be_asked(cluster: &mut Cluster, member: usize) {
     }
 }
 
-/// The process of a member has started, perhaps with another release.
+/// Updates all members without a backend after a process has started, possibly with another
+/// release.
 pub fn tell_those_without_store(cluster: &mut Cluster) {
     if !cluster.has_former(cluster) {
         return;
@@ -32,7 +33,7 @@ pub fn tell_those_without_store(cluster: &mut Cluster) {
     asking.into_iter().for_each(|member| tell_who_may_be_asked(cluster, member));
 }
 
-/// A state has taken the place of the lost store.
+/// Records that a member has a backend again, if it had lost it.
 pub fn store_is_replaced(cluster: &mut Cluster, member: usize) {
     if std::mem::take(&mut cluster.hosts[member].store_lost) {
         cluster.out.count(Counter::StoresReplaced);

@@ -14,10 +14,11 @@ use crate::base::time::{Micros, SECOND};
 
 /// An added machine is started within this time.
 const STARTED: Micros = SECOND;
-/// A removed machine runs on for this time at most.
+/// The longest that a removed member keeps running.
 const FAREWELL: Micros = SECOND;
 
-/// A store has applied a change of the members: machines that were added start.
+/// Handles an applied membership change: updates the links and the corruption check, and starts
+/// added machines.
 pub fn members_changed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(store) = cluster.hosts[member].store() else { return };
     let listed: Vec<usize> = store.members().iter().map(|member| member.id as usize - 1).collect();
@@ -42,8 +43,7 @@ pub fn members_changed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) 
     }
 }
 
-/// Whether some member that this one can reach knows that it was removed. Then it is told so, as
-/// soon as it dials.
+/// Whether a reachable member knows that this one was removed, and would report that when dialed.
 fn is_turned_away(cluster: &Cluster, member: usize) -> bool {
     cluster.may_reconfigure
         && (0..cluster.hosts.len()).any(|by| {
@@ -52,7 +52,7 @@ fn is_turned_away(cluster: &Cluster, member: usize) -> bool {
         })
 }
 
-/// Ends a member that was removed, some time after it could learn of that.
+/// Stops a removed member, a random time after it could have learned of its removal.
 pub fn end_if_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if !is_turned_away(cluster, member) {
         return;
@@ -65,7 +65,7 @@ pub fn end_if_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     }
 }
 
-/// Ends a member that was removed.
+/// Stops a removed member permanently.
 pub fn end_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     cluster.out.count(Counter::MembersRemoved);
     process::retire(cluster, hooks, member, Refusal::Removed);
@@ -74,8 +74,8 @@ pub fn end_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     host.turned_away.get_or_insert(cluster.now);
 }
 
-/// Whether every member that should count does, and nobody is about to leave. A change without an answer may still
-/// reach the leader seconds after the faults, and make it hand over.
+/// Whether the voter set matches the member list, and no membership change is pending. A pending
+/// request may reach the leader seconds after the faults, and cause a leadership transfer.
 pub fn members_are_settled(cluster: &Cluster) -> bool {
     if cluster.hosts.iter().any(Host::changes_members) {
         return false;
@@ -86,7 +86,7 @@ pub fn members_are_settled(cluster: &Cluster) -> bool {
     let counts = store.configuration();
     let is_settled = |member: &Member| {
         let votes = counts.voters.contains(&NodeId(member.id));
-        // One that was refused may never have counted.
+        // A rejected member may never have become a voter.
         votes != member.is_learner || (!votes && cluster.hosts[member.id as usize - 1].retired)
     };
     !counts.is_joint() && store.members().iter().all(is_settled)

@@ -208,7 +208,7 @@ impl Cluster {
         self.schedule_at(self.now + span, event);
     }
 
-    /// Lets an actor run after its service time, unless it will run anyway.
+    /// Schedules a turn of an actor after the scheduling delay, unless one is already scheduled.
     pub fn wake(&mut self, member: usize, actor: Actor) {
         self.wake_after(member, actor, self.plan.settings.scheduling_delay);
     }
@@ -220,8 +220,8 @@ impl Cluster {
         }
     }
 
-    /// How much later than it should an actor takes its next turn: seldom at all, then mostly for less than
-    /// a heartbeat, and now and then for longer than an election timeout.
+    /// Returns a random extra delay for an actor's next turn. Stalls are rare. Most are shorter
+    /// than a heartbeat interval, but a few exceed the election timeout.
     fn hiccup(&self, member: usize, actor: Actor) -> Micros {
         let rate = self.plan.settings.thread_stall_rate as u32;
         if rate == 0 || self.timeline.phase != Phase::Safety {
@@ -232,7 +232,7 @@ impl Cluster {
     }
 }
 
-/// The name of a member in lines: n1, n2, ..
+/// Displays a member index as its name in the trace: n1, n2, and so on.
 pub struct Name(pub usize);
 
 impl std::fmt::Display for Name {
@@ -241,7 +241,7 @@ impl std::fmt::Display for Name {
     }
 }
 
-/// The first entry of every log.
+/// Returns the first entry of every Raft log, which lists the initial members.
 fn founding(members: usize) -> Entry {
     Entry { index: Index(1), term: Term(1), command: found(initial_members(members)) }
 }

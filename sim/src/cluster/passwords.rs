@@ -13,30 +13,30 @@ use super::{Cluster, responses};
 use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros};
 
-/// How long a check takes.
+/// The duration of one verification.
 const CHECK: Micros = 2 * MILLI;
-/// How many run at a time.
+/// The maximum number of concurrent verifications.
 const PARALLEL: usize = 2;
-/// Clients know their passwords, but mistype them now and then, in millionths.
+/// The number of passwords per million that clients mistype.
 const MISTYPED: u32 = 100_000;
 
-/// The log-ins of a process.
+/// The pending authentication attempts of a process.
 #[derive(Debug)]
 pub struct PendingLogIns {
-    /// Who is next.
+    /// Decides which attempt is verified next.
     pub order: LogIns,
     calls: BTreeMap<Attempt, (CallOrigin, Route)>,
     last: u64,
 }
 
 impl PendingLogIns {
-    /// Before the first one.
+    /// Creates an empty queue.
     pub fn new() -> Self {
         Self { order: LogIns::new(PARALLEL), calls: BTreeMap::new(), last: 0 }
     }
 }
 
-/// A call waits for the check of its password.
+/// Queues a call for password verification.
 pub fn await_password(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -77,7 +77,7 @@ pub fn check_passwords(cluster: &mut Cluster, member: usize) {
     }
 }
 
-/// A check is over.
+/// Completes a verification, and resumes or rejects its call.
 pub fn password_checked(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, attempt: Attempt) {
     let right = !cluster.fate("mistyped").of(member as u64).of(cluster.now).happens(MISTYPED);
     cluster.out.add(Counter::WrongPasswords, u64::from(!right));

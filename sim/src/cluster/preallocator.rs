@@ -15,22 +15,22 @@ use crate::base::time::Micros;
 use crate::env::disk::{Disk, OpenFile};
 use crate::plan::types::{Actor, Moment};
 
-/// Filling a file takes so many times as long as a write.
+/// The time to fill a file, as a multiple of the write latency.
 const FILLING: Micros = 20;
 
-/// The helper of one process.
+/// The preallocator of one process.
 #[derive(Debug, Default)]
 pub struct Preallocator {
-    /// What the log has ordered. The first order is in progress.
+    /// The WAL's requests. The first is in progress.
     orders: VecDeque<Preallocation>,
-    /// How many operations of that order are done.
+    /// The number of completed operations of the first request.
     done: usize,
     /// The file that it has open.
     held: Option<OpenFile>,
 }
 
 impl Preallocator {
-    /// The name of the file that is being made. Nobody relies on it yet.
+    /// Returns the name of the file that is being created. The WAL does not use it yet.
     pub fn draft(&self) -> Option<&str> {
         match self.orders.front()?.ops.first()? {
             FileOp::Create { name, .. } => Some(name),
@@ -54,7 +54,7 @@ impl Preallocator {
         }
     }
 
-    /// Ends the operation in progress. After the last one, returns the result for the log.
+    /// Completes the current operation. After the last one, returns the result for the WAL.
     fn end(&mut self, op: &FileOp, disk: &mut Disk) -> Option<Preallocated> {
         match (op, self.held) {
             (FileOp::Create { size, .. }, Some(held)) => disk.fill(held, *size),
@@ -78,7 +78,7 @@ impl Host {
     }
 }
 
-/// The log orders a file.
+/// Queues the WAL's request for a segment.
 pub fn preallocate(cluster: &mut Cluster, member: usize, order: Preallocation) {
     let Some((_, helper)) = cluster.hosts[member].preallocator() else { return };
     helper.orders.push_back(order);
@@ -87,7 +87,7 @@ pub fn preallocate(cluster: &mut Cluster, member: usize, order: Preallocation) {
     }
 }
 
-/// An operation of the helper is done.
+/// Completes the current operation, and begins the next.
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(boot) = cluster.hosts[member].boot() else { return };
     if end_preallocation(cluster, hooks, member) && cluster.is_alive(member, boot) {
@@ -106,7 +106,7 @@ fn go_on_preallocating(cluster: &mut Cluster, member: usize) {
     cluster.wake_after(member, Actor::Preallocator, span);
 }
 
-/// Ends the operation in progress. Returns whether the process still runs.
+/// Completes the current operation. Returns whether the process is still running.
 fn end_preallocation(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> bool {
     let full = !cluster.hosts[member].full.is_empty();
     let Some((disk, helper)) = cluster.hosts[member].preallocator() else { return false };

@@ -10,8 +10,7 @@ use super::{Cluster, Name, consensus, links};
 use crate::base::counters::Counter;
 use crate::plan::types::Actor;
 
-/// Lets an operation fail if there is such a fault, and ends the process. Returns whether it
-/// did.
+/// Fails a file operation and kills the process, if a disk fault applies. Returns whether it did.
 pub fn fail_on_disk_error(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -45,7 +44,7 @@ pub fn fail_on_disk_error(
     true
 }
 
-/// A member does not start because its log is beyond repair.
+/// Retires a member that cannot start because its WAL is beyond repair.
 pub fn reject_startup(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -58,7 +57,7 @@ pub fn reject_startup(
     cluster.hosts[member].retired = true;
 }
 
-/// Ends a process, with all that is only in its memory. Its machine may lose power, too.
+/// Kills a process and discards its volatile state. A power loss also drops unsynced writes.
 pub fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, power: bool) {
     let fate = cluster.fate("crash").of(member as u64).of(cluster.hosts[member].boots);
     let host = &mut cluster.hosts[member];
@@ -116,7 +115,7 @@ pub fn stall(cluster: &mut Cluster, member: usize, actor: Actor, on: bool) {
     }
 }
 
-/// A process whose data directory was refused ends, and does not come back.
+/// Permanently stops a member whose data directory was rejected.
 pub fn retire(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, why: Refusal) {
     cluster.log(format_args!("{} is refused: {why:?}", Name(member)));
     cluster.out.count(Counter::DirectoriesRefused);

@@ -21,7 +21,7 @@ impl Cluster {
         Layout { segment_size: self.plan.settings.wal_segment_bytes, planted: None }
     }
 
-    /// The user behind credentials, by what the log said about tokens.
+    /// Returns the user that credentials identify, using the ledger of issued tokens.
     pub fn login_of(&self, credentials: &Credentials) -> Option<Login> {
         match credentials {
             Credentials::Certificate(user) => Some(Login { user: user.clone(), revision: None }),
@@ -31,7 +31,7 @@ impl Cluster {
         }
     }
 
-    /// Whether a member runs the former release, which does not know users.
+    /// Whether a member runs the old release, which has no authentication.
     pub fn is_former(&self, member: usize) -> bool {
         let (settings, number) = (&self.plan.settings, member as u64 + 1);
         let older =
@@ -39,7 +39,7 @@ impl Cluster {
         (settings.old_release_member == number || older) && self.hosts[member].boots <= 1
     }
 
-    /// Whether any member does: then there can be no users.
+    /// Whether any member runs the old release, in which case there can be no users.
     pub fn has_former(&self, cluster: &Cluster) -> bool {
         (0..cluster.hosts.len()).any(|member| self.is_former(member))
     }
@@ -50,7 +50,7 @@ impl Cluster {
         others.find(|member| !self.hosts[*member].retired)
     }
 
-    /// The members that are not down for good.
+    /// Returns the machines that are not retired.
     pub fn in_service(&self) -> impl Iterator<Item = &Host> {
         self.hosts.iter().filter(|host| !host.retired)
     }
@@ -70,14 +70,15 @@ impl Cluster {
         self.hosts[member].store().is_some_and(|store| store.is_learner(id(member)))
     }
 
-    /// Whether clients can use a member: it is one, and no learner, as far as the leader knows.
+    /// Whether clients can use a member: it is in service, and the leader, if any, lists it as a
+    /// voter.
     pub fn serves(&self, member: usize) -> bool {
         let store = self.leader().and_then(|leader| self.hosts[leader].store());
         let votes = |each: &Member| each.id == id(member).0 && !each.is_learner;
         !self.hosts[member].retired && store.is_none_or(|store| store.members().iter().any(votes))
     }
 
-    /// The member that believes to lead, in the newest such term.
+    /// Returns the member that considers itself leader in the highest term.
     pub fn leader(&self) -> Option<usize> {
         let views =
             self.hosts.iter().enumerate().filter_map(|(member, host)| Some((member, host.view()?)));

@@ -35,8 +35,8 @@ pub trait RaftModel: Send {
     /// The number of terms that had a leader.
     fn terms_led(&self) -> u64;
 
-    /// A member has restarted, and recovered the log `back` from its WAL. If that log lacks
-    /// acknowledged entries, `promised` is the last of them.
+    /// A member has restarted, and recovered this log from its WAL. If the log lacks acknowledged
+    /// entries, `promised` is the last of them.
     fn on_start(&mut self, member: usize, back: LogModel, promised: Option<LogId>) -> Check;
 
     /// Checks the log that a member would recover if it started now. The flag is set if the WAL
@@ -49,7 +49,7 @@ pub trait RaftModel: Send {
         mended: bool,
     ) -> Check;
 
-    /// A member has restarted with the log `back`, after its data directory was lost or replaced.
+    /// A member has restarted with this log, after its data directory was lost or replaced.
     fn on_loss(&mut self, member: usize, back: LogModel);
 
     /// Like [`Self::on_start`], after the repair of a corrupted WAL, which may have lost entries.
@@ -67,8 +67,8 @@ pub trait RaftModel: Send {
     /// A member has requested a WAL write. Returns the number of entries that it overwrites.
     fn on_write(&mut self, member: usize, write: &Write, turn: &Turn) -> Result<usize, Violation>;
 
-    /// A member has been told that its writes up to `number` are durable. `disk` says whether they
-    /// really are.
+    /// A member receives confirmation that its writes up to `number` are durable. `disk` is whether
+    /// they really are.
     fn on_receipt(&mut self, member: usize, number: u64, disk: bool) -> Check;
 
     /// A member sends a message.

@@ -14,23 +14,23 @@ use crate::base::counters::Counter;
 use crate::base::ids::{id, index_of};
 use crate::base::time::{MILLI, Micros};
 
-/// What a process may run, as minor versions of 3. The usual ones come more often.
+/// The minor versions of release 3 that a process may run. Repetition weights the common ones.
 const MINORS: [u64; 7] = [5, 6, 6, 7, 7, 7, 8];
-/// A process that was refused is started with another release after this.
+/// The delay before a rejected process restarts with another release.
 const REPLACED: Micros = 100 * MILLI;
 
 /// The release that each member runs.
 #[derive(Debug, Default)]
 pub struct Releases {
-    /// What the present process of each machine runs, and the time of every member at its start.
+    /// The release of each machine's current process, and every member's time when it started.
     pub runs: BTreeMap<usize, (Release, Vec<MemberTime>)>,
-    /// What the next process of a machine is to run.
+    /// The release that a machine's next process must run.
     pub wanted: BTreeMap<usize, Release>,
-    /// For two members that have met, the starts of their processes.
+    /// The boot numbers of each pair of members when one last learned the other's release.
     pub met: BTreeMap<(usize, usize), (u64, u64)>,
 }
 
-/// A process starts, with some release.
+/// Chooses the release of a starting process.
 pub fn choose_release(cluster: &mut Cluster, member: usize) {
     feature_levels::start(cluster, member);
     if !cluster.has_versions() {
@@ -45,7 +45,7 @@ pub fn choose_release(cluster: &mut Cluster, member: usize) {
     cluster.log(format_args!("{} runs {release}", Name(member)));
 }
 
-/// Ends a member that runs too early a release for its cluster (V2), and has it replaced.
+/// Restarts a member with a newer release if its own is too old for the cluster version.
 pub fn end_if_too_early(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some((release, _)) = cluster.releases.runs.get(&member) else { return };
     let store = cluster.hosts[member].store();
@@ -66,7 +66,7 @@ pub fn replace_release(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, 
     cluster.schedule_after(REPLACED, Event::Start { host: member });
 }
 
-/// Time has passed for a member.
+/// Exchanges feature levels and releases after a turn of consensus.
 pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     feature_levels::after_turn(cluster, hooks, member);
     if !cluster.has_versions() {
@@ -76,7 +76,7 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     hooks.callers.on_release_tick(cluster, member);
 }
 
-/// A member is told what the others run, and itself, once for each start of their processes.
+/// Reports its own and each reachable peer's release to a member, once per pair of boots.
 fn meet_releases(cluster: &mut Cluster, member: usize) {
     let Some(own) = cluster.hosts[member].boot() else { return };
     for other in 0..cluster.hosts.len() {
@@ -93,8 +93,8 @@ fn meet_releases(cluster: &mut Cluster, member: usize) {
     }
 }
 
-/// Whether the version is the earliest release that a member runs. If one is down for good, nobody
-/// knows what it may come back with, and the version stays.
+/// Whether the cluster version equals the oldest release that a member runs. If a listed member is
+/// retired, its next release is unknown, so the version stays as it is.
 pub fn version_is_settled(cluster: &Cluster) -> bool {
     let store = cluster.leader().and_then(|leader| cluster.hosts[leader].store());
     let Some(store) = store.filter(|_| cluster.has_versions()) else { return true };

@@ -18,36 +18,36 @@ pub enum Reply {
     Put(PutResponse),
     /// A delete took effect.
     DeleteRange(DeleteRangeResponse),
-    /// What was read.
+    /// The result of a range.
     Range(RangeResponse),
     /// A transaction took effect, or was read.
     Txn(TxnResponse),
     /// A compaction took effect.
     Compact(CompactionResponse),
-    /// A lease began.
+    /// A lease was granted.
     LeaseGrant(LeaseGrantResponse),
-    /// A lease was ended.
+    /// A lease was revoked.
     LeaseRevoke(LeaseRevokeResponse),
     /// A lease was renewed, or is gone.
     KeepAlive(LeaseKeepAliveResponse),
-    /// How long a lease still lives.
+    /// The remaining TTL of a lease.
     TimeToLive(LeaseTimeToLiveResponse),
     /// All leases.
     Leases(LeaseLeasesResponse),
-    /// Another member leads.
+    /// Leadership was transferred.
     Moved,
-    /// Users or roles were changed, or the client has logged in.
+    /// Users or roles were changed, or the client has authenticated.
     Auth(Option<ResponseHeader>),
-    /// It was refused, or the member gave up.
+    /// The call was rejected, or the member was unavailable.
     Failed(Failure),
-    /// The member ended while it had the call.
+    /// The member exited during the call.
     Lost,
-    /// There was no process to take the call.
+    /// No process was running to accept the call.
     NoMember,
 }
 
 impl Reply {
-    /// What a member answered a client.
+    /// Converts the router's response to a client.
     pub fn of(told: ApiResponse) -> Self {
         match told {
             ApiResponse::Applied(response) => Self::applied(response),
@@ -74,7 +74,8 @@ impl Reply {
         }
     }
 
-    /// The whole answer to a streamed range, of which the client has taken these pages already.
+    /// Prepends the pages that the client has already received to the last page of a streamed
+    /// range.
     pub fn behind(self, pages: Vec<Vec<KeyValue>>) -> Self {
         match self {
             Self::Range(last) => {
@@ -85,7 +86,7 @@ impl Reply {
         }
     }
 
-    /// What a store answered when it applied a client's command.
+    /// Converts the result of applying a client's command.
     pub fn applied(response: Response) -> Self {
         match response {
             Response::Put(put) => Self::Put(put),
@@ -100,13 +101,13 @@ impl Reply {
             | Response::Downgrade(_)
             | Response::Members { .. }
             | Response::V2(_) => {
-                panic!("no client asks for what has no answer")
+                panic!("no client of a plan sends this kind of command")
             }
         }
     }
 
-    /// Whether the store answered or refused. Other members would say the same, so there is no need
-    /// to ask them.
+    /// Whether the call succeeded or was rejected. Other members would respond the same way, so a
+    /// retry is pointless.
     pub fn is_an_answer(&self) -> bool {
         match self {
             Self::Failed(Failure::Unavailable(_)) | Self::Lost | Self::NoMember => false,
@@ -126,12 +127,12 @@ impl Reply {
         }
     }
 
-    /// The revision that an answer shows.
+    /// Returns the revision in the response header.
     pub fn revision(&self) -> Option<i64> {
         self.header().map(|header| header.revision)
     }
 
-    /// Its header.
+    /// Returns the response header, if any.
     pub fn header(&self) -> Option<&ResponseHeader> {
         match self {
             Self::Put(put) => put.header.as_ref(),

@@ -10,13 +10,13 @@ use super::{CLUSTER, Cluster, compactor, lifecycle, slow_readers, v2_expiry};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 
-/// Completes the header of an answer.
+/// Fills in the header of a response.
 fn with_header(cluster: &Cluster, member: usize, response: Response) -> Response {
     let term = cluster.hosts[member].view().map_or(Term(0), |view| view.term);
     response.complete(&Header { cluster: CLUSTER, member: id(member), term })
 }
 
-/// Sends the answer to where the call came from.
+/// Delivers a result to the origin of its call.
 pub fn respond(
     cluster: &mut Cluster,
     hooks: &mut Hooks,

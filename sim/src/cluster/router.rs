@@ -26,9 +26,9 @@ use crate::base::time::{Micros, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::plan::types::{Actor, Stream};
 
-/// So many of a hundred processes have room for a few calls only,
+/// The percentage of processes that get a small request queue.
 const SMALL_QUEUE_PERCENT: u64 = 5;
-/// namely for so many.
+/// The capacity of a small request queue.
 const SMALL_QUEUE: usize = 3;
 
 /// Where a call comes from.
@@ -36,41 +36,42 @@ const SMALL_QUEUE: usize = 3;
 pub enum CallOrigin {
     /// A client, with the number of its call.
     Client(usize, u32),
-    /// A client that opens a stream of watchers.
+    /// A client that opens a watch stream.
     Stream(usize, Stream),
-    /// Somebody who looks at members but is no client of the plan.
+    /// A probe that is not one of the plan's clients.
     Observer,
-    /// An operator who changes the members.
+    /// An operator's membership change.
     MemberChange,
-    /// Somebody who reads with every field, next to the client's call of this number.
+    /// A read that exercises every range option, sent alongside the client call with this number.
     FieldRead(u32),
-    /// Somebody who asks for what cannot be, next to the client's call of this number.
+    /// An invalid request, sent alongside the client call with this number.
     InvalidRequest(u32),
-    /// Somebody who looks at users and roles, next to the client's call of this number.
+    /// A query for users and roles, sent alongside the client call with this number.
     Roles(u32),
-    /// This user, with a signed token as of this auth revision.
+    /// This user, with a JWT issued at this auth revision.
     Signed(u8, u64),
-    /// Somebody who uses the token of this log-in at once, or logs in while this call changes his password.
+    /// A probe that uses the token from this call immediately, or authenticates while this call
+    /// changes the password.
     NewToken(u32),
-    /// The member itself: it publishes its name and URLs.
+    /// The member's publication of its name and URLs.
     Publish,
-    /// The member itself: it hands leadership over before it stops.
+    /// The member's leadership transfer before shutdown.
     Resign,
-    /// A call that waits for a lock, or a client that has one, with the number of the operation.
+    /// A call of a lock's waiter or holder, with its operation number.
     Lock(u64, u32),
-    /// The member itself: it gives up old history, in the operation of this number.
+    /// An automatic compaction, with its operation number.
     Compaction(u32),
-    /// Somebody who uses keys of API version 2, next to the client's call of this number; one who waits does so
-    /// for events from this index on.
+    /// A v2 API request, with the number of the accompanying client call and, for a wait, the first
+    /// event index.
     V2(u32, u64),
-    /// The member itself: it ends such keys.
+    /// The member's expiry of v2 keys.
     V2End,
     /// The slow reader with this number.
     SlowRead(u32),
 }
 
 impl CallOrigin {
-    /// Whether the member asks for itself.
+    /// Whether the member itself made the call.
     pub fn is_own(self) -> bool {
         match self {
             Self::Publish | Self::Resign | Self::Compaction(_) | Self::V2End => true,
@@ -99,12 +100,12 @@ impl CallOrigin {
 pub enum PendingCall {
     /// It has arrived, or has waited until the member was ready.
     New(CallOrigin, Call),
-    /// It was admitted, and this is how far it is.
+    /// It was admitted. The route tracks its progress.
     Admitted(CallOrigin, Route),
 }
 
 impl PendingCall {
-    /// Where it comes from.
+    /// Returns the origin of the call.
     pub fn origin(&self) -> CallOrigin {
         match self {
             Self::New(origin, _) | Self::Admitted(origin, _) => *origin,
@@ -112,7 +113,7 @@ impl PendingCall {
     }
 }
 
-/// How many calls may wait at a member.
+/// Returns the limits on the calls that may wait at a member.
 pub fn wait_limits(cluster: &Cluster, member: usize) -> WaitLimits {
     let fate = cluster.fate("room").of(member as u64).of(cluster.hosts[member].boots);
     let small = fate.below(100) < SMALL_QUEUE_PERCENT && cluster.plan.settings.small_request_queues;
@@ -143,7 +144,7 @@ fn is_wanted(cluster: &mut Cluster, hooks: &mut Hooks, origin: CallOrigin) -> bo
 
 fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOrigin, call: Call) {
     let (outdated, learner) = (cluster.has_former(cluster), cluster.is_learner(member));
-    // A server looks at this apart from the store, and the cluster may grow in between.
+    // The server reads this separately from the store, and the cluster may grow in between.
     let seems_alone = cluster.fate("seems alone").of(cluster.now).below(8) == 0;
     cluster.report(hooks.checker.before_admit(cluster, member, origin, &call.request));
     let levels = feature_levels::reported(cluster, member);
@@ -270,7 +271,8 @@ fn load(
     backend_reads::exit_if_disk_fails(cluster, hooks, member);
 }
 
-/// Reads one page. A call that `lacks_index` is a linearizable read that has just come.
+/// Reads one page. `lacks_index` marks a newly admitted linearizable read, which has no read index
+/// yet.
 fn look_at_store(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -326,7 +328,7 @@ fn look_at_store(
     }
 }
 
-/// How long the router is busy with others until a call goes on.
+/// Returns the delay before a call's next step, during which the router serves other calls.
 fn pause_of_reads(cluster: &Cluster) -> Micros {
     let settings = &cluster.plan.settings;
     if cluster.timeline.phase == Phase::Safety {
@@ -381,7 +383,7 @@ fn ask_consensus(
     cluster.wake(member, Actor::Consensus);
 }
 
-/// Hands answers of consensus to the calls that wait for them.
+/// Delivers responses from consensus or the store to the calls that await them.
 pub fn answer(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -409,7 +411,7 @@ pub fn answer(
                     }
                     continue;
                 }
-                assert_eq!(answer, Answer::Ready, "{id} waited for nothing else");
+                assert_eq!(answer, Answer::Ready, "{id} was only waiting for readiness");
                 requeue(cluster, member, item);
                 continue;
             }
@@ -436,7 +438,7 @@ fn requeue(cluster: &mut Cluster, member: usize, item: PendingCall) {
     cluster.wake_after(member, Actor::Router, pause_of_reads(cluster));
 }
 
-/// The client has taken a page, and waits for the next one.
+/// Resumes a streamed range after its client has read a page.
 pub fn page_taken(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
     let Some(running) = cluster.hosts[member].running() else { return };
     if let Some((origin, route)) = running.open_pages.remove(&number) {
@@ -444,7 +446,8 @@ pub fn page_taken(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, numbe
     }
 }
 
-/// Whether a request reads, and must see all that was committed before it. A log-in does: a password may have changed.
+/// Whether a request is a read that must see everything committed before it. Authentication is one,
+/// because a password may have changed.
 fn is_linearizable_read(request: &Request) -> bool {
     use Request::{Alarms, AuthStatus, LogIn, Members, Role, Roles, User, Users};
     matches!(request, Request::Range(it) | Request::RangeStream(it) if !it.serializable)

@@ -23,14 +23,15 @@ use crate::base::counters::Counter;
 use crate::base::time::{Micros, TICK};
 use crate::base::violation::{Invariant, Violation};
 
-/// These requests stand for ranges that are large enough to take many steps.
+/// The keys per step. It is small so that these requests behave like large ranges, which take many
+/// steps.
 pub const STEP_KEYS: usize = 6;
 /// Simulated responses are tiny, and so are the limits of their memory.
 const CAPACITY: usize = 2048;
 const SMALL: usize = 256;
 /// The readers of a member take turns on this many connections.
 const CONNECTIONS: u32 = 3;
-/// As in the server, the stall timeout is this part of the pin timeout.
+/// The ratio of the pin timeout to the stall timeout, as in the server.
 const STALLS_PER_PIN: u64 = 6;
 
 /// How a client reads. When the faults end, it reads the rest at once or disconnects.
@@ -262,7 +263,7 @@ pub fn send(
     }
 }
 
-/// Tells the budget which clients have stalled since the last check.
+/// Reports to the memory budget which clients have stalled since the last check.
 pub fn check_clients(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let SlowReaders { all, memory, period, is_check_scheduled } = &mut running.readers;

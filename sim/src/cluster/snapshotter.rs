@@ -37,21 +37,21 @@ pub struct Snapshots {
     orders: VecDeque<Order>,
     /// Operations on the snapshot files, the first of them in progress.
     pub ops: VecDeque<FileOp>,
-    /// The part that is being stored: when the operations are done, consensus is told.
+    /// The chunk that is being persisted. Consensus is notified when its file operations complete.
     unkept: Option<Unkept>,
-    /// The incoming snapshot, and where its last part has ended.
+    /// The incoming snapshot, and the end offset of its latest chunk.
     received: Option<(IncomingId, u64)>,
-    /// Whether there was no room for a part of that snapshot.
+    /// Whether a chunk of that snapshot was rejected for lack of disk space.
     has_lacked_room: bool,
     /// The snapshot that the applier is to install.
     pub install: Option<LogId>,
-    /// The snapshot that is in the store already, and the steps that are left to replace the
-    /// durable copy. The revision is that of the snapshot.
+    /// The snapshot that the store has already installed, its revision, and the remaining steps to
+    /// replace the backend.
     refill: Option<(LogId, i64, VecDeque<RefillStep>)>,
 }
 
 impl Snapshots {
-    /// Whether nothing of a snapshot is being stored or installed.
+    /// Whether no snapshot is being persisted or installed.
     pub fn are_idle(&self) -> bool {
         let Self { orders, ops, unkept, install, refill, .. } = self;
         orders.is_empty()
@@ -61,7 +61,7 @@ impl Snapshots {
             && refill.is_none()
     }
 
-    /// Whether the next thing to do is to store the last part of a snapshot that is still wanted.
+    /// Whether the only pending order is to persist the last chunk of a snapshot.
     pub fn await_last_part(&self) -> bool {
         let is_last = |order: &Order| matches!(order, Order::Keep(piece) if piece.chunk.last);
         self.orders.len() == 1 && self.orders.iter().all(is_last)
@@ -91,12 +91,12 @@ impl Snapshots {
         }
     }
 
-    /// How many states are being captured for others.
+    /// Returns the number of outgoing snapshots that are being captured.
     pub fn captures(&self) -> usize {
         self.snapshotter.captures()
     }
 
-    /// Whether there is a store, or a part of one, that is made of a received snapshot.
+    /// Whether it holds a complete or partial store built from a received snapshot.
     pub fn holds_store(&self) -> bool {
         self.snapshotter.holds_store()
     }
@@ -105,13 +105,13 @@ impl Snapshots {
         self.orders.extend(orders);
     }
 
-    /// Whether the durable copy is being replaced.
+    /// Whether the backend is being replaced.
     pub fn refills(&self) -> bool {
         self.refill.is_some()
     }
 }
 
-/// An operation is done, or an order waits.
+/// Completes the current file operation, if any, and continues with the next order.
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let host = &mut cluster.hosts[member];
     let Some(boot) = host.boot() else { return Ok(()) };
@@ -156,8 +156,9 @@ fn finish_keeping(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
     Ok(())
 }
 
-/// Half of the processes see that their disk is full, and the others learn it only when they write. Where parts are
-/// spoilt, the former also lack room now and then.
+/// Returns the disk space available for a chunk. Half of the processes notice a full disk in
+/// advance, and the others only when they write. In plans that corrupt chunks, the first half also
+/// see occasional shortages.
 fn room_for_snapshot(cluster: &Cluster, member: usize, offset: u64) -> SnapshotRoom {
     let host = &cluster.hosts[member];
     let fate = || cluster.fate("room for snapshot").of(member as u64).of(host.boots);
@@ -279,7 +280,7 @@ fn keep_part(
     if !is_sound {
         return Ok(());
     }
-    // The network does not damage messages, so what was sent was wrong.
+    // The network never corrupts messages, so the sender is at fault.
     let what = format!(
         "{name} rejected the chunk at byte {offset} from n{} ({damage}); expected a valid snapshot",
         piece.from
@@ -287,7 +288,7 @@ fn keep_part(
     Violation::of(Invariant::ReplicaEquality, what)
 }
 
-/// Whether a member spoils a part that it sends.
+/// Whether to corrupt this outgoing chunk.
 fn spoils(cluster: &Cluster, member: usize, outgoing: OutgoingId, offset: u64) -> bool {
     let one_in = cluster.plan.settings.corrupt_chunk_every;
     let fate = cluster.fate("spoils").of(member as u64).of(cluster.hosts[member].boots);
@@ -296,7 +297,7 @@ fn spoils(cluster: &Cluster, member: usize, outgoing: OutgoingId, offset: u64) -
         && fate.of(outgoing.0).of(offset).below(one_in) == 0
 }
 
-/// Begins the next operation, which takes some time, or goes on with the next order.
+/// Schedules the completion of the next file operation, or a turn for the next order.
 fn go_on_with_snapshots(cluster: &mut Cluster, member: usize) {
     let service = cluster.plan.settings.scheduling_delay;
     let Some(running) = cluster.hosts[member].running() else { return };
@@ -344,7 +345,8 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     cluster.out.count(Counter::SnapshotsInstalled);
     lost_backend::store_is_replaced(cluster, member);
     hooks.checker.on_apply_wakeup(cluster, member)?;
-    hooks.checker.on_calls_excused(cluster, member)?; // It cannot see which writes are in there (KV-38).
+    // It cannot tell which writes the snapshot contains (KV-38).
+    hooks.checker.on_calls_excused(cluster, member)?;
     cluster.raft_model.on_install(member, snapshot)?;
     hooks.checker.on_store_change(cluster, member)?;
     cluster.raft_model.on_load(member, snapshot.index, state)?;
@@ -358,7 +360,7 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     Ok(())
 }
 
-/// Takes one step of replacing the durable copy.
+/// Takes one step of replacing the backend.
 pub fn refill(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let span = cluster.plan.settings.disk_write_latency;
     let host = &mut cluster.hosts[member];
@@ -388,7 +390,7 @@ pub fn refill(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     }
 }
 
-/// A captured part with a byte that has changed.
+/// Flips one bit of a captured chunk.
 fn spoiled(captured: Input) -> Input {
     let Input::Captured { outgoing, mut chunk } = captured else { return captured };
     let mut bytes = chunk.bytes.to_vec();

@@ -12,7 +12,7 @@ use super::{Cluster, Name, cache, router};
 use crate::base::counters::Counter;
 use crate::plan::types::{Actor, Moment};
 
-/// Lets the sweeper run if there is something to remove.
+/// Wakes the sweeper if there is anything to remove or evict.
 pub fn wake_sweeper(cluster: &mut Cluster, member: usize) {
     let pause = cluster.plan.settings.compaction_sleep_interval;
     let has_work = |store: &Store| store.has_to_sweep() || store.has_to_archive();
@@ -61,8 +61,8 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     hooks.moment(cluster, member, Moment::Sweeps);
 }
 
-/// A plan can make steps so small that a long history takes half a minute. So the pause of a step that has `done`
-/// something is no part of the time in which a cluster must come to rest.
+/// Extends the settling deadline by the pause after a step that made progress. With the tiny steps
+/// of some plans, a long history takes half a minute to remove.
 fn allow_for_pause(cluster: &mut Cluster, done: usize) {
     if let Phase::Settling(deadline) = &mut cluster.timeline.phase
         && done > 0

@@ -12,12 +12,13 @@ use crate::base::counters::Counter;
 use crate::base::time::{Micros, SECOND};
 use crate::base::violation::Invariant;
 
-/// How long each stage lasts, in election timeouts: a hand-over that fails takes one.
+/// The length of each stage of a disturbance, in election timeouts. A failed leadership transfer
+/// takes one.
 pub const STAGE: u64 = 3;
-/// Messages from before may still arrive for this long.
+/// The time during which earlier messages may still arrive.
 pub const SETTLED: Micros = 2 * SECOND;
 
-/// How far a run has come.
+/// The progress of a run.
 #[derive(Debug, Default)]
 pub struct Timeline {
     pub phase: Phase,
@@ -44,26 +45,36 @@ pub struct Timeline {
     pub delayed_until: Option<Micros>,
 }
 
-/// The follower that is disturbed.
+/// A sequence of faults of one member at a time, which clients of the other members must not
+/// notice.
 #[derive(Clone, Copy, Debug)]
 pub struct Disturbance {
     pub follower: usize,
     pub stage: Stage,
     pub until: Micros,
-    /// How long its disk was busy while a leader that had asked it to lead waited for it.
+    /// How long the follower's disk was busy while the leader waited to transfer leadership to it.
     pub disk: Micros,
 }
 
+/// The stages of a disturbance. Their names appear in the trace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stage {
+    /// The follower is partitioned from the leader only.
     Unheard,
-    /// The last entry that it had when it was asked, if it is able to lead.
+    /// Leadership is transferred to the follower. Holds its last index at that time, if it can
+    /// become leader.
     Leading(Option<Index>),
+    /// The target of a leadership transfer is partitioned.
     Chosen,
+    /// That partition has healed.
     Back,
+    /// The leader has lost power.
     Lost,
+    /// The last fault has ended, and the member must rejoin.
     Found,
+    /// Messages to the leader are dropped.
     Muted,
+    /// The target of a leadership transfer cannot send.
     Unheeded,
     Over,
 }
@@ -76,15 +87,15 @@ pub enum Phase {
     Safety,
     /// Members must agree on a leader.
     Leader(Micros),
-    /// Clients that wait must be answered.
+    /// Pending client calls must complete.
     Pending(Micros),
     /// Each member must serve a put and a read.
     Probing(Micros),
     /// A follower is disturbed, and the others must not notice.
     Disturbed(Micros),
-    /// A follower that was cut off must catch up.
+    /// A partitioned follower must catch up.
     CatchingUp(Micros),
-    /// The leases, which nobody renews any more, must expire.
+    /// The leases, which are no longer renewed, must expire.
     Lapsing(Micros),
     /// All watchers must see everything up to this revision.
     Watching(Micros, i64),
@@ -93,7 +104,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// The invariant that is broken if the phase does not end in time.
+    /// Returns the invariant that is violated if the phase misses its deadline.
     pub fn invariant(self) -> Invariant {
         match self {
             Self::Lapsing(_) => Invariant::LeaseExpires,
@@ -141,7 +152,7 @@ impl fmt::Display for Phase {
     }
 }
 
-/// The log of a member begins an operation, which takes so long.
+/// Records the duration of a WAL operation, if the member is the target of a leadership transfer.
 pub fn note_disk_of_candidate(cluster: &mut Cluster, member: usize, span: Micros) {
     let is_asked =
         |it: &&mut Disturbance| it.follower == member && matches!(it.stage, Stage::Leading(_));
@@ -152,7 +163,8 @@ pub fn note_disk_of_candidate(cluster: &mut Cluster, member: usize, span: Micros
     }
 }
 
-/// Whether a member leads, and has been asked before this time to let one lead that is cut off.
+/// Whether a member is the leader, and by time `at` had begun a leadership transfer to a
+/// partitioned follower.
 pub fn transfers_in_vain(cluster: &Cluster, member: usize, at: Micros) -> bool {
     let began = |it: Disturbance| it.until - STAGE * cluster.plan.settings.election_timeout;
     let is_asked =
@@ -166,7 +178,7 @@ pub fn writes_undisturbed(cluster: &Cluster, member: usize) -> bool {
     cluster.timeline.disturbance.is_some_and(spared) && !cluster.hosts[member].retired
 }
 
-/// Notes whether the cluster has settled after the faults.
+/// Records whether the cluster has stabilized after the faults.
 pub fn update_stability(cluster: &mut Cluster) {
     let is_over = match cluster.timeline.phase {
         Phase::Safety | Phase::Leader(_) | Phase::Pending(_) => false,
@@ -191,15 +203,15 @@ pub fn update_stability(cluster: &mut Cluster) {
     }
 }
 
-/// The disk of a log begins an operation. If a fault makes that slow, it may outlast the fault, and cost a leader
-/// its place.
+/// Records the start of a WAL operation. One that a fault has slowed may outlast the fault, and
+/// make a leader step down.
 pub fn note_disk_busy(cluster: &mut Cluster, member: usize, span: Micros) {
     if !cluster.hosts[member].slow.is_empty() {
         cluster.timeline.slow_disk_until = cluster.timeline.slow_disk_until.max(cluster.now + span);
     }
 }
 
-/// Somebody asks another member to lead, which may change the term from now on.
+/// Marks the cluster as unstable, because a requested leadership transfer may change the term.
 pub fn expect_transfer(cluster: &mut Cluster) {
     cluster.timeline.stable_term = None;
     cluster.timeline.unstable_at = cluster.now;

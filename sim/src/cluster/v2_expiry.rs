@@ -12,25 +12,25 @@ use super::router::CallOrigin;
 use crate::base::time::MILLI;
 use crate::plan::types::{Fault, FaultKind};
 
-/// The end of keys, as far as a process sees to it.
+/// The state of v2 key expiry in one process.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct V2Ends {
-    /// Whether its command was not answered yet.
+    /// Whether an expiry command is in flight.
     is_asked: bool,
-    /// Whether the last one got lost.
+    /// Whether the last expiry command failed.
     is_lost: bool,
-    /// Ticks until it looks again.
+    /// The ticks until the next check.
     rest: u64,
 }
 
 impl V2Ends {
-    /// Another key is the next one to end.
+    /// Forces a check on the next tick, because the earliest expiry time has changed.
     pub const fn look_again(&mut self) {
         self.rest = 0;
     }
 }
 
-/// Which events members keep for those who wait.
+/// Returns the limits of the event history that serves v2 waits.
 pub fn v2_limits(cluster: &Cluster) -> V2Limits {
     let settings = &cluster.plan.settings;
     V2Limits {
@@ -44,7 +44,7 @@ pub fn v2_clock(cluster: &Cluster, member: usize) -> i64 {
     (cluster.hosts[member].clock.local(cluster.now) / MILLI).cast_signed()
 }
 
-/// Time has passed for a member, which may lead and see to the end of keys.
+/// Advances the expiry timer. The leader proposes to expire the keys that are due.
 pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
     if !cluster.plan.settings.v2_requests {
         return;
@@ -70,8 +70,8 @@ pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
     }
 }
 
-/// Whether a member leads, and leaves keys there whose time is over. A clock that was set makes it late, and
-/// that is no fault of its own.
+/// Whether a member is the leader and still has expired keys. Plans with clock jumps are exempt,
+/// because a jump can delay expiry.
 pub fn keeps_ended_v2_keys(cluster: &mut Cluster, member: usize) -> bool {
     let is_set = |fault: &Fault| matches!(fault.what, FaultKind::Jump(..));
     let now = v2_clock(cluster, member);
@@ -80,7 +80,7 @@ pub fn keeps_ended_v2_keys(cluster: &mut Cluster, member: usize) -> bool {
     leads && next.is_some_and(|end| end <= now)
 }
 
-/// The command of a member that ends keys was answered.
+/// Handles the result of an expiry command.
 pub fn on_response(cluster: &mut Cluster, member: usize, is_lost: bool) {
     if let Some(running) = cluster.hosts[member].running() {
         running.v2_ends = V2Ends { is_asked: false, is_lost, rest: 0 };

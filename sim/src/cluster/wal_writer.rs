@@ -17,12 +17,12 @@ use crate::base::violation::{Invariant, Violation};
 use crate::env::disk::Disk;
 use crate::plan::types::{Actor, Moment};
 
-/// So many syncs in a million are slow,
+/// The number of fsyncs per million that are slow.
 const SLOW_SYNC: u32 = 20_000;
-/// by this factor.
+/// The slowdown of a slow fsync.
 const SLOW_FACTOR: u64 = 10;
 
-/// A file operation without its bytes.
+/// Displays a file operation without its data.
 struct Shown<'a>(&'a FileOp);
 
 impl std::fmt::Display for Shown<'_> {
@@ -40,7 +40,8 @@ impl std::fmt::Display for Shown<'_> {
     }
 }
 
-/// An operation is done, or new writes are waiting.
+/// Completes the current file operation. After the last one, confirms the writes and plans the next
+/// batch.
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let host = &mut cluster.hosts[member];
     let Some(process) = &mut host.process else { return Ok(()) };
@@ -107,7 +108,8 @@ pub fn schedule_next(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     }
 }
 
-/// The disk is fast again: the operation in progress takes only its usual time from here on.
+/// Reschedules the current operation after a slow-disk fault ends, with the latency that now
+/// applies.
 pub fn hurry_log(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(process) =
         cluster.hosts[member].process.as_mut().filter(|process| !process.ops.is_empty())
@@ -165,7 +167,7 @@ fn begin_plan(cluster: &mut Cluster, member: usize) {
     assert!(unsynced.operations() > 0, "a plan without operations");
     running.removals = ops.split_off(unsynced.operations());
     running.unsynced = Some(unsynced);
-    // A file of the log has its number for a name.
+    // WAL segments are named by their number.
     let is_old = |name: &str| name.starts_with(|first: char| first.is_ascii_digit());
     let removes = |op: &&FileOp| matches!(op, FileOp::Remove { name } if is_old(name));
     let removal = ops.iter().find(removes).cloned();
@@ -177,7 +179,7 @@ fn begin_plan(cluster: &mut Cluster, member: usize) {
     }
 }
 
-/// How long an operation takes, which is random, times the factor of slow disks.
+/// Returns the random duration of an operation, scaled by any slow-disk fault.
 pub fn latency(cluster: &Cluster, member: usize, disk: &Disk, op: &FileOp) -> Micros {
     let (host, settings) = (&cluster.hosts[member], &cluster.plan.settings);
     let fate = cluster.fate("latency").of(member as u64).of(host.boots);
@@ -196,7 +198,8 @@ pub fn latency(cluster: &Cluster, member: usize, disk: &Disk, op: &FileOp) -> Mi
             sync(settings.fsync_latency, fate, fate)
         }
         FileOp::SyncDir => {
-            // Many come after a write to the same place, and must not all be slow.
+            // Many directory syncs follow a write at the same offset, and they must not all be
+            // slow.
             let fate = fate.named("sync-dir").of(wrote);
             sync(settings.fsync_latency, fate, fate.named(disk.changed()))
         }
@@ -230,12 +233,12 @@ fn operation_moments(
     }
 }
 
-/// A random time between the shortest and twice that.
+/// Returns a random duration between the minimum and twice the minimum.
 fn spread(shortest: Micros, fate: Fate) -> Micros {
     shortest + fate.below(shortest + 1)
 }
 
-/// The same, unless this sync is one of the slow ones.
+/// Like `spread`, but occasionally much longer.
 fn sync(shortest: Micros, fate: Fate, slow: Fate) -> Micros {
     let span = spread(shortest, fate);
     if slow.named("slow").happens(SLOW_SYNC) { span * SLOW_FACTOR } else { span }

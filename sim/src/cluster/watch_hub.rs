@@ -46,18 +46,18 @@ pub struct HubActor {
     failed: Vec<StreamId>,
     /// Ticks that have passed since the hub ran last.
     ticks: u64,
-    /// What it was last told about the leader.
+    /// The term last reported to the hub, and whether a leader was known.
     leader: (Term, bool),
-    /// When it last had watchers that were behind.
+    /// When it last had lagging watchers.
     pub behind_at: Option<Micros>,
 }
 
-/// A store that notes when it reads too much history in one step.
+/// A store wrapper that detects reading too much history in one step.
 struct Weighed<'a> {
     store: &'a Store,
     /// The bytes of previous values that a read holds, if it defers its loads.
     inline_bytes: Option<usize>,
-    /// The bytes before the last revision of such a piece, and how many there may be.
+    /// The size of an oversized read, excluding its last revision, and the limit.
     excess: Cell<Option<(usize, usize)>>,
 }
 
@@ -137,7 +137,7 @@ impl HubActor {
         self.inputs.iter().chain(&self.inbox)
     }
 
-    /// Takes what is in the inbox, unless something is left of what it took before.
+    /// Takes the inbox as the next batch, unless the previous batch is unfinished.
     fn begin(&mut self) {
         if self.inputs.is_empty() {
             self.inputs.append(&mut self.inbox);
@@ -179,7 +179,7 @@ pub fn backlog(cluster: &Cluster) -> Backlog {
     Backlog::new(cluster.plan.settings.watch_backlog_bytes as usize, None)
 }
 
-/// The applier changed the store.
+/// Passes the applier's changes to the hub, unless its backlog is closed.
 pub fn publish(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -201,7 +201,7 @@ pub fn publish(
     Ok(())
 }
 
-/// The store was replaced, so the changes in between were never published.
+/// Makes the hub resynchronize with the store, after changes that could not be published.
 pub fn reopen_hub(cluster: &mut Cluster, member: usize) {
     let Some(running) = cluster.hosts[member].running() else { return };
     running.hub.backlog.close();
@@ -219,7 +219,7 @@ pub fn send(cluster: &mut Cluster, member: usize, input: WatchInput) {
     wake_hub(cluster, member);
 }
 
-/// Time has passed for a member, and it may have lost or found a leader.
+/// Advances the hub's clock, and notifies it of a change of term or leader availability.
 pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let view = running.view;
@@ -237,7 +237,7 @@ pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
     }
 }
 
-/// Lets the hub run. In some runs it is slow until the faults are over.
+/// Wakes the hub. In some runs it is slow until the cluster has recovered from the faults.
 fn wake_hub(cluster: &mut Cluster, member: usize) {
     let settings = &cluster.plan.settings;
     let slow = if cluster.timeline.healthy_since.is_none() { settings.watch_hub_delay } else { 0 };

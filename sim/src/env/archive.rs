@@ -1,12 +1,10 @@
-//! The durable copy of a store, as a member reads history from it that is no longer in memory.
+//! The view of the backend from which a member reads evicted records.
 //!
 //! ```text
-//!   batches --written--> rows of this process --read--> who asks for the past
+//!   batches --written--> rows of this process --read--> loads of evicted records
 //! ```
-//! It has just what the member has written since it started, and what it found then. So a member that
-//! counts on a row too early, or on one of a store that was replaced, finds none, and fails.
-//!
-//! Not here: what a crash leaves of the copy (`env/backend.rs`).
+//! It contains only what the member found at startup and has written since. A member that relies on
+//! a row too early, or on a row of a replaced store, does not find it and fails.
 
 use std::fmt;
 use std::panic::resume_unwind;
@@ -20,7 +18,7 @@ use quorate_core::store::{
 
 use crate::env::backend::DurableStore;
 
-/// The rows of one store, and how far they go.
+/// The backend rows of one store, and the revision up to which they are complete.
 #[derive(Debug, Default)]
 pub struct History {
     /// Whether its store reads it at all.
@@ -30,7 +28,7 @@ pub struct History {
     snapshot: Mutex<Option<SnapshotFile<Bytes>>>,
     written: AtomicI64,
     reads: AtomicU64,
-    /// The records that were ever corrupted, with the number of further reads that find them so.
+    /// The records that were ever corrupted, each with the number of corrupted reads that remain.
     corrupted: Mutex<Vec<(Revision, u32)>>,
 }
 
@@ -51,7 +49,8 @@ impl fmt::Display for ReadError {
 }
 
 impl History {
-    /// That of a store whose rows are not written yet. So many of its last changes stay in memory; 0: all.
+    /// Attaches an empty archive to `store`. The last `recent` changes stay in memory, or all if it
+    /// is 0.
     pub fn of(store: &mut Store, recent: u64) -> Arc<Self> {
         let history = Arc::new(Self { is_read: recent > 0, ..Self::default() });
         if let Some(recent) = Self::recent(recent) {
@@ -60,12 +59,13 @@ impl History {
         history
     }
 
-    /// What stays in memory by that setting; none: all.
+    /// Converts a number of changes into a limit on in-memory history. Returns `None` (no limit)
+    /// for 0.
     pub fn recent(changes: u64) -> Option<Recent> {
         (changes > 0).then_some(Recent { changes, bytes: u64::MAX })
     }
 
-    /// All rows up to this revision are there.
+    /// Copies the rows of a backend that is complete up to `revision`.
     pub fn fill(&self, copy: &DurableStore, revision: i64) {
         if self.is_read {
             let mut rows = self.rows();
@@ -115,7 +115,7 @@ impl History {
         self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A batch was written.
+    /// Adds a batch that was written to the backend.
     pub fn write(&self, batch: &Batch) {
         if !self.is_read {
             return;
@@ -126,7 +126,7 @@ impl History {
         self.written.store(batch.revision, Ordering::Relaxed);
     }
 
-    /// How often it was read since the last time that somebody asked.
+    /// Returns the number of reads since the last call.
     pub fn take_reads(&self) -> u64 {
         self.reads.swap(0, Ordering::Relaxed)
     }

@@ -1,22 +1,19 @@
-//! The durable copy of one member's store: batches of rows, each of which is there whole or not at
-//! all.
+//! A model of one member's backend, as atomic batches of rows.
 //!
 //! ```text
 //!   base (synced) | batch | batch | batch      a crash loses some of the last batches,
 //!                 +----- not synced ----+      a sync moves all of them into the base
 //! ```
-//! This stands for the storage engine of the server (fjall). The log is what members rely on, so
-//! the store is written later and not synced with each batch. After a crash it may be older than it
-//! was, but never half of a batch, and never older than at its last sync. The server's tests check
-//! that the real engine behaves like this, too (`node/server/src/backend/tests/`).
+//! This replaces the server's storage engine (fjall). Durability comes from the WAL, so the backend
+//! is written later, and not synced after each batch. A crash may roll it back, but never to a
+//! partial batch or past the last sync. `node/server/src/backend/tests/` checks that the real
+//! engine behaves the same way.
 //!
-//! There is one exception. The engine removes all rows at once by dropping its table files, while
-//! rows that are only in its journal are forgotten with the journal. So if a crash loses such a
-//! removal, some of the rows are there again, and others are not.
+//! Clearing is the one exception. The engine drops its table files immediately, but rows that exist
+//! only in its journal disappear only with the journal. If a crash loses the clear, some rows
+//! reappear and others do not.
 //!
-//! Copies of a store share its synced rows until one of them changes.
-//!
-//! Not here: when batches are made and written (`cluster/applier.rs`).
+//! Clones share their synced rows until one of them changes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,19 +23,19 @@ use quorate_core::store::Row;
 
 use crate::base::fate::{Fate, fold};
 
-/// How many of the last batches a killed process may have had in buffers of its own.
+/// The maximum number of batches that a killed process may lose from its own buffers.
 const BUFFERED: u64 = 2;
-/// How many of the rows are in the journal and not in table files yet, in millionths.
+/// The number of rows per million that are in the journal but not yet in table files.
 const IN_THE_JOURNAL: u32 = 500_000;
 
-/// The durable copy of a store.
+/// A simulated backend.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DurableStore {
     base: Arc<BTreeMap<Bytes, Bytes>>,
     unsynced: VecDeque<Change>,
 }
 
-/// What was written at once.
+/// A single write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Change {
     Rows(Vec<Row>),
@@ -51,7 +48,7 @@ impl DurableStore {
         self.unsynced.push_back(Change::Rows(rows));
     }
 
-    /// Removes all rows, which is not durable yet, either.
+    /// Removes all rows. The removal is not durable until the next sync.
     pub fn clear(&mut self) {
         self.unsynced.push_back(Change::Clear);
     }
@@ -64,7 +61,7 @@ impl DurableStore {
         }
     }
 
-    /// The process was killed, or the machine lost power. Returns how many batches are lost.
+    /// Simulates a process kill or a power loss. Returns the number of lost batches.
     pub fn crash(&mut self, fate: Fate, power: bool) -> usize {
         let most = if power { self.unsynced.len() as u64 } else { BUFFERED };
         let gone = fate.named("batches").below(most + 1).min(self.unsynced.len() as u64) as usize;
@@ -77,12 +74,12 @@ impl DurableStore {
         gone
     }
 
-    /// The rows that no crash takes back, in the order of their keys.
+    /// Returns the synced rows, in key order.
     pub fn synced(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         self.base.iter()
     }
 
-    /// The same from a key on.
+    /// Returns the synced rows from `key` onward.
     pub fn synced_from(&self, key: Bytes) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         self.base.range(key..)
     }
@@ -113,7 +110,7 @@ impl DurableStore {
 }
 
 impl Change {
-    /// The same as `apply`, without a copy of anything.
+    /// Like `apply`, but borrows the rows.
     fn show<'a>(&'a self, on: &mut BTreeMap<&'a Bytes, &'a Bytes>) {
         match self {
             Self::Clear => on.clear(),
@@ -160,7 +157,7 @@ mod tests {
         };
         let left: Vec<usize> = (0..50).map(left).collect();
         assert!(left.contains(&0) && left.iter().any(|left| (1..20).contains(left)), "{left:?}");
-        assert!(!left.contains(&20), "tables stayed: {left:?}");
+        assert!(!left.contains(&20), "the table files survived: {left:?}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! A member's own clock, which may be off, run fast or slow, stand still and jump.
+//! A member's local clock, which can be skewed, drift, stop and jump.
 //!
 //! ```text
 //!   local time                  ..../ runs 20 % fast
@@ -7,11 +7,9 @@
 //!     |  _______/
 //!     +-------------------------------- virtual time (microseconds)
 //! ```
-//! All events of a run happen at a *virtual time*, which is the same for everybody. A member sees
-//! only the time of its own clock, and drives the core by counting whole ticks of 10 ms on it.
-//! After a clock has jumped back, counting goes on from the new time: ticks are never taken back.
-//!
-//! Not here: when a clock drifts or jumps (`faults/mod.rs`).
+//! Every event happens at a global *virtual time*. A member sees only its local clock, and drives
+//! the core by counting whole 10 ms ticks on it. After a backward jump, counting continues from the
+//! new time, so ticks are never undone.
 
 use crate::base::time::{FROZEN, Micros, SECOND, TICK};
 
@@ -30,15 +28,16 @@ impl Default for SkewClock {
 }
 
 impl SkewClock {
-    /// What the clock shows at a virtual time.
+    /// Returns the local time at a virtual time.
     #[must_use]
     pub fn local(&self, time: Micros) -> Micros {
-        // A run takes minutes: the product has room for weeks.
+        // This would overflow only after weeks, and a run lasts minutes.
         let moved = time.saturating_sub(self.base_time) * (1_000_000 + self.ppm) as u64 / 1_000_000;
         self.base_local + moved
     }
 
-    /// The first virtual time at which it shows `local` or more; none while it stands still.
+    /// Returns the first virtual time at which the clock reaches `local`, or `None` if it is
+    /// stopped.
     #[must_use]
     pub fn time(&self, local: Micros) -> Option<Micros> {
         let Some(ahead) = local.checked_sub(self.base_local) else { return Some(self.base_time) };
@@ -46,20 +45,20 @@ impl SkewClock {
         Some(self.base_time + (ahead * 1_000_000).div_ceil(rate))
     }
 
-    /// Lets it jump by `by` microseconds.
+    /// Moves the clock by `by` microseconds.
     pub fn jump(&mut self, time: Micros, by: i64) {
         self.base_local = self.local(time).saturating_add_signed(by);
         self.base_time = time;
     }
 
-    /// Lets it run faster or slower from `time` on, by millionths.
+    /// Sets the drift from `time` onward, in parts per million.
     pub fn set_rate(&mut self, time: Micros, ppm: i64) {
         assert!(ppm >= FROZEN, "a clock does not run backwards: {ppm} ppm");
         self.jump(time, 0);
         self.ppm = ppm;
     }
 
-    /// Whether it runs at the right rate.
+    /// Whether the clock has no drift.
     #[must_use]
     pub fn is_true(&self) -> bool {
         self.ppm == 0
@@ -73,13 +72,13 @@ pub struct Ticker {
 }
 
 impl Ticker {
-    /// Counts from here.
+    /// Starts counting at `local`.
     #[must_use]
     pub fn new(local: Micros) -> Self {
         Self { counted: local }
     }
 
-    /// The whole ticks since the last call.
+    /// Returns the whole ticks since the last call.
     pub fn elapsed(&mut self, local: Micros) -> u64 {
         self.follow_jump_back(local);
         let ticks = (local - self.counted) / TICK;
@@ -87,13 +86,13 @@ impl Ticker {
         ticks
     }
 
-    /// What the clock will show at the end of the next tick. `local` is what it shows now.
+    /// Returns the local time of the next tick, given the current local time.
     pub fn next(&mut self, local: Micros) -> Micros {
         self.follow_jump_back(local);
         self.counted + TICK
     }
 
-    /// Goes on from `local` if the clock has jumped back behind what was counted.
+    /// Restarts counting at `local` if the clock has jumped back past the last counted tick.
     fn follow_jump_back(&mut self, local: Micros) {
         self.counted = self.counted.min(local);
     }
@@ -136,6 +135,6 @@ mod tests {
         assert_eq!(ticker.next(20_000), 30_000, "the clock jumped back");
         assert_eq!(ticker.elapsed(95_000), 7);
         assert_eq!(ticker.elapsed(10_000), 0, "the clock jumped back");
-        assert_eq!(ticker.elapsed(20_000), 1, "and is taken up from there");
+        assert_eq!(ticker.elapsed(20_000), 1, "counting resumes from the new time");
     }
 }

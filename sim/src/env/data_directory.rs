@@ -13,7 +13,7 @@ use crate::env::archive::History;
 use crate::env::backend::DurableStore;
 use crate::env::disk::Disk;
 
-/// All that a data directory holds.
+/// The contents of a data directory.
 #[derive(Clone, Debug, Default)]
 pub struct DataDirectory {
     /// The WAL.
@@ -26,7 +26,7 @@ pub struct DataDirectory {
     pub store: DurableStore,
 }
 
-/// A directory, and how its keyspace is loaded.
+/// A data directory, with the memory limits for loading its keyspace.
 pub struct Reading<'a> {
     pub data: &'a DataDirectory,
     pub recent: Option<Recent>,

@@ -16,10 +16,11 @@ use crate::env::data_directory::DataDirectory;
 use crate::env::disk::Disk;
 use crate::plan::types::Files;
 
-/// What a log that was damaged before had promised.
+/// The file in which a repaired WAL records what it had acknowledged.
 const PROMISED: &str = "promised.wal";
 
-/// Kills a member and turns over a bit in one of its files, unless too many are hit already.
+/// Kills a member, and flips a bit in one of its files or deletes its WAL, unless too many members
+/// have already lost data.
 pub fn rot(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, files: Files, fault: u32) {
     let is_new = files == Files::WholeLog && !admission::has_joined(cluster, member);
     if is_spared(cluster, member) || !cluster.hosts[member].founded || is_new {
@@ -47,9 +48,8 @@ pub fn rot(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, files: Files
     cluster.log(format_args!("{} has rot in {name} at {place}", Name(member)));
 }
 
-/// Whether this member must not lose data, because too many have already. While the cluster is
-/// being founded, no member may: those that have not joined yet need a quorum of those that
-/// have.
+/// Whether this member must not lose data, because too many already have. During bootstrap no
+/// member may, because those that have not joined need a quorum of those that have.
 fn is_spared(cluster: &Cluster, member: usize) -> bool {
     if cluster.may_reconfigure {
         return !quorum_guard::can_lose(cluster, member);
@@ -64,9 +64,9 @@ fn is_spared(cluster: &Cluster, member: usize) -> bool {
     (0..cluster.hosts.len()).filter(|it| *it == member || lost(&cluster.hosts[*it])).count() > most
 }
 
-/// Kills a member and removes its data directory. This is skipped until every member has voted
-/// or followed a leader: members that have done neither would found the cluster again together
-/// with the emptied one, and could not know that they must not.
+/// Kills a member and deletes its data directory. This is skipped until every initial member has
+/// voted or followed a leader. Otherwise such members could unknowingly bootstrap the cluster
+/// again, together with the wiped one.
 pub fn wipe(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let founders = cluster.plan.settings.members as usize;
     let all_promised = (0..founders).all(|member| cluster.raft_model.has_promised(member));
@@ -80,16 +80,16 @@ pub fn wipe(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     cluster.log(format_args!("{} has lost its data directory", Name(member)));
 }
 
-/// Whether a quorum of the founders would have lost their directories. They could not tell that
-/// from the beginning, whatever has become of the cluster since.
+/// Whether at least half of the initial members would have lost their directories. They could not
+/// distinguish that from a first bootstrap, however the cluster has changed since.
 fn would_found_again(cluster: &Cluster, member: usize) -> bool {
     let founders = cluster.plan.settings.members as usize;
     let lost = cluster.hosts[..founders].iter().filter(|host| host.data_lost).count();
     member < founders && lost + 1 > (founders - 1) / 2
 }
 
-/// Kills a member, copies its data directory and starts it again. No copy is made of the only voter
-/// of a cluster that may grow: with that copy it would lead at once, before anybody could refuse it.
+/// Kills a member, copies its data directory and restarts it. The sole voter of a cluster that may
+/// grow is not copied: with that copy it would become leader before any peer could reject it.
 pub fn copy_directory(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     process::crash(cluster, hooks, member, false);
     let alone = cluster.may_reconfigure && cluster.raft_model.has_one_voter();
@@ -101,12 +101,12 @@ pub fn copy_directory(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     cluster.schedule_after(MILLI, Event::Start { host: member });
 }
 
-/// Kills a member and gives it the copy of its data directory. This is skipped unless all
-/// others know of its start since then: one that does not could take the copy for the newest
-/// state.
+/// Kills a member and restores the copy of its data directory. This is skipped unless every peer
+/// has seen a later start of the member, because a peer that has not could mistake the copy for the
+/// current state.
 pub fn bring_copy_back(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(copy) = cluster.hosts[member].copy.take() else { return };
-    // A copy from before the first log was whole is as good as no directory.
+    // A copy taken before the WAL was initialized is equivalent to an empty directory.
     if !cluster.hosts[member].copy_has_log {
         wipe(cluster, hooks, member);
         return cluster.schedule_after(MILLI, Event::Start { host: member });
@@ -131,7 +131,7 @@ pub fn bring_copy_back(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) 
 }
 
 pub fn replace_directory(cluster: &mut Cluster, member: usize, by: DataDirectory) {
-    cluster.introduced.retain(|(by, _), _| *by != member); // It forgets.
+    cluster.introduced.retain(|(by, _), _| *by != member); // It forgets its peers' starts.
     let host = &mut cluster.hosts[member];
     host.data = by;
     host.data_lost = true;

@@ -30,16 +30,16 @@ impl Injector for Faults {
 /// The faults of a run, by their index in the plan.
 #[derive(Debug)]
 pub struct Faults {
-    /// Faults that wait for a moment, and how often it has come already.
+    /// The faults that wait for a moment, each with the number of occurrences so far.
     aimed: Vec<(usize, u32)>,
     active: Vec<Active>,
 }
 
-/// A fault in force.
+/// An active fault.
 #[derive(Debug)]
 struct Active {
     index: usize,
-    /// The members that it hit, each with the start of its process.
+    /// The affected members, each with its boot number.
     targets: Vec<(usize, u64)>,
     links: Vec<(usize, usize)>,
 }
@@ -88,7 +88,7 @@ impl Faults {
         }
     }
 
-    /// Begins a fault. If it has waited for a moment, `it` is the member for which that came.
+    /// Begins a fault. If a moment triggered it, `it` is the member that reached the moment.
     pub fn begin_fault(
         &mut self,
         cluster: &mut Cluster,
@@ -198,7 +198,7 @@ impl Faults {
     }
 }
 
-/// The members that a fault hits, as the end of its line in the trace.
+/// Displays the members that a fault affects, as a suffix of its trace line.
 struct Targets<'a>(&'a [usize]);
 
 impl fmt::Display for Targets<'_> {
@@ -284,7 +284,8 @@ fn apply_fault(
         | FaultKind::Reorder(target, ..)
         | FaultKind::Delay(target, ..) => {
             let one = (*target != Target::All).then(|| targets.first().copied());
-            // Without a leader, a fault of the leader hits nobody, and not everybody.
+            // If there is no leader, a fault that targets the leader affects no member rather than
+            // all.
             if one != Some(None) {
                 cluster.network.inject(id, what, one.flatten());
             }

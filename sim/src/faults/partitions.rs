@@ -4,7 +4,7 @@ use crate::base::counters::Counter;
 use crate::cluster::Cluster;
 use crate::plan::types::{Direction, FaultKind, InFlight};
 
-/// The links that a fault cuts.
+/// Returns the links that a fault partitions.
 pub fn links(cluster: &Cluster, what: &FaultKind, targets: &[usize]) -> Vec<(usize, usize)> {
     let members = cluster.hosts.len();
     match what {

@@ -6,14 +6,14 @@
 use crate::base::ids::{id, index_of};
 use crate::cluster::{Cluster, Name};
 
-/// Whether the cluster can go on if this member loses its data, too.
+/// Whether the cluster can still make progress if this member also loses its data.
 pub fn can_lose(cluster: &Cluster, member: usize) -> bool {
     let is_lost = |host: usize| host == member || cluster.hosts[host].has_lost_data();
     goes_on(cluster, is_lost, |_| false)
 }
 
-/// An operator is about to remove a member. Returns whether that may leave the cluster without a
-/// quorum of sound members; if not, the member counts as gone from here on.
+/// Returns whether removing a member could leave the cluster without a quorum of intact members. If
+/// not, marks the member as being removed.
 pub fn must_keep(cluster: &mut Cluster, member: usize) -> bool {
     let is_lost = |host: usize| cluster.hosts[host].has_lost_data();
     let any = (0..cluster.hosts.len()).any(is_lost);
@@ -41,7 +41,7 @@ fn goes_on(
         .all(|voters| voters.iter().filter(|voter| is_sound(index_of(**voter))).count() > lost)
 }
 
-/// Whether the cluster has removed a member: it will never count again.
+/// Whether any store has applied the member's removal, which is permanent.
 fn is_gone(cluster: &Cluster, member: usize) -> bool {
     let stores = cluster.hosts.iter().filter_map(|host| host.store());
     stores.into_iter().any(|store| store.has_removed(id(member)))

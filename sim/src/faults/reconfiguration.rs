@@ -15,7 +15,7 @@ use crate::env::data_directory::DataDirectory;
 use crate::plan::types::MemberOp;
 use crate::workloads::operator;
 
-/// An operator asks for a change: the leader, or any member if there is none.
+/// Sends a membership change to the leader, or to any running member if there is none.
 pub fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, whom: usize) {
     match op {
         MemberOp::Return => return start_removed(cluster, whom),
@@ -54,7 +54,7 @@ pub fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, whom: us
     }
 }
 
-/// Somebody starts a removed member again, with the data that it has.
+/// Restarts a removed member with its existing data.
 fn start_removed(cluster: &mut Cluster, member: usize) {
     if std::mem::take(&mut cluster.hosts[member].removed) {
         cluster.hosts[member].retired = false;
@@ -63,8 +63,8 @@ fn start_removed(cluster: &mut Cluster, member: usize) {
     }
 }
 
-/// A removed machine is emptied before it is added again, as one would do it. The cluster knows its
-/// id, and must refuse it.
+/// Wipes a removed machine before it is added again, as an operator would. The cluster remembers
+/// its ID, and must reject it.
 fn empty_removed(cluster: &mut Cluster, member: usize) {
     let added = member >= cluster.plan.settings.members as usize;
     if added && std::mem::take(&mut cluster.hosts[member].removed) {

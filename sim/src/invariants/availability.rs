@@ -21,18 +21,18 @@ use crate::cluster::router::CallOrigin;
 use crate::cluster::timeline::{self, Phase, SETTLED};
 use crate::cluster::{Cluster, Name};
 
-/// So many parts of a snapshot take seconds, a tick or two each. Only plans make parts small enough for that.
+/// A snapshot with this many chunks takes seconds, at a tick or two each. Only the tiny chunks of
+/// some plans cause that.
 const MANY_PARTS: u64 = 200;
 
 /// The calls that must succeed, and their latencies.
 #[derive(Debug, Default)]
 pub struct Availability {
     latency: Latency,
-    /// Whether a call has found that all members know one leader.
+    /// Whether all members have agreed on a leader at the arrival of some call.
     has_agreed: bool,
     /// When a client last requested a leadership transfer.
     transfer_at: Option<Micros>,
-    /// Calls that must succeed.
     calls: BTreeMap<u32, JudgedCall>,
 }
 
@@ -41,16 +41,16 @@ pub struct Availability {
 struct JudgedCall {
     member: usize,
     since: Micros,
-    /// What the logs of all members had spent on new files by then.
+    /// The time that each member's WAL had spent creating segments when the call arrived.
     new_files: BTreeMap<usize, Micros>,
     writes: bool,
     kind: Option<&'static str>,
-    /// Parts of one snapshot that its member has taken meanwhile.
+    /// The number of chunks of one snapshot that its member has accepted since.
     parts: u64,
 }
 
 impl Checker for Availability {
-    /// A turn of consensus is over.
+    /// Checks that the leader of a stable cluster keeps its term.
     fn on_turn_end(&mut self, cluster: &Cluster, member: usize, turn: &Turn, _: bool) -> Check {
         let Some(term) = cluster.timeline.stable_term else { return Ok(()) };
         let Turn { before, after } = turn;
@@ -67,7 +67,7 @@ impl Checker for Availability {
         Violation::of(Invariant::LeaderStays, what)
     }
 
-    /// A client's call arrives at a member.
+    /// Starts tracking a call that must succeed.
     fn on_client_request(
         &mut self,
         cluster: &Cluster,
@@ -81,7 +81,7 @@ impl Checker for Availability {
             self.transfer_at = Some(cluster.now);
         } else if is_calm || timeline::writes_undisturbed(cluster, member) {
             let (since, writes) = (cluster.now, writes(request));
-            // Before the first election is over, a call waits for that.
+            // Until the first election completes, a call's latency includes that election.
             self.has_agreed |= !is_calm || cluster.agrees_on_leader();
             let kind = kind(request).filter(|_| self.has_agreed);
             let new_files = self.latency.new_files(since);
@@ -92,20 +92,18 @@ impl Checker for Availability {
         Ok(())
     }
 
-    /// What becomes of the calls under way at a member need not be known.
     fn on_calls_excused(&mut self, _: &Cluster, member: usize) -> Check {
         self.calls.retain(|_, call| call.member != member);
         Ok(())
     }
 
-    /// A member takes the part of a snapshot that begins at `offset`.
     fn on_snapshot_chunk(&mut self, _: &Cluster, member: usize, offset: u64) -> Check {
         let calls = self.calls.values_mut().filter(|call| call.member == member);
         calls.for_each(|call| call.parts = if offset == 0 { 1 } else { call.parts + 1 });
         Ok(())
     }
 
-    /// A member answers a client's call.
+    /// Checks that a tracked call succeeded, and records its latency.
     fn on_response(
         &mut self,
         cluster: &Cluster,
@@ -129,11 +127,13 @@ impl Checker for Availability {
             .max(cluster.timeline.transfer_at)
             .is_some_and(|at| at + SETTLED >= call.since);
         let excused = match why {
-            // It still had to read, also a log-in: nothing was proposed.
+            // The call was still in its read phase, which authentication has too, so nothing was
+            // proposed.
             Unavailable::LeaderChanged => handed_over,
-            // Writes that a snapshot has overtaken wait on (KV-38), in a room that a plan makes small.
+            // Writes that a snapshot has overtaken keep waiting (KV-38), and can fill a plan's
+            // small queue.
             Unavailable::TooManyRequests => cluster.timeline.disturbance.is_some(),
-            // It has waited for a long snapshot. Once that is installed, the call is spared anyway.
+            // The call waited for a long snapshot, whose install would excuse it anyway.
             Unavailable::Timeout | Unavailable::TimeoutLeaderLost if call.parts >= MANY_PARTS => {
                 true
             }
@@ -169,7 +169,8 @@ impl Checker for Availability {
     }
 }
 
-/// A hand-over that fails does not hold up questions about leases: no new leader would make up for that time.
+/// Checks that a failing leadership transfer does not delay lease requests, because no new leader
+/// would extend the leases to compensate.
 fn check_lease_question(cluster: &Cluster, call: &JudgedCall, new_files: Micros) -> Check {
     let (settings, took) = (&cluster.plan.settings, cluster.now - call.since);
     let most = settings.election_timeout / 2 + 2 * usual_time(settings, true) + new_files;

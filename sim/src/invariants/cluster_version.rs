@@ -1,5 +1,5 @@
 //! All members have the same cluster version at each entry. It follows the releases that they run,
-//! and decreases only to the target of a downgrade (V1).
+//! and decreases only to the target of a downgrade.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,8 @@ use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
 
-/// So long a leader may believe that a member runs what it ran before it was started again, besides
-/// election timeouts: a partition may delay the handshake.
+/// How long, in addition to some election timeouts, a leader may assume that a restarted member
+/// still runs its earlier release. A partition may delay the handshake.
 const BELIEF: Micros = 5 * SECOND;
 
 /// The cluster version after each applied entry.
@@ -59,7 +59,7 @@ impl Checker for VersionRules {
         Ok(())
     }
 
-    /// A store has applied an entry, or has replaced another one.
+    /// Checks that members agree on the version, and that it moves only in the permitted direction.
     fn on_store_change(&mut self, cluster: &Cluster, member: usize) -> Check {
         let Some(store) = cluster.hosts[member].store().filter(|_| cluster.has_versions()) else {
             return Ok(());
@@ -90,7 +90,7 @@ impl Checker for VersionRules {
         Violation::of(Invariant::ClusterVersion, what)
     }
 
-    /// An entry was applied. If it tells what the members run, the version follows that (CL-15).
+    /// Checks that the version follows an entry that reports the members' releases (CL-15).
     fn on_first_apply(&mut self, _: &Cluster, _: usize, applied: &AppliedEntry) -> Check {
         let (at, command) = (applied.entry.index.0, applied.command);
         let Some(Action::Running(seen)) = command.action else { return Ok(()) };
@@ -122,7 +122,7 @@ impl Checker for VersionRules {
         Violation::of(Invariant::ClusterVersion, what)
     }
 
-    /// A leader writes what it has seen of the members.
+    /// Checks that a leader records only releases that the members have reported to it.
     fn on_write(&mut self, cluster: &Cluster, member: usize, turn: &Turn, write: &Write) -> Check {
         if !cluster.has_versions() || turn.after.role != RoleKind::Leader {
             return Ok(());
@@ -136,7 +136,7 @@ impl Checker for VersionRules {
             let wrong = |other: &usize| {
                 let told = cluster.releases.met.get(&(member, *other)).copied();
                 let (own, present) = (cluster.hosts[member].boot(), cluster.hosts[*other].boot());
-                // A learner may be turned away as well.
+                // Learners are included, because the new version could lock them out too.
                 let (is_silent, is_known) = match told {
                     Some((by, boot)) => (Some(by) != own, Some(boot) == present),
                     None => (true, false),
@@ -164,7 +164,7 @@ impl Checker for VersionRules {
         Ok(())
     }
 
-    /// The former release ends a connection on which something comes that it does not know.
+    /// The previous release closes a connection on an unknown message, so it must not receive one.
     fn on_deliver(&mut self, cluster: &Cluster, _: usize, envelope: &Envelope) -> Check {
         let to = index_of(envelope.to);
         let is_new = matches!(envelope.message, Message::AskState { .. } | Message::State { .. });

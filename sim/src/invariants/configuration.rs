@@ -18,12 +18,12 @@ use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
 
-/// Who is a learner, according to the log.
+/// The IDs of the learners, according to the Raft log.
 #[derive(Debug, Default)]
 pub struct Learners(BTreeSet<u64>);
 
 impl Learners {
-    /// An entry was applied for the first time. The list must agree.
+    /// Updates the model with a newly applied entry, and compares it with the store's member list.
     pub fn check(&mut self, command: &Command, effects: &Effects, store: &Store) -> Check {
         if !effects.members {
             return Ok(());
@@ -60,7 +60,7 @@ impl Learners {
 }
 
 impl Checker for Learners {
-    /// A member counts by the newest configuration in its log, and by no other one.
+    /// Checks that a member uses the latest configuration in its log.
     fn on_outputs(&mut self, cluster: &Cluster, member: usize, _: &Turn, round: &Round) -> Check {
         if round.writes.is_empty() {
             return Ok(());
@@ -68,7 +68,7 @@ impl Checker for Learners {
         let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
         let (counts, right) =
             (running.consensus.configuration(), cluster.raft_model.configuration_of(member));
-        // A newcomer knows nobody before it has a log.
+        // A joining member has no configuration until it has a log.
         if counts == right || *counts == Configuration::default() {
             return Ok(());
         }

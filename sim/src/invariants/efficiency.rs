@@ -30,25 +30,28 @@ use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name};
 use crate::plan::types::Settings;
 
-/// The same question may be asked so many times,
+/// The number of times that the same request may be sent without waiting.
 const REPEATS: u64 = 4;
-/// and once more each time that this is over.
+/// One more retry is allowed per interval of this length.
 const REPEAT_EVERY: Micros = 300 * MILLI;
-/// A question for a read index is repeated sooner at first (KV-21): so many times, with the shortest heartbeat.
+/// The extra retries of a ReadIndex request, which is retried faster at first (KV-21). This covers
+/// the shortest heartbeat interval.
 const EARLY_REPEATS: u64 = 3;
-/// Questions wait until their term is durable, and leave together: at most so many.
+/// The maximum number of identical requests sent at once, after waiting for their term to become
+/// durable.
 const HELD: u64 = 16;
-/// So many snapshots may be begun for a member, besides one for each start of it and each election timeout.
+/// The number of snapshots that may be started for a member, plus one per boot and per election
+/// timeout.
 const SNAPSHOTS: u64 = 8;
-/// Messages that a cluster at peace may send without a reason.
+/// The number of unexplained messages that a stable cluster may send.
 const MESSAGES: u64 = 100;
 
-/// What members have done.
+/// The work that members have done.
 #[derive(Debug, Default)]
 pub struct Efficiency {
-    /// Questions by the process that asks, and their bytes.
+    /// Peer requests, by the sender's boot number and the message digest.
     asked: FastMap<(u64, u64), Asked>,
-    /// Snapshots by process of the sender, and receiver.
+    /// Outgoing snapshots, by sender, its boot number, and receiver.
     begun: BTreeMap<(usize, u64, NodeId), Begun>,
     /// For each member, the size of the last command that it has written at each index.
     sizes: BTreeMap<usize, Vec<usize>>,
@@ -57,13 +60,13 @@ pub struct Efficiency {
     leader_commit: Option<Index>,
 }
 
-/// How often a question has left.
+/// The transmissions of one request.
 #[derive(Debug, Default)]
 struct Asked {
     first: MemberTime,
     last: Micros,
     times: u64,
-    /// Of these, so many at the last time.
+    /// The number of copies sent at time `last`.
     together: u64,
 }
 
@@ -71,24 +74,27 @@ struct Asked {
 #[derive(Debug, Default)]
 struct Begun {
     first: MemberTime,
-    /// Those that do not follow one which the log has outgrown (retention R2).
+    /// Their number, excluding those that were needed because the log outgrew its retention limit
+    /// since the previous one.
     times: u64,
-    /// What was applied when the last one began, and the bytes that were sent of it.
+    /// The applied index when the latest one began.
     applied: usize,
+    /// The bytes sent of the latest one.
     sent: u64,
 }
 
-/// What has happened since the cluster is at peace.
+/// The activity since the cluster became stable and idle.
 #[derive(Debug)]
 struct StablePeriod {
     since: Micros,
     sent: u64,
-    /// Calls and entries before.
+    /// The number of calls and committed entries when the period began.
     work: u64,
     own_entries: BTreeSet<(Term, u64)>,
-    /// Calls before the last of these: a lease that was renewed since has a checkpoint like its last one.
+    /// The number of calls when `own_entries` was last reset. After a renewal, a lease's checkpoint
+    /// may equal an earlier one.
     calls: u64,
-    /// The parts of snapshots, and what says that they are kept, by their bytes.
+    /// The digests of snapshot chunks and their acknowledgments.
     parts: BTreeSet<u64>,
 }
 
@@ -103,7 +109,7 @@ impl Checker for Efficiency {
         Ok(())
     }
 
-    /// A message leaves. `digest` stands for all of its bytes.
+    /// Checks that a request is not retried too often.
     fn on_send(
         &mut self,
         cluster: &Cluster,
@@ -145,7 +151,7 @@ impl Checker for Efficiency {
         self.check_own_entries(cluster, member, write, turn)
     }
 
-    /// Consensus has given these orders.
+    /// Checks that a member does not start too many snapshots.
     fn on_snapshot_orders(
         &mut self,
         cluster: &Cluster,
@@ -187,8 +193,8 @@ impl Checker for Efficiency {
         Ok(())
     }
 
-    /// A member that has dialled another one needs no second connection, once the faults have been over for long
-    /// enough to replace those that they broke. To cut a follower off afterwards is such a fault, too.
+    /// Checks that a connected member does not dial again, once there has been time to replace the
+    /// connections that faults broke. The partition of the catch-up check is such a fault too.
     fn on_redundant_dial(&mut self, cluster: &Cluster, member: usize, peer: usize) -> Check {
         let is_mended =
             cluster.timeline.reconnected_at.is_none_or(|then| cluster.now > then + CONNECTED);
@@ -202,13 +208,14 @@ impl Checker for Efficiency {
         Ok(())
     }
 
-    /// The run is over: whether the cluster has sent more than it had to while it was at peace.
+    /// Checks that the cluster stayed within its message budget while it was stable.
     fn on_settled(&mut self, cluster: &Cluster) -> Check {
         let Some(peace) = &self.peace else { return Ok(()) };
         let span = cluster.now - peace.since;
         let others = cluster.hosts.len() as u64 - 1;
         let heartbeat = (cluster.plan.settings.heartbeat_interval / TICK).max(1) * TICK;
-        // Each is answered, and so is each round of a read; entries also bring their commit index.
+        // Each heartbeat and each read round has a response. Entries also need a commit index
+        // update.
         let beats = 2 * (span / heartbeat + 1);
         let most = others * (beats + 6 * (work(cluster) - peace.work)) * 3 / 2 + MESSAGES;
         if peace.sent <= most {
@@ -248,12 +255,13 @@ impl Efficiency {
             calls: 0,
             parts: BTreeSet::new(),
         });
-        // However long a snapshot is, each of its parts is needed once.
+        // The first transmission of each snapshot chunk is necessary, so it is not counted.
         let is_part =
             matches!(envelope.message, Message::Snapshot { .. } | Message::SnapshotKept { .. });
         peace.sent += u64::from(!is_part || !peace.parts.insert(digest));
         let to = &cluster.hosts[index_of(envelope.to)];
-        // It still gets the log for two election timeouts, so that it learns of its removal.
+        // A removed member still receives entries for two election timeouts, so that it learns of
+        // its removal.
         let farewell = 3 * cluster.plan.settings.election_timeout;
         if to.removed && to.turned_away.is_none_or(|since| since + farewell < cluster.now) {
             let what = format!(
@@ -266,7 +274,7 @@ impl Efficiency {
         Ok(())
     }
 
-    /// A member writes to its log: the sizes of its entries tell when it outgrows a snapshot.
+    /// Records entry sizes, which show when the log has outgrown a snapshot.
     fn note_entry_sizes(&mut self, member: usize, write: &Write) {
         let sizes = self.sizes.entry(member).or_default();
         for entry in &write.entries {
@@ -275,7 +283,7 @@ impl Efficiency {
         }
     }
 
-    /// A follower writes to its log. It has taken no entries while too many bytes waited for its store.
+    /// Checks that a follower accepts no entries while too many committed bytes are unapplied.
     fn check_unapplied(
         &self,
         cluster: &Cluster,
@@ -306,7 +314,8 @@ impl Efficiency {
         Violation::of(Invariant::BoundedMemory, what)
     }
 
-    /// A member writes to its log. A leader that is at peace repeats none of its own entries.
+    /// Checks that the leader of a stable cluster does not repeat a command that it generated
+    /// itself.
     fn check_own_entries(
         &mut self,
         cluster: &Cluster,
@@ -328,7 +337,8 @@ impl Efficiency {
             let own = (entry.term, fold(&entry.command));
             let is_new = peace.own_entries.insert(own);
             if makes_checkpoints_void(&entry.command) {
-                // A call from before may have waited until now. The next checkpoint may be like the last.
+                // An earlier renewal may have been delayed until now, so the next checkpoint may
+                // equal the last.
                 peace.own_entries = BTreeSet::from([own]);
             }
             if !is_new {
@@ -346,12 +356,13 @@ impl Efficiency {
     }
 }
 
-/// How often a question may be asked, and after which time once more; none for other messages.
+/// Returns how often a request may be sent, and the interval that allows one more retry. Returns
+/// `None` for other messages.
 fn budget_of(cluster: &Cluster, message: &Message) -> Option<(u64, Micros)> {
     match message {
         Message::Forward { .. } | Message::AskLeases { .. } => Some((REPEATS, REPEAT_EVERY)),
         Message::AskReadIndex { .. } => Some((REPEATS + EARLY_REPEATS, REPEAT_EVERY)),
-        // A state is asked for again after each election timeout.
+        // A keyspace request is retried after each election timeout.
         Message::AskState { .. } => Some((REPEATS, cluster.plan.settings.election_timeout / 2)),
         Message::RequestPreVote { .. }
         | Message::PreVote { .. }
@@ -374,12 +385,12 @@ fn budget_of(cluster: &Cluster, message: &Message) -> Option<(u64, Micros)> {
     }
 }
 
-/// Calls and entries so far.
+/// Returns the number of calls and committed entries so far.
 fn work(cluster: &Cluster) -> u64 {
     cluster.ledger.requests + cluster.raft_model.committed()
 }
 
-/// Whether a leader wrote this because leases were renewed.
+/// Whether the command clears lease checkpoints, as a leader does after renewals.
 fn makes_checkpoints_void(command: &[u8]) -> bool {
     let action = Command::decode(command).ok().and_then(|command| command.action);
     let Some(Action::LeaseCheckpoint(checkpoint)) = action else { return false };

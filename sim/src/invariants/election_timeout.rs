@@ -16,14 +16,14 @@ use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name, links};
 
-/// Some ticks pass between a receipt and the turn in which consensus learns of it.
+/// Consensus learns that a write is durable some ticks after the fact.
 const SLACK: Micros = 5 * TICK;
 
-/// When a member has heard its leader.
+/// When a member last heard from its leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Timer {
     heard: Option<(Term, MemberTime)>,
-    /// The leader that it names, and since when that has been silent.
+    /// The leader that it follows, and since when that leader has been silent.
     silent: Option<(NodeId, MemberTime)>,
 }
 
@@ -31,7 +31,7 @@ pub struct Timer {
 #[derive(Debug)]
 pub struct ElectionTimeout {
     timers: Vec<Timer>,
-    /// The newest leader among the senders of the current turn's inputs, and when it began.
+    /// The newest leader among the senders of the current turn's inputs, and when the turn began.
     heard: Option<((Term, NodeId), MemberTime)>,
 }
 
@@ -40,7 +40,8 @@ impl ElectionTimeout {
         Self { timers: vec![Timer::default(); machines], heard: None }
     }
 
-    /// No election timer runs for two election timeouts. It stands still while the term and the vote are not durable.
+    /// Checks that a follower abandons a silent leader within two election timeouts. The timer is
+    /// paused while the hard state is not durable.
     fn check_silence(
         &mut self,
         cluster: &Cluster,
@@ -107,7 +108,7 @@ impl Checker for ElectionTimeout {
     ) -> Check {
         let spoke = self.heard;
         self.check_silence(cluster, member, turn, spoke.is_some(), ticked)?;
-        // Who was removed is not listened to any more.
+        // Messages from a removed member are ignored.
         let spoke = spoke.filter(|((_, by), _)| !cluster.hosts[index_of(*by)].dismissed);
         let least = cluster.election_timeout().0 * TICK;
         let patience = &mut self.timers[member];
@@ -137,7 +138,7 @@ impl Checker for ElectionTimeout {
     }
 }
 
-/// The leader that speaks in an input, and its term.
+/// Returns the term and sender, if the input is a message that only a leader sends.
 pub fn leading(input: &Input) -> Option<(Term, NodeId)> {
     match input {
         Input::Receive(Envelope {

@@ -22,7 +22,7 @@ pub struct FollowerCommit {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Told {
     UpTo(Index),
-    /// It may complete a snapshot, which is judged when it is installed.
+    /// The input may complete a snapshot, which is checked when it is installed.
     Snapshot,
 }
 
@@ -37,7 +37,7 @@ impl Checker for FollowerCommit {
     }
 }
 
-/// What an input tells, if anything.
+/// Returns the commit limit that an input sets, if any.
 fn told(input: &Input) -> Option<Told> {
     if let Input::Kept { .. } = input {
         return Some(Told::Snapshot);
@@ -53,7 +53,7 @@ fn told(input: &Input) -> Option<Told> {
     Some(Told::UpTo(chunk.snapshot.index))
 }
 
-/// A turn is over, in which a member was `told` so much.
+/// Checks that a follower's commit index stayed within the limit during a turn.
 fn check(member: usize, turn: &Turn, told: Option<Told>) -> Check {
     let Turn { before, after } = turn;
     let most = match told {

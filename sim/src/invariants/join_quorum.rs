@@ -10,7 +10,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name, admission};
 
-/// The members that have remembered each data directory when it asked.
+/// The members that recorded each data directory when it requested to join.
 #[derive(Debug, Default)]
 pub struct JoinQuorum {
     remembered: BTreeMap<Incarnation, BTreeSet<usize>>,
@@ -34,7 +34,8 @@ impl Checker for JoinQuorum {
         let Some(process) = &cluster.hosts[member].process else { return Ok(()) };
         let others: Vec<usize> = newcomer.answers().map(|(other, _)| index_of(other)).collect();
         let remembered = directory.and_then(|directory| self.remembered.get(&directory));
-        // A founder that comes after another one has promised something may have lost what it had itself.
+        // An initial member that arrives after a peer has voted or followed a leader may have lost
+        // its own earlier state.
         let is_late = |answer| matches!(answer, Some(JoinReply::Remembered { founder: false, .. }));
         let is_in_time = !newcomer.answers().any(|(_, answer)| is_late(answer));
         if !is_let_in(&others, remembered.unwrap_or(&BTreeSet::new()), is_founder, is_in_time) {
@@ -62,8 +63,9 @@ impl Checker for JoinQuorum {
     }
 }
 
-/// Whether a quorum remembers a directory that joins. The `others` are all founders but its member, which counts
-/// as well if it comes in time; or all voters of the cluster that it was added to.
+/// Whether a quorum has recorded a joining directory. For an initial member, `others` are the other
+/// initial members, and it is part of the quorum itself if it arrived in time. For an added member,
+/// they are the cluster's voters.
 fn is_let_in(
     others: &[usize],
     remembered: &BTreeSet<usize>,
@@ -88,7 +90,7 @@ mod tests {
             (&[1, 2], by(&[]), (true, true), false),
             (&[], by(&[]), (true, true), true), // A cluster of one.
             (&[0, 1, 2], by(&[0, 2]), (false, false), true),
-            (&[0, 1, 2], by(&[0, 4]), (false, true), false), // One of them does not count any more.
+            (&[0, 1, 2], by(&[0, 4]), (false, true), false), // One is no longer a voter.
         ] {
             let is_let_in = is_let_in(others, &remembered, is_founder, is_in_time);
             assert_eq!(is_let_in, is_right, "{remembered:?}");

@@ -15,27 +15,27 @@ use crate::cluster::checker::Check;
 use crate::cluster::host::{Process, Stage};
 use crate::plan::types::Settings;
 
-/// So many calls tell something.
+/// The minimum number of calls for a meaningful median.
 const ENOUGH: usize = 12;
 /// Calls that also wait for disks.
 const PUTS: &str = "puts";
-/// Calls that need no entry, and so no leader that takes any.
+/// Calls that need no log entry, and so can be served while the leader accepts no proposals.
 pub const LEASES: &str = "lease requests";
 
-/// How prompt members are.
+/// The observed latencies.
 #[derive(Debug, Default)]
 pub struct Latency {
     /// The time that calls took, by kind.
     took: BTreeMap<&'static str, Vec<Micros>>,
-    /// For each member, the time that its log has spent on new files.
+    /// The time that each member's WAL has spent creating segments.
     new_files: BTreeMap<usize, Spent>,
 }
 
-/// Time that was spent on something.
+/// Accumulates the time spent on an activity.
 #[derive(Clone, Copy, Debug, Default)]
 struct Spent {
     before: Micros,
-    /// Since when it is being spent, if it is.
+    /// The start of the current interval, if it is running.
     since: Option<Micros>,
 }
 
@@ -46,12 +46,13 @@ impl Spent {
 }
 
 impl Latency {
-    /// How long the log of each member has been busy with new files until now.
+    /// Returns the time that each member's WAL has spent creating segments so far.
     pub fn new_files(&self, now: Micros) -> BTreeMap<usize, Micros> {
         self.new_files.iter().map(|(member, spent)| (*member, spent.until(now))).collect()
     }
 
-    /// The same since then, for the member with the most.
+    /// Returns the longest time that any member has spent creating segments since `then` was
+    /// sampled.
     pub fn new_files_since(&self, then: &BTreeMap<usize, Micros>, now: Micros) -> Micros {
         let since = |(member, spent): (&usize, &Spent)| {
             spent.until(now) - then.get(member).copied().unwrap_or(0)
@@ -59,7 +60,8 @@ impl Latency {
         self.new_files.iter().map(since).max().unwrap_or(0)
     }
 
-    /// A call has succeeded. While it was under way, a log was busy with new files for so long.
+    /// Records the latency of a successful call. For a put, the time spent creating segments is
+    /// subtracted.
     pub fn note(&mut self, kind: Option<&'static str>, took: Micros, new_files: Micros) {
         if let Some(kind) = kind {
             let took = if kind == PUTS { took.saturating_sub(new_files) } else { took };
@@ -67,14 +69,14 @@ impl Latency {
         }
     }
 
-    /// The log of a member does something else from now on.
+    /// Starts or stops a member's stopwatch when its WAL changes activity.
     pub fn note_new_files(&mut self, cluster: &Cluster, member: usize) {
         let is_busy = cluster.hosts[member].process.as_ref().is_some_and(is_busy_with_new_file);
         let spent = self.new_files.entry(member).or_default();
         *spent = Spent { before: spent.until(cluster.now), since: is_busy.then_some(cluster.now) };
     }
 
-    /// Whether calls took no longer than they had to.
+    /// Checks the median latency of each kind of call.
     pub fn check_promptness(&mut self, cluster: &Cluster) -> Check {
         let settings = &cluster.plan.settings;
         for (kind, took) in self.took.iter_mut().filter(|(_, took)| took.len() >= ENOUGH) {
@@ -94,7 +96,7 @@ impl Latency {
     }
 }
 
-/// The kind of a call that needs no more than a round of messages and syncs.
+/// Returns the category of a call, if it needs at most one round of messages and fsyncs.
 pub fn kind(request: &Request) -> Option<&'static str> {
     match request {
         Request::Put(_) => Some(PUTS),
@@ -104,17 +106,19 @@ pub fn kind(request: &Request) -> Option<&'static str> {
     }
 }
 
-/// What a call takes while nothing is in its way.
+/// Returns the latency bound for a call that nothing delays.
 pub fn usual_time(settings: &Settings, awaits_disks: bool) -> Micros {
     let step = settings.scheduling_delay.max(settings.range_step_delay);
     let message = settings.latency + settings.jitter / 2 + 2 * step;
-    // These are the shortest, and many take twice as long.
+    // The settings are minimums, and an operation can take twice as long.
     let write = 2 * (settings.disk_write_latency + settings.fsync_latency);
-    // To a member and its leader, to a quorum and back, once more if another round is under way, and home.
+    // Two hops to the leader, a round trip to a quorum, another if a round is in progress, and two
+    // hops back.
     8 * message + if awaits_disks { 2 * write } else { 0 } + MILLI
 }
 
-/// Whether a log makes a new file, or waits for the one that is made ahead. The writes into it are like others.
+/// Whether the WAL is creating a segment or waiting for a preallocated one. Writes to that segment
+/// are not included.
 fn is_busy_with_new_file(process: &Process) -> bool {
     let Stage::Running(running) = &process.stage else { return false };
     match process.ops.front() {

@@ -23,20 +23,20 @@ use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
 
-/// A member counts in ticks, and may have begun one right before it led.
+/// A member counts whole ticks, and one may have begun just before its election.
 const TICKS: Micros = 20 * MILLI;
 
-/// What is known of leases and leaders.
+/// The history of leases and leaders.
 #[derive(Debug, Default)]
 pub struct LeaseGrace {
     /// The leader of each term, and when it was elected.
     leaders: BTreeMap<Term, (usize, MemberTime)>,
     leases: BTreeMap<LeaseId, Vec<Left>>,
-    /// The entry that has granted each lease last.
+    /// The entry that most recently granted each lease.
     grants: BTreeMap<LeaseId, Index>,
 }
 
-/// From this term on, the log tells that so much is left of a lease.
+/// The remaining TTL of a lease according to the log, from a term onward.
 #[derive(Clone, Copy, Debug)]
 struct Left {
     since: Term,
@@ -45,7 +45,8 @@ struct Left {
 }
 
 impl LeaseGrace {
-    /// An entry was applied for the first time. If it holds checkpoints, only those of present leases count.
+    /// Checks that the checkpoints in a newly applied entry affect only the grants that they were
+    /// written for.
     fn check_checkpoints(&mut self, command: &Bytes, facts: &[Fact]) -> Check {
         for fact in facts {
             match *fact {
@@ -73,8 +74,8 @@ impl LeaseGrace {
         Ok(())
     }
 
-    /// An entry of this term was applied for the first time. Returns whether it ended a lease that its
-    /// leader had not granted.
+    /// Checks the expiries in a newly applied entry of `term`. Returns whether it expired a lease
+    /// from an earlier term.
     pub fn applied(
         &mut self,
         cluster: &Cluster,
@@ -136,7 +137,6 @@ impl Checker for LeaseGrace {
         Ok(())
     }
 
-    /// An entry was applied for the first time.
     fn on_first_apply(&mut self, cluster: &Cluster, _: usize, applied: &AppliedEntry) -> Check {
         let AppliedEntry { entry, effects, .. } = *applied;
         self.check_checkpoints(&entry.command, &effects.facts)?;
@@ -147,8 +147,8 @@ impl Checker for LeaseGrace {
     }
 }
 
-/// No lease is so short that it could end before a new leader begins to renew it (LE-2). The former release
-/// grants such leases.
+/// Checks that no TTL is so short that the lease could expire before a new leader can renew it
+/// (LE-2). Plans with the previous release are exempt, because it grants such leases.
 fn check_shortest(cluster: &Cluster, facts: &[Fact]) -> Check {
     let settings = &cluster.plan.settings;
     let shortest = (3 * settings.election_timeout).div_ceil(2 * SECOND).cast_signed();
@@ -165,7 +165,7 @@ fn check_shortest(cluster: &Cluster, facts: &[Fact]) -> Check {
     }
 }
 
-/// The entry that has granted the lease of which a command holds a checkpoint.
+/// Returns the index of the grant that a command's checkpoint for this lease refers to.
 fn written_for(command: &Bytes, id: LeaseId) -> Option<Index> {
     let Some(Action::LeaseCheckpoint(checkpoint)) = Command::decode(command.clone()).ok()?.action
     else {

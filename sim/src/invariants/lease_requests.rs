@@ -1,5 +1,5 @@
-//! A leader answers lease requests promptly, after applying all that was committed when they
-//! arrived.
+//! A leader responds to lease requests promptly, after applying everything that was committed when
+//! they arrived.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ const LIMIT: Micros = 2 * SECOND;
 #[derive(Debug, Default)]
 pub struct LeaseRequests {
     leaders: BTreeMap<(usize, u64), Leadership>,
-    /// When consensus received each unanswered request.
+    /// When consensus received each pending request.
     received: BTreeMap<RequestId, MemberTime>,
 }
 

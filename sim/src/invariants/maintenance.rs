@@ -23,7 +23,7 @@ pub struct Maintenance {
 }
 
 impl Checker for Maintenance {
-    /// A store has applied an entry, and was hashed in one step. All members would get this hash.
+    /// Records the store's hash, computed in one step, as the expected result of HashKV.
     fn on_first_apply(&mut self, _: &Cluster, _: usize, applied: &AppliedEntry) -> Check {
         let state = &applied.state;
         let compacted = if state.compact_revision == 0 { -1 } else { state.compact_revision };
@@ -32,7 +32,7 @@ impl Checker for Maintenance {
         Ok(())
     }
 
-    /// Checks the answer to such a request.
+    /// Checks the response to an operator's request.
     fn on_response(
         &mut self,
         cluster: &Cluster,
@@ -76,9 +76,9 @@ impl Checker for Maintenance {
             Err(Failure::Refused(Refusal::Compacted)) => None,
             // Operators raise that alarm in plans with a quota.
             Err(Failure::Refused(Refusal::Corrupt)) if cluster.plan.settings.has_alarms() => None,
-            // A leader that is kept busy ends leases that nobody has.
+            // The catch-up check revokes a nonexistent lease to keep the leader busy.
             Err(Failure::Refused(Refusal::LeaseNotFound)) => None,
-            // Operators ask for what cannot be as well.
+            // Operators also request invalid membership changes.
             Err(Failure::Refused(_)) if cluster.may_reconfigure => None,
             Err(Failure::Refused(Refusal::InvalidTarget | Refusal::DowngradeRuns)) => None,
             other @ (Ok(_) | Err(Failure::Refused(_))) => Some((

@@ -1,4 +1,5 @@
-//! A member would keep all its promises if its machine lost power after any disk operation.
+//! A member would keep everything that it has acknowledged if it lost power after any disk
+//! operation.
 //!
 //! A copy of the disk loses power and is read as a restart would read it. The rare operations, such
 //! as those of a repair, are the dangerous ones. So each kind is checked the first few times, along
@@ -23,25 +24,26 @@ use crate::env::backend::DurableStore;
 use crate::env::data_directory::{DataDirectory, Reading};
 use crate::env::disk::Disk;
 
-/// The first times that a step comes, the steps behind it are looked at, too,
+/// The number of first occurrences of each kind of operation that are always checked.
 const NEW: u64 = 2;
-/// namely so many.
+/// The number of subsequent operations that are checked after each of those.
 const BEHIND: u32 = 3;
-/// How often power goes in each copy.
+/// The number of random power losses per check.
 const OUTAGES: u64 = 2;
 
-/// Which steps a run has seen.
+/// Selects the disk operations to check.
 #[derive(Debug, Default)]
 pub struct PowerLoss {
-    /// How often each kind has come, by what is done to which kind of file, and how far start-up is.
+    /// The number of occurrences, by kind of operation and stage of startup.
     seen: BTreeMap<(u64, u8), u64>,
-    /// How many further steps of a member are looked at.
+    /// The number of each member's next operations that will be checked.
     behind: BTreeMap<usize, u32>,
-    /// What was last read of each member's store. Most steps are of the log, and leave the same.
+    /// The store last loaded for each member. Most operations affect only the WAL, so it can be
+    /// reused.
     stores: BTreeMap<usize, ReadStore>,
 }
 
-/// A store that has held, and what it was read from.
+/// A store that passed the checks, and the data that it was loaded from.
 #[derive(Debug)]
 struct ReadStore {
     rows: DurableStore,
@@ -57,7 +59,7 @@ impl ReadStore {
 }
 
 impl PowerLoss {
-    /// A step is done. Returns whether to look at what it leaves.
+    /// Records an operation. Returns whether to check a power loss after it.
     fn note(&mut self, member: usize, step: (u64, u8)) -> bool {
         let times = self.seen.entry(step).or_default();
         *times += 1;
@@ -79,7 +81,8 @@ impl PowerLoss {
             Stage::Waiting(_) => 2,
             Stage::Running(_) => 3,
         };
-        // Until it is read, the Raft checker does not know what is in another directory.
+        // The Raft checker does not know the contents of a replaced directory until the member has
+        // read it.
         if (host.data_lost && stage < 3) || !self.note(member, (kind, stage)) {
             return Ok(());
         }
@@ -99,8 +102,8 @@ impl PowerLoss {
         Ok(())
     }
 
-    /// Reads what is left of a member as its next start would. Returns the log, if it can be read. A log that is
-    /// the same as `before`, after another outage at this moment, holds as it did, and is not read again.
+    /// Recovers the surviving data as the next startup would. Returns the WAL, if it is readable. A
+    /// WAL identical to `before`, from the previous trial, is not checked again.
     fn check_remains(
         &mut self,
         cluster: &Cluster,
@@ -117,7 +120,7 @@ impl PowerLoss {
         Ok(Some((data.log, recovered)))
     }
 
-    /// Reads the store, which must fit the log, and be equal to those of other members.
+    /// Loads the store, which must be consistent with the WAL and equal to those of other members.
     fn check_remaining_store(
         &mut self,
         cluster: &Cluster,
@@ -141,7 +144,7 @@ impl PowerLoss {
 }
 
 impl DataDirectory {
-    /// The machine loses power, perhaps in the middle of a step.
+    /// Simulates a power loss, possibly in the middle of a WAL operation.
     fn lose_power(&mut self, process: Option<&Process>, fate: Fate) {
         if let Some(op) = process.and_then(|process| process.ops.front())
             && fate.named("in a step").below(2) == 0
@@ -164,8 +167,8 @@ impl Checker for PowerLoss {
     }
 }
 
-/// Reads the log, which must hold all that was promised. None if it is damaged: then there is no more to
-/// check.
+/// Recovers the WAL, which must contain everything that was acknowledged. Returns `None` if it has
+/// injected corruption, in which case there is nothing more to check.
 fn check_remaining_log(
     cluster: &Cluster,
     member: usize,
@@ -176,12 +179,14 @@ fn check_remaining_log(
     let recovered = match wal::recover(&data.log, cluster.layout()) {
         Ok(Found::Log(recovered)) => recovered,
         Ok(Found::Nothing) => return cannot_start("its WAL would be missing".to_owned()),
-        Err(_) if host.rot_unread && !host.mended => return Ok(None), // Nobody has looked at it yet.
+        // The repair has not begun yet.
+        Err(_) if host.rot_unread && !host.mended => return Ok(None),
         Err(damage) if host.rot_unread => {
             let mending = wal::mend(&data.log, cluster.layout(), data.stored(), &damage);
             let mending = match mending {
                 Ok(mending) => mending,
-                // What it has promised was only in what its killed process had not synced.
+                // The record of what it acknowledged was only in writes that a killed process left
+                // unsynced.
                 Err(_) if host.data.log.has_unsynced(".wal") => return Ok(None),
                 Err(why) => return cannot_start(format!("its WAL is partially repaired: {why}")),
             };
@@ -210,7 +215,8 @@ fn read_store(
     Ok(ReadStore { rows, snapshots, base: wal.base, store })
 }
 
-/// What is done to which kind of file: segments differ in their numbers only.
+/// Hashes the type of operation and the file name without its digits, so that all segments are
+/// alike.
 fn kind_of(op: &FileOp) -> u64 {
     let (what, name) = match op {
         FileOp::Create { name, .. } => ("create", name.as_str()),

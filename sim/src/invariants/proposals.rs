@@ -70,12 +70,12 @@ impl Checker for Proposals {
     }
 }
 
-/// Whether an answer says that no leader took the call.
+/// Whether a response reports that the request was never proposed.
 fn is_denial(answer: &Answer) -> bool {
     matches!(answer, Answer::Failed(Unavailable::NeverProposed))
 }
 
-/// What is wrong with a request that was applied.
+/// Returns the violation for an applied request that was reported as never proposed.
 fn denied(id: RequestId) -> Violation {
     let what = format!(
         "request {id} was applied, but n{} reported to its client that it was never proposed",

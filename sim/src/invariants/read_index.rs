@@ -20,18 +20,16 @@ use crate::cluster::checker::{Check, Checker};
 use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
 
-/// What is known of read indexes in a run.
+/// The pending ReadIndex requests of a run.
 #[derive(Debug, Default)]
 pub struct ReadIndexes {
-    /// When each question came, and how many entries were committed then.
+    /// The arrival time of each request, and the commit index at that time.
     asked: FastMap<RequestId, (Micros, u64)>,
     quorum: ReadQuorum,
-    /// The first permission that was wrong.
     wrong: Option<Violation>,
 }
 
 impl Checker for ReadIndexes {
-    /// A member asks whether its store is recent enough.
     fn on_read_index_request(&mut self, cluster: &Cluster, _: usize, id: RequestId) -> Check {
         let committed = cluster.raft_model.committed();
         self.asked.insert(id, (cluster.now, committed));
@@ -50,7 +48,8 @@ impl Checker for ReadIndexes {
         Ok(())
     }
 
-    /// A member that seems to decide alone has begun a linearizable read without asking consensus.
+    /// Checks a linearizable read that skips ReadIndex because its member appears to be the sole
+    /// voter.
     fn on_local_read(&mut self, cluster: &Cluster, member: usize) -> Check {
         self.check_permission(
             cluster,
@@ -89,7 +88,7 @@ impl Checker for ReadIndexes {
 }
 
 impl ReadIndexes {
-    /// A member is told that its store is recent enough.
+    /// Checks a read that consensus has just allowed to proceed.
     fn check_readable(&mut self, cluster: &Cluster, member: usize, id: RequestId) {
         if let Some(asked) = self.asked.remove(&id) {
             self.check_permission(cluster, member, &format_args!("request {id}"), asked);

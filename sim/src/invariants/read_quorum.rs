@@ -15,18 +15,18 @@ use crate::base::time::Micros;
 use crate::cluster::Cluster;
 use crate::cluster::raft_model::Turn;
 
-/// Who has heard whom.
+/// The latest contact between each leader and each member.
 #[derive(Debug, Default)]
 pub struct ReadQuorum {
-    /// When the newest message of a leader left that each member has heeded, or when that has last asked it for a read
-    /// index, by leader and member.
+    /// By leader and member: when the leader sent the latest message that the member handled, or
+    /// when the member last sent it a ReadIndex request.
     newest: BTreeMap<(usize, usize), Micros>,
-    /// Who counted for each leader before members changed, and until when.
+    /// Each member's earlier configurations, and until when they were in effect.
     former: Vec<(usize, Configuration, Micros)>,
 }
 
 impl ReadQuorum {
-    /// A member has handled its inbox, which may have taken it to a later term.
+    /// Records the leader messages that a member handled in a turn, which may span several terms.
     pub fn note_heard(&mut self, cluster: &Cluster, member: usize, turn: &Turn) {
         let terms = turn.before.term..=turn.after.term;
         let Some(running) = cluster.hosts[member].as_running() else { return };
@@ -36,14 +36,14 @@ impl ReadQuorum {
         }
     }
 
-    /// A member sends this. If it is a question to the leader, it follows that one.
+    /// Records an outgoing ReadIndex request, which shows that its sender follows the recipient.
     pub fn note_asker(&mut self, cluster: &Cluster, member: usize, envelope: &Envelope) {
         if matches!(envelope.message, Message::AskReadIndex { .. }) {
             self.newest.insert((index_of(envelope.to), member), cluster.now);
         }
     }
 
-    /// A member is about to write, which may change who counts for it.
+    /// Saves a member's configuration before a write that may change it.
     pub fn note_former_voters(&mut self, cluster: &Cluster, member: usize, write: &Write) {
         if cluster.may_reconfigure && !write.entries.is_empty() {
             let counts = cluster.raft_model.configuration_of(member);
@@ -54,7 +54,8 @@ impl ReadQuorum {
         }
     }
 
-    /// Whether some leader was heard by a quorum since this time, itself included: of any who have counted for it since.
+    /// Whether a quorum, including the leader, has heard from some leader since this time. Any
+    /// configuration that the leader has had since then is accepted.
     pub fn is_confirmed(&self, cluster: &Cluster, since: Micros) -> bool {
         let confirms = |(leader, counts): (usize, &Configuration)| {
             let heard = |to| self.newest.get(&(leader, to)).is_some_and(|at| *at >= since);

@@ -15,7 +15,6 @@ use crate::workloads::invalid;
 pub struct Rejections;
 
 impl Checker for Rejections {
-    /// Such a request was answered.
     fn on_response(
         &mut self,
         cluster: &Cluster,

@@ -28,20 +28,19 @@ use crate::cluster::member_time::MemberTime;
 use crate::cluster::reply::Reply;
 use crate::cluster::{CLUSTER, Cluster, Name};
 
-/// No checkpoint of a lease follows its renewal sooner.
+/// The minimum time between a lease's renewal and its next checkpoint.
 const NEXT_CHECKPOINT: Micros = 700 * MILLI;
 
-/// Questions that were not answered yet, by the number of the call; each with the last entry that any member
-/// had applied.
+/// The pending calls by number, each with the highest applied index of any member at its arrival.
 #[derive(Debug, Default)]
 pub struct Replies {
     pending: BTreeMap<u32, (Index, Option<Question>)>,
 }
 
-/// What must be true of an answer.
+/// What a reply must satisfy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Question {
-    /// It shows this revision or a later one.
+    /// Its revision is at least this one.
     Reads(i64),
     /// If this member still leads this term, the renewed lease has no checkpoint there.
     Renews(usize, Term, MemberTime),
@@ -50,7 +49,6 @@ pub enum Question {
 }
 
 impl Checker for Replies {
-    /// A client's call arrives at a member.
     fn on_client_request(
         &mut self,
         cluster: &Cluster,
@@ -69,7 +67,6 @@ impl Checker for Replies {
         Ok(())
     }
 
-    /// A member answers a client's call.
     fn on_client_reply(
         &mut self,
         cluster: &Cluster,
@@ -94,8 +91,8 @@ impl Checker for Replies {
 }
 
 impl Replies {
-    /// What a member says of a lease follows from its store: a lease that has ended there has no time left, and all
-    /// keys that name it belong to it (LE-11, LE-13).
+    /// Checks a TimeToLive response against the member's store: a removed lease has no TTL, and the
+    /// keys are exactly those attached to the lease (LE-11, LE-13).
     fn check_life(
         &mut self,
         cluster: &Cluster,
@@ -109,7 +106,7 @@ impl Replies {
         let span = store.leases().find(|(lease, _)| lease.0 == asked.id).map(|(_, span)| span);
         let keys =
             if asked.keys && told.ttl >= 0 { keys_that_name(store, asked.id) } else { Vec::new() };
-        // The leader may have spoken of an earlier lease with this id.
+        // The leader's response may describe an earlier lease with this ID.
         let asked_at = self.pending.get(&call.number).map(|(newest, _)| *newest);
         if span.is_some_and(|span| Some(span.since) > asked_at) {
             return Ok(());
@@ -139,7 +136,8 @@ impl Replies {
     }
 }
 
-/// A member may not know yet what gives a right, so it refuses only when it has made sure.
+/// Checks that a member denies permission only after catching up, because an unapplied entry may
+/// grant it.
 fn check_refusal(
     cluster: &Cluster,
     member: usize,
@@ -172,7 +170,7 @@ fn newest_entry(cluster: &Cluster) -> Index {
     stores.map(|store| store.applied().index).max().unwrap_or_default()
 }
 
-/// What an answer must be held against; none if it promises nothing.
+/// Returns the value to compare with an expectation, or `None` if the reply guarantees nothing.
 fn fact(cluster: &Cluster, member: usize, question: Question, reply: &Reply) -> Option<i64> {
     match (question, reply) {
         (Question::Reads(_), Reply::TimeToLive(_)) => reply.revision(),
@@ -199,8 +197,8 @@ fn fact(cluster: &Cluster, member: usize, question: Question, reply: &Reply) -> 
     }
 }
 
-/// Up to which revision history is removed in what a member's disk surely keeps; none while that is
-/// being replaced.
+/// Returns the revision up to which history is removed in a member's synced backend, or `None`
+/// while the backend is being replaced.
 fn removed_on_disk(cluster: &Cluster, member: usize) -> Option<i64> {
     let mut loader = Loader::new();
     for (key, value) in cluster.hosts[member].data.store.synced() {
@@ -209,7 +207,7 @@ fn removed_on_disk(cluster: &Cluster, member: usize) -> Option<i64> {
     loader.finish().ok().map(|store| store.removed().unwrap_or(0))
 }
 
-/// Every answer to a client names its member and the cluster.
+/// Checks the member ID and cluster ID in a reply's header.
 fn check_header(member: usize, reply: &Reply) -> Check {
     let Some(header) = reply.header() else { return Ok(()) };
     let names = (header.cluster_id, NodeId(header.member_id));
@@ -228,7 +226,7 @@ fn check_header(member: usize, reply: &Reply) -> Check {
     Ok(())
 }
 
-/// The keys whose pairs name a lease, by a look at all of them.
+/// Returns the keys attached to a lease, by scanning the whole keyspace.
 fn keys_that_name(store: &Store, lease: i64) -> Vec<Bytes> {
     let everything = Bytes::from_static(&[0]);
     let all = RangeRequest { key: everything.clone(), range_end: everything, ..Default::default() };
@@ -236,8 +234,9 @@ fn keys_that_name(store: &Store, lease: i64) -> Vec<Bytes> {
     all.kvs.into_iter().filter(|pair| pair.lease == lease).map(|pair| pair.key).collect()
 }
 
-/// What is wrong with an answer, if the fact that it is held against is this one: the revision that it shows, the
-/// seconds that the next leader would give less than the whole TTL, or up to where history is removed.
+/// Describes how an observed value violates an expectation, if it does. The value is the reply's
+/// revision, the seconds that the next leader would deduct from the TTL, or the revision up to
+/// which history is removed.
 fn contradiction(question: Question, fact: i64) -> Option<String> {
     match question {
         Question::Reads(newest) if fact < newest => {

@@ -46,13 +46,13 @@ impl Checker for RequireLeader {
     }
 }
 
-/// What a hub has to know of this, counted beside it.
+/// An independent model of one hub's streams that require a leader.
 #[derive(Debug)]
 pub struct LedStreams {
-    /// So many ticks without a leader are too many.
+    /// The ticks without a leader after which the streams must be closed.
     limit: u64,
     open: BTreeSet<StreamId>,
-    /// Ticks since the hub has heard that there is no leader; none if there is one.
+    /// The ticks since the hub learned that there is no leader, or `None` if there is one.
     leaderless: Option<u64>,
 }
 
@@ -66,7 +66,7 @@ pub enum Note {
 }
 
 impl Note {
-    /// What an input tells.
+    /// Converts a hub input, if it is relevant.
     pub fn of(input: &WatchInput) -> Option<Self> {
         match input {
             WatchInput::Open { stream, needs_leader: true, .. } => Some(Self::Open(*stream)),
@@ -90,12 +90,13 @@ impl Note {
 }
 
 impl LedStreams {
-    /// None so far, in a hub that knows no leader.
+    /// Creates the model of a new hub, which has no streams and no leader.
     pub fn new(limit: u64) -> Self {
         Self { limit, open: BTreeSet::new(), leaderless: Some(0) }
     }
 
-    /// A hub has taken these inputs, and has ended these streams. Returns what is wrong with that.
+    /// Applies the inputs of a turn, and checks which streams the hub closed. Describes the
+    /// violation, if any.
     pub fn judge(
         &mut self,
         taken: &[Option<Note>],

@@ -29,7 +29,7 @@ impl Checker for Restart {
         Ok(())
     }
 
-    /// A start has removed the remains of a torn batch: another one must find none.
+    /// Checks that a recovered WAL is durable, and that a second startup would find no torn batch.
     fn on_wal_recovered(
         &mut self,
         cluster: &Cluster,
@@ -53,7 +53,7 @@ impl Checker for Restart {
         Violation::of(Invariant::MemberMustStart, what)
     }
 
-    /// If all members lost power now, each would come back as it is.
+    /// Checks that each member would recover its current state after a power loss.
     fn on_settled(&mut self, cluster: &Cluster) -> Check {
         for (member, host) in cluster.hosts.iter().enumerate().filter(|(_, host)| !host.retired) {
             if let Err(why) = comes_back(cluster, member, host) {

@@ -15,7 +15,7 @@ use crate::cluster::backups::Content;
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name, watch_hub};
 
-/// So many of a million backups are restored a second time, with a raised revision.
+/// The number of backups per million that are also restored with a revision bump.
 const RAISED: u32 = 200_000;
 
 /// Restores each finished backup.
@@ -63,7 +63,8 @@ impl Checker for Restore {
     }
 }
 
-/// A client that was turned away watches from the compact revision (WA-7), which has no change here.
+/// Checks a watch from the compact revision, where a canceled watcher resumes (WA-7). After a bump,
+/// that revision has no events.
 fn watch_raised(cluster: &Cluster, member: usize, store: &Store) -> Check {
     let (stream, start_revision) = (StreamId(1), store.compact_revision());
     let (key, range_end) = (Bytes::from_static(b"\0"), Bytes::from_static(b"\0"));
@@ -73,7 +74,7 @@ fn watch_raised(cluster: &Cluster, member: usize, store: &Store) -> Check {
     let hub = Hub::new(watch_hub::hub_settings(cluster, member), store.revision(), start_revision);
     let mut watching = Watching::new(hub);
     let told = watching.drain(&mut inputs, store).messages;
-    // It is created, or refused for want of a right, and that is all.
+    // The only response is the watcher's creation, or a permission error.
     if told.len() != 1 || watching.hub().counts().slow > 0 {
         let what = format!(
             "a backup of {} restored with a revision bump sends a new watcher {} responses, with \

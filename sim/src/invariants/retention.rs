@@ -15,7 +15,8 @@ use crate::cluster::raft_model::Turn;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name};
 
-/// Looks at the store that take twice the retention, and some more: core looks ten times in that time.
+/// The number of revision samples that span somewhat more than twice the retention. The core
+/// samples ten times per retention period.
 const LOOKS: usize = 25;
 
 #[derive(Debug, Default)]
@@ -31,13 +32,13 @@ struct Window {
     /// Whether the member leads, and must compact before it waits again.
     is_overdue: bool,
     retention: Micros,
-    /// When its store had which revision, back to the retention.
+    /// The store's revisions over the retention period, with their times.
     revisions: VecDeque<(MemberTime, i64)>,
-    /// Whether it keeps so many revisions, however old they are.
+    /// Whether the retention is a number of revisions rather than a duration.
     counts: bool,
-    /// The revisions at the last looks since it has compacted.
+    /// The revisions that the compactor has sampled since its last compaction.
     looks: VecDeque<i64>,
-    /// The revision to which it was to compact last.
+    /// The revision of its last compaction request.
     last: i64,
 }
 
@@ -49,7 +50,7 @@ impl Window {
         }
     }
 
-    /// Whether a revision was not the present one any more when the retention began (G1).
+    /// Whether compacting to this revision keeps all history within the retention.
     fn may_compact(&self, now: MemberTime, revision: i64) -> bool {
         if self.counts {
             return self.revisions.back().is_some_and(|(_, newest)| revision + KEPT <= *newest);
@@ -58,8 +59,8 @@ impl Window {
         oldest.is_some_and(|(at, had)| now.clock_since(*at) >= self.retention && revision <= *had)
     }
 
-    /// Notes a look at the store. Returns whether some history has been too old for so long that a leader must
-    /// give it up, whoever led before.
+    /// Records a sample. Returns whether some history has been past the retention for so long that
+    /// a leader must compact it, regardless of earlier leaders.
     fn must_compact(&mut self, revision: i64) -> bool {
         self.looks.push_back(revision);
         let oldest = if self.looks.len() > LOOKS { self.looks.pop_front() } else { None };
@@ -133,8 +134,8 @@ impl Checker for HistoryRetention {
         Ok(())
     }
 
-    /// History that was old when the cluster became healthy is gone when that was long ago (KV-30). A
-    /// compaction that a fault has left without an answer is waited for like any other call.
+    /// Checks that the history from before the cluster recovered is eventually compacted (KV-30). A
+    /// compaction that a fault interrupted gets the time to fail, like any other call.
     fn on_settled(&mut self, cluster: &Cluster) -> Check {
         let by_time = Some(cluster.plan.settings.auto_compaction_retention)
             .filter(|_| !compactor::keeps_revisions(cluster));

@@ -15,10 +15,10 @@ use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
 
-/// So many repetitions of a part may stay without an answer.
+/// The number of retransmissions of a chunk that may go unacknowledged.
 const SILENT: u32 = 2;
 
-/// The last part that came to each member.
+/// The last chunk that each member received.
 #[derive(Debug)]
 pub struct SnapshotTransfer {
     last_parts: BTreeMap<usize, LastPart>,
@@ -31,8 +31,8 @@ impl SnapshotTransfer {
         Self { last_parts: BTreeMap::new(), accepted: vec![None; machines] }
     }
 
-    /// Consensus has done a round. Who drops a snapshot, because its log has overtaken it, answers
-    /// further parts like entries: when these are durable.
+    /// Records that a member has dropped a snapshot because its log has overtaken it. It then
+    /// acknowledges further chunks like entries, once those are durable.
     fn note_dropped_parts(&mut self, member: usize, round: &Round) {
         if let Some(last) = self.last_parts.get_mut(&member) {
             last.is_kept &= !round.orders.iter().any(|order| matches!(order, Order::Forget(_)));
@@ -40,17 +40,17 @@ impl SnapshotTransfer {
     }
 }
 
-/// A part of a snapshot that came to a member.
+/// A received chunk, and the state of its acknowledgment.
 #[derive(Debug)]
 pub struct LastPart {
     part: Part,
-    /// Whether the member has said that it keeps the part, and has not dropped the snapshot since.
+    /// Whether the member has acknowledged the chunk, and has not dropped the snapshot since.
     is_kept: bool,
-    /// How often it came again since the member has last spoken of it.
+    /// The number of retransmissions since the member's last response.
     unanswered: u32,
 }
 
-/// The process that a part came to, its sender, and up to where it reaches.
+/// Identifies a chunk by its recipient's boot, its sender, its snapshot and its end offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Part {
     boots: u64,
@@ -61,7 +61,8 @@ struct Part {
 }
 
 impl Part {
-    /// Whether the sender has given up the snapshot of the other part for this one: it awaits no answer.
+    /// Whether the sender has abandoned the snapshot of `other` for this one, and so expects no
+    /// response to it.
     fn replaces(self, other: Self) -> bool {
         (self.boots, self.from, self.term) == (other.boots, other.from, other.term)
             && self.outgoing > other.outgoing
@@ -69,15 +70,16 @@ impl Part {
 }
 
 impl Checker for SnapshotTransfer {
-    /// Consensus is about to handle these inputs.
+    /// Counts the retransmissions that a member should have acknowledged.
     fn on_inputs(&mut self, cluster: &Cluster, member: usize, inputs: &[Input]) -> Check {
         let Some((envelope, outgoing, chunk)) = inputs.iter().filter_map(part).next_back() else {
             return Ok(());
         };
         let Envelope { from, term, .. } = *envelope;
         let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
-        // Until it is stored, or while a snapshot takes the place of the log and the store, it has nothing to say.
-        // But the last part takes as long as all others together.
+        // No acknowledgment is due while a chunk is being persisted, or while a snapshot replaces
+        // the log and the store. The last chunk is an exception, because it takes as long as all
+        // others together.
         let snapshots = &running.snapshots;
         let may_speak = snapshots.are_idle() || (chunk.last && snapshots.await_last_part());
         let may_speak = may_speak && running.writes.is_empty() && running.unsynced.is_none();
@@ -106,8 +108,8 @@ impl Checker for SnapshotTransfer {
         Ok(())
     }
 
-    /// Consensus has done a round. A member without its store turns to the next one only after silence,
-    /// or when it refuses a leader's snapshot.
+    /// Checks that a member without a backend switches to another peer only after a timeout, or
+    /// when it rejects a leader's snapshot.
     fn on_outputs(&mut self, cluster: &Cluster, member: usize, _: &Turn, round: &Round) -> Check {
         self.note_dropped_parts(member, round);
         let (now, least) = (cluster.time_of(member), cluster.election_timeout().0 * TICK);
@@ -136,7 +138,7 @@ impl Checker for SnapshotTransfer {
         }
     }
 
-    /// A member speaks of a snapshot that it gets.
+    /// Records a member's response to a chunk.
     fn on_send(&mut self, _: &Cluster, member: usize, envelope: &Envelope, _: u64) -> Check {
         let end = match envelope.message {
             Message::SnapshotKept { end, .. } => Some(end),
@@ -155,6 +157,6 @@ fn part(input: &Input) -> Option<(&Envelope, OutgoingId, &Chunk)> {
     let Input::Receive(envelope) = input else { return None };
     match &envelope.message {
         Message::Snapshot { outgoing, chunk } => Some((envelope, *outgoing, chunk)),
-        _ => None, // A state that was asked for may have come from somebody else by now.
+        _ => None, // A requested keyspace may have come from another peer by now.
     }
 }

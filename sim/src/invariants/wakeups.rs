@@ -29,12 +29,14 @@ impl Checker for Wakeups {
         Ok(())
     }
 
-    /// A turn of consensus is over. If nobody has woken it, nobody may have waited for what was applied.
+    /// Checks that applied entries unblock no read in a turn for which the applier did not wake
+    /// consensus.
     fn on_round(&mut self, _: &Cluster, member: usize, _: &Turn, round: &Round, _: bool) -> Check {
         // A write may leave the leader as the only voter, which confirms its reads.
         let only_applied = self.only_applied && round.writes.is_empty();
         let woken = self.woken.remove(&member);
-        // What is due for leases may also have waited for a change of leader, which ends by itself.
+        // Lease responses are exempt: they may have waited for a leader change, which ends without
+        // a wakeup.
         let reads = |(_, answer): &&(RequestId, Answer)| matches!(answer, Answer::Readable);
         match round.answers.iter().find(reads).filter(|_| only_applied && !woken) {
             None => Ok(()),
@@ -50,7 +52,7 @@ impl Checker for Wakeups {
     }
 }
 
-/// Whether a member has only applied something, and perhaps time has passed.
+/// Whether the inputs consist only of applied entries and ticks.
 fn has_only_applied(inputs: &[Input]) -> bool {
     inputs.iter().all(|input| matches!(input, Input::Applied { .. } | Input::Tick(_)))
 }

@@ -28,7 +28,7 @@ pub fn voters(configuration: &Configuration) -> String {
     }
 }
 
-/// Says who sends which message to whom.
+/// Describes a message, with its sender, recipient and term.
 pub fn sends(envelope: &Envelope) -> String {
     let Envelope { from, to, term, message } = envelope;
     format!("n{from} sends \"{message}\" to n{to} in term {term}")

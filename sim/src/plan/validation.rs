@@ -1,4 +1,4 @@
-//! Finds the lines of a plan that cannot mean what they say.
+//! Finds the lines of a plan that would not have their stated effect.
 //!
 //! Such a line would be ignored, or run with another value, or make a correct cluster fail. The plan
 //! would then pass without testing anything, or blame the wrong party.

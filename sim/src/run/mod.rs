@@ -1,6 +1,4 @@
 //! Runs one plan on an engine.
-//!
-//! Not here: many runs (`search/sweep.rs`), what happens in one (`run/world/`).
 
 pub mod engine;
 mod outcome;
@@ -28,20 +26,20 @@ use crate::plan::types::Plan;
 use crate::run::small_worlds::try_small_worlds;
 use crate::run::world::World;
 
-/// Who decides when an actor runs.
+/// The scheduler that decides when each event runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Engine {
-    /// A queue of events, in order. The faster one.
+    /// A plain ordered event queue. This is the faster engine.
     Raw,
     /// The madsim runtime: a task per actor, on virtual time.
     Madsim,
 }
 
 impl Engine {
-    /// Both.
+    /// All engines.
     pub const ALL: [Self; 2] = [Self::Raw, Self::Madsim];
 
-    /// The name in commands.
+    /// Returns its name on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -50,7 +48,7 @@ impl Engine {
         }
     }
 
-    /// Whether this build has it.
+    /// Whether this build includes the engine.
     #[must_use]
     pub const fn is_built(self) -> bool {
         match self {

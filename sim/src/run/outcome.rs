@@ -25,19 +25,19 @@ impl Outcome {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Outcome {
-    /// Whether everything held.
+    /// The first violation, if any.
     pub verdict: Result<(), Violation>,
     /// What the clients saw.
     pub history: Option<History>,
-    /// How often things happened.
+    /// The event counters.
     pub counters: Counters,
-    /// Stands for every event of the run.
+    /// A hash of all events of the run.
     pub hash: u64,
     /// How many events were recorded.
     pub lines: u64,
     /// How long the run was in virtual time.
     pub simulated: Micros,
-    /// The fields of the API's requests that it has set.
+    /// The API request fields that the run has set.
     pub fields: Fields,
 }
 

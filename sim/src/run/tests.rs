@@ -6,7 +6,7 @@ use crate::plan::generator::Generator;
 use crate::plan::generator::catch_up::least_window;
 use crate::plan::types::{Plan, Settings};
 
-/// Its leader appends in each tick, and one append is under way at a time.
+/// A seed whose leader appends on every tick, with one append in flight at a time.
 const BUSY: u64 = 4_675_847_645_047;
 
 #[test]

@@ -1,13 +1,11 @@
-//! Works on several things at once, and hands the results out as if it had been one after the other.
-//!
-//! Not here: many seeds, whose results are added up in any order (`search/sweep.rs`).
+//! Processes items in parallel, and delivers the results in order.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 
-/// Works on all items, on so many threads. `each` gets the results in the order of the items, every one as
-/// soon as those before it are there.
+/// Runs `work` on all items with `threads` threads. `each` receives the results in item order, as
+/// soon as all earlier ones are available.
 pub fn in_order<Item: Sync, Done: Send>(
     items: &[Item],
     threads: usize,
@@ -22,7 +20,7 @@ pub fn in_order<Item: Sync, Done: Send>(
             scope.spawn(move || {
                 let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
                 while let Some((at, item)) = next() {
-                    // Nobody receives it if `each` has panicked, and then the panic goes on.
+                    // Sending fails only if `each` has panicked, and that panic propagates.
                     let _ = sender.send((at, work(item)));
                 }
             });
@@ -47,7 +45,7 @@ mod tests {
 
     #[test]
     fn whoever_is_early_waits_for_those_before_it() {
-        // 0 ends only after 1 has begun, so they are worked on at once.
+        // Items 0 and 1 wait for each other, so they must run concurrently.
         let both = Barrier::new(2);
         let work = |item: &usize| {
             if *item < 2 {

@@ -1,14 +1,11 @@
-//! Replays stored plans. Each has failed once; now it must hold, and still test what it was stored
-//! for.
+//! Replays stored plans. Each once failed. It must now pass, and still test what it was stored for.
 //!
 //! ```text
 //!   traces/regressions/*.plan --correct core--> fails? does not reach its counters (stale)?
 //!                             --planted bug---> does not break the invariant that it names?
 //! ```
-//! The code changes, and one day a plan may no longer reach the rare situation that it was stored
-//! for. Such a plan is stale and fails the test, so that a new one is found, or it is removed.
-//!
-//! Not here: the lines of a plan that say what it must reach (`plan/types/expect.rs`).
+//! As the code changes, a plan may stop reaching its rare situation. Such a plan is stale and fails
+//! the test, so that it gets replaced or removed.
 
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
@@ -20,15 +17,15 @@ use crate::plan::types::{Broken, Expect, Plan};
 use crate::run::Outcome;
 use crate::run::{Engine, simulate};
 
-/// What is wrong with a stored plan.
+/// Why the replay of a stored plan failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Bad {
-    /// An invariant does not hold, without any planted bug.
+    /// It violates an invariant without any planted bug.
     Fails(Violation),
-    /// Counters that it does not reach: which, what was expected, and what it was.
+    /// It misses these counters, as (counter, minimum, actual).
     Stale(Vec<(Counter, u64, u64)>),
-    /// With the bug that it names, the invariant holds; and what it breaks instead, if anything.
+    /// Its planted bug does not violate the expected invariant. Holds the actual violation, if any.
     Blind(Broken, Option<Violation>),
 }
 
@@ -56,7 +53,7 @@ impl fmt::Display for Bad {
 /// Runs a stored plan without any planted bug.
 ///
 /// # Errors
-/// It does not hold, or it is stale.
+/// The plan fails, or is stale.
 pub fn replay(plan: &Plan) -> Result<(), Bad> {
     let outcome = simulate(plan.clone(), Engine::Raw, None, None);
     outcome.verdict.map_err(Bad::Fails)?;
@@ -67,7 +64,7 @@ pub fn replay(plan: &Plan) -> Result<(), Bad> {
 /// Runs a stored plan with the bug that it names, if it names one.
 ///
 /// # Errors
-/// The invariant does not break.
+/// The expected invariant is not violated.
 pub fn replay_planted(plan: &Plan) -> Result<Option<Bug>, Bad> {
     let Some(broken) = plan.expect.broken else { return Ok(None) };
     let found = simulate(plan.clone(), Engine::Raw, Some(broken.bug), None).verdict.err();
@@ -77,8 +74,8 @@ pub fn replay_planted(plan: &Plan) -> Result<Option<Bug>, Bad> {
     Err(Bad::Blind(broken, found))
 }
 
-/// What a failing plan must reach when it is stored: every counter that is above 0 only because of
-/// its faults. `outcome` is that of its run.
+/// Returns the expectations to store with a failing plan: every counter that is nonzero only
+/// because of its faults, and its planted bug's violation. `outcome` is the result of its run.
 #[must_use]
 pub fn expectation(plan: &Plan, planted: Option<Bug>, outcome: &Outcome) -> Expect {
     let broken = |bug| outcome.verdict.as_ref().err().map(|found| (bug, found.invariant));
@@ -98,7 +95,7 @@ pub fn expectation(plan: &Plan, planted: Option<Bug>, outcome: &Outcome) -> Expe
     Expect { at_least, broken }
 }
 
-/// The plans that are stored in a directory, by name. A directory that does not exist holds none.
+/// Returns the sorted paths of the plans in a directory, or none if the directory does not exist.
 ///
 /// # Errors
 /// It cannot be read.

@@ -1,12 +1,10 @@
-//! Runs many seeds on several threads, and adds up the results.
+//! Runs many seeds in parallel and merges the results.
 //!
 //! ```text
 //!   next seed --> thread: draw, run --> tally
 //!             --> thread: draw, run --> tally  --merged--> failures, counters, one hash
 //! ```
-//! The result does not depend on how many threads there are, nor on which of them ran which seed.
-//!
-//! Not here: how results are printed (`main.rs`).
+//! The result does not depend on the number of threads, or on which thread ran which seed.
 
 use std::fmt;
 use std::ops::Range;
@@ -26,60 +24,60 @@ use crate::plan::types::Plan;
 use crate::run::world::Fields;
 use crate::run::{Engine, simulate};
 
-/// What to run.
+/// The configuration for simulating a range of seeds.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Sweep {
-    /// The seeds.
+    /// The seeds to run.
     pub seeds: Range<u64>,
-    /// Who decides when an actor runs.
+    /// The engine that schedules the actors.
     pub engine: Engine,
-    /// A planted bug, in a build that has them.
+    /// The planted bug to enable, if the build includes planted bugs.
     pub planted: Option<Bug>,
-    /// Which plans the seeds generate.
+    /// Generates the plan for each seed.
     pub generator: Generator,
-    /// How many runs at once.
+    /// The number of parallel runs.
     pub threads: usize,
-    /// End when so many seeds have failed, with the lowest of them.
+    /// Stop after this many failures. The result includes the lowest failing seeds.
     pub enough: usize,
 }
 
-/// The results of many runs, added up.
+/// The combined results of many runs.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Tally {
-    /// How many there were.
+    /// The number of runs.
     pub runs: u64,
-    /// Those that failed, by seed.
+    /// The failed runs, sorted by seed.
     pub failures: Vec<Failure>,
-    /// What happened in all of them.
+    /// The event counters, summed over all runs.
     pub counters: Counters,
-    /// How long they were in virtual time.
+    /// The total virtual time.
     pub simulated: Micros,
-    /// The fields of the API's requests that they have set.
+    /// The API request fields that any run has set.
     pub fields: Fields,
     /// A hash of the hashes of all runs, which does not depend on their order.
     pub hash: u64,
 }
 
-/// A run in which an invariant did not hold.
+/// A run that violated an invariant.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Failure {
-    /// Its seed.
+    /// The seed of the run.
     pub seed: u64,
-    /// Its engine.
+    /// The engine that ran it.
     pub engine: Engine,
     /// The planted bug that it ran with.
     pub planted: Option<Bug>,
     /// The generator of its plan.
     pub generator: Generator,
-    /// What did not hold.
+    /// The invariant violation.
     pub violation: Violation,
 }
 
 impl Failure {
-    /// Two lines: what did not hold, and the command that shows it again.
+    /// Formats two lines: the violation, and the command that replays it.
     #[must_use]
     pub fn with_replay(&self) -> String {
         let Self { seed, engine, violation, .. } = self;
@@ -87,13 +85,13 @@ impl Failure {
         format!("seed {seed}, engine {engine}: {violation}\n  replay: make sim {replay}")
     }
 
-    /// The plan that failed.
+    /// Regenerates the plan that failed.
     #[must_use]
     pub fn plan(&self) -> Plan {
         self.generator.plan(self.seed, self.planted)
     }
 
-    /// Where that plan comes from.
+    /// Returns the seed and generator that identify the plan.
     #[must_use]
     pub fn origin(&self) -> Origin {
         Origin::Seed(self.seed, self.generator)
@@ -111,7 +109,7 @@ impl fmt::Display for Failure {
 }
 
 impl Sweep {
-    /// A sweep over all seeds, on all processors.
+    /// Creates a sweep over `seeds` that uses all CPUs.
     #[must_use]
     pub fn new(seeds: Range<u64>, engine: Engine) -> Self {
         let threads = thread::available_parallelism().map_or(1, usize::from);
@@ -125,7 +123,7 @@ impl Sweep {
         }
     }
 
-    /// Runs them. `each` is called after every run.
+    /// Runs the seeds, calling `each` after every run.
     pub fn run(&self, each: impl Fn() + Sync) -> Tally {
         let next = AtomicU64::new(self.seeds.start);
         let total = Mutex::new(Tally::default());
@@ -139,7 +137,7 @@ impl Sweep {
         tally
     }
 
-    /// Takes seeds in order, so that all below a failed one have run at the end.
+    /// Claims seeds in ascending order, so that no seed below a failing one is skipped.
     fn work(&self, next: &AtomicU64, total: &Mutex<Tally>, each: &(impl Fn() + Sync)) {
         loop {
             let failed = total.lock().unwrap_or_else(PoisonError::into_inner).failures.len();

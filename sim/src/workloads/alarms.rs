@@ -8,10 +8,10 @@ use super::operator;
 use crate::cluster::Cluster;
 use crate::cluster::timeline::Phase;
 
-/// One in so many calls of clients is accompanied by such an alarm.
+/// On average, one in this many client calls is accompanied by an alarm request.
 const EVERY: u64 = 300;
 
-/// Sometimes raises an alarm next to the call of this number.
+/// Occasionally raises an alarm alongside client call `number`.
 pub fn raise_alarm_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     let fate = cluster.fate("alarm").of(u64::from(number));
     let is_due = cluster.plan.settings.manual_alarms && cluster.timeline.phase == Phase::Safety;
@@ -21,13 +21,13 @@ pub fn raise_alarm_sometimes(cluster: &mut Cluster, member: usize, number: u32) 
     let request = AlarmRequest {
         action: AlarmAction::Activate.into(),
         member_id: 1 + fate.named("whom").below(cluster.plan.settings.members),
-        // No kind at all: that changes nothing.
+        // The alarm type NONE has no effect.
         alarm: if fate.named("none").below(4) == 0 { 0 } else { AlarmType::Corrupt.into() },
     };
     operator::send(cluster, member, Request::Alarm(request));
 }
 
-/// Disarms an alarm that a member knows of.
+/// Disarms the first alarm in the member's store, if any.
 pub fn disarm_alarm(cluster: &mut Cluster, member: usize) {
     let alarms = cluster.hosts[member].store().map(|store| store.alarms(0));
     let Some(alarm) = alarms.into_iter().flatten().next() else { return };

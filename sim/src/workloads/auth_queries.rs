@@ -10,13 +10,13 @@ use crate::cluster::Cluster;
 use crate::cluster::router::CallOrigin;
 use crate::plan::types;
 
-/// One in so many calls of clients is accompanied by such a request.
+/// On average, one in this many client calls is accompanied by a query.
 const EVERY: u64 = 8;
-/// Users and roles that they ask for: some may not exist.
+/// The number of user and role names to query. Some may not exist.
 const NAMES: u64 = 5;
 pub const ROOT: &str = "root";
 
-/// Sometimes asks for users or roles next to the call of this number.
+/// Occasionally queries users or roles alongside client call `number`.
 pub fn look_at_roles_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     if !cluster.plan.settings.auth {
         return;
@@ -31,12 +31,12 @@ pub fn look_at_roles_sometimes(cluster: &mut Cluster, member: usize, number: u32
     cluster.submit(member, CallOrigin::Roles(number), Call { caller, request });
 }
 
-/// The user and the request of the query that accompanies this call.
+/// Returns the user and the request of the query that accompanies client call `number`.
 pub fn auth_query(cluster: &Cluster, number: u32) -> (String, Request) {
     draw(cluster.fate("roles").of(u64::from(number)))
 }
 
-/// Who asks, and for what.
+/// Picks the requesting user and the request.
 fn draw(fate: Fate) -> (String, Request) {
     let name = |what: &str| types::Name::Number(fate.named(what).below(NAMES) as u8);
     let user = name("user").user();

@@ -14,11 +14,11 @@ use crate::cluster::Cluster;
 use crate::cluster::host::Running;
 use crate::cluster::router::CallOrigin;
 
-/// One in so many calls of clients is accompanied by such a request.
+/// On average, about one in this many client calls is accompanied by an operator request.
 const EVERY: u64 = 12;
 
-/// Somebody asks for a lease at a member that the leader asks to lead: so the question comes to a leader
-/// that follows already.
+/// Queries a lease on the target of a leadership transfer, so that the forwarded request reaches a
+/// leader that has already stepped down.
 pub fn ask_next_leader(cluster: &mut Cluster, to: NodeId) {
     let member = index_of(to);
     if cluster.ledger.oldest_lease_request(to, cluster.hosts[member].boots).is_some() {
@@ -28,7 +28,7 @@ pub fn ask_next_leader(cluster: &mut Cluster, to: NodeId) {
     send(cluster, member, request);
 }
 
-/// Sometimes sends such a request next to the call of this number.
+/// Occasionally sends a status, hash or health request alongside client call `number`.
 pub fn observe_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     let fate = cluster.fate("observer").of(u64::from(number));
     let client = Caller::Client {
@@ -50,26 +50,26 @@ pub fn observe_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
         6 => (Caller::Health, health(true)),
         7 => (Caller::Health, health(false)),
         8 => return alarms::disarm_alarm(cluster, member),
-        // A compaction must come while a member hashes, which takes several steps.
+        // Hash often, so that compactions overlap with the multi-step hashing.
         9..12 => (client, Request::HashKv(0)),
         _ => return,
     };
     cluster.submit(member, CallOrigin::Observer, Call { caller, request });
 }
 
-/// An operator, who may do everything, asks a member for this.
+/// Sends a request to a member as root.
 pub fn send(cluster: &mut Cluster, member: usize, request: Request) {
     let call = root_call(cluster, request);
     cluster.submit(member, CallOrigin::Observer, call);
 }
 
-/// A call with all rights.
+/// Builds a call with root's credentials.
 pub fn root_call(cluster: &Cluster, request: Request) -> Call {
     let credentials = identity::credentials_of_root(cluster);
     Call { caller: Caller::Client { needs_leader: false, credentials }, request }
 }
 
-/// Clients of a plan leave learners alone. Somebody reads at one that has just started.
+/// Reads from a learner that is not ready yet. Planned clients avoid learners.
 pub fn read_at_early_learner(cluster: &mut Cluster, member: usize) {
     let is_early = |it: &mut Running| !it.waiters.is_ready() && it.waiters.is_empty();
     if cluster.hosts[member].running().is_some_and(is_early) {
@@ -78,7 +78,7 @@ pub fn read_at_early_learner(cluster: &mut Cluster, member: usize) {
     }
 }
 
-/// The present or an earlier revision.
+/// Picks the revision to hash: the current one (0), a recent one, or the compact revision.
 fn hashed_revision(cluster: &Cluster, member: usize, fate: Fate) -> i64 {
     if cluster.plan.settings.compaction_hashes && fate.named("compacted").below(2) == 0 {
         return cluster.hosts[member].store().map_or(0, |store| store.compact_revision());
@@ -118,7 +118,7 @@ fn call_about_downgrade(
     send(cluster, member, request);
 }
 
-/// Cancels a downgrade that a member knows of.
+/// Cancels the downgrade in progress according to the member's store, if any.
 pub fn cancel_downgrade(cluster: &mut Cluster, member: usize) {
     let store = cluster.hosts[member].store();
     if store.is_some_and(|store| store.version().target.is_some()) {

@@ -15,10 +15,10 @@ use crate::cluster::Cluster;
 use crate::cluster::checker::Checker;
 use crate::cluster::router::CallOrigin;
 
-/// Keys that they are about.
+/// The number of keys that probes choose from.
 const KEYS: u64 = 12;
 
-/// Sometimes sends such a read next to the call of this number.
+/// Occasionally sends a range probe alongside client call `number`.
 pub fn read_fields_sometimes(
     cluster: &mut Cluster,
     checker: &mut dyn Checker,
@@ -45,7 +45,7 @@ pub fn read_fields_sometimes(
     cluster.submit(member, CallOrigin::FieldRead(number), call);
 }
 
-/// Draws a range with any options.
+/// Generates a range request with random options.
 pub fn draw(fate: Fate, newest: i64) -> RangeRequest {
     let number = |name: &str, below: u64| fate.named(name).below(below).cast_signed();
     let key = key_name(fate.named("key").below(KEYS) as u8);
@@ -54,7 +54,7 @@ pub fn draw(fate: Fate, newest: i64) -> RangeRequest {
         1 => key_name(fate.named("last").below(KEYS) as u8),
         _ => vec![0].into(),
     };
-    // Mostly one bound, so that something is left.
+    // Set each filter rarely, so that some keys still match.
     let bound = |name: &str| {
         let used = number(name, 6) == 0;
         if used {
@@ -80,7 +80,7 @@ pub fn draw(fate: Fate, newest: i64) -> RangeRequest {
     }
 }
 
-/// Up to two compares; the newest revision is about this one.
+/// Generates up to two compares, using revisions close to `newest`.
 pub fn draw_compares(fate: Fate, newest: i64) -> Vec<Compare> {
     let one = |number| {
         let fate = fate.of(number);

@@ -17,10 +17,10 @@ use crate::cluster::hooks::CallResult;
 use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
 
-/// Log-ins that no client needs are numbered from here.
+/// The first token number for Authenticate calls that no planned client makes.
 const LOG_INS: u32 = 100_000_000;
 
-/// A client's call was answered. If that was a log-in, somebody reads with its token at all other members.
+/// After a successful Authenticate, reads with the new token from all other members.
 pub fn use_new_token(cluster: &mut Cluster, member: usize, call: ClientCall<'_>, reply: &Reply) {
     if !cluster.plan.settings.token_probes || !matches!(reply, Reply::Auth(_)) {
         return;
@@ -40,8 +40,8 @@ pub fn use_new_token(cluster: &mut Cluster, member: usize, call: ClientCall<'_>,
     }
 }
 
-/// While a client changes a password, its user logs in at each member. Whichever the log puts first, a password
-/// that was checked before counts no longer (AU-18).
+/// Authenticates a user on each member while that user's password is being changed. In either log
+/// order, the old password must stop being valid (AU-18).
 pub fn log_in_meanwhile(cluster: &mut Cluster, number: u32, request: &Request) {
     let Request::Auth(AuthCommand { change: Some(Change::UserChangePassword(change)) }) = request
     else {
@@ -72,7 +72,7 @@ pub fn report_rejected_token(
     }
 }
 
-/// A log-in was answered. Whoever has a token reads with it at once.
+/// Reads with a JWT as soon as Authenticate has returned it.
 pub fn use_signed_token(cluster: &mut Cluster, member: usize, told: &CallResult) {
     let Ok(Response::LoggedIn(_, login)) = told else { return };
     let number = login.user.strip_prefix('u').and_then(|number| number.parse().ok());

@@ -10,12 +10,12 @@ use crate::base::time::{MILLI, TICK};
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, v2_expiry};
 
-/// One in so many calls of clients is accompanied by such a request.
+/// On average, one in this many client calls is accompanied by a v2 request.
 const EVERY: u64 = 3;
-/// Some keys end at multiples of this, in milliseconds.
+/// Some keys expire at multiples of this interval.
 const COARSE: i64 = 500;
 
-/// Sometimes changes a key, reads one, or waits for a change, next to the call of this number.
+/// Occasionally sends a v2 write, read or wait alongside client call `number`.
 pub fn use_v2_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     let fate = cluster.fate("v2").of(u64::from(number));
     if !cluster.plan.settings.v2_requests || fate.below(EVERY) > 0 {
@@ -30,7 +30,8 @@ pub fn use_v2_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
             Request::V2Change(V2Change { path: path(fate), change })
         }
     };
-    // What is judged depends on what was asked, and not on how the model goes on.
+    // Remember the requested index, so that the check does not depend on later changes to the
+    // model.
     let since = if let Request::V2Wait(wait) = &request { wait.since } else { 0 };
     let call = operator::root_call(cluster, request);
     cluster.submit(member, CallOrigin::V2(number, since), call);
@@ -46,7 +47,7 @@ pub fn draw_get(fate: Fate) -> V2Get {
     V2Get { path: path(fate), recursive, serializable: fate.named("local").below(2) == 0 }
 }
 
-/// Mostly for anything, from one of the last changes on.
+/// Generates a wait, often for all keys, and usually from a recent index.
 pub fn draw_wait(fate: Fate, newest: u64) -> V2Wait {
     let since = match fate.named("since").below(6) {
         5 => 0,
@@ -75,7 +76,7 @@ fn draw_change(fate: Fate, now: i64, newest: u64) -> Change {
         return Change::Delete(V2Delete { dir, recursive, previous_value, previous_index });
     }
     let lives = (fate.named("ttl").below(300) * TICK / MILLI).cast_signed();
-    // Some keys end at the same moment, and some get their own moment again.
+    // Rounding makes some keys expire together, and some get the same expiration again.
     let end = if one_in("full", 2) { (now + lives) / COARSE * COARSE } else { now + lives };
     let dir = one_in("dir", 8);
     let put = V2Put {

@@ -1,4 +1,4 @@
-//! The same plan is the same run: twice in a process, and in another process.
+//! A plan produces the same run every time, within a process and across processes.
 
 use std::process::Command;
 
@@ -8,7 +8,7 @@ use quorate_sim::run::engine::NO_MADSIM;
 use quorate_sim::run::{Engine, simulate};
 use quorate_sim::search::sweep::Sweep;
 
-/// One hash for some seeds, whatever the order in which they ran.
+/// Returns the order-independent hash of a range of seeds.
 fn hash(engine: Engine, seeds: std::ops::Range<u64>, threads: usize) -> u64 {
     assert!(engine.is_built(), "{NO_MADSIM}");
     let mut sweep = Sweep::new(seeds, engine);
@@ -39,7 +39,7 @@ fn a_run_repeats_itself_in_another_process() {
 fn reading_along_changes_nothing() {
     for engine in Engine::ALL {
         let silent = simulate(Plan::draw(3), engine, None, None);
-        // The reader that keeps all of it, for a page.
+        // The recorder that the HTML report uses.
         let recorder = Recorder::default();
         let read = simulate(Plan::draw(3), engine, None, Some(recorder.reader(None)));
         assert_eq!((silent.hash, silent.lines), (read.hash, read.lines), "{engine}");

@@ -1,4 +1,4 @@
-//! Small clusters are searched to the end, and what is wrong with a member is found.
+//! Model checking exhausts the states of small clusters, and detects faulty members.
 
 use quorate_sim::base::violation::Invariant;
 use quorate_sim::search::model_check::{Bounds, Budget, Report, search};
@@ -11,8 +11,8 @@ fn broken(report: &Report) -> Option<Invariant> {
     report.violation.as_ref().map(|(violation, _)| violation.invariant)
 }
 
-/// The counts are the same on every machine. If a change of the core moves them, that is no fault; if
-/// there are far fewer, the search does not get to what it is for.
+/// State counts are deterministic. A change to the core may shift them, but a large drop means that
+/// the search no longer reaches its scenario.
 #[test]
 fn everything_holds_in_two_elections_with_a_crash_and_a_put() {
     let budget = Budget { timeouts: 2, crashes: 1, ..Budget::default() };

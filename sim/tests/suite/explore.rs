@@ -1,4 +1,4 @@
-//! Guided search: it repeats itself, and makes plans that can be run.
+//! Guided search is deterministic and generates valid plans.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ fn budget(runs: u64) -> Budget {
     Budget { runs, time: Duration::MAX }
 }
 
-/// Runs so many plans in one batch, and says whether they have reached something new.
+/// Runs a batch of plans, and returns whether they added coverage.
 fn gets_further(search: &mut Search, runs: u64, threads: usize) -> bool {
     let (reached, before) = (search.corpus().reached(), search.runs());
     let found = search.run(budget(runs), threads, &|| {});

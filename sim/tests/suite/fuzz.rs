@@ -1,4 +1,4 @@
-//! Whatever is called a plan: it is refused, or reads back as it was read.
+//! Any text is either rejected, or parses to a plan that round-trips.
 
 use std::fs;
 use std::path::Path;

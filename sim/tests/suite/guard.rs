@@ -1,5 +1,5 @@
-//! Flags from `.cargo/config.toml` are ignored when `RUSTFLAGS` is set. Say so, instead of passing
-//! with nothing simulated.
+//! Cargo ignores the flags in `.cargo/config.toml` when `RUSTFLAGS` is set. Fail in that case,
+//! instead of passing with nothing simulated.
 
 #[test]
 fn this_build_really_simulates() {

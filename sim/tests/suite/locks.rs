@@ -1,5 +1,5 @@
-//! Clients that take locks, which few seeds draw: runs with all of them, and the demonstration of the
-//! simulator's page.
+//! Runs with lock clients, which few seeds generate, and the demonstration of a lock without
+//! fencing.
 
 use quorate_sim::base::counters::{Counter, Counters};
 use quorate_sim::base::violation::Invariant;

@@ -1,20 +1,20 @@
-//! What the simulator promises: all its tests in one program, which is built and linked once.
+//! The simulator's integration tests, in one binary so that they are linked once.
 //!
 //! ```text
 //! guard         this build really simulates
-//! raw, mad      many seeds hold, on either engine
-//! regressions   stored plans hold, and still reach what they are for
-//! determinism   the same plan is the same run, in any process and on any number of threads
-//! plans, fuzz   plans are text
-//! replay        a replay shows the simulation that failed, and where
-//! shrinking     a failing plan loses what its failure does not need
-//! explore       the guided search
-//! exhaust       everything that can happen to a small cluster
+//! raw, mad      many seeds pass on each engine
+//! regressions   stored plans pass, and still reach their scenario
+//! determinism   runs are identical across processes and thread counts
+//! plans, fuzz   the text format of plans
+//! replay        a replay reproduces and locates a failure
+//! shrinking     failing plans are minimized
+//! explore       guided search
+//! exhaust       model checking of small clusters
 //! startup       stale directories, forced clusters, interrupted startups
-//! failover      which failures of a leader end before the election timeout
+//! failover      which leader failures are handled before the election timeout
 //! reads         slow readers, loads, read errors and suspended entries
-//! locks         clients with locks
-//! page          the picture of a run
+//! locks         lock clients
+//! page          the HTML report of a run
 //! ```
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
@@ -39,7 +39,7 @@ mod shrinking;
 mod startup;
 mod summaries;
 
-/// Counts what each thread has in use.
+/// Tracks per-thread memory usage for the fuzz targets.
 #[global_allocator]
 static ALLOCATOR: quorate_reached::Memory<mimalloc::MiMalloc> =
     quorate_reached::Memory(mimalloc::MiMalloc);

@@ -1,4 +1,4 @@
-//! The HTML page of a run holds the whole run and needs no other file.
+//! The HTML report of a run is complete and self-contained.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 const ORIGIN: &str = "make sim SEED=3 </script><b>";
 
-/// The page of a seed, with a made-up violation as its verdict.
+/// Renders the page for a seed, with a fabricated violation as its verdict.
 fn page(seed: u64, engine: Engine) -> (String, Outcome) {
     let recorder = Recorder::default();
     let plan = Plan::draw(seed);
@@ -51,7 +51,7 @@ fn its_roles_and_faults_are_those_of_the_run() {
     let spans = story["spans"].as_array().expect("a list");
     let leads = |span: &&Value| span[4] == "leader";
     let terms: Vec<u64> = spans.iter().filter(leads).filter_map(|span| span[3].as_u64()).collect();
-    assert!(!terms.is_empty(), "somebody led");
+    assert!(!terms.is_empty(), "no leader was elected");
     for lane in 0..story["members"].as_u64().expect("a number") {
         let own: Vec<&Value> = spans.iter().filter(|span| span[0] == lane).collect();
         assert!(own.windows(2).all(|pair| pair[0][2] == pair[1][1]), "lane {lane} has a gap");
@@ -96,13 +96,13 @@ fn the_stored_page_shows_the_plan_of_its_name() {
     assert_eq!(story["verdict"]["invariant"], broken.name());
 }
 
-/// The names of all tags, except for those inside of scripts, styles and comments.
+/// Returns the names of all tags outside scripts, styles and comments.
 fn tags(page: &str) -> Vec<String> {
     let mut tags = Vec::new();
     let mut rest = page;
     while let Some((_, inside)) = rest.split_once('<') {
         if let Some(remark) = inside.strip_prefix("!--") {
-            rest = remark.split_once("-->").expect("a remark ends").1;
+            rest = remark.split_once("-->").expect("the comment is closed").1;
             continue;
         }
         let (tag, after) = inside.split_once('>').expect("a tag ends");

@@ -1,4 +1,4 @@
-//! Plans are text that can be stored, edited and shortened.
+//! Parsing, printing and validation of plans.
 
 use std::sync::{Arc, Mutex};
 
@@ -140,13 +140,13 @@ fn without_its_last_fault_a_run_is_the_same_until_then() {
     }
 }
 
-/// What happens before a time.
+/// Returns the trace lines before the given time.
 fn lines(plan: Plan, before: u64) -> Vec<String> {
     let lines = Arc::new(Mutex::new(Vec::new()));
     let kept = Arc::clone(&lines);
-    let reader = move |line: &str| kept.lock().expect("nobody panics").push(line.to_owned());
+    let reader = move |line: &str| kept.lock().expect("not poisoned").push(line.to_owned());
     let _ = simulate(plan, Engine::Raw, None, Some(Box::new(reader)));
-    let lines = lines.lock().expect("nobody panics");
+    let lines = lines.lock().expect("not poisoned");
     let end = format!("{:>4}.{:06}", before / 1_000_000, before % 1_000_000);
     lines.iter().take_while(|line| **line < end).cloned().collect()
 }

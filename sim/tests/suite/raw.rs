@@ -22,10 +22,10 @@ fn a_thousand_seeds_hold_and_leave_nothing_untried() {
     assert!(unset.is_empty(), "no plan has set {}", unset.join(", "));
 }
 
-/// Whether a plan has something.
 type Has = fn(&Plan) -> bool;
 
-/// A counter above zero says little: what a plan is drawn for can come to nothing in nearly all of its runs.
+/// A nonzero counter proves little: a scenario could still be missed in nearly all runs that target
+/// it.
 #[test]
 fn plans_come_to_what_they_are_drawn_for() {
     let copies = |plan: &Plan| {

@@ -1,4 +1,4 @@
-//! Stored plans, which have failed once, hold and still reach the counters that they name.
+//! Stored regression plans pass, and still reach their expected counters.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! Shrinking takes out of a plan whatever the failure does not need. The core breaks no invariant,
-//! so a rare event takes the place of the failure here; `make bugs` shrinks real ones.
+//! Shrinking removes everything from a plan that its failure does not need. The core violates no
+//! invariant, so these tests use a rare event as the failure; `make bugs` shrinks real ones.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use quorate_sim::plan::types::Plan;
 use quorate_sim::run::{Engine, Outcome, simulate};
 use quorate_sim::search::shrink::{Budget, Shrunk, Size, shrink, shrink_while};
 
-/// Enough time, so that only the number of runs can end it.
+/// The time limit is generous, so that only the run count matters.
 const BUDGET: Budget = Budget { runs: 3_000, time: Duration::from_secs(600) };
 
 fn reaches(what: Counter) -> impl Fn(&Plan) -> Option<Outcome> {
@@ -19,14 +19,14 @@ fn reaches(what: Counter) -> impl Fn(&Plan) -> Option<Outcome> {
     }
 }
 
-/// What is left of a plan when only one event must happen: few faults and operations, which keep
-/// their numbers.
+/// Shrinks a plan that reaches the counter. Asserts that few faults and operations remain, with
+/// their original numbers.
 #[track_caller]
 fn shrunk(what: Counter) -> Plan {
     let mut keeps = reaches(what);
     let before = smallest(&keeps);
     let shrunk = shrink_while(before.clone(), Format::V3, BUDGET, &mut keeps, &mut |_, _| {});
-    let Shrunk { plan, complete, .. } = shrunk.expect("it was found to be wanted").0;
+    let Shrunk { plan, complete, .. } = shrunk.expect("the plan reaches the counter").0;
     let size = Size::from(&plan);
     assert!(complete, "{}: {size}", what.name());
     assert!((1..=3).contains(&size.faults) && size.ops <= 20, "{}: {size}", what.name());
@@ -41,8 +41,8 @@ fn shrunk(what: Counter) -> Plan {
     plan
 }
 
-/// The plan with the fewest operations that is wanted, among those that are far too large. Clients with locks
-/// and operators go on whatever operations are left, so plans have none.
+/// Among large plans, returns the matching one with the fewest operations. Plans with lock clients
+/// or v2 requests are excluded, because those run regardless of the remaining operations.
 fn smallest(keeps: &impl Fn(&Plan) -> Option<Outcome>) -> Plan {
     let mut plans: Vec<Plan> = (1..200).map(Plan::draw).collect();
     plans.retain(|plan| plan.settings.lock_clients == 0 && !plan.settings.v2_requests);
@@ -81,7 +81,7 @@ fn a_plan_that_holds_is_not_shrunk() {
     assert!(shrink(Plan::draw(1), None, Format::V3, BUDGET, &mut |_, _| {}).is_none());
 }
 
-/// Members go first, and with them what a plan says of one of them.
+/// Removing a member must also remove the plan's references to it.
 #[test]
 fn every_candidate_is_a_plan_that_can_be_run() {
     let last_is_undialled = |plan: &Plan| {
@@ -94,7 +94,7 @@ fn every_candidate_is_a_plan_that_can_be_run() {
         Some(simulate(candidate.clone(), Engine::Raw, None, None))
     };
     let shrunk = shrink_while(plan, Format::V3, BUDGET, &mut keeps, &mut |_, _| {})
-        .expect("all is wanted")
+        .expect("every candidate matches")
         .0;
     assert_eq!(shrunk.plan.settings.members, 1);
 }

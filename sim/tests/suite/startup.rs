@@ -9,7 +9,7 @@ use quorate_sim::run::small_worlds::SmallWorld;
 use quorate_sim::run::startup::StartupPlan;
 use quorate_testkit::migration::{Mistake, world_with};
 
-/// Runs a plan that must hold, and returns its events.
+/// Runs a plan that must pass, and returns its events.
 fn events(plan: &StartupPlan) -> String {
     let lines = Arc::new(Mutex::new(Vec::new()));
     let sink = Arc::clone(&lines);

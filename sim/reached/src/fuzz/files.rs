@@ -1,9 +1,9 @@
-//! What a target keeps in `target/reached/fuzz/<name>/`.
+//! The files of a fuzz target, in `target/reached/fuzz/<name>/`.
 //!
 //! ```text
-//!   corpus/    inputs that reached something new: the next search begins with them
-//!   running    the input that is being read, behind its length: if the process dies, this is why
-//!   found/     inputs that were read wrongly
+//!   corpus/    inputs that added coverage; the next search starts from them
+//!   running    the current input, length-prefixed, in case the process dies
+//!   found/     failing inputs
 //! ```
 
 use std::fs::{self, File};
@@ -19,7 +19,7 @@ pub struct Files {
     directory: PathBuf,
 }
 
-/// Holds the input that is being read.
+/// The file that holds the current input.
 pub struct Running(File);
 
 impl Files {
@@ -27,7 +27,7 @@ impl Files {
         Self { name, directory: Path::new(WORKSPACE).join("target/reached/fuzz").join(name) }
     }
 
-    /// The inputs of earlier searches.
+    /// Loads the inputs saved by earlier searches.
     pub fn corpus(&self) -> Vec<Vec<u8>> {
         let Ok(files) = fs::read_dir(self.directory.join("corpus")) else { return Vec::new() };
         let mut paths: Vec<PathBuf> = files.flatten().map(|file| file.path()).collect();
@@ -39,7 +39,7 @@ impl Files {
         self.write("corpus", input);
     }
 
-    /// Keeps a finding, and returns what to tell about it.
+    /// Saves a failing input, and returns the failure message.
     pub fn report(&self, input: &[u8], what: &str) -> String {
         let file = self.write("found", input);
         let file = file.canonicalize().unwrap_or(file);
@@ -57,13 +57,13 @@ impl Files {
         Running(file.expect("a file for the input that is read"))
     }
 
-    /// For how long the present input has been read.
+    /// Returns how long the current input has been running.
     pub fn running_for(&self) -> Option<Duration> {
         let written = fs::metadata(self.directory.join("running")).ok()?.modified().ok()?;
         written.elapsed().ok()
     }
 
-    /// Ends a search; returns the input that it was ended by, if any.
+    /// Removes the `running` file, and returns the input that it held, if any.
     pub fn end(&self) -> Option<Vec<u8>> {
         let file = self.directory.join("running");
         let bytes = fs::read(&file).ok()?;
@@ -101,7 +101,7 @@ fn hash(bytes: &[u8]) -> u64 {
     })
 }
 
-/// How much processor time this thread has taken. Where the system does not tell, all time counts.
+/// Returns this thread's CPU time, or the wall time elapsed if that is unavailable.
 pub fn processor_time(since: std::time::Instant) -> Duration {
     let told = fs::read_to_string("/proc/thread-self/schedstat");
     let nanoseconds = told.and_then(|text| {

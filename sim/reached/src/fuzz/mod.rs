@@ -1,22 +1,22 @@
-//! Fuzz targets: whatever the input, a parser ends, does not panic, and takes memory in proportion.
+//! Fuzzing: on any input, a parser must terminate, must not panic, and must use memory proportional
+//! to the input's size.
 //!
 //! ```text
-//!   seeds --> corpus --vary--> input --read--> reached something new? into the corpus
-//!               ^                |    \
-//!               +----------------+     panic, too much memory, no end: a finding
+//!   corpus --mutate--> input --run--> new coverage: add it to the corpus
+//!                                 \-> panic, excess memory or hang: report it
 //! ```
-//! A target is a test with a closure that gets bytes. What must hold of what was read, such as that it
-//! reads back as it was written, the closure asserts.
+//! A target is a test with a closure that takes bytes. The closure asserts any further properties,
+//! such as round-tripping.
 //!
-//! | variable | the targets |
+//! | Variable | Effect |
 //! |---|---|
-//! | none | try a fixed number of inputs, the same ones each time |
-//! | `FUZZ_SECONDS` | search for so much processor time, each in a process of its own |
-//! | `FUZZ_TARGET` | do nothing, except for the one with this name |
-//! | `FUZZ_INPUT` | read this file once |
+//! | none | Run a fixed, deterministic set of inputs |
+//! | `FUZZ_SECONDS` | Fuzz each target in its own process, for this much CPU time |
+//! | `FUZZ_TARGET` | Run only the target with this name |
+//! | `FUZZ_INPUT` | Run this file once |
 //!
-//! `make fuzz` sets them, and builds so that the search is guided by what was reached. Without that it is
-//! blind, and only keeps what was found before from coming back.
+//! `make fuzz` sets these and builds with coverage instrumentation. Without it, mutation is
+//! unguided and serves only as a regression test.
 
 mod files;
 mod process;
@@ -29,10 +29,10 @@ use std::path::PathBuf;
 use self::files::Files;
 use self::search::Search;
 
-/// Inputs that `cargo test` tries.
+/// The default number of inputs under `cargo test`.
 const TRIED: usize = 10_000;
 
-/// A parser to be fuzzed.
+/// The configuration of a fuzz target.
 #[derive(Debug)]
 pub struct Fuzz {
     name: &'static str,
@@ -42,55 +42,55 @@ pub struct Fuzz {
     tried: usize,
 }
 
-/// What the variables ask of a target.
+/// The mode that the environment variables select.
 enum Task {
     Nothing,
-    /// Try so many inputs.
+    /// Run a fixed number of inputs.
     Try,
-    /// Read this file.
+    /// Run the input in this file.
     Read(PathBuf),
-    /// Search in another process.
+    /// Fuzz in a child process.
     Start,
-    /// Be that process, for so many seconds.
+    /// Fuzz for this many seconds, as that child.
     Search(u64),
 }
 
 impl Fuzz {
-    /// A target of this name. No other one in the repository has it.
+    /// Creates a target. The name must be unique in the repository.
     #[must_use]
     pub fn new(name: &'static str) -> Self {
         Self { name, seeds: Vec::new(), words: Vec::new(), memory: 100, tried: TRIED }
     }
 
-    /// Inputs to begin with, best of all kinds that the parser accepts.
+    /// Adds initial inputs, ideally one of every kind that the parser accepts.
     #[must_use]
     pub fn seeds<Seed: Into<Vec<u8>>>(mut self, seeds: impl IntoIterator<Item = Seed>) -> Self {
         self.seeds.extend(seeds.into_iter().map(Into::into));
         self
     }
 
-    /// Words of the format, which chance would take long to put together.
+    /// Adds dictionary tokens that random mutation is unlikely to produce.
     #[must_use]
     pub fn words<'a>(mut self, words: impl IntoIterator<Item = &'a str>) -> Self {
         self.words.extend(words.into_iter().map(|word| word.as_bytes().to_vec()));
         self
     }
 
-    /// How many bytes may be in use for each byte of an input, beyond 4 MiB; 100 unless said otherwise.
+    /// Sets the memory allowed per input byte, on top of 4 MiB. The default is 100 bytes.
     #[must_use]
     pub fn memory(mut self, bytes: usize) -> Self {
         self.memory = bytes;
         self
     }
 
-    /// How many inputs `cargo test` tries. Slow parsers try fewer.
+    /// Sets the number of inputs under `cargo test`. Use fewer for slow parsers.
     #[must_use]
     pub fn tried(mut self, inputs: usize) -> Self {
         self.tried = inputs;
         self
     }
 
-    /// Has inputs read, and panics at a finding.
+    /// Calls `read` with each input, and panics on the first failure.
     pub fn run(self, read: impl Fn(&[u8])) {
         let files = Files::of(self.name);
         match self.task() {

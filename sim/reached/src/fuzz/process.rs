@@ -1,7 +1,7 @@
-//! A search in a process of its own: a parser may end it, or never come to an end.
+//! Fuzzes in a child process, because a parser may abort or hang.
 //!
-//! It is the same test binary with the same arguments. The variable `FUZZ_CHILD` says that it is to
-//! search, and `FUZZ_TARGET` for what.
+//! The child is the same test binary with the same arguments. `FUZZ_CHILD` marks it as the child,
+//! and `FUZZ_TARGET` selects the target.
 
 use std::env;
 use std::process::{Child, Command, ExitStatus};
@@ -12,12 +12,12 @@ use super::files::Files;
 
 pub const CHILD: &str = "FUZZ_CHILD";
 
-/// An input that takes longer has no end, for all that anybody would wait.
+/// An input that takes longer is reported as a hang.
 const LONGEST: Duration = Duration::from_secs(10);
 
-/// Has a target searched, and panics if that finds something.
+/// Fuzzes a target in a child process, and panics if it fails.
 pub fn search(name: &'static str, files: &Files) {
-    drop(files.end()); // What a search has left that was interrupted.
+    drop(files.end()); // Clean up after an interrupted search.
     let program = env::current_exe().expect("the path of this test");
     let mut command = Command::new(program);
     command.args(env::args_os().skip(1)).env(CHILD, "1").env("FUZZ_TARGET", name);
@@ -37,7 +37,7 @@ pub fn search(name: &'static str, files: &Files) {
     }
 }
 
-/// Waits for the end of the process; none if it had to be ended.
+/// Waits for the child to exit. Returns `None` if it hung and was killed.
 fn wait(child: &mut Child, files: &Files) -> Option<ExitStatus> {
     loop {
         if let Some(status) = child.try_wait().expect("it is a child of this process") {

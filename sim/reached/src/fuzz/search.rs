@@ -1,4 +1,4 @@
-//! The search for inputs that are read wrongly.
+//! The fuzzing loop, and minimization of failing inputs.
 
 use std::any::Any;
 use std::panic::{self, AssertUnwindSafe};
@@ -9,9 +9,8 @@ use super::files::{Files, Running, processor_time};
 use super::vary::{Random, vary};
 use crate::{Reached, is_counting, memory};
 
-/// Memory that any input may take.
+/// The memory allowed regardless of input size.
 const ANY: usize = 4 << 20;
-/// How often a shorter input is tried that is read as wrongly as a finding.
 const SHORTENED: usize = 3000;
 
 pub struct Search<'a, Read> {
@@ -25,7 +24,7 @@ pub struct Search<'a, Read> {
 }
 
 impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
-    /// A search that keeps what it finds in `files`, if there are any.
+    /// Creates a search that saves its corpus in `files`, if given.
     pub fn new(fuzz: &'a Fuzz, read: &'a Read, files: Option<Files>) -> Self {
         let files = files.map(|files| {
             let running = files.running();
@@ -35,7 +34,7 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
         Self { fuzz, read, files, corpus: Vec::new(), reached, random, count: 0 }
     }
 
-    /// Tries the seeds and so many inputs that are made of them.
+    /// Runs the seeds, and then this many mutated inputs.
     pub fn try_some(mut self, inputs: usize) {
         self.begin();
         for _ in 0..inputs {
@@ -43,7 +42,7 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
         }
     }
 
-    /// Tries inputs for so many seconds of processor time.
+    /// Fuzzes for `seconds` of CPU time.
     pub fn run(mut self, seconds: u64) {
         assert!(is_counting(), "this build counts nothing: use make fuzz");
         let start = Instant::now();
@@ -68,7 +67,7 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
     fn begin(&mut self) {
         let earlier = self.files.iter().flat_map(|(files, _)| files.corpus());
         let seeds: Vec<Vec<u8>> = self.fuzz.seeds.iter().cloned().chain(earlier).collect();
-        drop(Reached::during(|| ())); // What has made the seeds does not count.
+        drop(Reached::during(|| ())); // Discard the coverage from building the seeds.
         for seed in [Vec::new()].into_iter().chain(seeds) {
             self.try_one(&seed);
             self.corpus.push(seed);
@@ -76,7 +75,7 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
     }
 
     fn try_next(&mut self) {
-        // One in two is made of what was found last.
+        // Half of the time, mutate one of the newest inputs.
         let newest = self.corpus.len().min(20);
         let from = [0, self.corpus.len() - newest][self.random.below(2)];
         let at = from + self.random.below(self.corpus.len() - from);
@@ -91,7 +90,7 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
         }
     }
 
-    /// Has an input read. Returns whether it has reached something new.
+    /// Runs an input, and returns whether it added coverage.
     fn try_one(&mut self, input: &[u8]) -> bool {
         self.count += 1;
         if let Some((_, running)) = &self.files {
@@ -103,7 +102,7 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
         self.reached.take_up() > 0
     }
 
-    /// Has an input read. Returns what went wrong, if anything.
+    /// Runs an input, and describes its failure, if any.
     fn wrong(&self, input: &[u8]) -> Option<String> {
         let read = || panic::catch_unwind(AssertUnwindSafe(|| (self.read)(input)));
         let (used, result) = memory::during(read);
@@ -117,7 +116,7 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
         }
     }
 
-    /// Ends the search with a finding.
+    /// Saves a failing input and panics.
     fn tell(&mut self, input: &[u8], what: &str) -> ! {
         let Some((files, _)) = &self.files else {
             let files = Files::of(self.fuzz.name);
@@ -129,7 +128,7 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
         panic!("{report}")
     }
 
-    /// Takes out of a finding what it can do without.
+    /// Removes bytes from an input while it still fails in the same way.
     fn shorten(&self, input: &[u8], what: &str) -> Vec<u8> {
         let kind = |what: &str| what.chars().filter(|it| !it.is_ascii_digit()).take(40).collect();
         let expected: String = kind(what);

@@ -1,9 +1,9 @@
-//! New inputs from old ones: bytes changed, removed, repeated, taken from elsewhere.
+//! Mutates inputs by changing, removing, duplicating and splicing bytes.
 
-/// Longer inputs are cut. What is wrong with a parser shows in a few kilobytes.
+/// Longer inputs are truncated. A few kilobytes are enough to expose parser bugs.
 const LONGEST: usize = 1 << 14;
 
-/// Lengths and counts at which programs are wrong.
+/// Lengths and counts that often trigger bugs.
 const NUMBERS: [u64; 12] = [
     0,
     1,
@@ -19,7 +19,7 @@ const NUMBERS: [u64; 12] = [
     u64::MAX,
 ];
 
-/// A generator of numbers (`SplitMix64`).
+/// A `SplitMix64` pseudorandom number generator.
 pub struct Random(pub u64);
 
 impl Random {
@@ -30,7 +30,7 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`, or 0.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: usize) -> usize {
         (self.next() % (bound.max(1) as u64)) as usize
     }
@@ -39,7 +39,7 @@ impl Random {
         self.next() as u8
     }
 
-    /// A short stretch of so many bytes.
+    /// Returns a short range within `0..len`.
     fn stretch(&mut self, len: usize) -> std::ops::Range<usize> {
         let from = self.below(len + 1);
         let most = 1 << self.below(10);
@@ -47,7 +47,7 @@ impl Random {
     }
 }
 
-/// Changes an input in one to eight places. `other` is another input, `words` are those of the format.
+/// Applies one to eight mutations, splicing from `other` and from the dictionary `words`.
 pub fn vary(input: &mut Vec<u8>, other: &[u8], words: &[Vec<u8>], random: &mut Random) {
     for _ in 0..1 << random.below(4) {
         vary_once(input, other, words, random);

@@ -25,12 +25,12 @@ pub struct OpenCall {
     pub session: u64,
     /// When it was sent.
     pub invoked: Micros,
-    /// The request; none if the history has no such requests.
+    /// The request, or `None` if the history does not record its kind.
     pub request: Option<Request>,
 }
 
 impl OpenCall {
-    /// The operation with its outcome. `endpoint` is the member and the start of its process.
+    /// Completes the operation with its outcome. `endpoint` is the member and its boot number.
     #[must_use]
     pub fn into_record(
         self,
@@ -48,8 +48,8 @@ impl OpenCall {
     }
 }
 
-/// The history has no sorted ranges. They come last in the transactions of a lock, and a request is
-/// recorded without them. Leaves out their answers.
+/// Removes the responses to sorted ranges, which the history does not model. They come last in a
+/// lock's transactions, whose requests are recorded without them.
 #[must_use]
 pub fn without_sorted(mut operation: history::Operation) -> history::Operation {
     if let (Request::Txn(txn), Outcome::Ok { response: Response::Txn(answer), .. }) =
@@ -60,7 +60,7 @@ pub fn without_sorted(mut operation: history::Operation) -> history::Operation {
     operation
 }
 
-/// The name of a process of a member.
+/// Returns the name of one boot of a member, such as `n1.2`.
 #[must_use]
 pub fn endpoint(at: usize, boot: u64) -> Arc<str> {
     Arc::from(format!("n{}.{boot}", at + 1))
@@ -70,7 +70,7 @@ fn bytes(bytes: &[u8]) -> ByteString {
     ByteString::from(bytes)
 }
 
-/// An outcome in a few words, for the trace.
+/// Displays a short summary of an outcome for the trace.
 pub struct Shown<'a>(pub &'a Option<Outcome>);
 
 impl fmt::Display for Shown<'_> {

@@ -11,7 +11,7 @@ use quorate_core::router::Request as ApiRequest;
 
 use super::bytes;
 
-/// Translates a request. None if the history has no such requests.
+/// Translates a request. Returns `None` if the history does not record its kind.
 #[must_use]
 pub fn request(call: &ApiRequest) -> Option<Request> {
     Some(match call {
@@ -106,13 +106,14 @@ fn txn(ask: &api::TxnRequest) -> history::TxnRequest {
     }
 }
 
-/// Whether it is a range in another order than that of the keys, which the history does not have.
+/// Whether this is a range sorted by something other than the key, which the history does not
+/// model.
 fn is_sorted(op: &api::RequestOp) -> bool {
     matches!(&op.request, Some(Inner::RequestRange(range)) if range.sort_target != 0)
 }
 
 fn operation(op: &api::RequestOp) -> history::TxnOperation {
-    match op.request.as_ref().expect("a plan's operations are all of some kind") {
+    match op.request.as_ref().expect("every generated operation has a request") {
         Inner::RequestPut(ask) => history::TxnOperation::Put(put(ask)),
         Inner::RequestRange(ask) => history::TxnOperation::Range(range(ask)),
         Inner::RequestDeleteRange(ask) => history::TxnOperation::DeleteRange(delete(ask)),
@@ -121,8 +122,7 @@ fn operation(op: &api::RequestOp) -> history::TxnOperation {
 }
 
 fn compare(ask: &api::Compare) -> history::Compare {
-    let target = match ask.target_union.as_ref().expect("a plan's compares are all with something")
-    {
+    let target = match ask.target_union.as_ref().expect("every generated compare has a target") {
         TargetUnion::Version(version) => history::Target::Version(*version),
         TargetUnion::CreateRevision(at) => history::Target::CreateRevision(Revision(*at)),
         TargetUnion::ModRevision(at) => history::Target::ModRevision(Revision(*at)),
@@ -140,5 +140,5 @@ fn compare(ask: &api::Compare) -> history::Compare {
 
 /// The id of a lease that a request names.
 pub(super) fn lease(id: i64) -> history::Lease {
-    history::Lease::new(id).expect("only a grant leaves the id open")
+    history::Lease::new(id).expect("only a grant may omit the lease ID")
 }

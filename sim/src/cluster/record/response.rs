@@ -1,4 +1,4 @@
-//! Translates answers into the history.
+//! Translates responses into the history.
 
 use history::{Outcome, Response, Revision};
 use quorate_checks::history;
@@ -13,7 +13,8 @@ use super::request::lease;
 use crate::base::time::Micros;
 use crate::cluster::reply::Reply;
 
-/// The outcome of a call that ends at `now`. None if the history has no such calls.
+/// Returns the outcome of a call that completes at `now`, or `None` if the history does not record
+/// its kind.
 #[must_use]
 pub fn outcome(reply: &Reply, now: Micros) -> Option<Outcome> {
     let response = match reply {
@@ -101,7 +102,7 @@ fn range(answer: &api::RangeResponse) -> history::RangeResponse {
 }
 
 fn result(op: &api::ResponseOp) -> history::TxnResult {
-    match op.response.as_ref().expect("every operation has an answer") {
+    match op.response.as_ref().expect("every operation has a response") {
         Inner::ResponsePut(answer) => history::TxnResult::Put(put(answer)),
         Inner::ResponseRange(answer) => history::TxnResult::Range(range(answer)),
         Inner::ResponseDeleteRange(answer) => history::TxnResult::DeleteRange(delete(answer)),
@@ -113,11 +114,11 @@ fn result(op: &api::ResponseOp) -> history::TxnResult {
 }
 
 fn revision(header: Option<&ResponseHeader>) -> Revision {
-    let header = header.expect("every answer of the store has a header");
+    let header = header.expect("every response of the store has a header");
     Revision(header.revision)
 }
 
-/// Translates a pair.
+/// Translates a key-value.
 #[must_use]
 pub fn pair(kv: &KeyValue) -> history::KeyValue {
     history::KeyValue {

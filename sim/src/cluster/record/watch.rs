@@ -44,7 +44,7 @@ pub fn watch_message(told: &WatchResponse, now: Micros) -> history::WatchMessage
 }
 
 fn event(event: &Event) -> history::WatchEvent {
-    let kv = event.kv.as_ref().expect("an event has a pair");
+    let kv = event.kv.as_ref().expect("an event has a key-value");
     history::WatchEvent {
         kind: match event.r#type() {
             EventType::Put => history::EventKind::Put,

@@ -7,23 +7,20 @@
 //!                                old? newer?     a newer one, independently of its neighbours
 //!   Create, Rename, Remove --SyncDir--> directory; a power loss takes back any of the changes
 //! ```
-//! A sector of 512 bytes is written whole or not at all, as disks promise. A write of several
-//! sectors can be torn anywhere between them, in any mixture. A file that was never synced may come
-//! back empty. Changes of the directory survive each by itself, a rename whole: most file systems keep them in
-//! order, but not all (Pillai et al., "All File Systems Are Not Created Equal", OSDI 2014, table 1), and
-//! POSIX promises nothing.
+//! A 512-byte sector is written atomically. A write of several sectors can be torn, with any subset
+//! of them surviving. A file that was never synced may come back empty. Directory changes survive
+//! independently, although a rename is atomic. Most file systems preserve their order, but not all
+//! do (Pillai et al., "All File Systems Are Not Created Equal", OSDI 2014, table 1), and POSIX does
+//! not require it.
 //!
-//! Disks also fail in two other ways. A bit of a file at rest may turn over. And a sync may fail:
-//! then the cache is lost as at a power loss, and nobody can read more than what had reached the
-//! platter (man page of fsync).
+//! There are two more faults. A bit may flip in a file at rest. An fsync may fail, which drops the
+//! cache like a power loss, so readers see only what had reached the platter (see fsync(2)).
 //!
-//! Copies of a disk share the contents of its files until one of them changes.
+//! Clones of a disk share file contents until one of them changes.
 //!
 //! Invariants:
-//! - K1. What was synced survives everything.
-//! - K2. A killed process loses nothing but the rest of the write that it was in.
-//!
-//! Not here: how long an operation takes (`cluster/wal_writer.rs`), when a disk fails (`cluster/process.rs`).
+//! - Synced data survives every crash and power loss.
+//! - A killed process loses only the rest of the write in progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -34,7 +31,7 @@ use quorate_core::wal::{FileOp, ReadDisk, SECTOR};
 
 use crate::base::fate::Fate;
 
-/// The files of one directory. Those of the log, of snapshots and of the identity are separate.
+/// The files of one directory. The WAL, the snapshots and the identity file each have their own.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     files: BTreeMap<u64, File>,
@@ -53,7 +50,7 @@ struct File {
     synced_once: bool,
 }
 
-/// An open file: it stays the same when the file is renamed.
+/// A file handle, which stays valid when the file is renamed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OpenFile(u64);
 
@@ -61,19 +58,19 @@ pub struct OpenFile(u64);
 #[derive(Clone, Debug)]
 enum Change {
     Link(String, u64),
-    /// It names the file, too: the link to its former name may have been lost.
+    /// Includes the file ID, because the link to the old name may be lost.
     Rename(String, String, u64),
     Unlink(String),
 }
 
-/// What a power loss did.
+/// The effects of a power loss.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Outage {
-    /// Unsynced sectors that came back older than written.
+    /// The number of unsynced sectors that reverted to an older version.
     pub lost: u64,
-    /// Unsynced sectors that came back as written.
+    /// The number of unsynced sectors that survived.
     pub kept: u64,
-    /// Directory changes that were taken back.
+    /// The number of directory changes that were lost.
     pub names: u64,
 }
 
@@ -96,8 +93,7 @@ impl Disk {
         }
     }
 
-    /// K2: the process was killed in the middle of `op`. Of a write, the first sectors may be
-    /// there.
+    /// Simulates a process kill during `op`. A write may leave a prefix of its sectors.
     pub fn interrupt(&mut self, op: &FileOp, fate: Fate) {
         if let FileOp::Write { name, offset, bytes } = op {
             let sectors = bytes.len().div_ceil(SECTOR) as u64;
@@ -106,15 +102,16 @@ impl Disk {
         }
     }
 
-    /// A sync of this file fails. Of each unsynced sector one version is left, and readers see it.
+    /// Fails an fsync of this file. One version of each unsynced sector remains, and readers see
+    /// it.
     pub fn fail_sync(&mut self, name: &str, fate: Fate) -> Outage {
         let mut outage = Outage::default();
         self.file(name).lose_writes(fate, &mut outage);
         outage
     }
 
-    /// A bit turns over in a file at rest, somewhere up to the last byte that is not zero. `among`
-    /// chooses files by name. Returns file and offset; none if no such file holds anything.
+    /// Flips one bit in a file that `among` selects, at or before its last nonzero byte. Returns
+    /// the file name and offset, or `None` if no selected file has data.
     pub fn rot(&mut self, among: impl Fn(&str) -> bool, fate: Fate) -> Option<(String, usize)> {
         let written = |file: &File| file.platter.iter().rposition(|byte| *byte != 0);
         let files = self.names.iter().filter(|(name, _)| among(name));
@@ -132,10 +129,10 @@ impl Disk {
         Some((name, at))
     }
 
-    /// The machine loses power: what is left is what a restart will read.
+    /// Simulates a power loss, leaving the state that a restart will read.
     pub fn lose_power(&mut self, fate: Fate) -> Outage {
         let mut outage = Outage::default();
-        // A removal may be taken back, so files that are only in the durable directory count, too.
+        // A removal may be lost, so include files that only the durable directory still lists.
         let directories = self.names.iter().chain(self.durable_names.iter());
         let named: BTreeMap<u64, &String> = directories.map(|(name, id)| (*id, name)).collect();
         for (id, name) in named {
@@ -167,10 +164,10 @@ impl Disk {
         self.is_durable_but_for(None)
     }
 
-    /// The same, but for one file that nobody relies on yet.
+    /// Like `is_durable`, but ignores one file that is not in use yet.
     #[must_use]
     pub fn is_durable_but_for(&self, draft: Option<&str>) -> bool {
-        // A file that was removed again matters as little as one that nobody relies on.
+        // Files that have since been removed are ignored too.
         let gone = |id: &u64| self.names.values().all(|named| named != id);
         let harmless = |change: &Change| match change {
             Change::Link(name, id) => Some(&**name) == draft || gone(id),
@@ -182,7 +179,7 @@ impl Disk {
             && self.names.iter().all(|(name, id)| Some(&**name) == draft || synced(id))
     }
 
-    /// The file that the last change of the directory is about, unless all changes are durable.
+    /// Returns the file name of the last unsynced directory change, or an empty string.
     #[must_use]
     pub fn changed(&self) -> &str {
         self.changes.last().map_or("", |change| match change {
@@ -190,7 +187,7 @@ impl Disk {
         })
     }
 
-    /// Whether a file whose name ends so holds something that was not synced, or has its name only in the cache.
+    /// Whether a file with this name suffix has unsynced data or an unsynced directory entry.
     #[must_use]
     pub fn has_unsynced(&self, end: &str) -> bool {
         let files = self.names.iter().filter(|(name, _)| name.ends_with(end));
@@ -205,7 +202,7 @@ impl Disk {
     /// Whether a reader finds the same files with the same contents on another disk.
     #[must_use]
     pub fn reads_like(&self, other: &Self) -> bool {
-        // Copies mostly share what they hold.
+        // Clones usually share their buffers.
         let equal = |(one, other): (&Bytes, &Bytes)| {
             one.as_ptr_range() == other.as_ptr_range() || one == other
         };
@@ -334,7 +331,7 @@ impl Change {
                 names.insert(name.clone(), *id);
             }
             Self::Rename(from, to, id) => {
-                // Another file may have this name by now, if the change that made room for it was lost.
+                // The name may belong to another file, if the change that freed it was lost.
                 if names.get(from) == Some(id) {
                     names.remove(from);
                 }
@@ -358,12 +355,12 @@ impl ReadDisk for Disk {
     }
 }
 
-/// Overwrites bytes of a file, or appends behind its end.
+/// Overwrites bytes of a file, extending it if necessary.
 fn put(content: &mut Bytes, offset: usize, bytes: &Bytes) {
     if offset == 0 && bytes.len() >= content.len() {
         return content.clone_from(bytes);
     }
-    // Copies the content only if somebody else has it, too.
+    // Copies the content only if it is shared.
     let mut own = BytesMut::from(std::mem::take(content));
     overwrite(&mut own, offset, bytes);
     *content = own.freeze();

@@ -1,4 +1,4 @@
-//! What a disk may lose and what it must keep.
+//! Tests which data the simulated disk may lose, and which it must preserve.
 
 use super::*;
 
@@ -116,7 +116,7 @@ fn a_receipt_does_not_wait_for_a_file_that_is_being_made_ahead() {
     assert!(disk.is_durable());
 }
 
-/// A helper that fills a file keeps it open, and does not find it by name.
+/// The preallocator writes through its open handle, not by name.
 #[test]
 fn a_file_that_is_taken_too_early_is_overwritten_with_zeros() {
     let mut disk = Disk::default();

@@ -1,21 +1,18 @@
-//! Connections between members: who can dial whom, and what each connection still carries.
+//! Individual connections between members, and their faults.
 //!
 //! ```text
-//!   dial --> can the peer be dialled? does its answer arrive? --> a connection with two ends
-//!                                                                either end may become mute
+//!   dial --> is the peer dialable? does its reply arrive? --> a connection with two ends
+//!                                                            either end may be muted
 //! ```
-//! A cut stops everything between two members. This file has the faults of single connections: a
-//! connection may carry messages one way only for the rest of its life, and neither end is told. A
-//! member may be able to dial others and not be dialled itself, because its name is published late
-//! or its address has changed.
+//! A partition blocks all traffic between two members, but these faults are narrower. A connection
+//! may silently become one-way for the rest of its life. A member may be able to dial but not be
+//! dialed, because its DNS name is published late or its address has changed.
 //!
 //! Invariants:
-//! - D1. What becomes of a connection depends on the seed, the two members, the process that dials
-//!   and its attempt.
-//! - D2. Signals arrive in the order in which they were sent, as on a connection of TCP. How long
-//!   each takes decides only when the next one arrives.
-//!
-//! Not here: what members do about it (core's `link/`), cuts and disturbed messages (`env/network/mod.rs`).
+//! - The behavior of a connection depends on the seed, the two members, and the dialer's boot and
+//!   attempt numbers.
+//! - Signals arrive in the order in which they were sent, as with TCP. A signal's latency only
+//!   determines when the next queued one arrives.
 
 use std::collections::VecDeque;
 
@@ -34,25 +31,25 @@ pub struct End {
     pub side: usize,
 }
 
-/// The process that has an end of a connection, and its own name for the connection.
+/// The process that owns an end of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndOwner {
-    /// The member, counted from 0.
+    /// The member's index, from 0.
     pub host: usize,
-    /// Which start of its process.
+    /// The boot number of its process.
     pub boot: u64,
-    /// How it names the connection.
+    /// Its local ID for the connection.
     pub id: ConnectionId,
 }
 
-/// What arrives at an end of a connection besides envelopes.
+/// A connection-level event, as opposed to a Raft message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Signal {
-    /// The peer has dialled, and greets.
+    /// The peer has dialed and sent its handshake.
     Greeting,
-    /// The greeting has reached the peer's machine.
+    /// The handshake has reached the peer's machine.
     Reached,
-    /// The peer has accepted the greeting.
+    /// The peer has accepted the handshake.
     Agreed,
     /// The attempt to connect has failed.
     Failed(&'static str),
@@ -68,9 +65,9 @@ struct Connection {
     owners: [Option<EndOwner>; 2],
     /// The members at the two ends, whether they have accepted it or not.
     hosts: [usize; 2],
-    /// Sides that nothing arrives from any more.
+    /// The sides whose outgoing data is dropped.
     muted: [bool; 2],
-    /// Whether the answer to the greeting was lost, so that the dialler will give it up.
+    /// Whether the handshake response was lost, so the dialer will abandon the connection.
     unanswered: bool,
     sent: u64,
     /// What is in flight to each of the two ends, in the order in which it was sent.
@@ -84,16 +81,16 @@ pub struct Connections {
     latency: Micros,
     jitter: Micros,
     all: Vec<Connection>,
-    /// Faults by which a member cannot be dialled.
+    /// The number of active faults that make each member undialable.
     undialled: Vec<u32>,
-    /// Faults by which the connections of a member carry one way only.
+    /// The number of active faults that make each member's connections one-way.
     one_way: Vec<u32>,
     /// The links on which a firewall refuses connections, each with its fault.
     rejected: Vec<(u32, (usize, usize))>,
 }
 
 impl Connections {
-    /// None yet.
+    /// Creates an empty set of connections.
     #[must_use]
     pub(crate) fn with_settings(settings: &Settings) -> Self {
         let members = settings.machines();
@@ -112,7 +109,7 @@ impl Connections {
         }
     }
 
-    /// A member dials another one.
+    /// Opens a connection to member `to`, and returns the dialer's end.
     pub fn dial(&mut self, dialler: EndOwner, to: usize) -> End {
         let ConnectionId::Dialled(attempt) = dialler.id else {
             panic!("{dialler:?} does not dial")
@@ -125,8 +122,7 @@ impl Connections {
         End { connection: self.all.len() - 1, side: 0 }
     }
 
-    /// The other side accepts it. If one of the two members has the fault of one-way connections,
-    /// it carries one way only.
+    /// Accepts a connection. It becomes one-way if either member has a one-way fault.
     pub fn accept(&mut self, end: End, owner: EndOwner) {
         self.all[end.connection].owners[end.side] = Some(owner);
         if self.all[end.connection].hosts.iter().any(|host| self.one_way[*host] > 0) {
@@ -134,12 +130,12 @@ impl Connections {
         }
     }
 
-    /// The answer to a greeting is lost.
+    /// Records that the handshake response was lost.
     pub fn mark_unanswered(&mut self, end: End) {
         self.all[end.connection].unanswered = true;
     }
 
-    /// Whether the dialler cannot know that it was accepted.
+    /// Whether the handshake response was lost.
     #[must_use]
     pub fn is_unanswered(&self, end: End) -> bool {
         self.all[end.connection].unanswered
@@ -151,14 +147,13 @@ impl Connections {
         self.undialled[host] == 0
     }
 
-    /// Begins or ends a fault by which nobody can dial a member.
+    /// Starts or ends a fault that makes a member undialable.
     pub fn set_undialable(&mut self, host: usize, on: bool) {
         self.undialled[host] = if on { self.undialled[host] + 1 } else { self.undialled[host] - 1 };
     }
 
-    /// Begins or ends a fault by which the open connections of a member, and those that are made
-    /// meanwhile, carry one way only. They stay so when the fault is over. Returns how many were
-    /// open.
+    /// Starts or ends a fault that makes a member's open and new connections one-way. They stay
+    /// one-way after the fault. Returns the number of open connections affected.
     pub fn set_one_way(&mut self, host: usize, on: bool) -> u64 {
         self.one_way[host] = if on { self.one_way[host] + 1 } else { self.one_way[host] - 1 };
         let met = if on { self.open_to(host) } else { Vec::new() };
@@ -166,8 +161,8 @@ impl Connections {
         met.len() as u64
     }
 
-    /// The address of a member has changed: nothing arrives over its open connections any more, and
-    /// nobody is told.
+    /// Silently drops all further traffic on a member's open connections, as if its address had
+    /// changed.
     pub fn mute_all(&mut self, host: usize) {
         for connection in self.open_to(host) {
             self.all[connection].muted = [true; 2];
@@ -194,7 +189,7 @@ impl Connections {
         self.rejected.iter().any(|(_, link)| [(from, to), (to, from)].contains(link))
     }
 
-    /// The process that has an end, unless it has closed it.
+    /// Returns the process that owns an end, unless the end is closed.
     #[must_use]
     pub fn owner(&self, end: End) -> Option<EndOwner> {
         self.all[end.connection].owners[end.side]
@@ -206,7 +201,7 @@ impl Connections {
         self.all[end.connection].hosts[end.side]
     }
 
-    /// An end is closed.
+    /// Closes an end.
     pub fn drop_end(&mut self, end: End) {
         self.all[end.connection].owners[end.side] = None;
     }
@@ -229,7 +224,7 @@ impl Connections {
         !self.all[end.connection].muted[end.side]
     }
 
-    /// How long the next signal takes.
+    /// Draws the latency of the next signal.
     pub fn next_latency(&mut self, end: End) -> Micros {
         let connection = &mut self.all[end.connection];
         connection.sent += 1;
@@ -241,7 +236,7 @@ impl Connections {
         self.all[end.connection].signals[end.side].push_back(signal);
     }
 
-    /// The oldest signal that is in flight to an end arrives.
+    /// Takes the oldest signal in flight to an end.
     pub fn take(&mut self, end: End) -> Option<Signal> {
         self.all[end.connection].signals[end.side].pop_front()
     }

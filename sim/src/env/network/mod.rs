@@ -1,22 +1,20 @@
-//! The links between members, which can lose, repeat, delay and reorder messages, and can be cut.
+//! The links between members, which can drop, duplicate, delay and reorder messages, and can be
+//! partitioned.
 //!
 //! ```text
 //!   envelope --encode, decode--> cut? lost? how late? twice? --> in flight --> inbox
 //!                                 ^ decided by link, kind, term, index and copy (`base/fate.rs`)
 //! ```
-//! What happens to a message does not depend on when it is sent, but on what it says: its link, its
-//! kind, its term, the index or round that it is about, and how many messages there were that are
-//! equal in all that. Each fault decides on its own, too. So if a fault or a message is taken out
-//! of a plan, all others are treated as before. Without faults a link keeps the order of messages,
-//! as a TCP connection does. With a `bandwidth`, each also waits until those before it have left.
+//! Random decisions about a message depend on its identity, not on when it is sent. The identity
+//! consists of its link, kind, term, index or round, and the number of earlier messages that match
+//! in all of these. Each fault also decides independently. So removing a fault or a message from a
+//! plan does not affect the others. Without faults, a link preserves order, like TCP. With a
+//! `bandwidth`, each message also waits until earlier ones have been sent.
 //!
 //! Invariants:
-//! - N1. What happens to a message depends on the seed, its identity and the faults on its link.
-//!   Only a `bandwidth` makes its time depend on other messages.
-//! - N2. What arrives is what was sent, after it was encoded and decoded.
-//!
-//! Not here: who is cut from whom, and when (`faults/mod.rs`); single connections
-//! (`connections.rs`).
+//! - The outcome for a message depends on the seed, its identity and the faults on its link. Only a
+//!   `bandwidth` makes its timing depend on other messages.
+//! - A message arrives unchanged by encoding and decoding.
 
 pub mod connections;
 
@@ -63,13 +61,13 @@ struct Disturbance {
     delay: Micros,
     /// Added to its latency; later messages of the link overtake it.
     overtaken_for: Option<Micros>,
-    /// A second copy arrives so much later.
+    /// The delay after which a duplicate arrives.
     repeated_after: Option<Micros>,
 }
 
 /// A message that is to be sent.
 pub struct Outgoing {
-    /// What it says.
+    /// The message.
     pub envelope: Envelope,
     /// The length of its [`encoded`] form.
     pub size: usize,
@@ -82,33 +80,34 @@ struct InFlight {
     to: usize,
     /// The end of the connection that it was sent from, in plans with connections.
     over: Option<End>,
-    /// None if a cut has dropped it.
+    /// `None` if a partition has dropped the message.
     envelope: Option<Envelope>,
     sent: Micros,
 }
 
-/// The bytes that a real link would carry. They decode to the same message (N2).
+/// Encodes a message as a real link would, and asserts that it decodes to the same message.
 #[must_use]
 pub fn encoded(envelope: &Envelope) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(64);
     envelope.encode(&mut bytes);
     let decoded = Envelope::decode(&bytes).ok();
-    assert_eq!(decoded.as_ref(), Some(envelope), "another message would arrive");
+    assert_eq!(decoded.as_ref(), Some(envelope), "the encoding does not round-trip");
     bytes
 }
 
-/// The links of one cluster. Members are counted from 0 here.
+/// The links of one cluster. Members are indexed from 0.
 pub struct Network {
-    /// Who has dialled whom, in plans with connections.
+    /// The individual connections, in plans that simulate them.
     pub connections: Connections,
     fate: Fate,
     members: usize,
     latency: Micros,
     jitter: Micros,
-    /// Bytes in a second, and until when each link is busy with what it was given.
+    /// The bandwidth of each link, in bytes per second.
     bandwidth: Option<NonZeroU64>,
+    /// When each link finishes sending its queued messages.
     busy: Vec<Micros>,
-    /// How many cuts are in force, by link.
+    /// The number of active partitions on each link.
     cuts: Vec<u32>,
     link_faults: Vec<LinkFault>,
     /// How many messages there were of each identity.
@@ -120,7 +119,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// Links without faults.
+    /// Creates a network without faults.
     #[must_use]
     pub(crate) fn with_settings(settings: &Settings) -> Self {
         let members = settings.machines();
@@ -141,7 +140,7 @@ impl Network {
         }
     }
 
-    /// Sends a message. `schedule` is called for each arrival, of which there may be none or two.
+    /// Sends a message. Calls `schedule` once per arrival: zero, one or two times.
     pub(crate) fn transmit(
         &mut self,
         now: Micros,
@@ -174,8 +173,8 @@ impl Network {
         }
     }
 
-    /// A message arrives, at this end of a connection in plans that have them. Also tells when it was sent. None if a
-    /// cut has dropped it.
+    /// Takes an arriving message, with the receiving end of its connection, if any, and its send
+    /// time. Returns `None` if a partition has dropped it.
     pub fn arrive(&mut self, id: MessageId) -> Option<(Envelope, Option<End>, Micros)> {
         let message = self.in_flight[id.0 as usize].take().expect("a message arrives once");
         self.free.push(id.0);
@@ -190,13 +189,13 @@ impl Network {
         (!lost && !self.is_cut(from, to)).then_some(now + latency + delay)
     }
 
-    /// Whether the link from one member to another one is cut.
+    /// Whether the link from `from` to `to` is partitioned.
     #[must_use]
     pub fn is_cut(&self, from: usize, to: usize) -> bool {
         self.cuts[self.link(from, to)] > 0
     }
 
-    /// Cuts links, or ends such a cut.
+    /// Starts or heals a partition of these links.
     pub fn cut(&mut self, links: &[(usize, usize)], on: bool) {
         for &(from, to) in links {
             let link = self.link(from, to);
@@ -221,8 +220,8 @@ impl Network {
         taken
     }
 
-    /// Begins to disturb the messages of one member, or of all if `member` is none. Returns whether
-    /// this is a fault that disturbs messages.
+    /// Starts a message fault on one member's links, or on all links if `member` is `None`. Returns
+    /// `false` if `what` is not a message fault.
     pub(crate) fn inject(&mut self, fault: u32, what: &FaultKind, member: Option<usize>) -> bool {
         let (kind, rate, by) = match *what {
             FaultKind::Loss(_, rate) => (Kind::Loss, rate, 0),
@@ -256,12 +255,12 @@ impl Network {
         true
     }
 
-    /// Ends such a fault.
+    /// Removes a message fault.
     pub fn end_fault(&mut self, fault: u32) {
         self.link_faults.retain(|each| each.fault != fault);
     }
 
-    /// Ends all cuts and all other faults.
+    /// Heals all partitions, and removes all message faults.
     pub fn heal(&mut self) {
         self.cuts.fill(0);
         self.link_faults.clear();

@@ -1,5 +1,4 @@
-//! What happens to a message must not depend on other messages, nor on faults that do not concern
-//! it.
+//! Tests that the outcome for a message is independent of other messages and unrelated faults.
 
 use quorate_core::types::{Index, NodeId, Term};
 
@@ -19,8 +18,8 @@ fn accepted(to: u64, matched: u64) -> Envelope {
     Envelope { from: NodeId(1), to: NodeId(to), term: Term(3), message }
 }
 
-/// How long each of `messages` takes: no time if it is lost, two if it comes twice. They are sent a
-/// second apart, so that none waits for another.
+/// Returns the latencies of each message: none if it is lost, two if it is duplicated. The messages
+/// are sent a second apart, so that none waits for another.
 fn arrivals(link_faults: &[(u32, FaultKind)], messages: &[Envelope]) -> Vec<Vec<Micros>> {
     let mut network = Network::with_settings(&settings());
     for (fault, what) in link_faults {
@@ -47,9 +46,9 @@ fn taking_a_fault_away_leaves_all_other_verdicts() {
     let only_loss = arrivals(&[(1, loss)], &messages);
     let only_twice = arrivals(&[(2, twice)], &messages);
     for ((both, loss), twice) in both.iter().zip(&only_loss).zip(&only_twice) {
-        assert_eq!(both.is_empty(), loss.is_empty(), "what is lost is decided by its own fault");
-        assert!(both.is_empty() || both == twice, "and so is what comes twice");
-        assert!(loss.is_empty() || loss[0] == twice[0], "and the way takes as long as ever");
+        assert_eq!(both.is_empty(), loss.is_empty(), "loss is independent of duplication");
+        assert!(both.is_empty() || both == twice, "duplication is independent of loss");
+        assert!(loss.is_empty() || loss[0] == twice[0], "latency is independent of both");
     }
     assert!(only_loss.iter().any(Vec::is_empty) && only_twice.iter().any(|times| times.len() == 2));
 }

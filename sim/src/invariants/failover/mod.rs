@@ -67,7 +67,7 @@ struct Evidence {
     turns: Option<Turns>,
 }
 
-/// The unanswered requests of one sender.
+/// The pending pre-vote requests of one sender.
 #[derive(Debug, Default)]
 struct PreVoteRequests {
     count: usize,

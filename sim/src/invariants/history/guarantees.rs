@@ -1,8 +1,8 @@
-//! What watches, leases and locks guarantee, each guarantee with its invariant.
+//! Checks the guarantees of watches, leases and locks, and maps each to its invariant.
 //!
 //! ```text
-//!   every watch --> fourteen guarantees          every lease --> K3, K4, K5, with clocks as fast
-//!                                                                as the plan's faults make them
+//!   every watch --> fourteen guarantees
+//!   every lease --> its lifetime and its keys, allowing for the plan's clock faults
 //! ```
 
 use quorate_checks::explain::{AnyFinding, Finding};
@@ -16,14 +16,14 @@ use crate::base::time::MILLI;
 use crate::base::violation::{Invariant, Violation};
 use crate::plan::types::{FaultKind, Plan};
 
-/// How long a healthy cluster may take to end a lease after its time.
+/// How long a healthy cluster may take to remove a lease after its TTL has elapsed.
 const SLACK: u64 = 10_000 * MILLI;
 /// Clocks are read in whole ticks, so a time can be off by this much.
 const STEP: u64 = 20 * MILLI;
-/// Millionths in a thousandth.
+/// Parts per million in one part per thousand.
 const THOUSANDTH: u64 = 1000;
 
-/// An invariant that does not hold, and what shows it.
+/// A violated invariant, and the evidence.
 type Broken = (Invariant, AnyFinding);
 
 /// Checks all guarantees of watches.
@@ -53,7 +53,7 @@ pub fn locks(history: &History, counters: &mut Counters) -> Result<(), Violation
     Ok(())
 }
 
-/// The first guarantee that does not hold.
+/// Returns the first violated guarantee.
 pub fn broken(history: &History, plan: &Plan) -> Option<Broken> {
     let leases = || check_leases(history, plan).err();
     check_watches(history).err().or_else(leases).or_else(|| check_locks(history).err())
@@ -79,8 +79,8 @@ fn violation((invariant, finding): Broken) -> Violation {
     Violation::new(invariant, finding.to_string())
 }
 
-/// How early a lease may end: by as much as some clock is fast or jumps ahead. Clocks that are slow
-/// or stand still only let it live longer.
+/// Returns the tolerances for lease expiry. A lease may expire early by as much as any clock runs
+/// fast or jumps ahead. Slow or stopped clocks only extend its life.
 fn bounds(plan: &Plan) -> Bounds {
     let (mut fastest, mut ahead) = (0, 0);
     for fault in &plan.faults {
@@ -151,7 +151,7 @@ fn lock_rule(broken: lock::Rule) -> Invariant {
     match broken {
         lock::Rule::OneHolder => Invariant::OneHolder,
         lock::Rule::Fenced => Invariant::Fenced,
-        // Rules may be added there; the simulator has an invariant for each.
+        // The enum is non-exhaustive. Each new rule needs an invariant here.
         other => unreachable!("no invariant for {other}"),
     }
 }

@@ -19,21 +19,21 @@ use crate::base::counters::{Counter, Counters};
 use crate::base::violation::{Invariant, Violation};
 use crate::plan::types::Plan;
 
-/// What the guided judge may spend on a history.
+/// The budget of the guided checker for one history.
 const BUDGET: Budget = Budget { steps: 1_000_000, states: 20_000 };
-/// One in so many seeds is judged by the second judge,
+/// The Wing-Gong-Lowe checker runs on seeds that are multiples of this.
 const SECOND_OPINION: u64 = 10;
-/// which may spend this much.
+/// The budget of the Wing-Gong-Lowe checker.
 const SECOND_BUDGET: Budget = Budget { steps: 100_000, states: 20_000 };
 
-/// The history of a run.
+/// Builds the history of a run from its records.
 pub fn history(records: Vec<Record>) -> Result<History, Violation> {
     History::of(records).or_else(|(place, why)| {
         Violation::of(Invariant::Linearizability, format!("malformed record, {place}: {why}"))
     })
 }
 
-/// Judges what clients saw. `reveal` fills in the outcomes that the log knows.
+/// Checks a client history. `reveal` fills in unknown outcomes from the Raft log.
 pub fn check(
     history: &History,
     plan: &Plan,
@@ -62,8 +62,8 @@ pub fn check(
     Ok(())
 }
 
-/// Explains why a history breaks an invariant. None if the history does not show it, or only with
-/// the outcomes that the log knows.
+/// Explains how a history violates an invariant. Returns `None` if the history does not show the
+/// violation, or only with outcomes from the Raft log.
 #[must_use]
 pub fn explain(
     history: &History,
@@ -83,7 +83,7 @@ fn order(history: &History) -> Option<(Invariant, AnyFinding)> {
     }
 }
 
-/// The history with the outcomes that the log knows.
+/// Returns the history with its unknown outcomes filled in from the Raft log.
 fn with_log_outcomes(
     history: &History,
     reveal: impl FnOnce(&[Operation]) -> Vec<Operation>,
@@ -95,7 +95,7 @@ fn with_log_outcomes(
 }
 
 fn first(history: &History) -> Verdict {
-    // Each process of a member is an endpoint of its own: after a restart its store may be older.
+    // Each boot of a member is a separate endpoint, because its store may be older after a restart.
     match sessions(history).and_then(|_| endpoints(history)) {
         Ok(_) => guided::judge(history, BUDGET),
         Err(rejection) => Verdict::Illegal(rejection),

@@ -15,16 +15,16 @@ use crate::faults::partitions::links_around;
 use crate::plan::types::Direction;
 use crate::workloads::{Workloads, operator};
 
-/// A follower keeps up if it has applied all but so many of the committed entries,
+/// A follower has caught up if at most this many committed entries are unapplied.
 const NEAR: u64 = 32;
-/// and must do so for this long, because right after a snapshot it always does.
+/// How long it must stay caught up, because right after a snapshot it always is.
 const STEADY: Micros = SECOND;
-/// How much longer this phase may take than others: a large snapshot is sent in small parts.
+/// The extra time for this phase, because a large snapshot is sent in small chunks.
 pub const CATCH_UP: Micros = 30 * SECOND;
-/// Nobody has a lease with this id.
+/// An ID that no lease has.
 const NO_LEASE: i64 = i64::MAX;
 
-/// The follower that must catch up, and how far it is.
+/// The follower that must catch up, and its progress.
 #[derive(Clone, Copy, Debug)]
 pub struct CatchUp {
     laggard: usize,
@@ -33,17 +33,16 @@ pub struct CatchUp {
 
 #[derive(Clone, Copy, Debug)]
 enum Stage {
-    /// It is cut off.
     Away,
-    /// It is reconnected, and behind.
+    /// It is reconnected, but still lagging.
     Behind,
-    /// It has kept up since then.
+    /// It has kept up since this time.
     InStep(Micros),
 }
 
 impl Liveness {
-    /// Cuts a follower off and lets the others write, if the plan says so and they are a quorum
-    /// without it. Returns whether it did.
+    /// Partitions a follower while clients write, if the plan enables this check and the other
+    /// members form a quorum. Returns whether it did.
     pub fn begin_catch_up(&mut self, cluster: &mut Cluster, workloads: &mut Workloads) -> bool {
         let members = cluster.hosts.len();
         let in_service = cluster.hosts.iter().filter(|host| !host.retired).count();
@@ -60,7 +59,7 @@ impl Liveness {
         true
     }
 
-    /// Checks how far the follower is.
+    /// Tracks the follower's progress, and reconnects it once it needs a snapshot.
     pub fn follow_catch_up(&mut self, cluster: &mut Cluster) {
         keep_leader_busy(cluster);
         let Some(CatchUp { laggard, stage }) = self.catch_up else { return };
@@ -98,7 +97,7 @@ impl Liveness {
     }
 }
 
-/// Has the leader append an entry that changes nothing: there is no such lease.
+/// Makes the leader append an entry without effect, by revoking a nonexistent lease.
 fn keep_leader_busy(cluster: &mut Cluster) {
     if cluster.fate("busy leader").below(2) == 0 {
         return;

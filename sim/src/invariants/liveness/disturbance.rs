@@ -36,7 +36,7 @@ use crate::plan::types::AvailabilityCheck::{
 use crate::plan::types::{Actor, Direction};
 use crate::workloads::Workloads;
 
-/// Long enough to lose what clients ask for, and too short for anybody to notice otherwise.
+/// Long enough to lose forwarded requests, but too short to have any other effect.
 const MOMENT: Micros = 20 * MILLI;
 
 /// Whether a follower is to be disturbed.
@@ -45,7 +45,7 @@ pub fn has_disturbance(cluster: &Cluster) -> bool {
     cluster.plan.settings.has_availability_check() && running > cluster.hosts.len() / 2 + 1
 }
 
-/// Takes the next step once the present one has lasted long enough.
+/// Advances to the next stage once the current one has lasted long enough.
 pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut dyn Checker) {
     let Some(leader) = cluster.leader() else { return };
     let Some(Disturbance { follower, stage, until, disk }) = cluster.timeline.disturbance else {
@@ -126,7 +126,7 @@ pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut d
         next,
         Stage::Leading(_) | Stage::Chosen | Stage::Lost | Stage::Muted | Stage::Unheeded
     ) {
-        // A hand-over is given up after an election timeout (thesis §3.10).
+        // A leadership transfer is aborted after an election timeout (thesis §3.10).
         let election = cluster.plan.settings.election_timeout;
         let delay = if next == Stage::Muted { MOMENT } else { election };
         cluster.timeline.delayed_until = Some(cluster.now + delay);
@@ -134,8 +134,8 @@ pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut d
     }
 }
 
-/// The last entry of a member that could lead soon: it votes, its connections work, and the leader has
-/// all entries that it lacks.
+/// Returns a member's last index if it could become leader soon: it is a voter, its connections
+/// work, and the leader still has all entries that it lacks.
 fn could_lead(cluster: &Cluster, leader: usize, asked: usize) -> Option<Index> {
     let votes = |store: &Store| store.configuration().counts(id(asked));
     let last = cluster.hosts[asked].view()?.last.index;
@@ -144,13 +144,13 @@ fn could_lead(cluster: &Cluster, leader: usize, asked: usize) -> Option<Index> {
     (is_able && !links::has_dead_route(cluster, asked)).then_some(last)
 }
 
-/// Whether a member still has all entries after this one.
+/// Whether a member's log still has all entries after `last`.
 fn has_after(cluster: &Cluster, member: usize, last: Index) -> bool {
     cluster.hosts[member].view().is_some_and(|view| view.base.index <= last)
 }
 
-/// Whoever hears everybody, could lead and was asked to does so, unless the leader has forgotten meanwhile
-/// what the other one lacked.
+/// Checks that the target of a transfer became leader, unless the leader has since truncated
+/// entries that the target lacked.
 fn check_leads(cluster: &mut Cluster, leader: usize, asked: usize, last: Index) {
     if leader != asked && has_after(cluster, leader, last) {
         let what = format!(
@@ -162,13 +162,14 @@ fn check_leads(cluster: &mut Cluster, leader: usize, asked: usize, last: Index) 
     }
 }
 
-/// Whether a disk was so slow that nobody could lead in time with it: a leader gives a hand-over up after
-/// an election timeout (thesis §3.10), and a candidate's own vote is durable before it asks for others.
+/// Whether the target's disk was too slow for the transfer to complete. A transfer is aborted after
+/// an election timeout (thesis §3.10), and a candidate persists its own vote before it requests
+/// others.
 fn is_overtaxed(cluster: &Cluster, disk: Micros) -> bool {
     let settings = &cluster.plan.settings;
-    // What it lacked, and its vote.
+    // Two writes: the missing entries, and the vote.
     let usual = 2 * 2 * (settings.disk_write_latency + settings.fsync_latency);
-    // What it lacked, its receipt, the word to campaign, and the request for votes.
+    // Four messages: the missing entries, their acknowledgment, `TimeoutNow`, and the vote request.
     let messages = 4 * (settings.latency + settings.jitter + 2 * settings.scheduling_delay);
     disk > usual
         && settings.heartbeat_interval + 2 * TICK + messages + disk > settings.election_timeout
@@ -188,7 +189,7 @@ fn enter_stage(cluster: &mut Cluster, follower: usize, stage: Stage) {
     cluster.timeline.disturbance = Some(Disturbance { follower, stage, until, disk: 0 });
 }
 
-/// Asks the leader to let another member lead.
+/// Requests a leadership transfer to `successor`.
 pub fn ask_to_lead(cluster: &mut Cluster, leader: usize, successor: usize) {
     let Some(running) = cluster.hosts[leader].running() else { return };
     let (wish, target) = (running.waiters.id(), id(successor));
@@ -197,7 +198,7 @@ pub fn ask_to_lead(cluster: &mut Cluster, leader: usize, successor: usize) {
     cluster.wake(leader, Actor::Consensus);
 }
 
-/// Whether it is over, and the cluster has settled again.
+/// Whether the disturbance is over, and the cluster is stable again.
 pub fn is_undisturbed(cluster: &Cluster, workloads: &Workloads) -> bool {
     cluster.timeline.disturbance.is_some_and(|it| it.stage == Stage::Over)
         && workloads.clients.are_content()

@@ -11,12 +11,13 @@ use crate::cluster::router::{self, CallOrigin, PendingCall};
 use crate::cluster::{Cluster, Name, v2_expiry};
 use crate::workloads::Workloads;
 
-/// What is left over, if anything.
+/// Describes a leaked resource, if there is one.
 pub fn leftover(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<String> {
     held_for_somebody(cluster, workloads).or_else(|| left_over(cluster))
 }
 
-/// Members that are down for good may still be waited for.
+/// Finds resources held on behalf of a client or peer. This is skipped if a member is retired,
+/// because others may still wait for it.
 fn held_for_somebody(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<String> {
     if cluster.hosts.iter().any(|host| host.retired && !host.in_reserve) {
         return None;
@@ -51,7 +52,7 @@ fn held_by(cluster: &mut Cluster, member: usize) -> Option<&'static str> {
     if running.store.readers() > 0 {
         return Some("history for a finished read");
     }
-    // The largest call that it ever takes must have room.
+    // An idle queue must have capacity for the largest permitted call.
     let id = running.waiters.id();
     let call = PendingCall::New(CallOrigin::Observer, Call::of_client(Request::Status));
     let has_room = running.waiters.wait(id, room.bytes, call).is_ok();
@@ -59,7 +60,7 @@ fn held_by(cluster: &mut Cluster, member: usize) -> Option<&'static str> {
     (!has_room).then_some("queue capacity for finished calls")
 }
 
-/// Something that a member still holds, if there is anything.
+/// Finds leftover consensus state, log entries or files at any member.
 fn left_over(cluster: &Cluster) -> Option<String> {
     let hosts = cluster.hosts.iter().enumerate().filter(|(_, host)| !host.retired);
     hosts.filter_map(|(member, host)| Some((member, left_over_at(cluster, host)?))).next().map(

@@ -25,17 +25,18 @@ use crate::workloads::{Workloads, alarms, operator};
 
 /// The time between two checks of the progress.
 const CHECK_EVERY: Micros = 10 * MILLI;
-/// Each step takes at most so many election timeouts,
+/// The number of election timeouts that each phase may take.
 const ELECTIONS: u64 = 20;
-/// plus this: a member gives up a request after 5 s and two election timeouts.
+/// Extra time for each phase, because a request times out after 5 s plus two election timeouts.
 const EXTRA: Micros = 8 * SECOND;
-/// The time between two changes of leader while the long lease is to expire,
+/// The interval between leadership transfers while waiting for the long lease to expire.
 const LEADER_CHANGE: Micros = 5 * SECOND;
-/// and how many changes that may take: under each leader at least half of this time counts.
+/// The number of transfers that the expiry may take. Each leader must deduct at least half of the
+/// interval from the TTL.
 const LEADER_CHANGES: u64 = 5;
 /// Leases with a longer TTL may outlive the run.
 const LONG_TTL: Seconds = Seconds(10);
-/// How long it may take until all other leases have expired: their TTL and what a new leader adds.
+/// The time for all other leases to expire: their TTL plus a new leader's grace period.
 const LEASE_EXPIRY: Micros = 12 * SECOND;
 
 /// The state of the scenarios that follow the faults.
@@ -179,7 +180,7 @@ impl Liveness {
         cluster.log(format_args!("phase {}", cluster.timeline.phase.name()));
     }
 
-    /// Moves leadership every so often: a long lease must expire all the same (LE-14).
+    /// Transfers leadership periodically, to check that a long lease still expires (LE-14).
     fn change_leader(&mut self, cluster: &mut Cluster) {
         let due = self.next_leader_change.is_some_and(|until| cluster.now >= until);
         if cluster.plan.settings.expiry_check_ttl == 0 || !due {
@@ -205,7 +206,7 @@ fn have_lapsed(cluster: &Cluster) -> bool {
     leases.all(|(id, span)| span.ttl > LONG_TTL && id != LONG_LEASE)
 }
 
-/// Whether every member has applied the whole log, and has no request left to answer.
+/// Whether every member has applied the whole log, and has no pending requests.
 fn is_settled(cluster: &Cluster) -> bool {
     let Some(view) = cluster.leader().and_then(|member| cluster.hosts[member].view()) else {
         return false;
@@ -219,15 +220,15 @@ fn is_settled(cluster: &Cluster) -> bool {
     view.commit == all && cluster.in_service().all(settled)
 }
 
-/// Watchers that want it have heard of their progress, if the cluster was healthy for long enough: an interval
-/// may pass because there was an event in it.
+/// Checks that watchers with `progress_notify` received a notification, if the cluster has been
+/// healthy for several intervals. An interval that had an event may be skipped.
 fn check_progress(cluster: &Cluster, workloads: &Workloads) -> Check {
     let since =
         cluster.now.saturating_sub(3 * cluster.plan.settings.watch_progress_interval + SECOND / 10);
     if cluster.timeline.healthy_since.is_none_or(|healthy| healthy > since) {
         return Ok(());
     }
-    // Before its start is reached, a watcher is told nothing; nor while it or its stream is behind.
+    // A watcher gets no notification before its start revision, or while it or its stream lags.
     let kept_up =
         |member: &usize| cluster.hosts[*member].hub_behind_at().is_none_or(|at| at < since);
     let members: Vec<usize> = (0..cluster.hosts.len()).filter(kept_up).collect();

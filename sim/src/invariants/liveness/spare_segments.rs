@@ -1,16 +1,16 @@
 //! Counts the files that an idle WAL does not need.
 //!
 //! That does not follow from the entries, because some segments hold only markers or overwritten
-//! entries (WAL invariant W7). So recovery is tried without the oldest segment.
+//! entries. So recovery is tried without the oldest segment.
 
 use quorate_core::wal::{self, FileOp, Found, Layout, ReadDisk, SECTOR};
 
 use crate::env::disk::Disk;
 
-/// How many files of a log could go.
+/// Returns the number of unneeded files in a WAL.
 pub fn spare_files(log: &Disk, layout: Layout) -> u64 {
     let Ok(mut names) = log.list();
-    names.retain(|name| name.starts_with('0')); // Segments and their drafts are numbered.
+    names.retain(|name| name.starts_with('0')); // Segments and preallocated files are numbered.
     names.sort();
     let (segments, drafts): (Vec<_>, Vec<_>) =
         names.into_iter().partition(|name| name.ends_with(".wal"));
@@ -29,7 +29,7 @@ fn used(segment: &[u8]) -> usize {
     end.next_multiple_of(SECTOR)
 }
 
-/// Whether a start finds the same log without this file.
+/// Whether recovery finds the same log without this file.
 fn starts_without(log: &Disk, layout: Layout, name: &str) -> bool {
     let mut without = log.clone();
     without.execute(&FileOp::Remove { name: name.to_owned() });
@@ -50,7 +50,8 @@ mod tests {
 
     const LAYOUT: Layout = Layout { segment_size: 4096, planted: None };
 
-    /// A log of 40 entries that keeps the last 20, of whose operations only some are done.
+    /// Builds a WAL of 40 entries that retains the last 20, executing only the operations that
+    /// `is_done` selects.
     fn log(is_done: fn(&FileOp) -> bool) -> Disk {
         let entry = |index| Entry { index: Index(index), term: Term(1), command: "put".into() };
         let (mut disk, mut ops) = (Disk::default(), Vec::new());
@@ -67,7 +68,7 @@ mod tests {
         disk
     }
 
-    /// Adds a file that is blank behind its first sector.
+    /// Adds a file that is blank after its first sector.
     fn add(disk: &mut Disk, name: &str) {
         let name = name.to_owned();
         disk.execute(&FileOp::Create { name: name.clone(), size: 4096, filled: true });

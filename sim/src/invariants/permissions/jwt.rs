@@ -16,7 +16,7 @@ use crate::plan::types;
 use crate::workloads::tokens::signed_read;
 
 impl Users {
-    /// Why somebody with this token may not read.
+    /// Returns the error that a read with this JWT must get, if any.
     fn refuses_signed(&self, login: &Login) -> Option<Refusal> {
         if !self.checked {
             return None;
@@ -36,7 +36,7 @@ impl Permissions {
     pub fn check_login(&self, cluster: &Cluster, member: usize, told: &CallResult) -> Check {
         let what = match told {
             Ok(Response::LoggedIn(..)) => return Ok(()),
-            // Passwords are mistyped, and users deleted.
+            // The password may be mistyped, or the user deleted.
             Err(Failure::Unavailable(_) | Failure::Refused(Refusal::AuthFailed)) => return Ok(()),
             Err(Failure::Refused(Refusal::AuthNotEnabled))
                 if !self.are_checked(cluster, member) =>
@@ -58,7 +58,7 @@ impl Permissions {
         store.is_some_and(|store| self.at(store.applied().index.0).checked)
     }
 
-    /// A read with such a token was answered, right after its member has looked at its store.
+    /// Checks the result of a read with a JWT. The member's store has not changed since the read.
     pub fn check_signed(
         &mut self,
         cluster: &Cluster,

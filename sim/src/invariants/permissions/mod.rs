@@ -38,27 +38,27 @@ use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
 use crate::invariants::wording;
 
-/// What the log says about users.
+/// A model of users and roles, built from the Raft log.
 #[derive(Debug, Default)]
 pub struct Permissions {
-    /// By the index of the entry that changed them.
+    /// The users and roles, by the index of the entry that changed them.
     states: BTreeMap<u64, Users>,
-    /// The entry that made each revision.
+    /// The index of the entry that created each revision.
     entries: BTreeMap<i64, u64>,
     /// The keys of the leases that the entry being applied names, from before it was applied.
     leased: Vec<Vec<u8>>,
 }
 
-/// The ranges of keys that a request touches, each with what it does: a key, and an end as the API has it.
+/// The key ranges that a request accesses, as (access, key, range end).
 type Touched = Vec<(Access, Bytes, Bytes)>;
 
 impl Permissions {
-    /// Users and roles as of an entry.
+    /// Returns the users and roles as of an entry.
     fn at(&self, index: u64) -> Users {
         self.states.range(..=index).next_back().map(|(_, users)| users.clone()).unwrap_or_default()
     }
 
-    /// Whether a user might read a key at some time since a revision.
+    /// Whether a user was allowed to read a key at any time since a revision.
     fn might_see(&self, name: &str, key: &[u8], since: i64) -> bool {
         let first = self.entries.get(&since).copied().unwrap_or(0);
         let allows =
@@ -75,7 +75,8 @@ impl Checker for Permissions {
         Ok(())
     }
 
-    /// A store has applied an entry for the first time.
+    /// Checks that an entry succeeded or was rejected as its caller's permissions require, and
+    /// updates the model.
     fn on_first_apply(
         &mut self,
         cluster: &Cluster,
@@ -138,8 +139,8 @@ impl Checker for Permissions {
         Ok(())
     }
 
-    /// A client's command is proposed. Whom it names is the client, with the log-in that it has shown: by that each
-    /// member decides, and so does the judge of entries.
+    /// Checks that a proposed command names the identity that its client presented. Every member,
+    /// and the check of applied entries, relies on that identity.
     fn on_client_proposal(
         &mut self,
         cluster: &Cluster,
@@ -156,7 +157,7 @@ impl Checker for Permissions {
         let (named, shown) = (Subject::of_command(caller.as_ref()), cluster.login_of(credentials));
         let is_right = match named {
             Subject::System => false,
-            // An alarm may be proposed in its place, and a token is not looked at while nobody is checked.
+            // An alarm may be proposed instead, and tokens are ignored while auth is disabled.
             Subject::Anonymous => {
                 matches!(action, Some(Action::RaisedAlarm(_)))
                     || !matches!(credentials, Credentials::Certificate(_))
@@ -190,7 +191,7 @@ impl Checker for Permissions {
         Ok(())
     }
 
-    /// A member answers a read of a client.
+    /// Checks that the client may read what the member returns.
     fn on_client_read(&mut self, cluster: &Cluster, member: usize, call: ClientCall) -> Check {
         let pending = call.pending.filter(|_| cluster.plan.settings.auth);
         let Some((request, credentials)) = pending else { return Ok(()) };
@@ -209,7 +210,7 @@ impl Checker for Permissions {
         Ok(())
     }
 
-    /// A member denies a client a read, by the rights that it knows at this moment.
+    /// Checks that a denied read is forbidden by the permissions that the member has applied.
     fn on_client_reply(
         &mut self,
         cluster: &Cluster,
@@ -240,7 +241,7 @@ impl Checker for Permissions {
         Ok(())
     }
 
-    /// A member does not accept a token in this call.
+    /// Checks that a rejected token is really invalid.
     fn on_token_rejected(
         &mut self,
         cluster: &Cluster,
@@ -261,7 +262,7 @@ impl Checker for Permissions {
         Ok(())
     }
 
-    /// A member sends events to a watcher of this client.
+    /// Checks that a watcher receives events only for keys that its user may read.
     fn on_watch_response(
         &mut self,
         cluster: &Cluster,
@@ -288,7 +289,7 @@ impl Checker for Permissions {
     }
 }
 
-/// What a member asks for itself was answered: it may do everything.
+/// Checks that a member's internal request is never denied, because it needs no permission.
 fn check_own(member: usize, told: &CallResult) -> Check {
     let Err(Failure::Refused(why)) = told else { return Ok(()) };
     if is_denial(*why) {
@@ -313,12 +314,12 @@ fn keys_of_leases(store: &Store, command: &Command) -> Vec<Vec<u8>> {
     keys.map(<[u8]>::to_vec).collect()
 }
 
-/// Whether a caller lacks a right, or is not known.
+/// Whether the error means that the caller lacks a permission or is not authenticated.
 pub const fn is_denial(why: Refusal) -> bool {
     matches!(why, Refusal::PermissionDenied | Refusal::UserEmpty | Refusal::InvalidToken)
 }
 
-/// Why an entry should not have been refused for this reason.
+/// Explains why an entry should not have been rejected with this error, if so.
 fn wrong_refusal(
     users: &Users,
     command: &Command,
@@ -346,11 +347,11 @@ fn wrong_refusal(
     }
 }
 
-/// What a read touches; none if it is no read.
+/// Returns the ranges that a read accesses, or `None` for other requests.
 fn read_by(request: &Request, store: &Store) -> Option<Touched> {
     match request {
         Request::Range(range) => Some(of_range(range)),
-        // One that may write is judged at its entry.
+        // A transaction that may write is checked when its entry is applied.
         Request::Txn(txn) if spec::is_read_only(txn) => Some(of_txn(txn)),
         Request::TimeToLive(ask) if ask.keys => {
             let keys = store.keys_of(LeaseId(ask.id));
@@ -360,7 +361,7 @@ fn read_by(request: &Request, store: &Store) -> Option<Touched> {
     }
 }
 
-/// Whether members have such calls of their own.
+/// Whether members issue this kind of command themselves.
 fn is_own(action: &Action) -> bool {
     match action {
         Action::Compact(_) | Action::Alarm(_) | Action::Publish(_) => true,
@@ -369,7 +370,7 @@ fn is_own(action: &Action) -> bool {
     }
 }
 
-/// Why a command should have been refused.
+/// Returns the reason why a command must be denied, if any.
 fn wrong(
     users: &Users,
     login: Option<&Login>,
@@ -403,7 +404,7 @@ fn wrong(
     }
 }
 
-/// Why somebody may not touch all of these keys.
+/// Returns the reason why a caller may not access all of these keys, if any.
 pub fn denied(users: &Users, login: Option<&Login>, touched: Touched) -> Option<String> {
     let Some(login) = login else { return Some("the caller is not authenticated".to_owned()) };
     if !users.counts(login) {

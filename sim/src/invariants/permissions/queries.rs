@@ -19,7 +19,7 @@ use crate::cluster::{Cluster, Name};
 use crate::invariants::wording;
 use crate::workloads::auth_queries::{self, ROOT};
 
-/// What an answer says, in an order of its own.
+/// The content of a response, in a canonical order.
 #[derive(PartialEq, Debug)]
 enum List {
     Status(bool, u64),
@@ -36,7 +36,7 @@ impl List {
 }
 
 impl Users {
-    /// What somebody is to be told who asks now.
+    /// Returns the result that a user's query must have.
     fn list(&self, asker: &str, request: &Request) -> Result<List, Refusal> {
         let asked = self.users.get(asker);
         let is_own = match request {
@@ -68,13 +68,13 @@ impl Users {
             Request::Role(name) => {
                 List::sorted(self.roles.get(name).ok_or(Refusal::RoleNotFound)?.clone())
             }
-            other => panic!("{other:?} asks for no users"),
+            other => panic!("{other:?} is not an auth query"),
         })
     }
 }
 
 impl Permissions {
-    /// Such a request was answered, right after its member has looked at its store.
+    /// Checks the result of an auth query. The member's store has not changed since the query.
     pub fn check_roles(
         &mut self,
         cluster: &Cluster,
@@ -118,6 +118,6 @@ fn told_list(response: &Response) -> List {
         | Response::User(AuthUserGetResponse { roles: names, .. })
         | Response::Roles(AuthRoleListResponse { roles: names, .. }) => List::Names(names.clone()),
         Response::Role(AuthRoleGetResponse { perm, .. }) => List::sorted(perm.clone()),
-        other => panic!("a look at users is answered with {other:?}"),
+        other => panic!("unexpected response to an auth query: {other:?}"),
     }
 }

@@ -20,15 +20,15 @@ use crate::invariants::wording;
 use crate::plan::types::Name;
 use crate::workloads::clients::requests::key_name;
 
-/// How many requests are tried after each change,
+/// The number of requests that are tried after each change.
 const TRIALS: u64 = 16;
-/// of the first users, about the first keys.
+/// The trials use the first `USERS` users and the first `KEYS` keys.
 const USERS: u64 = 4;
 const KEYS: u64 = 7;
-/// Up to half of them revoke one of the first leases instead.
+/// Up to half of the trials revoke one of this many leases instead.
 const LEASES: u64 = 4;
 
-/// What the store would wrongly permit or deny, if anything.
+/// Describes a request that the store would wrongly permit or deny, if a trial finds one.
 pub fn wrong_permit(store: &Store, users: &Users, fate: Fate) -> Option<String> {
     let trials = if users.checked { TRIALS } else { 0 };
     (0..trials).find_map(|nth| trial(store, users, fate.of(nth)))
@@ -65,7 +65,7 @@ fn trial(store: &Store, users: &Users, fate: Fate) -> Option<String> {
     wrong(permitted, denied(users, Some(&login), touched), &user, &request)
 }
 
-/// What is wrong with the store's word, if the model has this reason to deny a request.
+/// Describes a disagreement between the store's decision and the model's reason for denial.
 fn wrong(
     permitted: bool,
     denied: Option<String>,
@@ -83,7 +83,7 @@ fn wrong(
     }
 }
 
-/// Any request about keys.
+/// Generates a random KV request.
 fn operation(fate: Fate) -> Op {
     let (key, range_end) = keys(fate);
     let prev_kv = fate.named("prev").below(2) == 0;
@@ -103,7 +103,7 @@ fn operation(fate: Fate) -> Op {
     }
 }
 
-/// One key, a few, or all from one on.
+/// Generates a single key, a short range, or an open-ended range.
 fn keys(fate: Fate) -> (Bytes, Bytes) {
     let key = |number: u64| key_name(number as u8);
     let first = fate.named("key").below(KEYS);

@@ -19,7 +19,7 @@ pub struct Users {
     pub checked: bool,
     /// The auth revision.
     pub revision: u64,
-    /// Log-ins before this auth revision do not count.
+    /// Tokens issued before this auth revision are invalid.
     since: u64,
     pub users: BTreeMap<String, User>,
     pub roles: BTreeMap<String, Vec<Permission>>,
@@ -29,11 +29,11 @@ pub struct Users {
 pub struct User {
     password: String,
     pub roles: BTreeSet<String>,
-    /// The auth revision of its last password.
+    /// The auth revision at which its password was last set.
     since: u64,
 }
 
-/// What somebody does with a key.
+/// A kind of access to a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Access {
     Read,
@@ -45,18 +45,18 @@ impl Users {
         self.users.get(name).is_some_and(|user| user.roles.contains(ROOT))
     }
 
-    /// Whether there is such a user. Anybody else may be denied everything.
+    /// Whether the user exists. Any other caller may be denied everything.
     pub fn has(&self, login: Option<&Login>) -> bool {
         login.is_some_and(|login| self.users.contains_key(&*login.user))
     }
 
-    /// Whether a log-in still counts. That of a certificate always does.
+    /// Whether a login is still valid. One from a client certificate always is.
     pub fn counts(&self, login: &Login) -> bool {
         let since = self.users.get(&*login.user).map_or(u64::MAX, |user| user.since);
         login.revision.is_none_or(|revision| revision >= since.max(self.since))
     }
 
-    /// Whether a user may touch every key of a range.
+    /// Whether a user may access every key of a range.
     pub fn may(&self, name: &str, access: Access, range: KeyRange<'_>) -> bool {
         let Some(user) = self.users.get(name) else { return false };
         if user.roles.contains(ROOT) {
@@ -71,7 +71,7 @@ impl Users {
         covers(&given.map(|it| KeyRange::new(&it.key, &it.range_end)).collect::<Vec<_>>(), range)
     }
 
-    /// Everything that speaks against a change.
+    /// Returns every error with which a change may be rejected. If there is none, it must succeed.
     pub fn reasons(&self, change: &Change) -> Vec<Refusal> {
         let mut reasons = Vec::new();
         let mut add = |why, holds: bool| reasons.extend(holds.then_some(why));
@@ -143,7 +143,7 @@ impl Users {
         reasons
     }
 
-    /// A change that the store has made. `revision` is the auth revision after it.
+    /// Applies a change that the store has accepted. `revision` is the auth revision after it.
     pub fn change(&mut self, change: &Change, revision: u64) {
         self.revision = revision;
         match change {
@@ -191,7 +191,7 @@ impl Users {
         }
     }
 
-    /// What a store shows of users and roles, and should not.
+    /// Describes how a store's users and roles differ from the model, if they do.
     pub fn difference(&self, store: &Store) -> Option<String> {
         let shown = store.auth_status().enabled;
         if shown != self.checked {
@@ -229,8 +229,8 @@ impl Users {
     }
 }
 
-/// Whether every key of a range is in one of these: the first one is, and wherever one of these ends inside of it,
-/// another goes on.
+/// Whether the granted ranges cover `range`: one contains its first key, and wherever one ends
+/// inside it, another continues.
 fn covers(given: &[KeyRange<'_>], range: KeyRange<'_>) -> bool {
     let (KeyRange::One(first) | KeyRange::Span(first, _) | KeyRange::From(first)) = range;
     let has = |key: &[u8]| given.iter().any(|it| it.contains(key));

@@ -1,6 +1,4 @@
-//! The committed log, which is one for all members: what may be added to it, and by whom.
-//!
-//! Not here: what members apply of it (`invariants/raft/mod.rs`).
+//! The cluster's single committed log, and the rules for extending it.
 
 use quorate_core::types::{Index, NodeId, Term};
 
@@ -69,8 +67,8 @@ impl RaftChecker {
         self.voters.commit(index, digest.term)
     }
 
-    /// An entry that is committed for the first time must be durable on a quorum at that moment. A leader
-    /// may have changed who counts since, in the same turn.
+    /// Checks that a newly committed entry is durable on a quorum. The configuration from the start
+    /// of the turn is also accepted, because the leader may have changed it after committing.
     fn check_quorum(&self, member: usize, (index, term): (Index, Term), turn: &Turn) -> Check {
         let holds = |voter: NodeId| self.members[index_of(voter)].held(index, term);
         let (log, last) = (&self.members[member], turn.before.last.index);

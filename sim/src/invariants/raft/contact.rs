@@ -1,10 +1,9 @@
-//! Whether a leader still hears a quorum (thesis §6.2), and its own disk.
+//! Tracks whether a leader still hears from a quorum (thesis §6.2), and whether its own disk makes
+//! progress.
 //!
-//! A leader that is cut off must notice that by itself: its clients wait for it, and would be answered
-//! elsewhere. Any message from a voter is contact, so a member may be stricter, but never laxer.
+//! A partitioned leader must step down on its own, because its clients could be served elsewhere.
+//! Any message from a voter is contact here, so a member may be stricter but never more lenient.
 //! The model also runs without a cluster, so it advances a [`MemberTime`] from the reported turns.
-//!
-//! Not here: when exactly a leader gives up (core's `extensions/check_quorum.rs`).
 
 use std::collections::BTreeMap;
 
@@ -16,31 +15,33 @@ use crate::base::spec;
 use crate::base::time::Micros;
 use crate::cluster::member_time::MemberTime;
 
-/// When a leader has heard whom.
+/// When a leader last heard from each peer.
 #[derive(Debug, Default)]
 pub struct Contact {
     now: MemberTime,
     heard: BTreeMap<NodeId, MemberTime>,
-    /// Since when it leads, and these count.
+    /// When it became leader or its configuration last changed.
     since: MemberTime,
     counts: Configuration,
-    /// Where its durable log and its store end, and since when each has had more to do.
+    /// Its durable index and its applied index, each with the time since which it has been stalled.
     stuck: [Option<(Index, MemberTime)>; 2],
 }
 
 impl Contact {
-    /// Messages have come from these members.
+    /// Records messages from these members.
     pub fn hear(&mut self, senders: impl Iterator<Item = NodeId>) {
         self.heard.extend(senders.map(|sender| (sender, self.now)));
     }
 
-    /// The member does not lead, or has just begun to: it had the votes of a quorum.
+    /// Restarts the timers. This is called while the member is not the leader, and when a quorum
+    /// has just elected it.
     pub fn begin(&mut self) {
         self.since = self.now;
         self.stuck = [None; 2];
     }
 
-    /// For how long the leader's log and its store have stood still before an entry that each could take.
+    /// Returns how long the leader's WAL and its store have each made no progress despite pending
+    /// committed entries.
     pub fn standstill(&mut self, view: &View) -> [Micros; 2] {
         let parts = [(view.durable, view.commit), (view.applied, view.commit.min(view.durable))];
         for (stuck, (reached, goal)) in self.stuck.iter_mut().zip(parts) {
@@ -53,7 +54,7 @@ impl Contact {
         })
     }
 
-    /// A tick passes for a leader while these count. Returns whether others did before.
+    /// Advances the leader's time by one tick. Returns whether its configuration has changed.
     pub fn tick(&mut self, counts: &Configuration) -> bool {
         self.now.advance(Ticks(1));
         let has_changed = self.counts != *counts;
@@ -64,12 +65,13 @@ impl Contact {
         has_changed
     }
 
-    /// Whether the leader has heard a quorum, itself included, within this time.
+    /// Whether the leader has heard from a quorum, including itself, within this time. A new leader
+    /// or configuration gets that time as a grace period.
     pub fn has_quorum(&self, leader: NodeId, within: Micros) -> bool {
         self.now.usable_since(self.since) <= within || self.has_heard(&self.counts, leader, within)
     }
 
-    /// The same of these voters, however long they have counted.
+    /// Like `has_quorum`, for the given voters and without a grace period.
     pub fn has_heard(&self, voters: &Configuration, leader: NodeId, within: Micros) -> bool {
         let heard =
             |node| self.heard.get(&node).is_some_and(|at| self.now.usable_since(*at) <= within);

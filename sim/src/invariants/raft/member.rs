@@ -1,4 +1,4 @@
-//! The model of one member: what it has asked to be written, and what of that is durable.
+//! The model of one member: the writes that it has requested, and which of them are durable.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,15 +14,15 @@ use crate::invariants::wording;
 #[derive(Debug)]
 pub struct MemberModel {
     member: usize,
-    /// The log after all writes that were asked for.
+    /// The log after all requested writes.
     pub requested: LogModel,
     /// The log after all writes that are durable.
     pub durable: LogModel,
-    /// What was durable and is lost, each time. The member did count in earlier quorums.
+    /// The durable log before each loss of data. These logs were part of earlier quorums.
     lost: Vec<LogModel>,
-    /// The last entry that it knows to have acknowledged, while its mended log has not come so far.
+    /// The last entry that it acknowledged, while its repaired log has not caught up to that entry.
     owed: Option<LogId>,
-    /// Writes that were asked for and are not durable yet.
+    /// Requested writes that are not durable yet.
     pending: VecDeque<LogWrite>,
     /// Durable votes.
     votes: BTreeMap<Term, NodeId>,
@@ -49,12 +49,12 @@ impl MemberModel {
         self.votes.get(&term).copied()
     }
 
-    /// The last entry that it has acknowledged and lost, until the log has come as far again.
+    /// Returns the last entry that it acknowledged and then lost, until its log has caught up.
     pub fn owed(&self) -> Option<LogId> {
         self.owed
     }
 
-    /// What a restart has read.
+    /// Checks and adopts the log that a restart recovered.
     pub fn on_start(&mut self, back: LogModel, promised: Option<LogId>) -> Check {
         self.check_start(&back, promised)?;
         self.pending.clear();
@@ -65,8 +65,9 @@ impl MemberModel {
         Ok(())
     }
 
-    /// A restart must find all that was durable, and perhaps some of the pending writes, in order. And it
-    /// must know what the member has acknowledged and lost (`promised`), until that is there again.
+    /// Checks that a restart recovers everything durable, plus any prefix of the pending writes. It
+    /// must also remember the last entry that it acknowledged and lost (`promised`), until its log
+    /// has caught up.
     pub fn check_start(&self, back: &LogModel, promised: Option<LogId>) -> Check {
         if !self.comes_to(|state| state.matches_recovered(back)) {
             let what = format!(
@@ -83,8 +84,8 @@ impl MemberModel {
         self.check_owed(back, promised)
     }
 
-    /// A member must know what it has acknowledged and lost until it is there again, however often its log is
-    /// damaged meanwhile.
+    /// Checks that a member remembers its lost acknowledgment until it has caught up, even if its
+    /// WAL is corrupted again.
     fn check_owed(&self, back: &LogModel, promised: Option<LogId>) -> Check {
         let knows = |owed| {
             back.last_id().is_as_recent_as(owed)
@@ -104,7 +105,7 @@ impl MemberModel {
         }
     }
 
-    /// A damaged log was mended.
+    /// Checks and adopts the log that results from repairing a corrupted WAL.
     pub fn on_mended(&mut self, back: LogModel, promised: Option<LogId>) -> Check {
         self.check_mended(&back, promised)?;
         self.note_vote(back.hard); // It may not have been synced before.
@@ -113,8 +114,9 @@ impl MemberModel {
         Ok(())
     }
 
-    /// A mended log must be the rest of what was durable, or tell how far that had come and be of a later
-    /// term, so that nobody relies on what is gone. What an earlier damage has taken is gone already.
+    /// Checks a repaired log. Either it is a suffix of the durable log, or it records where that
+    /// log ended and has a higher term, so that no leader relies on the lost entries. Entries lost
+    /// to an earlier corruption are not expected.
     pub fn check_mended(&self, back: &LogModel, promised: Option<LogId>) -> Check {
         let last = self.durable.last_id();
         let tells = |promised: LogId| {
@@ -136,7 +138,7 @@ impl MemberModel {
         Violation::of(Invariant::Durability, what)
     }
 
-    /// Whether this holds of all that was durable, with none or some of the pending writes, in order.
+    /// Whether the predicate holds for the durable log plus some prefix of the pending writes.
     fn comes_to(&self, is_it: impl Fn(&LogModel) -> bool) -> bool {
         let mut state = self.durable.clone();
         let mut writes = self.pending.iter();
@@ -147,7 +149,7 @@ impl MemberModel {
         true
     }
 
-    /// The disk was lost or replaced. Earlier votes are not forgotten here.
+    /// Records that the disk was lost or replaced. The model still remembers earlier votes.
     pub fn on_loss(&mut self, back: LogModel) {
         self.pending.clear();
         self.owed = None;
@@ -156,19 +158,20 @@ impl MemberModel {
         (self.applied, self.revision) = (Index(0), 0);
     }
 
-    /// Whether this entry is durable, or was so on the disk that is lost.
+    /// Whether this entry is durable, or was before a loss of data.
     pub fn held(&self, index: Index, term: Term) -> bool {
         self.lost.iter().chain([&self.durable]).any(|log_model| log_model.covers(index, term))
     }
 
-    /// Whether the leader of a term may know it to hold entries: it does, or has lost them under that leader.
+    /// Whether the leader of `term` may believe that this member has entries: it has some, or lost
+    /// them in that term or later.
     pub fn holds_any(&self, term: Term) -> bool {
         let lost = self.lost.iter().filter(|log_model| log_model.hard.term >= term);
         lost.chain([&self.durable]).any(|log_model| log_model.last() > Index(0))
     }
 
-    /// The term of the entry before those of a write. The same write may let the log begin again
-    /// after a snapshot, and then this is the last entry of the snapshot.
+    /// Returns the term of the entry that precedes a write's entries. If the write also resets the
+    /// log to a snapshot, that is the snapshot's last entry.
     pub fn term_before(&self, change: &LogWrite) -> Option<Term> {
         let before = Index(change.first.0.checked_sub(1)?);
         let base = change.discard.filter(|discard| discard.index == before);
@@ -195,7 +198,7 @@ impl MemberModel {
         Ok(())
     }
 
-    /// The log may have come as far again as it was before it was damaged.
+    /// Clears the lost acknowledgment once the durable log has caught up to it.
     fn settle_owed(&mut self) {
         let last = self.durable.last_id();
         self.owed.take_if(|owed| last.is_as_recent_as(*owed));
@@ -207,7 +210,7 @@ impl MemberModel {
         }
     }
 
-    /// What a message promises must be durable when it is sent.
+    /// Checks that a vote, vote request or acknowledgment is durable before it is sent.
     pub fn on_send(&self, envelope: &Envelope) -> Check {
         let term = envelope.term;
         let kept = match &envelope.message {

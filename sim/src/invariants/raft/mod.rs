@@ -38,13 +38,13 @@ use contact::Contact;
 use member::MemberModel;
 use states::States;
 use voters::Voters;
-// For the search of all states.
+// For the model checker.
 #[cfg(not(target_family = "wasm"))]
 pub(crate) use voters::overlap;
 
 type Check = Result<(), Violation>;
 
-/// The models of all members, and what they have in common.
+/// The models of all members, and the cluster-wide state.
 #[derive(Debug)]
 pub struct RaftChecker {
     members: Vec<MemberModel>,
@@ -62,8 +62,8 @@ pub struct RaftChecker {
 }
 
 impl RaftChecker {
-    /// Begins with members whose logs hold only the founding entry, and with further `machines` whose
-    /// logs are empty.
+    /// Creates a checker for `machines` machines. The logs of the first `members` contain the
+    /// bootstrap entry, and the others are empty.
     #[must_use]
     pub fn new((members, machines): (usize, usize), hard: HardState, founding: &Entry) -> Self {
         let log_model = LogModel::new(hard, LogId::default(), std::slice::from_ref(founding));
@@ -72,7 +72,7 @@ impl RaftChecker {
         let mut voters = Voters::default();
         voters.note(founding);
         let founded = voters.commit(founding.index, founding.term);
-        assert!(founded.is_ok(), "nobody counted before");
+        assert!(founded.is_ok(), "the first configuration has no predecessor");
         Self {
             members: (0..machines).map(|member| MemberModel::new(member, model(member))).collect(),
             contacts: (0..machines).map(|_| Contact::default()).collect(),
@@ -169,7 +169,8 @@ impl RaftChecker {
             );
             return Violation::of(Invariant::ElectionSafety, what);
         }
-        // While its own removal is not committed, it may be the only one who can win (thesis §4.2.2).
+        // Until its own removal is committed, it may be the only member that can win (thesis
+        // §4.2.2).
         let member_model = &self.members[member];
         if !spec::is_voter(counts, id)
             && self.voters.is_settled(member_model, &self.committed, commit)
@@ -191,10 +192,10 @@ impl RaftChecker {
         Ok(())
     }
 
-    /// Whoever is to count must have started, and hold the log as it was when it was added.
+    /// Checks that each new voter has started and received entries.
     fn check_voters(&mut self, write: &Write) -> Check {
         for entry in &write.entries {
-            // Who counted before may have lost its data since.
+            // Existing voters are exempt, because they may have lost their data.
             let before = self.voters.last_committed().clone();
             let Some(counts) = self.voters.note(entry) else { continue };
             let mut new = counts.all().filter(|node| !spec::is_voter(&before, *node));
@@ -221,7 +222,7 @@ impl RaftModel for RaftChecker {
     }
 
     fn voters_changed(&self) -> u64 {
-        self.voters.changes - 1 // The first ones were there from the beginning.
+        self.voters.changes - 1 // The initial configuration is not a change.
     }
 
     fn voter_sets(&self) -> Vec<&BTreeSet<NodeId>> {

@@ -12,22 +12,21 @@ use crate::cluster::raft_model::State;
 pub struct States(FastMap<u64, State>);
 
 impl States {
-    /// A store has applied up to `index`.
+    /// Compares a store's state after entry `index` with that of the other stores.
     pub fn on_state(&mut self, member: usize, index: Index, state: State) -> Check {
         let known = *self.0.entry(index.0).or_insert(state);
         check_equal(member, index, (state, known), Invariant::ReplicaEquality)
     }
 
-    /// A store was loaded from its durable copy or from a snapshot. It must be equal to every other
-    /// store at that index.
+    /// Checks and records the state of a store that was loaded from its backend or from a snapshot.
     pub fn on_load(&mut self, member: usize, index: Index, state: State) -> Check {
         self.check_load(member, index, state)?;
         self.0.entry(index.0).or_insert(state);
         Ok(())
     }
 
-    /// Whether a store that would be loaded is equal to every other store at that index. Above all its
-    /// revision must be: otherwise a revision could be used twice.
+    /// Checks that a loaded store equals every other store at that index. The revision matters
+    /// most, because otherwise a revision could be used twice.
     pub fn check_load(&self, member: usize, index: Index, state: State) -> Check {
         let known = self.0.get(&index.0).copied().unwrap_or(state);
         let breaks = if known.revision == state.revision {

@@ -14,7 +14,7 @@ use quorate_core::raft::{RoleKind, View};
 
 use super::*;
 
-/// Three members, a machine in reserve, and the last write of each.
+/// A checker for three members and a spare machine, and the number of each one's last write.
 struct Cluster(RaftChecker, [u64; 4]);
 
 impl Cluster {
@@ -23,7 +23,7 @@ impl Cluster {
         Self(RaftChecker::new((3, 4), hard, &founding()), [0; 4])
     }
 
-    /// A member asks for a write, and it becomes durable.
+    /// Requests a write, and makes it durable.
     fn write(&mut self, member: usize, term: u64, vote: u64, entries: &[Entry]) -> Check {
         self.ask(member, term, vote, entries)?;
         self.0.on_receipt(member, self.1[member], true)
@@ -38,7 +38,7 @@ impl Cluster {
         self.0.on_write(member, &write, &still(term, RoleKind::Follower, 1)).map(drop)
     }
 
-    /// A member and the next one vote for it, and it leads.
+    /// Makes a member leader, with its own vote and that of the next member.
     fn elect(&mut self, member: usize, term: u64) -> Check {
         for voter in [member, (member + 1) % 3] {
             self.write(voter, term, member as u64 + 1, &[])?;
@@ -50,7 +50,7 @@ impl Cluster {
         self.lead_knowing(member, term, 1)
     }
 
-    /// The same for one that knows that entries up to `commit` are committed.
+    /// Like `lead`, for a member with this commit index.
     fn lead_knowing(&mut self, member: usize, term: u64, commit: u64) -> Check {
         let turn = Turn {
             before: view(term, RoleKind::Candidate, commit),
@@ -98,7 +98,7 @@ fn entry(index: u64, term: u64, command: &str) -> Entry {
 }
 
 fn breaks<T: std::fmt::Debug>(check: Result<T, Violation>, invariant: Invariant) {
-    assert_eq!(check.expect_err("something is wrong").invariant, invariant);
+    assert_eq!(check.expect_err("expected a violation").invariant, invariant);
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_leader_whose_own_vote_is_not_durable() {
 fn a_leader_that_only_it_has_voted_for() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.write(0, 2, 1, &[]), Ok(()));
-    assert_eq!(cluster.ask(1, 2, 1, &[]), Ok(())); // A vote that is not durable is none.
+    assert_eq!(cluster.ask(1, 2, 1, &[]), Ok(())); // This vote is not durable.
     breaks(cluster.lead(0, 2), Invariant::ElectionSafety);
 }
 
@@ -151,7 +151,7 @@ fn a_log_that_begins_anew_behind_a_snapshot_with_an_entry_in_the_same_write() {
     assert_eq!(behind(2), Ok(0));
     breaks(behind(1), Invariant::LogMatching);
     let mut cluster = Cluster::new();
-    breaks(cluster.write(2, 2, 0, &log[2..]), Invariant::LogMatching); // Behind a gap.
+    breaks(cluster.write(2, 2, 0, &log[2..]), Invariant::LogMatching); // After a gap.
 }
 
 #[test]
@@ -283,9 +283,9 @@ fn a_member_that_has_lost_entries_must_not_forget_that() {
     breaks(mended().0.on_start(0, log(3, &[]), None), Invariant::Durability);
     breaks(mended().0.check_disk(0, &log(3, &[]), None, false), Invariant::Durability);
     breaks(mended().0.on_mended(0, log(3, &[]), None), Invariant::Durability);
-    assert_eq!(mended().0.on_mended(0, log(4, &[]), Some(last)), Ok(()), "damaged again");
+    assert_eq!(mended().0.on_mended(0, log(4, &[]), Some(last)), Ok(()), "corrupted again");
     let mut cluster = mended();
-    assert_eq!(cluster.write(0, 3, 0, &[a.clone(), b.clone()]), Ok(()), "they are there again");
+    assert_eq!(cluster.write(0, 3, 0, &[a.clone(), b.clone()]), Ok(()), "it has caught up");
     assert_eq!(cluster.0.on_start(0, log(3, &[a.clone(), b.clone()]), None), Ok(()));
 }
 
@@ -302,7 +302,7 @@ fn promises_that_are_not_durable() {
     let mut mended = Cluster::new();
     assert_eq!(mended.ask(1, 2, 1, &[entry(2, 2, "a")]), Ok(()));
     assert_eq!(mended.0.on_mended(1, kept, None), Ok(()), "it was written, and not synced");
-    assert_eq!(mended.0.on_send(1, &vote), Ok(()), "it is durable by being mended");
+    assert_eq!(mended.0.on_send(1, &vote), Ok(()), "the repair made it durable");
     breaks(cluster.0.on_send(1, &accepted), Invariant::Durability);
     breaks(cluster.0.on_receipt(1, 1, false), Invariant::Durability);
     assert_eq!(cluster.0.on_receipt(1, 1, true), Ok(()));
@@ -312,7 +312,7 @@ fn promises_that_are_not_durable() {
     breaks(cluster.0.on_send(1, &other), Invariant::Durability);
 }
 
-/// An entry that changes who counts.
+/// Builds a configuration change entry.
 fn change(index: u64, term: u64, voters: &[u64], outgoing: &[u64]) -> Entry {
     let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect();
     let next = Configuration { voters: ids(voters), outgoing: ids(outgoing) };
@@ -325,8 +325,8 @@ fn change(index: u64, term: u64, voters: &[u64], outgoing: &[u64]) -> Entry {
 fn successive_voters_share_a_quorum() {
     for (voters, outgoing, is_safe) in [
         (&[1, 2][..], &[1, 2, 3][..], true),
-        (&[1, 2], &[], true), // One less: any two of three and both of two share one.
-        (&[1], &[], false),   // Two less.
+        (&[1, 2], &[], true), // One fewer: {1, 2} intersects any two of three.
+        (&[1], &[], false),   // Two fewer.
         (&[1], &[1, 2, 3], true),
     ] {
         let mut cluster = Cluster::new();
@@ -380,7 +380,7 @@ fn a_leader_cannot_know_that_who_has_caught_up_with_it_has_lost_its_data() {
     }
 }
 
-/// While nobody can know that its removal is committed, it may be the only one who holds that entry.
+/// Until its removal is known to be committed, it may have the only copy of that entry.
 #[test]
 fn who_does_not_count_cannot_lead_once_that_is_settled() {
     let removed = || {

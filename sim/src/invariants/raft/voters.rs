@@ -1,9 +1,8 @@
-//! Who counts, as the Raft checker sees it: from the entries that members write.
+//! Tracks the voter configurations in the entries that members write.
 //!
 //! ```text
 //!   index@term of an entry --> the configuration in it       newest one that a member's log holds
 //! ```
-//! Not here: who is to count (core's `member/membership.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +27,7 @@ pub struct Voters {
 }
 
 impl Voters {
-    /// A member writes an entry. Returns the configuration in it, if it is a new one.
+    /// Records a written entry. Returns its configuration, if it has one and was not seen before.
     pub fn note(&mut self, entry: &Entry) -> Option<&Configuration> {
         let LogId { index, term } = entry.id();
         if self.written.contains_key(&(index, term)) {
@@ -38,12 +37,12 @@ impl Voters {
         Some(self.written.entry((index, term)).or_insert(configuration))
     }
 
-    /// The newest configuration in the log of a member.
+    /// Returns the latest configuration in a member's log.
     pub fn in_force(&self, member: &MemberModel, committed: &[Committed]) -> &Configuration {
         self.in_force_at(member, committed, Index(u64::MAX))
     }
 
-    /// The same when its log went up to `last`.
+    /// Like `in_force`, but ignores entries after `last`.
     pub fn in_force_at(
         &self,
         member: &MemberModel,
@@ -77,7 +76,8 @@ impl Voters {
         self.written.range(..=(last, Term(u64::MAX))).rev().find(|(place, _)| holds(place))
     }
 
-    /// The sets of the configuration that was committed last, and of all that may be next.
+    /// Returns the voter sets of the last committed configuration, and of all that may still be
+    /// committed.
     pub fn sets(&self, committed: Index) -> impl Iterator<Item = &BTreeSet<NodeId>> {
         let open = self.written.range((committed.next(), Term(0))..).map(|(_, next)| next);
         let sets = open.chain([&self.committed]).flat_map(|each| [&each.voters, &each.outgoing]);
@@ -89,13 +89,13 @@ impl Voters {
         &self.committed
     }
 
-    /// Whether there is only one, as of the last configuration that was committed.
+    /// Whether the last committed configuration has a single voter.
     pub fn is_one(&self) -> bool {
         self.committed.all().count() == 1
     }
 
-    /// An entry is committed. If it changes who counts, any quorum of before must share a voter with
-    /// any quorum from now on.
+    /// Records a committed entry. If it changes the configuration, every old quorum must intersect
+    /// every new one.
     pub fn commit(&mut self, index: Index, term: Term) -> Check {
         let Some(next) = self.written.get(&(index, term)) else { return Ok(()) };
         let before = std::mem::replace(&mut self.committed, next.clone());
@@ -112,7 +112,8 @@ impl Voters {
     }
 }
 
-/// No leader writes a configuration in which it does not count: it hands over first.
+/// Checks that a leader never appends a configuration in which it is not a voter. It must transfer
+/// leadership first.
 pub fn check_author(member: usize, write: &Write, turn: &Turn) -> Check {
     let id = NodeId(member as u64 + 1);
     let own = write.entries.iter().filter(|entry| turn.led() && entry.term == turn.after.term);
@@ -132,7 +133,7 @@ pub fn check_author(member: usize, write: &Write, turn: &Turn) -> Check {
     }
 }
 
-/// Whether no quorum of one configuration can do without every quorum of the other one.
+/// Whether every quorum of one configuration intersects every quorum of the other.
 pub fn overlap(one: &Configuration, other: &Configuration) -> bool {
     let all: Vec<NodeId> = one.all().chain(other.all()).collect();
     let most = all.iter().map(|node| node.0).max().unwrap_or(0);

@@ -1,13 +1,12 @@
-//! A member that has lost acknowledged entries helps nobody to lead who lacks them, itself least of all.
+//! A member that has lost acknowledged entries never helps to elect a candidate that lacks them,
+//! including itself.
 //!
 //! ```text
-//!   log  1 2 3 4 . . .    it had acknowledged 7@3:  it asks for no vote,
-//!                                                   and gives its own only for a log as recent as 7@3
+//!   log  1 2 3 4 . . .    it had acknowledged 7@3:  it requests no votes, and grants its own
+//!                                                   only for a log as recent as 7@3
 //! ```
-//! Such a vote loses an entry only if it decides the election while the other copies are away, which takes thousands
-//! of runs. So it is judged when it is sent.
-//!
-//! Not here: what a member has acknowledged (`member.rs`), leaders that lack a committed entry (`invariants/raft/mod.rs`).
+//! A wrong vote loses an entry only if it decides the election while the other copies are
+//! unreachable, which takes thousands of runs. So each vote is checked when it is sent.
 
 use std::collections::BTreeMap;
 
@@ -18,12 +17,13 @@ use super::Check;
 use crate::base::violation::{Invariant, Violation};
 use crate::invariants::wording;
 
-/// The most recent log with which each candidate has asked for votes, in each term.
+/// The most recent last entry in each candidate's vote requests, per term.
 #[derive(Debug, Default)]
 pub struct Candidacies(BTreeMap<(NodeId, Term), LogId>);
 
 impl Candidacies {
-    /// A message leaves a member. It lacks entries up to `owed`, if it lacks any.
+    /// Checks an outgoing message. `owed` is the last entry that its sender acknowledged and lost,
+    /// if any.
     pub fn on_send(&mut self, envelope: &Envelope, owed: Option<LogId>) -> Check {
         let Envelope { from, to, term, .. } = *envelope;
         if let Message::RequestVote { last } = envelope.message {

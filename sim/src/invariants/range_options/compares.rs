@@ -6,9 +6,9 @@ use quorate_core::api::etcdserverpb::Compare;
 use quorate_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_core::api::mvccpb::KeyValue;
 
-/// Whether a compare holds, if these are the pairs of its range (TX-4, TX-5).
+/// Whether a compare holds for the key-values of its range (TX-4, TX-5).
 pub fn holds(compare: &Compare, pairs: &[KeyValue]) -> bool {
-    let order = |pair: &KeyValue| match compare.target_union.as_ref().expect("it was drawn") {
+    let order = |pair: &KeyValue| match compare.target_union.as_ref().expect("it has a target") {
         TargetUnion::Version(wanted) => pair.version.cmp(wanted),
         TargetUnion::CreateRevision(wanted) => pair.create_revision.cmp(wanted),
         TargetUnion::ModRevision(wanted) => pair.mod_revision.cmp(wanted),
@@ -42,6 +42,6 @@ mod tests {
         let pair = |version| KeyValue { version, ..KeyValue::default() };
         let (greater, less) = (compare(CompareResult::Greater), compare(CompareResult::Less));
         assert!(holds(&greater, &[pair(2), pair(3)]) && !holds(&greater, &[pair(2), pair(1)]));
-        assert!(holds(&less, &[]) && !holds(&greater, &[]), "no key has version 0");
+        assert!(holds(&less, &[]) && !holds(&greater, &[]), "a missing key has version 0");
     }
 }

@@ -31,11 +31,11 @@ pub struct RangeOptions {
     pending: BTreeMap<u32, FieldRead>,
 }
 
-/// A read that was asked for.
+/// A pending read.
 #[derive(Clone, Debug)]
 pub struct FieldRead {
     range: RangeRequest,
-    /// What a transaction with it compares.
+    /// The compares, if the read is part of a transaction.
     compares: Vec<Compare>,
 }
 
@@ -53,7 +53,8 @@ impl Checker for RangeOptions {
         Ok(())
     }
 
-    /// Such a read was answered, right after its member has looked at its store.
+    /// Compares the result of a read with the expected one. The member's store has not changed
+    /// since the read.
     fn on_response(
         &mut self,
         cluster: &Cluster,
@@ -81,7 +82,7 @@ impl Checker for RangeOptions {
                 (found, revision)
             }
             Ok(other) => panic!("unexpected response to a range: {other:?}"),
-            // It may have been compacted since it was the present one.
+            // Its revision may have been compacted since it was chosen.
             Err(Failure::Unavailable(_) | Failure::Refused(Refusal::Compacted)) => return Ok(()),
             Err(Failure::Refused(Refusal::FutureRevision)) if asked.revision > 0 => return Ok(()),
             Err(Failure::Refused(why)) => panic!("{asked:?} is rejected: {why}"),
@@ -110,7 +111,7 @@ impl Checker for RangeOptions {
     }
 }
 
-/// All pairs of a range at a revision, unless that is compacted.
+/// Returns all key-values of a range at a revision, unless that is compacted.
 fn all_pairs(
     cluster: &Cluster,
     member: usize,
@@ -125,7 +126,7 @@ fn all_pairs(
     }
 }
 
-/// A transaction has read at a revision, and says whether its compares hold.
+/// Checks a transaction's `succeeded` flag against its compares at the revision that it read.
 fn check_compares(
     cluster: &Cluster,
     member: usize,
@@ -150,13 +151,13 @@ fn check_compares(
     Ok(())
 }
 
-/// A member copies the records of an answer, in parts. A client must get the message that they stand for.
+/// Checks that encoding a response in parts, by copying its records, yields the regular encoding.
 fn check_encoded(
     mut found: impl InParts,
     mut header: Option<ResponseHeader>,
     response: &impl Message,
 ) {
-    /// A few pairs.
+    /// Enough bytes for a few key-values.
     const PART: usize = 64;
     let (length, mut bytes) = (found.encoded_len(header), Vec::new());
     while !found.take_part(header.take(), PART, &mut bytes) {}
@@ -167,7 +168,7 @@ fn check_encoded(
     );
 }
 
-/// What a read finds, by all pairs of its range.
+/// Computes the expected response to a request from all key-values of its range.
 pub fn expected(ask: &RangeRequest, all: RangeResponse) -> RangeResponse {
     let (count, mut kvs) = (all.count, all.kvs);
     if ask.count_only {

@@ -12,15 +12,15 @@ use quorate_core::store::{Record, Written};
 
 use crate::invariants::wording;
 
-/// All pairs.
+/// All key-values, with their full history.
 #[derive(Debug)]
 pub struct Keys {
-    /// The present revision.
+    /// The current revision.
     pub revision: i64,
-    /// The compact revision; none before the first.
+    /// The compact revision, or `None` before the first compaction.
     pub compacted: Option<i64>,
     pairs: BTreeMap<Bytes, Vec<(i64, Option<KeyValue>)>>,
-    /// What the present entry has changed, each with the new pair and the event's `prev_kv`.
+    /// The changes of the current entry: the key, the new key-value, and the event's `prev_kv`.
     changes: Vec<(Bytes, Option<KeyValue>, Option<KeyValue>)>,
 }
 
@@ -31,17 +31,17 @@ impl Default for Keys {
 }
 
 impl Keys {
-    /// Another entry begins.
+    /// Starts a new entry.
     pub fn begin(&mut self) {
         self.changes.clear();
     }
 
-    /// The pair of a key at a revision.
+    /// Returns the key-value of a key at a revision.
     pub fn pair(&self, key: &[u8], at: i64) -> Option<&KeyValue> {
         pair_at(self.pairs.get(key)?, at)
     }
 
-    /// The pairs of a range at a revision.
+    /// Returns the key-values of a range at a revision.
     pub fn within(&self, key: &[u8], range_end: &[u8], at: i64) -> Vec<KeyValue> {
         let range = KeyRange::new(key, range_end);
         let behind = self
@@ -51,12 +51,12 @@ impl Keys {
         inside.filter_map(|(_, all)| pair_at(all, at).cloned()).collect()
     }
 
-    /// Whether a put keeps something of a key that does not exist.
+    /// Whether a put uses `ignore_value` or `ignore_lease` on a missing key.
     pub fn lacks(&self, put: &PutRequest) -> bool {
         (put.ignore_value || put.ignore_lease) && self.pair(&put.key, self.revision).is_none()
     }
 
-    /// Puts a pair.
+    /// Executes a put.
     pub fn put(&mut self, put: &PutRequest) -> PutResponse {
         let before = self.pair(&put.key, self.revision).cloned();
         let at = self.next();
@@ -91,14 +91,14 @@ impl Keys {
         }
     }
 
-    /// Deletes the keys of a lease that has ended.
+    /// Deletes the keys attached to a lease.
     pub fn delete_attached(&mut self, lease: i64) {
         let present = self.pairs.values().filter_map(|all| pair_at(all, self.revision));
         let gone: Vec<KeyValue> = present.filter(|pair| pair.lease == lease).cloned().collect();
         self.delete_all(&gone);
     }
 
-    /// What is wrong with the changes that a store has made.
+    /// Describes how a store's events differ from the model's, if they do.
     pub fn difference(&self, told: &[Written]) -> Option<String> {
         let same = told.len() == self.changes.len()
             && told.iter().zip(&self.changes).zip(0..).all(|((told, change), sub)| {
@@ -135,7 +135,7 @@ impl Keys {
         }
     }
 
-    /// All changes of an entry have one revision.
+    /// Returns the revision for the next change. All changes of an entry share one.
     fn next(&mut self) -> i64 {
         self.revision += i64::from(self.changes.is_empty());
         self.revision
@@ -153,7 +153,7 @@ fn pair_at(all: &[(i64, Option<KeyValue>)], at: i64) -> Option<&KeyValue> {
     all.iter().rev().find(|(since, _)| *since <= at)?.1.as_ref()
 }
 
-/// Whether a record is that of this pair, or of the deletion of its key.
+/// Whether a record matches this key-value or, for `None`, is a tombstone of `key`.
 fn is_pair(record: &Record, key: &[u8], pair: Option<&KeyValue>) -> bool {
     let has = record.view();
     let Some(pair) = pair else { return has.is_tombstone() && has.key == key };
@@ -188,7 +188,7 @@ fn describe_event(
     format!("{change} at revision {main}.{sub} with prev_kv {}", wording::compact(&prev_kv))
 }
 
-/// A header that shows a revision, before the member that answers adds the rest.
+/// Returns a header with only the revision. The responding member fills in the rest.
 #[allow(clippy::unnecessary_wraps, reason = "it is the field of a message")]
 pub fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })

@@ -9,25 +9,25 @@ use quorate_core::api::wire::{MemberChange, Publish, Voters};
 
 use crate::invariants::wording;
 
-/// All members, and those that were.
+/// The current and the removed members.
 #[derive(Debug, Default)]
 pub struct Members {
     listed: BTreeMap<u64, Member>,
-    /// Who counts in quorums.
+    /// The voters, including the outgoing ones of a joint configuration.
     counts: BTreeSet<u64>,
-    /// They go as soon as they do not count any more.
+    /// Members that are removed as soon as they are no longer voters.
     leaving: BTreeSet<u64>,
     removed: BTreeSet<u64>,
 }
 
 impl Members {
-    /// The cluster is founded.
+    /// Sets the initial members.
     pub fn found(&mut self, members: &[Member]) {
         self.listed = members.iter().map(|member| (member.id, member.clone())).collect();
         self.counts = self.listed.keys().copied().collect();
     }
 
-    /// A member makes itself known.
+    /// Records a member's name and client URLs.
     pub fn publish(&mut self, publish: &Publish) {
         if let Some(member) = self.listed.get_mut(&publish.id) {
             member.name.clone_from(&publish.name);
@@ -35,7 +35,7 @@ impl Members {
         }
     }
 
-    /// The leader changes who counts.
+    /// Applies a new voter configuration, and completes the removals that waited for it.
     pub fn settle(&mut self, voters: &Voters) {
         self.counts = voters.voters.iter().chain(&voters.outgoing).copied().collect();
         let counts = &self.counts;
@@ -45,7 +45,7 @@ impl Members {
         }
     }
 
-    /// What speaks against a change.
+    /// Reports each error with which a change may be rejected.
     pub fn reasons(&self, asked: &MemberChange, add: &mut impl FnMut(Refusal, bool)) {
         let Some(change) = &asked.change else { return };
         let stays = |member: &&Member| !member.is_learner && !self.leaving.contains(&member.id);
@@ -58,7 +58,7 @@ impl Members {
             let others = self.listed.values().filter(|other| other.id != id);
             others.into_iter().any(|other| other.peer_ur_ls.iter().any(|url| urls.contains(url)))
         };
-        // Of the members that would then count, the new one has not started.
+        // A new voter raises the quorum, but has not started yet.
         let quorum_of = |members: usize| members / 2 + 1;
         let larger = quorum_of(stay.len() + 1);
         match change {
@@ -105,7 +105,7 @@ impl Members {
         }
     }
 
-    /// A change that nothing speaks against.
+    /// Applies a valid change.
     pub fn change(&mut self, asked: &MemberChange) {
         match &asked.change {
             Some(Change::Add(member)) => drop(self.listed.insert(member.id, member.clone())),
@@ -126,12 +126,12 @@ impl Members {
         }
     }
 
-    /// Whether a change is the removal of a member that has not gone yet.
+    /// Whether a change removes a member that is still a voter.
     pub fn is_unfinished(&self, asked: &MemberChange) -> bool {
         matches!(asked.change, Some(Change::Remove(id)) if self.leaving.contains(&id))
     }
 
-    /// What a store shows that is not so.
+    /// Describes how a store's member list differs from the model's, if it does.
     pub fn difference(&self, shown: &[Member]) -> Option<String> {
         let same = self.listed.values().eq(shown);
         (!same).then(|| {

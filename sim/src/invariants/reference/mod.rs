@@ -33,29 +33,28 @@ use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::slow_readers::SlowRead;
 use crate::invariants::wording;
 
-/// The model.
+/// The reference model of the state machine.
 #[derive(Debug, Default)]
 pub struct Reference {
     keys: Keys,
     leases: BTreeMap<LeaseId, Span>,
     alarms: BTreeSet<(u64, i32)>,
     members: Members,
-    /// The term of the last entry, and the leases that have ended in it.
+    /// The term of the last entry, and the leases that were removed in that term.
     ended: (Term, BTreeSet<(LeaseId, Index)>),
-    /// Whether a downgrade runs.
+    /// Whether a downgrade is in progress.
     is_downgrading: bool,
-    /// What was wrong first.
     wrong: Option<Violation>,
 }
 
 /// What an entry must do.
 #[derive(Debug, Default)]
 struct Expected {
-    /// Why it must be refused; for nothing, if there is no reason.
+    /// The acceptable errors. If this is empty, the model knows no reason to reject the entry.
     reasons: Vec<Refusal>,
-    /// Its answer, unless another judge knows that.
+    /// Its response, unless another checker verifies that.
     answer: Option<Response>,
-    /// What consensus must hear of leases.
+    /// The lease changes that it must report to consensus.
     leases: Vec<Fact>,
 }
 
@@ -66,22 +65,22 @@ impl Expected {
 }
 
 impl Reference {
-    /// Notes something else that is wrong, and that other judges would explain better.
+    /// Records a violation to report at the end of the run, unless there was an earlier one.
     pub fn doubt(&mut self, violation: Violation) {
         self.wrong.get_or_insert(violation);
     }
 
-    /// A store has applied an entry for the first time.
+    /// Applies a new entry to the model, and compares the effects with the store's.
     pub fn check(&mut self, entry: LogId, command: &Command, effects: &Effects, store: &Store) {
         if self.wrong.is_some() {
-            return; // The model has another state by now.
+            return; // The model has diverged.
         }
         let Some(action) = &command.action else { return };
         let index = entry.index.0;
         if self.ended.0 != entry.term {
             self.ended = (entry.term, BTreeSet::new());
         }
-        // Who waits until history is removed is told later.
+        // The response to a physical compaction is held until the history is removed.
         let later = matches!(action, Action::Compact(_)).then(|| held(effects)).unwrap_or_default();
         let told = match effects.answers.first().or(later.first()) {
             Some((_, Answer::Applied(Err(why)))) if is_about_rights(*why) => return,
@@ -176,7 +175,7 @@ impl Reference {
         }
     }
 
-    /// Everything that speaks against an entry.
+    /// Returns every error with which an entry may be rejected.
     fn reasons(&self, action: &Action) -> Vec<Refusal> {
         let mut reasons = Vec::new();
         let mut add = |why, holds: bool| reasons.extend(holds.then_some(why));
@@ -207,7 +206,7 @@ impl Reference {
         reasons
     }
 
-    /// What the store shows besides, after an entry that is about it.
+    /// Compares the remaining state that this kind of entry affects.
     fn difference_of_rest(
         &mut self,
         action: &Action,
@@ -268,7 +267,7 @@ impl Reference {
         self.alarms.iter().any(|(_, raised)| *raised == kind as i32)
     }
 
-    /// Whether an entry is about the lease that has this id now, and not about an earlier one.
+    /// Whether an entry refers to the current grant of a lease ID, rather than an earlier one.
     fn is_meant(&self, id: i64, since: u64) -> bool {
         self.leases.get(&LeaseId(id)).is_some_and(|span| span.since == Index(since))
     }
@@ -337,7 +336,7 @@ impl Checker for Reference {
     }
 }
 
-/// The answers that wait until history is removed.
+/// Returns the responses that wait until compacted history is removed.
 pub fn held(effects: &Effects) -> Vec<(RequestId, Answer)> {
     let mut held = effects.held.clone();
     held.synced(Some(i64::MAX));
@@ -346,7 +345,7 @@ pub fn held(effects: &Effects) -> Vec<(RequestId, Answer)> {
 
 fn difference(expected: &Expected, told: Option<&Result<Response, Refusal>>) -> Option<String> {
     let reasons = &expected.reasons;
-    // Whatever may be refused is answered at once.
+    // A rejection is always returned immediately.
     let Some(told) = told else {
         return (!reasons.is_empty())
             .then(|| format!("there is no response; expected one of the errors {reasons:?}"));
@@ -379,12 +378,12 @@ fn difference_of_leases(expected: &[Fact], told: &[Fact]) -> Option<String> {
     (!same).then(|| format!("the changes to leases are {}", wording::contrast(&told, &expected)))
 }
 
-/// Whether the caller may not do it. That is judged elsewhere.
+/// Whether an error concerns authentication or permissions, which another checker verifies.
 pub const fn is_about_rights(why: Refusal) -> bool {
     is_denial(why) || matches!(why, Refusal::UserNotFound | Refusal::OldToken)
 }
 
-/// Whether it changes keys, leases or history because a client asked (MA-3).
+/// Whether an action changes keys, leases or history on behalf of a client (MA-3).
 fn is_for_clients(action: &Action) -> bool {
     if let Action::V2Change(change) = action {
         return !matches!(change.change, Some(v2_change::Change::Expire(_)));
@@ -400,7 +399,7 @@ fn is_for_clients(action: &Action) -> bool {
     )
 }
 
-/// Whether it needs room: a put, a transaction with one, or a grant (MA-2).
+/// Whether an action needs storage space: a put, a transaction with a put, or a lease grant (MA-2).
 fn needs_room(action: &Action) -> bool {
     match action {
         Action::Put(_) | Action::LeaseGrant(_) => true,

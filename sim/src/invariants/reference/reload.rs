@@ -9,13 +9,13 @@ use super::Reference;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::{CLUSTER, Cluster};
 
-/// One in so many entries is followed by such a look.
+/// The number of entries between two checks.
 const EVERY: u64 = 100;
 /// Stores with more revisions than this take too long.
 const MOST: i64 = 250;
 
 impl Reference {
-    /// Sometimes looks at a store that has just applied an entry for the first time.
+    /// Periodically checks the store that has just applied a new entry.
     pub fn reload_sometimes(&mut self, cluster: &Cluster, member: usize, index: u64) {
         if !(index + cluster.plan.settings.seed).is_multiple_of(EVERY) {
             return;

@@ -12,7 +12,8 @@ use super::keys::{Keys, header};
 use crate::invariants::range_options::{compares, expected};
 
 impl Keys {
-    /// What speaks against a transaction: all that would run is checked before anything is written (TX-11).
+    /// Reports each error with which a transaction may be rejected. All operations that would run
+    /// are validated before any write (TX-11).
     pub fn reasons(
         &self,
         txn: &TxnRequest,
@@ -42,7 +43,7 @@ impl Keys {
         TxnResponse { header: header(self.revision), ..told }
     }
 
-    /// All compares look at the state before the outermost transaction (TX-2).
+    /// Runs a transaction. All compares see the state before the outermost transaction (TX-2).
     fn run(&mut self, txn: &TxnRequest, before: i64) -> TxnResponse {
         let succeeded = self.holds(&txn.compare, before);
         let list = if succeeded { &txn.success } else { &txn.failure };
@@ -79,7 +80,7 @@ impl Keys {
     }
 }
 
-/// Whether there is a put in any of its lists.
+/// Whether any branch, at any depth, contains a put.
 pub fn has_put(txn: &TxnRequest) -> bool {
     txn.success.iter().chain(&txn.failure).any(|operation| match &operation.request {
         Some(Op::RequestPut(_)) => true,

@@ -18,7 +18,7 @@ use crate::cluster::{Cluster, Name, v2_expiry};
 use crate::invariants::wording;
 use crate::workloads::v2::{draw_get, draw_wait};
 
-/// Why etcd 3.4 refuses changes, by number and text.
+/// The error codes and messages with which etcd 3.4 rejects changes.
 const REASONS: [(u16, &str); 7] = [
     (100, "Key not found"),
     (101, "Compare failed"),
@@ -36,7 +36,7 @@ pub struct V2Keys {
 }
 
 impl Checker for V2Keys {
-    /// An entry was applied for the first time: the model follows, and must come to the same.
+    /// Applies a new entry to the model, which must produce the same result.
     fn on_first_apply(&mut self, cluster: &Cluster, _: usize, applied: &AppliedEntry) -> Check {
         let AppliedEntry { command, effects, .. } = *applied;
         let Some(Action::V2Change(change)) = &command.action else { return Ok(()) };
@@ -61,7 +61,7 @@ impl Checker for V2Keys {
         Violation::of(Invariant::ReplicaEquality, what)
     }
 
-    /// Holds the answer to a read or a wait against the model, at the index that it shows.
+    /// Compares the response to a read or a wait with the model at the response's index.
     fn on_response(
         &mut self,
         cluster: &Cluster,
@@ -97,7 +97,7 @@ impl Checker for V2Keys {
             };
             let event = expected.as_ref().ok().and_then(Option::as_ref);
             let behind = event.and_then(|event| Some(event.node.as_ref()?.modified + 1));
-            // Whoever finds nothing has seen all up to the index that he is shown.
+            // A wait that finds no event has covered everything up to the response's index.
             let same = outcome == expected && next == behind.unwrap_or(from.max(index + 1));
             (!same).then(|| {
                 format!(
@@ -119,7 +119,7 @@ impl Checker for V2Keys {
     }
 }
 
-/// A node, and all that is in it.
+/// Returns a node and all its descendants.
 fn all(node: Option<V2Node>) -> Vec<V2Node> {
     let Some(mut node) = node else { return Vec::new() };
     let inside = std::mem::take(&mut node.nodes);

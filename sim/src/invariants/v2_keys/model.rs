@@ -19,12 +19,12 @@ pub struct Model {
     entries: BTreeMap<u64, u64>,
 }
 
-/// Where a path leads.
+/// The result of resolving a path.
 enum Found<'a> {
     Root,
     Node(&'a V2Node),
     Missing,
-    /// Something above it is no directory.
+    /// An ancestor is a key rather than a directory.
     BehindKey,
 }
 
@@ -34,14 +34,16 @@ impl Model {
         self.events.last_key_value().map_or(0, |(index, _)| *index)
     }
 
-    /// When the last event is `last`, those before the first of these indices may be gone, and those before the
-    /// second one are. What is too much goes when the next change comes, whether that has an effect or not.
+    /// Returns two indexes, as of event `last`: events before the first may have been dropped, and
+    /// events before the second must have been. The history is trimmed by the next change, even one
+    /// without effect.
     pub fn cleared(&self, last: u64, limits: V2Limits) -> (u64, u64) {
         let before = self.entries.get(&last).map_or(0, |before| *before);
         (self.first_kept(last, limits), self.first_kept(before, limits))
     }
 
-    /// The first of the events up to `last` that fits: the newest one does in any case.
+    /// Returns the oldest event up to `last` that is within the limits. The newest is always
+    /// retained.
     fn first_kept(&self, last: u64, limits: V2Limits) -> u64 {
         let (mut first, mut events, mut bytes) = (last, 0, 0);
         for (index, (event, _)) in self.events.range(..=last).rev() {
@@ -54,8 +56,8 @@ impl Model {
         first
     }
 
-    /// The first event from `since` to `until` that somebody hears of who waits for a key, or for whatever is in a
-    /// directory: also that a directory above it is gone.
+    /// Returns the first event in `since..=until` that matches a wait on `path`. This includes the
+    /// removal of an ancestor directory.
     pub fn heard(&self, path: &str, recursive: bool, since: u64, until: u64) -> Option<&V2Event> {
         let dir = format!("{}/", path.trim_end_matches('/'));
         let is_heard = |event: &V2Event| {
@@ -79,7 +81,7 @@ impl Model {
             .unwrap_or_default()
     }
 
-    /// Applies a change. Returns its event; none if keys have ended.
+    /// Applies a change. Returns its event, or `None` for an expiry.
     pub fn apply(&mut self, change: &V2Change) -> Result<Option<V2Event>, V2Reason> {
         let last = self.index();
         let outcome = self.change(change, last);
@@ -107,7 +109,7 @@ impl Model {
         Ok(Some(event))
     }
 
-    /// Each key that ends is a change of its own: 100 at most by one entry.
+    /// Expires up to 100 keys, each as a separate change.
     fn expire(&mut self, mut keys: Keys, now: i64, mut index: u64) {
         for _ in 0..100 {
             let ends = keys.values().filter_map(|node| Some((node.expiration?, node.path.clone())));
@@ -118,7 +120,8 @@ impl Model {
         }
     }
 
-    /// What a read shows at an index: a key, or a directory with what is in it. None of these hides itself.
+    /// Returns the nodes that a read sees at an index: a key, or a directory and its contents
+    /// except hidden ones.
     pub fn read(&self, path: &str, recursive: bool, index: u64) -> Result<Vec<V2Node>, V2Reason> {
         let keys = self.at(index);
         let mut shown = match find(&keys, path) {
@@ -190,7 +193,7 @@ fn put_key(keys: &mut Keys, path: &str, put: &V2Put, index: u64) -> Result<V2Eve
     };
     let mut stored = node.clone();
     if let Some(before) = before.as_ref().filter(|_| is_dir) {
-        stored.modified = before.modified; // Only its end has changed.
+        stored.modified = before.modified; // Only its expiration has changed.
     }
     for (end, _) in path.match_indices('/').skip(1) {
         let dir = path[..end].to_owned();
@@ -228,9 +231,9 @@ fn delete_key(
     Ok(remove(keys, path, action, index))
 }
 
-/// Removes what exists, with all that is in it.
+/// Removes an existing node and its descendants.
 fn remove(keys: &mut Keys, path: &str, action: V2Action, index: u64) -> V2Event {
-    let node = keys.remove(path).expect("somebody has found it");
+    let node = keys.remove(path).expect("the caller has found the node");
     let inside = format!("{path}/");
     keys.retain(|other, _| !other.starts_with(&inside));
     let gone = V2Node { value: None, expiration: None, modified: index, ..node.clone() };

@@ -1,8 +1,6 @@
 //! Crashes after each step of replacing a backend with a snapshot.
 //!
-//! There are only a few such steps, and faults that wait for other moments hardly ever hit one. All
-//! of it is drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed
-//! draws.
+//! There are only a few such steps, so faults with other triggers rarely hit one.
 
 use super::{Draw, Profile};
 use crate::base::fate::Fate;

@@ -1,13 +1,10 @@
 //! Members that crash during the bootstrap, or just after it.
 //!
 //! ```text
-//!   start --> files of a new directory --> who takes part --> a leader --> clients
-//!      0 ms ------ one fault after the other, each a few milliseconds long --- 1 s
+//!   start --> create the data directory --> admission --> election --> clients
+//!      0 ms ----------------- several short faults ------------------- 1 s
 //! ```
-//! Other faults seldom begin so early. Drawn as fates of its own (`base/fate.rs`), so that it does not
-//! change what else a seed draws.
-//!
-//! Not here: directories that are lost later (`directories.rs`).
+//! Other faults rarely begin so early.
 
 use super::Draw;
 use crate::base::fate::Fate;
@@ -16,11 +13,11 @@ use crate::plan::types::{FaultKind, Target, Trigger};
 
 /// How many runs in a million have such faults.
 const RUNS: u32 = 30_000;
-/// The most of them in a run.
+/// The maximum number of these faults in a run.
 const MOST: u64 = 6;
 
 impl Draw {
-    /// Adds such faults to a few runs.
+    /// Adds faults during the first second to a few runs.
     pub(super) fn bootstrap_crashes(&mut self) {
         let fate = Fate::new(self.settings.seed, "first second");
         if !fate.happens(self.density.of(RUNS)) {

@@ -1,21 +1,25 @@
-//! Logs that are discarded early, and followers that must catch up while others write (`invariants/liveness/catch_up.rs`).
+//! Logs that are truncated early, and followers that must catch up under load
+//! (`invariants/liveness/catch_up.rs`).
+//!
+//! A follower receives one window of entries per round trip. If the load fills that window, an
+//! up-to-date follower sets the pace of commits, and a lagging one gains nothing:
 //!
 //! ```text
-//!   follower in step   a window of entries for each round trip  -->  sets the pace of commits, if the load fills it
-//!   follower behind    the same window                          -->  gains only what the load leaves free
+//!   catch-up per round trip = window - bytes written in that time
 //! ```
-//! So no protocol catches up through a window that the load fills, and no plan asks for that.
+//! No protocol can catch up through a full window, so no plan requires that.
 
 use super::{Draw, Profile};
 use crate::base::time::{SECOND, TICK};
 use crate::plan::types::Settings;
 use crate::plan::types::WRITE_PAUSE;
 
-/// Bytes of a command that is written while a follower catches up, at most.
+/// The maximum size of a command that is written while a follower catches up.
 const COMMAND: u64 = 50;
 
 impl Draw {
-    /// Either a follower must catch up after all faults, or the log keeps too little for followers that do.
+    /// Either enables the catch-up check, or may limit the log that is retained for lagging
+    /// followers.
     pub(super) fn catch_up(&mut self) {
         if self.profile != Profile::Behind {
             return;
@@ -30,7 +34,8 @@ impl Draw {
         }
     }
 
-    /// Widens a window through which a follower could not catch up. All other settings must be drawn.
+    /// Widens the in-flight window if a follower could not catch up through it. Call this after all
+    /// other settings are chosen.
     pub(super) fn widen_window(&mut self) {
         if self.settings.catchup_check {
             self.settings.max_inflight_bytes =
@@ -39,7 +44,7 @@ impl Draw {
     }
 }
 
-/// Room for one command more than are written in a round trip.
+/// Returns a window for the commands of one round trip, plus one.
 pub fn least_window(settings: &Settings) -> u64 {
     // A sync may wait for that of a new segment.
     let round_trip = 2 * settings.latency + settings.jitter + 2 * settings.fsync_latency;

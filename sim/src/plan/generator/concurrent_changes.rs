@@ -1,29 +1,26 @@
 //! Concurrent membership changes.
 //!
 //! ```text
-//!   remove 1 \                                      each was checked before the other took effect, and
-//!   remove 2  >-- at once --> one log, one order    only the order in the log tells which one may
+//!   remove 1 \                             each is requested before the others take effect,
+//!   remove 2  >-- at once --> one log      so their order in the log decides which succeed
 //!   add 4    /
 //! ```
-//! In a cluster of two only one of both may go. Drawn as fates of its own (`base/fate.rs`), so that it does not change
-//! what else a seed draws.
-//!
-//! Not here: changes at any time (`membership.rs`).
+//! In a cluster of two, only one of the members may be removed.
 
 use super::Draw;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, MemberOp, Target, Trigger};
 
-/// How many of a million runs whose members change have such changes,
+/// How many runs per million with membership changes have concurrent ones.
 const RUNS: u32 = 400_000;
-/// and how many of these begin with two members.
+/// How many of those per million start with two members.
 const PAIRS: u32 = 400_000;
-/// How many of a million changes are asked for twice.
+/// How many changes per million are requested twice.
 const TWICE: u32 = 200_000;
 
 impl Draw {
-    /// Adds such changes to some runs.
+    /// Adds concurrent membership changes to some runs.
     pub(super) fn changes_together(&mut self) {
         let fate = Fate::new(self.settings.seed, "together");
         if self.settings.spare_machines == 0 || !fate.happens(self.density.of(RUNS)) {
@@ -43,7 +40,7 @@ impl Draw {
         for round in 0..2 + fate.named("rounds").below(3) {
             let fate = fate.of(round);
             at += fate.named("at").below(1500) * MILLI;
-            // Founders first: they are members.
+            // The first round targets the initial members, which are known to be in the cluster.
             let machines = if round == 0 { settings.members } else { settings.machines() as u64 };
             let first = fate.named("first").below(machines);
             for nth in 0..2 + fate.named("how many").below(2) {
@@ -55,7 +52,7 @@ impl Draw {
                 };
                 let whom = Target::Member(((first + nth) % machines) as u8 + 1);
                 changes.push((at, whom, op));
-                // Two operators want the same.
+                // Two operators request the same change.
                 changes
                     .extend(fate.of(nth).named("twice").happens(TWICE).then_some((at, whom, op)));
             }

@@ -1,16 +1,12 @@
-//! Members that must dial each other, and some that cannot be dialled.
+//! Enables simulated peer connections, and their faults.
 //!
 //! ```text
-//!   one member that nobody can dial             for the whole run
-//!   names that are published late               right after a start
-//!   addresses that change                       connections go silent, and the name leads nowhere
-//!   connections that carry one way only         for as long as they live
-//!   an address that leads nowhere               before the right one, for the whole run
+//!   one undialable member                for the whole run
+//!   DNS names that are published late    right after a start
+//!   addresses that change                connections go silent, and the name does not resolve
+//!   one-way connections                  for the rest of their lifetime
+//!   a dead peer URL                      listed before the working one, for the whole run
 //! ```
-//! This is drawn last and with a generator of its own, so that it does not change what else a seed
-//! draws.
-//!
-//! Not here: what happens to a connection (`env/network/connections.rs`).
 
 use quorate_core::random::Random;
 
@@ -19,9 +15,9 @@ use crate::base::fate::Fate;
 use crate::base::time::MILLI;
 use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
 
-/// One run in so many simulates connections, and twice as many busy ones.
+/// One in this many runs simulates connections. For busy plans the rate is doubled.
 const SHARE: u64 = 4;
-/// Of these, in so many of a million each member has a dead address.
+/// How many of those per million give each member a dead peer URL.
 const DEAD_ADDRESSES: u32 = 300_000;
 
 impl Draw {

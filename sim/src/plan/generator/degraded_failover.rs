@@ -5,7 +5,7 @@ use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{Actor, FaultKind, Files, MemberOp, Moment, Plan, Target, Trigger, Who};
 
-/// So many of a million plans with connections or membership changes.
+/// The share of suitable plans with connections or membership changes, per million.
 const PLANS: u32 = 300_000;
 /// The downtime of the follower that loses data.
 const RESTART: Micros = 50 * MILLI;

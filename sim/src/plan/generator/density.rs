@@ -1,42 +1,41 @@
-//! How many of the rare things a plan has: damaged logs, users, changes of members, a quota and so on.
+//! How many rare features a plan has: WAL corruption, users, membership changes, a quota and so on.
 //!
 //! ```text
-//!   usual   each in 2 to 15 plans of 100       two that a bug needs meet once in hundreds of runs
-//!   dense   each six times as often            and once in ten
-//!   busy    what leaves the cluster working eight times as often, and the rest three times
+//!   usual   each in 2 to 15% of plans    two given features coincide once in hundreds of runs
+//!   dense   each six times as often      once in ten
+//!   busy    harmless ones eight times as often, and the others three times
 //! ```
-//! A dense plan takes nearly twice as long to run, and finds bugs that need several rare things far sooner.
-//! But what happens only while all else is quiet needs usual ones, so most seeds draw those.
+//! A dense plan takes nearly twice as long to run, but is far quicker to find bugs that need
+//! several rare features. Other bugs appear only in a quiet cluster, so most seeds generate usual
+//! plans.
 //!
-//! A cluster with many faults at once refuses most calls, and a bug that needs a rare moment of its work stays hidden.
-//! So the guided search draws busy plans. They also last twice as long, have more requests of more kinds, and
-//! are more often about leases and snapshots.
-//!
-//! Not here: the rare things, each of which has a file beside this one.
+//! A cluster with many concurrent faults rejects most calls, which hides bugs that need a rare
+//! interleaving of normal work. So the guided search uses busy plans. They last twice as long, have
+//! more requests of more kinds, and focus more often on leases and snapshots.
 
 use crate::base::fate::Fate;
 
-/// One in so many seeds draws a dense plan.
+/// One in this many seeds generates a dense plan.
 const SEEDS: u64 = 8;
 
-/// How many of the rare things a plan has.
+/// How many rare features a plan has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Density {
     /// One or two.
     Usual,
     /// About a third of them.
     Dense,
-    /// Most of those that are harmless, and a few of the others. No seed draws it by itself.
+    /// Most of the harmless ones, and a few others. A seed alone never selects this.
     Busy,
 }
 
 impl Density {
-    /// That of the plan of a seed.
+    /// Returns the density that a seed selects.
     pub fn of_seed(seed: u64) -> Self {
         if Fate::new(seed, "density").below(SEEDS) == 0 { Self::Dense } else { Self::Usual }
     }
 
-    /// How many such plans in a million have something, if so many usual ones do.
+    /// Scales a feature's share of usual plans, in parts per million, to this density.
     pub fn of(self, share: u32) -> u32 {
         match self {
             Self::Usual => share,
@@ -45,7 +44,7 @@ impl Density {
         }
     }
 
-    /// The same for something that keeps the cluster from its work for a moment at most.
+    /// Scales the share of a feature that interrupts the cluster briefly at most.
     pub fn of_harmless(self, share: u32) -> u32 {
         match self {
             Self::Usual | Self::Dense => self.of(share),
@@ -62,7 +61,8 @@ impl Density {
     }
 }
 
-/// So many times a share, but raised no further than `most`: what is in every plan hides what happens without it.
+/// Multiplies a share, up to a cap: a feature that is in every plan would hide what happens without
+/// it.
 fn raised(share: u32, times: u32, most: u32) -> u32 {
     share.max((times * share).min(most))
 }

@@ -1,12 +1,10 @@
-//! Data directories that are lost or replaced by an older copy, and clusters that are founded while
+//! Data directories that are lost or replaced by a stale copy, and clusters that bootstrap while
 //! clients already send requests.
 //!
 //! ```text
 //!   all lose power --> one member has also lost its data directory
-//!                      it comes back with members that were behind; the leader comes later
+//!                      it restarts together with lagging members; the leader returns later
 //! ```
-//! All of it is drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed
-//! draws.
 
 use super::Draw;
 use crate::base::fate::Fate;
@@ -17,7 +15,7 @@ use crate::plan::types::{FaultKind, Files, Target, Trigger};
 const RUNS: u32 = 60_000;
 
 impl Draw {
-    /// Adds such faults to a few runs.
+    /// Adds a lost or stale data directory to a few runs.
     pub(super) fn directories(&mut self) {
         let fate = Fate::new(self.settings.seed, "directories");
         if self.settings.members == 1 || !fate.happens(self.density.of(RUNS)) {
@@ -49,7 +47,7 @@ impl Draw {
         self.add(Trigger::At(at + MILLI), 300 * MILLI, FaultKind::Wipe(Target::Member(member + 1)));
     }
 
-    /// The member is started with the copy several times before it can reach another one.
+    /// Starts the member several times with the stale copy before it can reach a peer.
     fn start_alone(&mut self, at: Micros, whom: Target) {
         let cut = Self::cut_off(whom);
         self.add(Trigger::At(at - MILLI), 600 * MILLI, cut);

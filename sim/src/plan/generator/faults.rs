@@ -1,6 +1,4 @@
-//! The faults of a run: which kinds it has, when they begin, and how strong they are.
-//!
-//! Not here: sequences of faults that must meet a certain situation, each in a file of its own.
+//! The random faults of a run: their kinds, triggers and strengths.
 
 use super::{Draw, Profile};
 use crate::base::time::{FROZEN, MILLI, Micros, SECOND};
@@ -35,6 +33,7 @@ enum Kind {
     Drift,
     Freeze,
     Jump,
+    /// The `Aimed` kinds are triggered by a moment instead of a time.
     AimedCrash,
     AimedPower,
     AimedCut,
@@ -83,8 +82,8 @@ const ACTORS: [Actor; 8] = [
     Actor::Hub,
 ];
 
-/// Moments that any fault may wait for. The last six are drawn in `backend_replacement.rs`,
-/// `membership.rs`, `removed_segments.rs`, `lost_renewals.rs` and `long_stalls.rs`.
+/// The moments that can trigger any fault. The others are used by specific scenarios, such as
+/// `backend_replacement.rs` and `membership.rs`.
 const MOMENTS: &[Moment] = Moment::ALL.split_at(Moment::Replaces as usize).0;
 
 impl Draw {
@@ -105,7 +104,7 @@ impl Draw {
         }
     }
 
-    /// Which kinds of faults this run has.
+    /// Chooses the kinds of faults for this run.
     fn kinds(&mut self) -> Vec<Kind> {
         let (mut kinds, share) = match self.profile {
             Profile::Swarm => (Vec::new(), self.pick(&[15, 30, 50])),
@@ -252,14 +251,15 @@ impl Draw {
         FaultKind::Isolate { target, with, direction, in_flight: self.pick(InFlight::ALL) }
     }
 
-    /// Nobody reaches a member, and it reaches nobody. What was on its way is lost.
+    /// Returns a fault that partitions a member in both directions, and drops its messages in
+    /// flight.
     pub(super) const fn cut_off(target: Target) -> FaultKind {
         let (direction, in_flight) = (Direction::Both, InFlight::Drops);
         FaultKind::Isolate { target, with: 0, direction, in_flight }
     }
 
-    /// Cuts each pair of members with some probability, so that some members can still reach both
-    /// sides of a partition.
+    /// Partitions each pair of members with some probability, so that some members may still reach
+    /// both sides.
     fn split(&mut self) -> FaultKind {
         let members = self.settings.members as u8;
         let share = self.pick(&[25, 50]);
@@ -285,7 +285,7 @@ impl Draw {
     ) -> (Trigger, Micros, FaultKind) {
         let target = if self.chance(50) { Target::All } else { Target::Member(self.member()) };
         let rate = self.pick(&[10_000, 50_000, 200_000, 500_000]).min(most);
-        // An answer that is so late may arrive after the next request.
+        // A response with this delay may arrive after the next request.
         let stale = self.profile == Profile::Stale;
         let by =
             self.span(MILLI, if stale { 1500 * MILLI } else { self.settings.election_timeout });
@@ -298,8 +298,8 @@ impl Draw {
         if self.chance(50) { -size } else { size }
     }
 
-    /// A moment after a time: the first one for rare moments, any of the first ones for frequent
-    /// ones.
+    /// Chooses a trigger after a given time: the first occurrence of a rare moment, or one of the
+    /// first few of a frequent one.
     fn moment(&mut self, after: Micros) -> Trigger {
         let disk =
             [Moment::Accepts, Moment::Votes, Moment::Writes, Moment::Operates, Moment::Stores];

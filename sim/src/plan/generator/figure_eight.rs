@@ -1,17 +1,16 @@
-//! The schedule of figure 8 of the Raft paper, as far as faults can arrange it.
+//! The schedule of Figure 8 of the Raft paper, as far as faults can arrange it.
 //!
 //! ```text
-//!   A appends x in term 2 and is cut off at once      A: x@2
-//!   B leads term 3 and is cut off at once             A: x@2   B: y@3
-//!   A is back, leads term 4 with the help of C        A: x@2   B: y@3   C: x@2 z@4
+//!   A appends x in term 2 and is partitioned          A: x@2
+//!   B wins term 3 and is partitioned                  A: x@2   B: y@3
+//!   A returns, and wins term 4 with C's vote          A: x@2   B: y@3   C: x@2 z@4
 //!     its own disk is slow: does it commit x now?
-//!   A loses power before z is on its disk,            A: x@2   B: y@3
-//!   C goes away, B is back, and A must vote for it    A: y@3   B: y@3
+//!   A loses power before z is on its disk             A: x@2   B: y@3
+//!   C is partitioned, B returns, and A votes for it   A: y@3   B: y@3
 //! ```
-//! If A counted x as committed because two disks held it (§5.4.2), a committed entry is lost. In
-//! 20,000 random schedules this never happened. Which members are A, B and C shows only during the
-//! run. So the faults follow whoever leads, and the member that goes away at the end is a guess,
-//! which is right in a third of all cases.
+//! If A committed x because two disks stored it (§5.4.2), a committed entry is lost. None of 20,000
+//! random schedules produced this. The roles A, B and C emerge only during the run, so the faults
+//! follow the current leader. C is a guess, which is right in a third of the cases.
 
 use super::Draw;
 use crate::base::time::{MILLI, Micros};
@@ -21,7 +20,7 @@ use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
 const ROUND: u64 = 15;
 
 impl Draw {
-    /// As many rounds as there is time for.
+    /// Adds as many rounds as fit into the run.
     pub(super) fn figure_eight(&mut self) {
         let mut at = 2 * self.settings.election_timeout;
         while at + ROUND * self.settings.election_timeout < self.settings.duration {
@@ -43,7 +42,7 @@ impl Draw {
     }
 }
 
-/// The first time that a leader does this.
+/// Returns a trigger for the first time that a leader reaches `moment`.
 fn first(moment: Moment, after: Micros) -> Trigger {
     Trigger::Nth { who: Who::Leader, moment, nth: 1, after }
 }

@@ -1,12 +1,12 @@
-//! A leader that is lost for good when only the member that it removes knows the last step of that.
+//! A leader is permanently lost when only the member that it removes has the final configuration
+//! entry.
 //!
 //! ```text
-//!   n3 leads, removes n4   both write "without n4"; n1 and n2 are cut off from them, and know "until then n4, too"
-//!   n3 loses its data      n1, n2 and n4 are a quorum, and only n4 has the newest log: it must lead once more
+//!   leader n3 removes n4   both append "without n4"; n1 and n2 are partitioned from them,
+//!                          and still have the joint configuration
+//!   n3 loses its data      n1, n2 and n4 are a quorum, and only n4 has the latest log,
+//!                          so it must become leader
 //! ```
-//! Drawn as a fate of its own (`base/fate.rs`), so that it does not change what else a seed draws.
-//!
-//! Not here: other changes of the members (`membership.rs`).
 
 use super::Draw;
 use crate::base::fate::Fate;
@@ -15,13 +15,13 @@ use crate::plan::types::{
     Direction, FaultKind, InFlight, MemberOp, Moment, Op, Request, Target, Trigger, Who,
 };
 
-/// In how many of a million runs whose members change this happens.
+/// How many runs per million with membership changes have this scenario.
 const RUNS: u32 = 100_000;
 /// When the member is removed.
 const AT: u64 = 2 * SECOND;
 
 impl Draw {
-    /// Adds it to a few runs, and takes everything else out that may go wrong.
+    /// Replaces all faults with this scenario in a few runs.
     pub(super) fn known_to_removed(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "known to the removed");
         let settings = &mut self.settings;
@@ -39,7 +39,7 @@ impl Draw {
         ops.push(Op { number, client, think, request: Request::MoveLeader(3) });
         let remove = FaultKind::Members(Target::Member(4), MemberOp::Remove);
         self.add(Trigger::At(AT), MILLI, remove);
-        // The first one is both sets together.
+        // The first configuration entry is the joint one.
         let (who, moment) = (Who::Leader, Moment::Reconfigures);
         let last = Trigger::Nth { who, moment, nth: 2, after: AT };
         let (direction, in_flight) = (Direction::Both, InFlight::Drops);

@@ -1,14 +1,14 @@
-//! A client watches from a revision that is compacted before the hub has heard of either.
+//! A client watches from a revision that is compacted before the hub sees the watch or the
+//! revision.
 //!
 //! ```text
 //!   hub      stalled ................................ gets the watch first, then what was applied
 //!   client   put     watch from the next revision     put put     compact     put
 //! ```
-//! The request to watch waits for the hub while the revision that it starts at is written and
-//! compacted. Each step is common, but all of them in a row happened once in 100,000 random runs.
+//! The watch request waits for the hub while its start revision is written and compacted. Each step
+//! is common, but the whole sequence occurred once in 100,000 random runs.
 //!
-//! The requests come from a client of their own, and are drawn as fates of their own (`base/fate.rs`),
-//! so that the rest of the plan does not change.
+//! The requests come from an additional client, so the rest of the plan does not change.
 
 use super::Draw;
 use crate::base::fate::Fate;
@@ -17,13 +17,13 @@ use crate::plan::types::{
     Actor, FaultKind, Keys, Op, Put, PutLease, Request, RevisionRef, Stream, Target, Trigger, Watch,
 };
 
-/// How many plans in a million have it.
+/// How many plans in a million have this scenario.
 const SHARE: u32 = 30_000;
 /// How long the hubs are stalled.
 const STILL: Micros = 500 * MILLI;
 
 impl Draw {
-    /// Adds it to some plans.
+    /// Adds the scenario to some plans.
     pub(super) fn late_compaction(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "late-news");
         if !fate.happens(self.density.of(SHARE)) {

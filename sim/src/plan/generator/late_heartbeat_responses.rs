@@ -1,14 +1,13 @@
 //! A deposed leader resumes with old heartbeat responses and new reads.
 //!
 //! ```text
-//!   leader     asks a quorum | stalled ....................... | echoes and reads are waiting: may it answer?
-//!   followers           echo |        | cut off from it: elect another leader, and write
-//!   clients                                            read here
+//!   leader     heartbeat | stalled ................... | finds responses and reads waiting
+//!   followers    respond |     | partitioned from it: elect another leader, and write
+//!   clients                                   read at the old leader
 //! ```
-//! Echoes confirm only reads that came before the question (Raft thesis §6.4). Whoever lets later reads
-//! join that round answers with what was true before that. No random schedule showed it.
-//!
-//! All of it is drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
+//! Heartbeat responses confirm only reads that arrived before the heartbeat was sent (thesis §6.4).
+//! A leader that lets later reads join that round serves stale data. No random schedule showed
+//! this.
 
 use super::{Draw, Profile};
 use crate::base::fate::Fate;
@@ -21,7 +20,7 @@ const SHARE: u32 = 400_000;
 const ROUND: u64 = 8;
 
 impl Draw {
-    /// Adds as many such stalls as there is time for.
+    /// Adds as many leader stalls as fit into the run.
     pub(super) fn late_heartbeat_responses(&mut self) {
         let fate = Fate::new(self.settings.seed, "late echoes");
         if self.profile != Profile::Stale || !fate.happens(self.density.of(SHARE)) {
@@ -31,10 +30,10 @@ impl Draw {
         if election >= SECOND {
             return; // A run would take minutes.
         }
-        // Questions are under way most of the time.
+        // With this latency, heartbeats are in flight most of the time.
         self.settings.latency = election / 10;
         self.settings.jitter = self.settings.jitter.min(election / 10);
-        // Over such links, a follower that gets little at a time could never keep up with the clients.
+        // Over such links, a follower with a small window could never keep up.
         self.settings.max_inflight_bytes = Settings::DEFAULT.max_inflight_bytes;
         self.settings.max_inflight_appends = Settings::DEFAULT.max_inflight_appends;
         let stall = FaultKind::Stall(Target::Leader, Actor::Consensus);

@@ -1,20 +1,18 @@
 //! Responses of the leader that arrive after the requesting member has restarted.
 //!
-//! Each process counts its questions from the beginning, so an answer to the one before it looks like one to its own
-//! question. Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
-//!
-//! Not here: how such answers are kept and sent (`cluster/late_responses.rs`).
+//! Each process restarts its request numbers, so a response to an earlier boot resembles one to its
+//! own request. `cluster/late_responses.rs` replays such responses.
 
 use super::Draw;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Target, Trigger};
 
-/// How many runs in a million have such answers.
+/// How many runs in a million have late responses.
 const RUNS: u32 = 100_000;
 
 impl Draw {
-    /// Adds them to some runs, and members that are killed now and then.
+    /// Enables late responses in some runs, and adds periodic crashes.
     pub(super) fn late_responses(&mut self) {
         let fate = Fate::new(self.settings.seed, "late answers");
         if self.settings.members < 2 || !fate.happens(self.density.of(RUNS)) {

@@ -1,21 +1,21 @@
-//! Requests about leases: a few short leases, some of them renewed for a while.
+//! Lease requests: a few short leases, some of which are renewed for a while.
 //!
-//! Leases are about time. So a run is long enough for several of them to expire, and the renewals
-//! that matter come shortly before that.
+//! A run is long enough for several of them to expire. The renewals that matter come shortly before
+//! the expiry.
 
 use super::{Draw, Profile};
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{Lease, Request};
 
-/// The leases that clients share. Any number but 0 is an id.
+/// The leases that clients share. Any nonzero number is a valid ID.
 const NAMES: [Lease; 5] = [Lease::Id(1), Lease::Id(2), Lease::Id(-3), Lease::Own, Lease::Own];
-/// Ids from here on belong to one client each.
+/// Each client has a private lease ID, counted from this one.
 const FIRST_OF_A_CLIENT: i64 = 100;
-/// Their TTLs, in seconds.
+/// The possible TTLs, in seconds.
 const TTLS: [i64; 7] = [1, 1, 1, 2, 2, 4, 6];
 
 impl Draw {
-    /// A request about a lease.
+    /// Generates a lease request.
     pub(super) fn lease_request(&mut self) -> Request {
         let lease = self.lease();
         // If a run is mostly about leases, fewer of them are revoked, so that some expire.
@@ -34,10 +34,10 @@ impl Draw {
         }
     }
 
-    /// What a client asks right after a request, with the pauses before it. A lease that was
-    /// revoked may be granted again at once, so that late messages about the old one find the new
-    /// one. And a lease may be left alone until it is about to expire, and then be revoked and
-    /// granted again.
+    /// Returns the requests that follow `request`, each with its preceding pause. A revoked lease
+    /// may be granted again immediately, so that late messages about the old grant meet the new
+    /// one. A lease may also be left until it is about to expire, and then be revoked and granted
+    /// again.
     pub(super) fn follow_up(&mut self, client: u8, request: &Request) -> Vec<(Micros, Request)> {
         if let Request::Revoke(lease) = *request
             && self.chance(60)
@@ -55,7 +55,7 @@ impl Draw {
         Vec::new()
     }
 
-    /// One of the shared leases.
+    /// Picks one of the shared leases.
     pub(super) fn lease(&mut self) -> Lease {
         if self.profile == Profile::Leases { self.pick(&NAMES[..2]) } else { self.pick(&NAMES) }
     }

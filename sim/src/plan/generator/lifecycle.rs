@@ -1,11 +1,8 @@
-//! Members that publish their URLs after each start, some that are stopped in an orderly way, and
-//! clients that occupy the connections of a member without a word.
+//! URL publication after each start, graceful shutdowns, and silent connections that occupy a
+//! member's peer port.
 //!
-//! A leader that is to stop first hands leadership over. To make this hard, some other member,
-//! which may be the one it has chosen, is cut off soon after.
-//!
-//! This is drawn last and with a generator of its own, so that it does not change what else a seed
-//! draws.
+//! A stopping leader first transfers leadership. To make that hard, a random member, possibly the
+//! target, is partitioned shortly afterwards.
 
 use quorate_core::random::Random;
 
@@ -14,13 +11,12 @@ use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Target, Trigger};
 
-/// In so many of a hundred runs members publish their URLs.
+/// The percentage of runs in which members publish their URLs.
 const PUBLISH: u64 = 50;
-/// In so many of a hundred runs some members are told to stop.
+/// The percentage of runs with graceful shutdowns.
 const STOPPED: u64 = 15;
 
 impl Draw {
-    /// Adds all of this.
     pub(super) fn lifecycle(&mut self) {
         let own = Random::new(Fate::new(self.settings.seed, "presence").number());
         let others = std::mem::replace(&mut self.random, own);
@@ -36,7 +32,8 @@ impl Draw {
         self.random = others;
     }
 
-    /// Strangers occupy the connections of a member, and another member must dial it.
+    /// Floods a member with silent connections, and restarts a peer so that it must dial that
+    /// member.
     fn strangers(&mut self) {
         let at = self.span(500 * MILLI, self.settings.duration);
         let whom = self.member();

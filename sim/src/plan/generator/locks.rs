@@ -1,14 +1,14 @@
 //! Plans with clients that take locks.
 //!
-//! Some seeds draw them. Whether a seed does is a fate of its own, so the rest of its plan is the same either
-//! way. Bugs about locks are hunted with them by every seed, and all others without them: what finds a bug
-//! about the log must not be a lock.
+//! Some seeds have them, independently of the rest of their plan. The search for a planted lock bug
+//! enables them for every seed. For the other released bugs they are disabled, so that a log bug is
+//! not found only through a lock.
 
 use super::Plan;
 use crate::base::bug::Bug;
 use crate::base::fate::Fate;
 
-/// One in so many seeds has clients that take locks.
+/// One in this many seeds has lock clients.
 const DRAWN: u64 = 5;
 
 impl Plan {
@@ -24,14 +24,13 @@ impl Plan {
         self
     }
 
-    /// The same plan with lock clients if its seed draws them.
+    /// Adds lock clients if the seed selects them.
     pub(super) fn with_drawn_lock_clients(self) -> Self {
         let is_drawn = Fate::new(self.settings.seed, "locks").named("drawn").below(DRAWN) == 0;
         if is_drawn { self.with_lock_clients() } else { self }
     }
 
-    /// The same plan with a few clients that take locks, and some that observe them, unless its clients
-    /// are users with rights.
+    /// Adds a few lock clients and election observers, unless the plan uses authentication.
     #[must_use]
     pub fn with_lock_clients(mut self) -> Self {
         if !self.settings.auth {

@@ -1,25 +1,27 @@
-//! Links on which a round trip takes a third of an election timeout, and a follower that needs a snapshot of many parts.
+//! Links whose round trip takes a third of an election timeout, and a follower that needs a
+//! snapshot of many chunks.
 //!
 //! ```text
-//!   leader   [1] . . . . . . [2] . . . . . . [3]     who waits for each answer is outgrown by the log
+//!   leader   [1] . . . . [2] . . . . [3]     with one chunk per round trip, the log grows faster
 //! ```
-//! Like slow links (`slow_links.rs`), this is a lasting condition, and these plans have little else. Clients write
-//! the keys. A member is down meanwhile, and gets a snapshot while messages are lost, repeated and overtaken. After the
-//! faults a follower must catch up with another one, while the others write (`invariants/liveness/catch_up.rs`).
+//! As in `slow_links.rs`, the condition is permanent, and the plans contain little else. Clients
+//! write keys while one member is down. It then receives a snapshot while messages are dropped,
+//! duplicated and reordered. After the faults, a follower must catch up from another snapshot under
+//! load (`invariants/liveness/catch_up.rs`).
 
 use super::{Draw, Plan, Settings};
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Target, Trigger};
 
-/// How many plans in a million are such.
+/// How many plans in a million have long links.
 const SHARE: u32 = 4000;
-/// Each of these puts fills a part.
+/// The number of puts, each of which fills one chunk.
 const PUTS: u8 = 220;
 const SIZE: u32 = 300;
 
 impl Draw {
-    /// The whole plan, if it is one with long links.
+    /// Returns a complete plan, if the seed selects long links.
     pub(super) fn long_links(&mut self) -> Option<Plan> {
         let fate = Fate::new(self.settings.seed, "long links");
         if !fate.happens(SHARE) {
@@ -35,7 +37,7 @@ impl Draw {
             snapshot_count: 4,
             snapshot_catchup_entries: 50,
             snapshot_chunk_bytes: SIZE.into(),
-            // A client that takes its time for each page could not read so many keys one by one.
+            // A client that pauses after each page could not read this many keys one at a time.
             range_step_keys: 100,
             clients: 12,
             background_requests: false,

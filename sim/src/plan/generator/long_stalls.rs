@@ -1,23 +1,19 @@
-//! Parts that stand still for longer than other faults last: the store of a leader, and whoever stores the last part of a
-//! snapshot, with which all of its file is synced.
-//!
-//! Drawn as fates of their own (`base/fate.rs`), so that they do not change what else a seed draws.
-//!
-//! Not here: what must happen meanwhile (`invariants/raft/contact.rs`, `invariants/snapshot_transfer.rs`).
+//! Unusually long stalls: of a leader's applier, and of a snapshotter at the last chunk, when it
+//! syncs the whole file.
 
 use super::Draw;
 use crate::base::fate::Fate;
 use crate::base::time::SECOND;
 use crate::plan::types::{Actor, FaultKind, Moment, Settings, Target, Trigger, Who};
 
-/// How many of a million runs have each.
+/// How many runs in a million have each kind of stall.
 const RUNS: u32 = 50_000;
-/// The same for the store of a lone member.
+/// The share of applier stalls in single-member clusters.
 const LONE_RUNS: u32 = 150_000;
 
 impl Draw {
-    /// Stalls the store of the leader for longer than it may lead so. A lone member leads on, and is stalled for longer
-    /// than calls wait.
+    /// Stalls the leader's applier for so long that it must step down. A single member remains
+    /// leader, and is stalled for longer than the request timeout.
     pub(super) fn stalled_store(&mut self) {
         let Settings { members, election_timeout: election, seed, .. } = self.settings;
         let (runs, after, lasts) = match members {
@@ -33,7 +29,8 @@ impl Draw {
         }
     }
 
-    /// Stalls whoever is the first to get all of a snapshot, for up to twelve election timeouts.
+    /// Stalls the snapshotter of the first member to receive a complete snapshot, for up to twelve
+    /// election timeouts.
     pub(super) fn slow_last_part(&mut self) {
         let fate = Fate::new(self.settings.seed, "slow last part");
         if fate.happens(self.density.of(RUNS)) {

@@ -1,6 +1,4 @@
 //! Members that lose their backend, but not their WAL.
-//!
-//! Drawn as fates of their own (`base/fate.rs`), so that they do not change what else a seed draws.
 
 use super::Draw;
 use crate::base::fate::{ALWAYS, Fate};
@@ -9,13 +7,14 @@ use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
 
 /// How many runs in a million have such faults.
 const RUNS: u32 = 60_000;
-/// In how many of these, in a million, the snapshot is slow instead.
+/// How many of those per million have a slow snapshot instead.
 const SLOW: u32 = 200_000;
-/// The most of them in a run.
+/// The maximum number of backend loss episodes in a run.
 const MOST: u64 = 3;
 
 impl Draw {
-    /// Adds such faults to a few runs. The former release refuses to start without its key space.
+    /// Adds backend losses to a few runs. The previous release is excluded, because it cannot start
+    /// without a backend.
     pub(super) fn lost_backends(&mut self) {
         let fate = Fate::new(self.settings.seed, "lost stores");
         let settings = &self.settings;
@@ -39,7 +38,7 @@ impl Draw {
                 false => Target::Member(fate.named("member").below(members) as u8 + 1),
             };
             self.add(Trigger::At(at), lasts, FaultKind::LoseStore(whom));
-            // Two that would ask each other first.
+            // These two would each try the other first.
             if members > 3 && fate.named("both").happens(300_000) {
                 for whom in [1, 2] {
                     self.add(Trigger::At(at), lasts, FaultKind::LoseStore(Target::Member(whom)));
@@ -52,8 +51,8 @@ impl Draw {
         }
     }
 
-    /// A member comes back without its store and behind the leader's log, over links so slow that a snapshot takes
-    /// many election timeouts.
+    /// Restarts a member without its backend after the leader has truncated its log, over links so
+    /// slow that a snapshot takes many election timeouts.
     fn slow_snapshot(&mut self, fate: Fate) {
         let settings = &mut self.settings;
         (
@@ -69,7 +68,7 @@ impl Draw {
         self.add(Trigger::At(at), duration - at, slow);
     }
 
-    /// While a state arrives, another member crashes: perhaps the one that gives it.
+    /// Crashes a random member, possibly the source, while a keyspace is being fetched.
     fn crash_helper(&mut self, after: Micros, fate: Fate) {
         let nth = 1 + fate.named("part").below(4) as u32;
         let when = Trigger::Nth { who: Who::Anyone, moment: Moment::Keeps, nth, after };

@@ -4,7 +4,7 @@ use crate::base::fate::Fate;
 use crate::base::time::MILLI;
 use crate::plan::types::{FaultKind, Plan, Target};
 
-/// So many of a million plans with a fixed membership.
+/// The share of suitable plans with a fixed membership, per million.
 const PLANS: u32 = 40_000;
 
 impl Plan {

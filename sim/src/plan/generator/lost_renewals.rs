@@ -1,11 +1,8 @@
-//! Leaders that fall while a renewal is under way to them, and stay away for a while.
+//! Leaders that fail while a lease renewal is in flight to them, and stay down for a while.
 //!
 //! ```text
-//!   n2 --renew lease 7--> n1, the leader, is cut off      n2 or n3 leads: who renews lease 7?
+//!   n2 --renew lease 7--> leader n1 is partitioned      n2 or n3 leads: is lease 7 renewed?
 //! ```
-//! Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
-//!
-//! Not here: what becomes of the question (`invariants/lease_requests.rs`).
 
 use super::{Draw, Profile};
 use crate::base::fate::Fate;
@@ -16,7 +13,7 @@ use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
 const RUNS: u32 = 300_000;
 
 impl Draw {
-    /// Lets the leaders of some runs fall at such moments, and for nothing else.
+    /// Replaces all faults with such leader failures in some runs.
     pub(super) fn lost_renewals(&mut self) {
         let fate = Fate::new(self.settings.seed, "lost renewals");
         if self.profile != Profile::Leases || !fate.happens(self.density.of(RUNS)) {

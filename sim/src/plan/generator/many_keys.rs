@@ -1,10 +1,9 @@
-//! A hundred keys more: so many that the pages of the index are split, and joined again when they are gone.
+//! Adds over a hundred keys, so that index pages split, and merge again once the keys are gone.
 //!
 //! ```text
-//!   txn: put k100 .. k199 --> single puts and deletes, ranges, further such transactions
-//!                         --> delete k100.. --compact--> the index forgets them, and its pages join
+//!   txn: put k100 .. k199 --> single puts and deletes, ranges, more such transactions
+//!                         --> delete k100.. --compact--> the index drops them; pages merge
 //! ```
-//! All of it is a fate of its own (`base/fate.rs`), so that the rest of the plan does not change.
 
 use super::Draw;
 use crate::base::fate::Fate;
@@ -13,14 +12,14 @@ use crate::plan::types::{
     Delete, Keys, Op, Put, PutLease, Range, Request, RevisionRef, Txn, TxnOp,
 };
 
-/// How many plans in a million have them.
+/// How many plans in a million have many keys.
 const SHARE: u32 = 60_000;
-/// They have three digits, so that their order is that of their numbers.
+/// The key numbers all have three digits, so that they sort numerically.
 const FIRST: u8 = 100;
 const LAST: u8 = 250;
-/// Clients that use these keys.
+/// The number of clients that use these keys.
 const CLIENTS: u64 = 2;
-/// Keys that one transaction puts: as many as one may have.
+/// The number of keys that one transaction puts.
 const AT_ONCE: u8 = 100;
 
 impl Draw {
@@ -33,9 +32,8 @@ impl Draw {
         // One writes while the other one reads page by page.
         let first_client = self.settings.clients;
         self.settings.clients += CLIENTS;
-        // Else a client that reads page by page would still read at the end of the run, and a member that
-        // gets a snapshot part by part would still wait for the last one; or the removal of history, change by
-        // change, would outlast whoever waits for it.
+        // With tiny steps, paged reads, snapshots and compactions of this many keys would not
+        // finish in time.
         self.settings.range_step_keys = self.settings.range_step_keys.max(50);
         self.settings.compaction_batch_limit = self.settings.compaction_batch_limit.max(100);
         self.settings.snapshot_chunk_bytes = self.settings.snapshot_chunk_bytes.max(2000);

@@ -1,28 +1,25 @@
-//! Many watches of small spans on one member, which come and go while their keys change.
+//! Many watches of small ranges on one member, which are created and canceled while their keys
+//! change.
 //!
 //! ```text
 //!   k20 ....................................... k60
 //!     [-----)   [---)      [--------------)              about twenty at a time
 //!         [-----------------)    [--)   [-----)          every change is looked up among them
 //! ```
-//! A member finds the watchers of a key in a tree of spans, which must know after each change how far its branches
-//! reach. Watches of everything find every key in any tree.
-//!
-//! All of it is a fate of its own (`base/fate.rs`), so that the rest of the plan does not change.
-//!
-//! Not here: watches at old revisions and slow readers (`watch.rs`).
+//! A member finds the watchers of a key in an interval tree, which must keep the bounds of its
+//! subtrees up to date. Watches of the whole keyspace would match even in a broken tree.
 
 use super::Draw;
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
 use crate::plan::types::{Keys, Op, Put, PutLease, Request, Stream, Watch};
 
-/// How many plans in a million have them.
+/// How many plans in a million have many watches.
 const SHARE: u32 = 40_000;
-/// The keys that are watched. Hardly anybody else uses them.
+/// The watched keys, which other clients rarely use.
 const FIRST: u8 = 20;
 const KEYS: u64 = 40;
-/// So many watches there are before the first one ends.
+/// The number of open watches before any is canceled.
 const AT_ONCE: usize = 20;
 
 impl Draw {

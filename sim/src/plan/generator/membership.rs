@@ -1,15 +1,11 @@
-//! Members that are added, promoted and removed while other things go wrong.
+//! Membership changes during other faults.
 //!
 //! ```text
-//!   one machine after the other is added        some as learners, promoted later
-//!   members are removed, often the leader       new ones take their places, and old ones come back
-//!   right behind a change, somebody crashes or is cut off: the old leader, the new one, the member
-//!   the former release is still there at first  nothing can change until all are upgraded
+//!   spare machines are added                some as learners, which are promoted later
+//!   members are removed, often the leader   some are restarted afterwards
+//!   a fault follows right after a change    a crash, a pause or a partition
+//!   some members start at the old release   no change succeeds until all are upgraded
 //! ```
-//! This is drawn last and with a generator of its own, so that it does not change what else a seed
-//! draws.
-//!
-//! Not here: members that lose their data meanwhile (`replacements.rs`).
 
 use quorate_core::random::Random;
 
@@ -18,17 +14,16 @@ use crate::base::fate::{ALWAYS, Fate};
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{FaultKind, MemberOp, Moment, Target, Trigger, Who};
 
-/// In so many runs of a million the members change.
+/// How many runs in a million change the membership.
 const CHANGED: u32 = 150_000;
-/// The most machines of a run.
 const MOST: u64 = 9;
 
 impl Draw {
-    /// Adds such changes to some runs.
+    /// Adds membership changes to some runs.
     pub(super) fn membership(&mut self) {
         let own = Random::new(Fate::new(self.settings.seed, "membership").number());
         let others = std::mem::replace(&mut self.random, own);
-        // While a cluster is founded, there are no changes.
+        // Runs that bootstrap the cluster have no membership changes.
         let share = self.density.of(CHANGED) / (ALWAYS / 100);
         if self.chance(share.into())
             && self.settings.old_release_member == 0
@@ -47,7 +42,7 @@ impl Draw {
         self.settings.spare_machines = self.between(1, (MOST - members).min(4));
         let settings = &mut self.settings;
         settings.undialable_member = settings.undialable_member.min(members);
-        // Nobody counts before it has published its name.
+        // A member becomes a voter only after it has published its name.
         (settings.publish_attributes, settings.catchup_check, settings.expiry_check_ttl) =
             (true, false, 0);
         if self.chance(20) {
@@ -81,19 +76,19 @@ impl Draw {
             self.lose_data();
         }
         if self.chance(40) {
-            // A leader that stops chooses its successor, who must count.
+            // A stopping leader chooses its successor, which must be a voter.
             let at = self.span(SECOND, self.settings.duration);
             let lasts = self.span(100 * MILLI, SECOND);
             self.add(Trigger::At(at), lasts, FaultKind::Stop(Target::Leader));
         }
     }
 
-    /// Any machine, whether it is a member or not.
+    /// Picks any machine, whether or not it is a member.
     pub(super) fn machine(&mut self) -> u8 {
         self.between(1, self.settings.machines() as u64) as u8
     }
 
-    /// A learner that is promoted, or removed and added again.
+    /// Adds a learner, which is then promoted, or removed and added again.
     fn add_learner(&mut self, at: Micros, whom: Target) {
         self.change(at, whom, MemberOp::AddLearner);
         if self.chance(40) {
@@ -102,18 +97,18 @@ impl Draw {
             let back = gone + self.span(50 * MILLI, 2 * SECOND);
             return self.change(back, whom, MemberOp::AddLearner);
         }
-        // Too early at first: it must be in step.
+        // Try several times, because a promotion fails until the learner has caught up.
         for _ in 0..3 {
             let later = at + self.span(50 * MILLI, 4 * SECOND);
             self.change(later, whom, MemberOp::Promote);
         }
     }
 
-    /// Some members run the former release at first, and are upgraded one after the other.
+    /// Starts some members at the old release, and upgrades them one by one.
     fn upgrade_members(&mut self) {
         let members = self.settings.members;
         self.settings.old_release_count = self.between(1, members);
-        // The former release stops at an entry about versions, or about keys of API version 2.
+        // The old release exits at a cluster version entry or a v2 entry.
         self.settings.downgrade_interval = 0;
         self.settings.v2_requests = false;
         let mut at = 300 * MILLI;
@@ -124,7 +119,7 @@ impl Draw {
         }
     }
 
-    /// A change, and often something that goes wrong right behind it.
+    /// Adds a membership change, and often a fault right after it.
     pub(super) fn change(&mut self, at: Micros, whom: Target, op: MemberOp) {
         self.add(Trigger::At(at), MILLI, FaultKind::Members(whom, op));
         if !self.chance(60) {

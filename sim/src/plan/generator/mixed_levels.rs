@@ -1,14 +1,14 @@
 //! Upgrades members from the base feature level while learners join and the membership changes.
 //!
-//! The first transaction that repeats a key would raise the level for good. So one initial member
-//! stays at the base level until a learner has been added, and the decision then depends on the
-//! new members.
+//! The first transaction that repeats a key would raise the level permanently. So one initial
+//! member stays at the base level until a learner has been added, and the decision then depends on
+//! the new members.
 
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
 use crate::plan::types::{FaultKind, MemberOp, Plan, Request, Target, Txn, TxnOp};
 
-/// So many of a million plans with membership changes.
+/// The share of plans with membership changes, per million.
 const PLANS: u32 = 400_000;
 
 impl Plan {

@@ -1,28 +1,27 @@
-//! Draws a plan from a seed. Every run leaves most kinds of faults out (swarm testing).
+//! Generates a plan from a seed. Each run omits most kinds of faults (swarm testing).
 //!
 //! ```text
 //!   seed --> profile --> settings, faults, operations
 //!
 //!   Swarm         any subset of faults, of any strength
-//!   Durable       power losses while the disk is written, long values
-//!   Leaders       leaders that are cut off right after they appended, or crash
-//!   Stale         leaders that are cut off or paused, with slow clocks, and asked to read
-//!   Rush          many clients at once, so that requests come in batches; sometimes with repeated
-//!                 messages and many changes of leader
-//!   FigureEight   the schedule of figure 8 of the Raft paper, repeatedly
-//!   Behind        members that are away for long, short logs, crashes while a snapshot is sent,
-//!                 stored or installed
+//!   Durable       power losses during disk writes, large values
+//!   Leaders       leaders that crash or are partitioned right after an append
+//!   Stale         reads at leaders that are partitioned or paused, or have slow clocks
+//!   Rush          many concurrent clients, so that requests are batched; sometimes with
+//!                 duplicated messages and frequent leader changes
+//!   FigureEight   the schedule of Figure 8 of the Raft paper, repeatedly
+//!   Behind        long outages, short logs, crashes while a snapshot is sent, persisted or
+//!                 installed
 //!   Leases        leases renewed, revoked and granted again, while entries are applied late
-//!   Patient       long partitions, and clients that wait until their member answers
+//!   Patient       long partitions, and clients that wait until their member responds
 //! ```
-//! Crashes at random times do not find a missing sync, and leaders that are never deposed serve no
-//! stale read. So many faults wait for a moment of the protocol, and some profiles aim at what has
-//! been weak in real systems. To leave whole kinds of faults out finds more than to have a little
-//! of each.
+//! Crashes at random times do not find a missing fsync, and a leader that is never deposed serves
+//! no stale read. So many faults are triggered by a step of the protocol, and some profiles target
+//! known weaknesses of real systems. Omitting whole kinds of faults finds more bugs than including
+//! a little of each.
 //!
-//! Not here: how many rare things a plan has (`generator/density.rs`), which faults (`generator/faults.rs`), what clients
-//! ask (`generator/ops.rs`), clients that take locks (`locks.rs`), how long a run goes on after its faults
-//! (`invariants/liveness/mod.rs`).
+//! Most scenarios in the submodules use their own random stream (a `Fate`), so that adding one does
+//! not change the rest of a seed's plan.
 
 mod availability;
 mod backend_replacement;
@@ -85,11 +84,11 @@ use crate::plan::text::numbers::Numbers;
 use crate::plan::types::{Fault, Plan, Settings};
 pub(crate) use density::Density;
 
-/// How many runs in a million have members with the times that they have by default.
+/// The number of runs per million that use the default heartbeat interval and election timeout.
 const DEFAULT_TIMES: u32 = 40_000;
-/// The TTL of a lease that must end under several leaders, in seconds.
+/// The TTL, in seconds, of a lease that must expire despite several leader changes.
 const LONG_LEASE: u64 = 12;
-/// Short spans are drawn in steps of this.
+/// The granularity of short durations.
 const STEP: Micros = 10;
 
 /// Which kind of weakness a run looks for.
@@ -107,8 +106,8 @@ enum Profile {
 }
 
 impl Profile {
-    /// Each with its share of a hundred seeds, and of a hundred busy plans. Leases and snapshots go wrong
-    /// in the most ways, so these get the most of them.
+    /// Each profile's percentage of ordinary seeds and of busy plans. Leases and snapshots have the
+    /// most failure modes, so they get the most busy plans.
     const SHARES: [(Self, u64, u64); 9] = [
         (Self::Swarm, 28, 10),
         (Self::Leases, 7, 17),
@@ -131,7 +130,7 @@ impl Profile {
     }
 }
 
-/// A plan that is being drawn.
+/// A plan under construction.
 struct Draw {
     density: Density,
     random: Random,
@@ -196,7 +195,7 @@ impl Plan {
     }
 }
 
-/// The plan of a seed.
+/// Generates the base plan of a seed.
 fn draw(seed: u64, density: Density) -> Plan {
     let mut random = Random::new(seed);
     let profile = Profile::draw(&mut random, density);
@@ -273,7 +272,8 @@ impl Draw {
             | Profile::Stale
             | Profile::Behind => (self.between(3, 8), self.between(300, 2000), self.between(6, 10)),
             Profile::FigureEight => (self.between(3, 8), self.between(300, 1000), 10),
-            // Short patience: what clients gave up is still in progress when they ask again.
+            // With a short timeout, abandoned requests are still in progress when clients send the
+            // next.
             Profile::Leases => (self.between(5, 10), self.between(40, 400), self.between(4, 6)),
             Profile::Rush => (self.between(10, 24), self.between(300, 1000), self.between(2, 3)),
             Profile::Patient => (self.between(3, 8), self.between(6000, 9000), self.between(8, 12)),
@@ -351,17 +351,17 @@ impl Draw {
         }
     }
 
-    /// A span between two, in whole milliseconds, so that plans are easy to read.
+    /// Returns a random duration in whole milliseconds, which keeps plans readable.
     fn span(&mut self, low: Micros, high: Micros) -> Micros {
         self.between(low / MILLI, high / MILLI) * MILLI
     }
 
-    /// A short span, in hundredths of milliseconds.
+    /// Returns a random short duration, in steps of 10 microseconds.
     fn short(&mut self, low: Micros, high: Micros) -> Micros {
         self.between(low / STEP, high / STEP) * STEP
     }
 
-    /// One of `low..=high`.
+    /// Returns a random number in `low..=high`.
     fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.random.below(high.saturating_sub(low) + 1)
     }

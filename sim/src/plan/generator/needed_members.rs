@@ -4,20 +4,17 @@
 //!   n1  [------ down ------------------]
 //!   n2              remove                  without n1 and n2, n3 could commit nothing
 //! ```
-//! Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
-//!
-//! Not here: what the leader must not do then (`invariants/raft/mod.rs`).
 
 use super::Draw;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, MemberOp, Settings, Target, Trigger};
 
-/// How many of a million runs in which three members change have such a removal.
+/// How many runs per million with three members and membership changes have such a removal.
 const RUNS: u32 = 300_000;
 
 impl Draw {
-    /// Adds one to some runs.
+    /// Adds such a removal to some runs.
     pub(super) fn needed_member(&mut self) {
         let Settings { seed, members, spare_machines: reserve, election_timeout: election, .. } =
             self.settings;

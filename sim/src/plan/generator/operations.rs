@@ -1,38 +1,38 @@
-//! Members with little room, members that compact history by themselves, some that compare their keys or
-//! are backed up, some of different releases, and some with keys of API version 2.
+//! Operational features: quotas, automatic compaction, corruption checks, backups, mixed releases
+//! and v2 keys.
 //!
-//! All are fates of their own (`base/fate.rs`), so that they do not change what else a seed draws.
+//! Each constant is the number of plans per million that have a feature.
 
 use super::{Draw, Profile, whole_ticks};
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
 use crate::plan::types::{Plan, Settings};
 
-/// How many plans in a million have a quota.
+/// A small storage quota.
 const QUOTAS: u32 = 80_000;
-/// And in how many the parts of a process come late now and then.
+/// Occasional thread stalls.
 const HICCUPS: u32 = 250_000;
-/// And in how many others write between two steps of a read.
+/// Pauses between the steps of a read, during which other clients write.
 const READ_PAUSES: u32 = 150_000;
-/// And in how many a leader remembers few forwarded requests.
+/// A small deduplication window for forwarded requests.
 const FORWARDS: u32 = 100_000;
-/// And in how many only a few entries are on their way to a follower at a time.
+/// A small in-flight window for replication.
 const WINDOWS: u32 = 150_000;
-/// And how many have a retention.
+/// Automatic compaction.
 const RETENTIONS: u32 = 80_000;
-/// And in how many the members are compared.
+/// The periodic corruption check.
 const COMPARISONS: u32 = 150_000;
-/// And in how many they are backed up.
+/// Backups during the run.
 const BACKUPS: u32 = 80_000;
-/// And in how many the members run different releases.
+/// Members with different releases.
 const VERSIONS: u32 = 80_000;
-/// And in how many there are keys of API version 2.
+/// Requests of the v2 API.
 const V2_KEYS: u32 = 80_000;
-/// And how many have feature levels and repeated keys. Their deletes keep the keyspace small, which hides other bugs.
+/// Feature levels and repeated keys. Their deletes keep the keyspace small, which hides other bugs.
 const LATEST_FEATURES: u32 = 150_000;
 
 impl Draw {
-    /// Adds a quota, a retention, comparisons, backups or releases to some plans.
+    /// Enables each of these features in some plans.
     pub(super) fn operations(&mut self) {
         let fate = Fate::new(self.settings.seed, "operations");
         if fate.named("quota").happens(self.density.of(QUOTAS)) {
@@ -60,7 +60,7 @@ impl Draw {
         if fate.named("forwards").happens(self.density.of_harmless(FORWARDS)) {
             self.settings.forward_dedup_window = 1 + fate.named("remembered").below(8);
         }
-        // Where clients ask much, followers could not keep up.
+        // Under heavy load, followers could not keep up with a small window.
         let asks_much = matches!(self.profile, Profile::Rush | Profile::Leases);
         if !asks_much
             && self.settings.max_inflight_bytes == Settings::DEFAULT.max_inflight_bytes
@@ -73,7 +73,7 @@ impl Draw {
         (settings.invalid_requests, settings.learner_reads) = (true, true);
         (settings.revision_retention, settings.duplicate_downgrades) = (true, true);
         self.settings.backups = fate.named("backups").happens(self.density.of_harmless(BACKUPS));
-        // The first release stops at an entry about versions, or about keys of API version 2.
+        // The old release exits at a cluster version entry or a v2 entry.
         if self.settings.old_release_member == 0
             && fate.named("versions").happens(self.density.of_harmless(VERSIONS))
         {

@@ -1,6 +1,4 @@
-//! What the clients of a run ask. Most runs leave most kinds of requests out.
-//!
-//! Not here: transactions (`txn.rs`), leases (`lease.rs`), watches (`watch.rs`).
+//! Generates the clients' requests. Most runs omit most kinds.
 
 use super::{Draw, Profile};
 use crate::base::time::{MILLI, Micros, SECOND};
@@ -16,7 +14,7 @@ pub(super) enum Kind {
     Move,
 }
 
-/// All of them.
+/// All optional kinds.
 pub(super) const KINDS: [Kind; 5] =
     [Kind::Txn, Kind::Compact, Kind::Lease, Kind::Watch, Kind::Move];
 
@@ -25,14 +23,14 @@ pub(super) const KINDS: [Kind; 5] =
 pub(super) struct Workload {
     /// How many keys there are.
     pub keys: u8,
-    /// Whether there are long values.
+    /// Whether some values are large.
     pub long: bool,
-    /// Which further kinds of requests there are.
+    /// The optional kinds of requests that are enabled.
     pub kinds: Vec<Kind>,
 }
 
 impl Draw {
-    /// Enough operations for the time of the faults, if every answer came at once.
+    /// Generates enough operations to fill the fault phase if all responses were immediate.
     pub(super) fn ops(&mut self) -> Vec<Op> {
         let think = 2 * self.settings.clients * SECOND / self.rate();
         let workload = self.workload();
@@ -140,7 +138,7 @@ impl Draw {
         Range { keys: self.keys(workload), limit, at, serializable, only }
     }
 
-    /// Mostly an old revision; sometimes one that is compacted, or does not exist yet.
+    /// Picks a revision: usually an old one, and sometimes a compacted or a future one.
     pub(super) fn old(&mut self) -> RevisionRef {
         let by = self.between(0, 12) as u32;
         match self.random.below(20) {
@@ -151,7 +149,7 @@ impl Draw {
         }
     }
 
-    /// A revision to compact at.
+    /// Picks a revision to compact at.
     fn mark(&mut self) -> RevisionRef {
         match self.random.below(20) {
             0..6 => RevisionRef::Back(0),

@@ -1,9 +1,8 @@
-//! Members that lose power soon after a start, when others have already heard from them.
+//! Members that lose power soon after a start that peers have already seen.
 //!
 //! ```text
-//!   crash --> start: it says which start this is --> power: does its disk know that it has said so?
+//!   crash --> start: announces its start number --> power loss: was that number persisted?
 //! ```
-//! Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
 
 use super::Draw;
 use crate::base::fate::Fate;
@@ -14,7 +13,7 @@ use crate::plan::types::{FaultKind, Target, Trigger};
 const RUNS: u32 = 30_000;
 
 impl Draw {
-    /// Adds them to a few runs.
+    /// Adds crashes followed by power losses to a few runs.
     pub(super) fn power_loss_after_start(&mut self) {
         let fate = Fate::new(self.settings.seed, "second falls");
         if !fate.happens(self.density.of(RUNS)) {

@@ -1,21 +1,18 @@
-//! The helper that makes the next log segment is late.
+//! Stalls the preallocator of WAL segments.
 //!
-//! A log that fills its segments faster than new ones are made must wait. This is rare as long as
-//! the helper is fast, so it is stalled in some runs.
-//!
-//! Not here: what the helper does (`cluster/preallocator.rs`).
+//! A WAL that fills segments faster than they are preallocated must wait. That is rare unless the
+//! preallocator is slow.
 
 use super::Draw;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{Actor, FaultKind, Target, Trigger};
 
-/// How many runs in a million have it.
+/// How many runs in a million have such stalls.
 const SHARE: u32 = 150_000;
 
 impl Draw {
-    /// Adds the stalls. They are fates of their own, so that they do not change what else a seed
-    /// draws.
+    /// Adds two stalls to some runs.
     pub(super) fn slow_preallocator(&mut self) {
         let fate = Fate::new(self.settings.seed, "preallocator");
         if !fate.named("slow").happens(self.density.of(SHARE)) {

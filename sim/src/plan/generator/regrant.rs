@@ -1,32 +1,31 @@
 //! A lease is revoked and granted again while the leader is about to expire it.
 //!
 //! ```text
-//!   logs       nothing becomes durable .................................... all of it does
+//!   WALs       stalled ............................................. everything is persisted
 //!   clients    revoke, put, grant again: all are in the leader's log
-//!   leader                            the first lease expires: its end follows in the log
-//!   clients                                                does the second lease still exist?
+//!   leader                     the first lease expires: its expiry entry follows in the log
+//!   clients                                             does the second lease still exist?
 //! ```
-//! The end of the first lease must not end the second one. This happened once in 16,000 random
-//! runs. In other plans the first lease is a long one, and the leader is about to write a checkpoint of it,
-//! which must not shorten the second one.
+//! The expiry of the first lease must not remove the second. This occurred once in 16,000 random
+//! runs. In a variant, the first lease is long and the leader is about to checkpoint it, which must
+//! not shorten the second.
 //!
-//! The requests come from clients of their own, and are drawn as fates of their own (`base/fate.rs`), so
-//! that the rest of the plan does not change.
+//! The requests come from additional clients, so the rest of the plan does not change.
 
 use super::Draw;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{Actor, FaultKind, Lease, Op, Put, PutLease, Request, Target, Trigger};
 
-/// How many plans in a million have it.
+/// How many plans in a million race with an expiry.
 const SHARE: u32 = 30_000;
-/// And in how many it is about a checkpoint.
+/// How many plans in a million race with a checkpoint.
 const CHECKPOINTS: u32 = 20_000;
-/// How long the logs are stalled. A leader checks its leases more often than that.
+/// How long the WALs are stalled. A leader checks its leases more often than that.
 const STILL: Micros = 600 * MILLI;
 
 impl Draw {
-    /// Adds it to some plans. No other client uses these leases.
+    /// Adds the scenario to some plans. No other client uses these leases.
     pub(super) fn regrant(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "regrant");
         if fate.happens(self.density.of_harmless(SHARE)) {
@@ -39,7 +38,7 @@ impl Draw {
         }
     }
 
-    /// The first lease has this TTL, and is revoked a second later.
+    /// Grants a lease with this TTL, revokes it a second later, and grants it again.
     fn grant_again(&mut self, fate: Fate, (lease, ttl): (Lease, i64), ops: &mut Vec<Op>) {
         let first = (500 + fate.named("at").below(2000)) * MILLI;
         let again = first + SECOND - 50 * MILLI;

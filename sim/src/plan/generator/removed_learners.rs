@@ -1,28 +1,23 @@
-//! Learners that are removed in the moment in which they are promoted, some of them of an older release.
+//! Learners that are removed at the moment of their promotion. Some run an older release.
 //!
 //! ```text
-//!   log of the leader    promote n4 | remove n4
-//!   applied so far       ---------->            n4 is to count, and it has caught up. It must not: it is gone
+//!   leader's log     promote n4 | remove n4
+//!   applied so far   ---------->             n4 has caught up, but must not become a voter
 //! ```
-//! The leader may change who counts only when it has applied every change of the list that is in its log. Here it
-//! applies one entry at a time, so that there is a moment between both.
-//!
-//! Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
-//!
-//! Not here: other changes at the same moment (`concurrent_changes.rs`).
+//! The leader may change the voters only after applying every membership change in its log. Here it
+//! applies one entry at a time, which opens a window between the two.
 
 use super::Draw;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, MemberOp, Target, Trigger};
 
-/// How many of a million runs whose members change have such learners,
+/// How many runs per million with membership changes have such learners.
 const RUNS: u32 = 250_000;
-/// and how many at most. Nobody else changes their machines.
+/// The maximum number of such learners. No other membership change targets their machines.
 const MOST: usize = 2;
-/// In how many of these runs members run different releases, also in a million.
+/// How many of those runs per million have mixed releases.
 const VERSIONS: u32 = 500_000;
-/// The most machines of a plan.
 const MACHINES: usize = 9;
 
 impl Draw {
@@ -36,7 +31,7 @@ impl Draw {
         }
         self.settings.spare_machines += many as u64;
         self.settings.max_applying_entries = 1;
-        // The first release stops at an entry about versions.
+        // The old release exits at a cluster version entry.
         if self.settings.old_release_member + self.settings.old_release_count == 0
             && fate.named("versions").happens(VERSIONS)
         {

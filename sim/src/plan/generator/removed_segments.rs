@@ -1,25 +1,23 @@
-//! Power that goes while several files of the log are removed.
+//! Power losses while several WAL segments are being removed.
 //!
 //! ```text
-//!   1.wal  2.wal  3.wal  4.wal     the store holds all that is in the first three
-//!     x      x                     power: which of the two removals are on the disk?
+//!   1.wal  2.wal  3.wal  4.wal     the backend covers the first three
+//!     x      x                     power loss: which of the two removals survive?
 //! ```
-//! Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
 
 use super::Draw;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Moment, Op, Request, Target, Trigger, Who};
 
-/// How many runs in a million have this.
+/// How many runs in a million have this scenario.
 const RUNS: u32 = 30_000;
-/// The most such losses of power in a run.
 const MOST: u64 = 6;
-/// Values that fill a file in a few entries.
+/// A value size that fills a segment in a few entries.
 const LONG: u32 = 900;
 
 impl Draw {
-    /// Adds it to a few runs.
+    /// Adds the scenario to a few runs.
     pub(super) fn removed_segments(&mut self, ops: &mut [Op]) {
         let fate = Fate::new(self.settings.seed, "removed segments");
         if !fate.happens(self.density.of(RUNS)) {

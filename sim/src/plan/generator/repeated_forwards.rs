@@ -1,23 +1,20 @@
-//! Leadership moves from member to member while many messages arrive twice.
+//! Frequent leadership transfers while many messages are duplicated.
 //!
 //! ```text
-//!   a member forwards a write --> the leader takes it, and hands leadership over
-//!                             \-> the same message once more, late: no leader is there any more
+//!   a follower forwards a write --> the leader accepts it, and transfers leadership
+//!                               \-> a late duplicate arrives at the former leader
 //! ```
-//! The two copies rarely arrive on both sides of a change of leader, as long as leaders only change
-//! when something fails.
-//!
-//! Not here: what a member does with a forwarded request (`core/src/member/forwards.rs`).
+//! If leaders change only on failures, the two copies rarely arrive on opposite sides of a change.
 
 use super::Draw;
 use crate::base::time::MILLI;
 use crate::plan::types::{FaultKind, Op, Request, Target, Trigger};
 
-/// So many of a hundred reads are replaced by a request to move the leader.
+/// The percentage of reads that are replaced by a leadership transfer.
 const WISHES: u64 = 10;
 
 impl Draw {
-    /// Adds the faults that repeat messages, and lets clients move the leader instead of reading.
+    /// Duplicates and reorders messages, and replaces some reads with leadership transfers.
     pub(super) fn repeat_messages(&mut self, ops: &mut [Op]) {
         let lasts = self.settings.duration;
         let late = self.between(5, 50) * MILLI;

@@ -1,22 +1,20 @@
-//! Members that lose their data while the members change, and are replaced.
+//! Members that lose their data during membership changes, and are replaced.
 //!
 //! ```text
-//!   a directory is lost, old or rotten --> its member is refused --> it is removed, others are added
-//!   a key space is lost                --> its member gets another one's
+//!   a directory is lost, stale or corrupted --> its member is rejected, then removed
+//!   a backend is lost                       --> its member fetches the keyspace from a peer
 //! ```
-//! This often comes right when somebody writes a change of who counts.
-//!
-//! Not here: which members may lose their data (`faults/quorum_guard.rs`), the changes (`membership.rs`).
+//! The loss is often triggered by the write of a configuration entry.
 
 use super::Draw;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Files, MemberOp, Moment, Target, Trigger, Who};
 
-/// The most such faults in a run.
 const MOST: u64 = 4;
 
 impl Draw {
-    /// Adds lost, emptied, damaged and old directories to a run in which the members change.
+    /// Adds wiped, stale and corrupted directories, and lost backends, to a run with membership
+    /// changes.
     pub(super) fn lose_data(&mut self) {
         for _ in 0..self.between(1, MOST) {
             let at = self.span(300 * MILLI, self.settings.duration);

@@ -1,12 +1,12 @@
-//! A member gets a second snapshot before it has finished to install the first.
+//! A member receives a second snapshot before it has finished installing the first.
 //!
 //! ```text
-//!   a member is away for so long that the log no longer has what it needs
-//!   it installs a snapshot of the leader; then its storage is stalled, and the leader is cut off
-//!   the next leader goes on without it, discards its log, and sends a snapshot of its own
-//!   the member is killed: it must start from what is left of the first snapshot
+//!   a member is down until the leader has truncated the entries that it needs
+//!   it installs the leader's snapshot; its storage stalls, and the leader is partitioned
+//!   the next leader continues without it, truncates its log, and sends another snapshot
+//!   the member is killed, and must restart from what remains of the first snapshot
 //! ```
-//! Each step is common, but all of them in a row did not happen in 6,000 random runs.
+//! Each step is common, but the whole sequence did not occur in 6,000 random runs.
 
 use super::Draw;
 use crate::base::time::{MILLI, Micros, SECOND};
@@ -16,7 +16,7 @@ use crate::plan::types::{Actor, FaultKind, Moment, Target, Trigger, Who};
 const ROUND: Micros = 5 * SECOND;
 
 impl Draw {
-    /// As many rounds as there is time for.
+    /// Adds as many rounds as fit into the run.
     pub(super) fn second_snapshots(&mut self) {
         let mut at = self.between(300, 800) * MILLI;
         while at + ROUND < self.settings.duration {

@@ -1,15 +1,11 @@
-//! Settings that let queues fill up: slow hubs, small inboxes, and clients that send further
-//! renewals before the first is answered. And members that send spoiled snapshots, or have little
-//! history in memory.
-//!
-//! All of it is drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed
-//! draws.
+//! Settings that fill queues: slow hubs, small inboxes, and clients that pipeline lease renewals.
+//! Also corrupted snapshot chunks, and little history in memory.
 
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
 use crate::plan::types::Settings;
 
-/// In how many plans in a million parts of snapshots are spoiled.
+/// How many plans in a million corrupt snapshot chunks.
 const SPOILED: u32 = 100_000;
 
 /// Draws these settings.
@@ -39,7 +35,7 @@ pub(super) fn draw(settings: &mut Settings) {
     settings.recent_changes = pick("recent", &[0, 1, 2, 10, 40]);
     if fate.named("spoils").happens(SPOILED) {
         settings.corrupt_chunk_every = pick("spoiled", &[1, 1, 2, 5]);
-        // Else hardly anybody needs a snapshot.
+        // Otherwise members would rarely need a snapshot.
         (settings.snapshot_count, settings.snapshot_catchup_entries) =
             (settings.snapshot_count.min(4), settings.snapshot_catchup_entries.min(2));
     }

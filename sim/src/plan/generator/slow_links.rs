@@ -1,27 +1,26 @@
-//! Links that need most of an election timeout for one value, from the beginning to the end.
+//! Links that take most of an election timeout to carry one value, for the whole run.
 //!
 //! ```text
 //!   leader   [ entry ...... ][ next entry ... ]      each is late, and none is lost
-//!                  ^ no answer yet: whoever sends a copy now makes the next one later still
+//!                  ^ no response yet: a retransmission now delays the next entry further
 //! ```
-//! Faults end, and hide what only a lasting condition shows. So these plans have little else: one client
-//! that writes less than the links carry, and in half of them a member that is down and needs a snapshot.
-//!
-//! All of it is drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
+//! Temporary faults hide bugs that only a permanent condition reveals. These plans contain little
+//! else: one client that writes less than the links can carry and, in half of them, a member that
+//! is down and needs a snapshot.
 
 use super::{Draw, Plan, Settings};
 use crate::base::fate::Fate;
 use crate::base::time::{Micros, SECOND};
 use crate::plan::types::{FaultKind, Op, Put, PutLease, Request, Target, Trigger};
 
-/// How many plans in a million are such.
+/// How many plans in a million have slow links.
 const SHARE: u32 = 4000;
-/// Bytes of each value: heartbeats take little beside it.
+/// The size of each value, which makes heartbeats negligible in comparison.
 const SIZE: u32 = 20_000;
 const PUTS: u8 = 6;
 
 impl Draw {
-    /// The whole plan, if it is one with slow links.
+    /// Returns a complete plan, if the seed selects slow links.
     pub(super) fn slow_links(&mut self) -> Option<Plan> {
         let fate = Fate::new(self.settings.seed, "slow links");
         if !fate.happens(SHARE) {
@@ -56,7 +55,8 @@ impl Draw {
         Some(self.with_puts(PUTS, SIZE, 2 * election))
     }
 
-    /// A plan whose clients only put so many keys, each once. They begin when there is a leader.
+    /// Returns a plan whose clients only put `keys` keys, once each, after allowing time for an
+    /// election.
     pub(super) fn with_puts(&self, keys: u8, size: u32, think: Micros) -> Plan {
         let clients = self.settings.clients as u8;
         let ops = (0..keys).map(|key| Op {

@@ -1,15 +1,15 @@
-//! Transactions whose conditions mostly hold, and whose operations are about the same few keys.
+//! Transactions on a few keys, whose compares usually hold.
 //!
-//! A condition compares with what its client last saw. So it holds if nobody else has changed the
-//! key since, and both cases happen often. A refused transaction tests little, so keys are mostly
-//! not written twice in one: only a twentieth of all transactions may do so.
+//! A compare uses what its client last saw, so it holds unless another client has changed the key.
+//! Both outcomes are common. A rejected transaction tests little, so only one in twenty may write a
+//! key twice.
 
 use super::Draw;
 use super::ops::Workload;
 use crate::plan::types::{Aspect, Compare, Keys, Operand, Relation, Txn, TxnOp};
 
 impl Draw {
-    /// A transaction that nests at most `depth` further ones in each other.
+    /// Generates a transaction with at most `depth` levels of nesting.
     pub(super) fn txn(&mut self, workload: &Workload, depth: u32) -> Txn {
         let compares =
             (0..self.pick(&[0, 1, 1, 1, 2, 3])).map(|_| self.compare(workload)).collect();
@@ -65,7 +65,7 @@ impl Draw {
     }
 }
 
-/// Whether two operations of one list may not stand together: one puts what the other changes.
+/// Whether two operations conflict within one branch: one puts a key that the other changes.
 fn clash(one: &TxnOp, other: &TxnOp) -> bool {
     let (mut first, mut second) = (Vec::new(), Vec::new());
     changes(one, &mut first);
@@ -76,7 +76,7 @@ fn clash(one: &TxnOp, other: &TxnOp) -> bool {
     first.iter().any(meet)
 }
 
-/// The keys that an operation changes, and whether by a put.
+/// Collects the keys that an operation changes, and whether each change is a put.
 fn changes(step: &TxnOp, into: &mut Vec<(Keys, bool)>) {
     match step {
         TxnOp::Put(put) => into.push((Keys::One(put.key), true)),

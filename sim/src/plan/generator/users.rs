@@ -1,14 +1,12 @@
-//! Users whose rights change while they write and watch.
+//! Users whose permissions change while they write and watch.
 //!
 //! ```text
-//!   administrator   users, roles, permissions; check-users on; then a change every so often
-//!   other clients   what they do in any plan; they log in again now and then, and try what only
-//!                   some of them may do
+//!   administrator   creates users, roles and permissions; enables auth; then keeps changing them
+//!   other clients   their usual requests; they also reauthenticate occasionally, and send
+//!                   requests that only some of them are permitted
 //! ```
-//! In some plans one member runs the former release until it is killed for the first time. That
-//! release does not know users, so there can be none before.
-//!
-//! All of it is drawn as fates of its own (`base/fate.rs`), so that the rest of the plan does not change.
+//! In some plans one member runs the old release until it is first killed. That release has no
+//! authentication, so no user can be created before then.
 
 use quorate_core::random::Random;
 
@@ -23,25 +21,25 @@ use crate::plan::types::{
 
 /// How many plans in a million have users.
 const SHARE: u32 = 120_000;
-/// How many of these have a member of the former release.
+/// How many of those per million have a member at the old release.
 const FORMER: u32 = 250_000;
-/// What the roles permit at first, from `r0` on. Between the keys of the last one is a gap.
+/// The initial permissions of the roles, starting with `r0`. The last has a gap between its keys.
 const ROLES: [(Access, &[Keys]); 4] = [
     (Access::Both, &[Keys::From(0)]),
     (Access::Write, &[Keys::From(0)]),
     (Access::Read, &[Keys::From(0)]),
     (Access::Both, &[Keys::One(0), Keys::One(2)]),
 ];
-/// How many plans in a million of those with users have leases that these share,
+/// How many plans per million with users have leases that the users share.
 const LEASES: u32 = 400_000;
-/// with ids from here on.
+/// The ID of the first shared lease.
 const SHARED: i64 = 500;
 /// The stream of the watches that are added here.
 const STREAM: Stream = Stream(9);
-/// Clients with keys above this one would find nothing else to do.
+/// The number of keys that permissions refer to. Clients rarely use higher ones.
 const KEYS: u64 = 6;
 
-/// The changes of a plan.
+/// Generates a plan's changes to users and roles.
 struct Administrator {
     random: Random,
     users: u8,
@@ -57,7 +55,7 @@ impl Draw {
         }
         let (administrator, users) = (self.settings.clients as u8, self.settings.clients as u8);
         self.settings.clients += 1;
-        // If one of its first changes were lost, no right would ever be checked.
+        // Retry, because auth would never be enabled if one of the first changes were lost.
         (self.settings.auth, self.settings.token_probes, self.settings.retry_auth_changes) =
             (true, true, true);
         let random = Random::new(fate.named("changes").number());
@@ -67,7 +65,7 @@ impl Draw {
             self.settings.old_release_member = former;
             let killed = Trigger::At(400 * MILLI);
             self.add(killed, 100 * MILLI, FaultKind::Crash(Target::Member(former as u8)));
-            // Refused while that member runs the former release.
+            // The first attempt is rejected, because that member still runs the old release.
             changes.begin(MILLI);
             changes.begin(900 * MILLI);
         } else {
@@ -94,7 +92,7 @@ impl Draw {
     }
 }
 
-/// Lets clients attach keys to leases that others have keys on as well, renew and end these, and ask for their keys
+/// Makes clients attach keys to shared leases, renew and revoke those leases, and list their keys
 /// (LE-15).
 fn share_leases(ops: &mut Vec<Op>, fate: Fate) {
     let mut numbers = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1..;
@@ -123,8 +121,8 @@ fn share_leases(ops: &mut Vec<Op>, fate: Fate) {
     *ops = all;
 }
 
-/// Lets clients log in every so often, and ask for what some of them may not do. Returns how many
-/// operations that adds.
+/// Inserts authentications, and requests that some users are not permitted. Returns the number of
+/// added operations.
 fn more_requests(ops: &mut Vec<Op>, first: u32, fate: Fate) -> u32 {
     let mut number = first;
     let mut all = Vec::with_capacity(2 * ops.len());
@@ -145,8 +143,8 @@ fn more_requests(ops: &mut Vec<Op>, first: u32, fate: Fate) -> u32 {
     number - first
 }
 
-/// What a user may perhaps not do: a watch of many keys, or the only thing in a transaction, or in a
-/// nested one.
+/// Generates an indirect access that may be forbidden: a watch of many keys, or a write inside a
+/// possibly nested transaction.
 fn in_disguise(fate: Fate) -> Request {
     let key = fate.named("key").below(KEYS) as u8;
     if fate.named("watch").below(4) == 0 {
@@ -179,7 +177,7 @@ fn in_disguise(fate: Fate) -> Request {
 }
 
 impl Administrator {
-    /// Users with rights, and then they count.
+    /// Creates the users and roles, and enables auth.
     fn begin(&mut self, pause: Micros) {
         let mut pause = pause;
         let mut add = |change| {
@@ -205,7 +203,7 @@ impl Administrator {
         let changes = match self.random.below(20) {
             0..6 => vec![self.allow()],
             6..10 => vec![Change::Forbid(role, self.keys())],
-            // What is forbidden here was surely allowed.
+            // This permission was granted initially.
             10 => vec![Change::Forbid(Name::Number(0), Keys::From(0))],
             11 => vec![Change::Allow(Name::Number(0), Access::Both, Keys::From(0))],
             12..14 => vec![Change::Give(user, role)],
@@ -220,7 +218,7 @@ impl Administrator {
         }
     }
 
-    /// Sometimes tries what is mostly refused, or changes nothing.
+    /// Occasionally adds changes that are usually rejected or have no effect.
     fn try_in_vain(&mut self, fate: Fate) {
         let (root, user, role) = (Name::Root, Name::Number(0), Name::Number(0));
         let on = Change::Check(true);
@@ -233,7 +231,7 @@ impl Administrator {
                 Change::Take(user, root),
             ],
             3 => vec![Change::Give(root, root), Change::Take(user, root), on],
-            // Without root, nobody can see to it that users are checked.
+            // Auth cannot be enabled without the root user and its role.
             4 => vec![
                 Change::Check(false),
                 Change::Take(root, root),
@@ -254,7 +252,7 @@ impl Administrator {
         Change::Allow(self.role(), access, self.keys())
     }
 
-    /// Few ranges, so that many permissions are taken away again.
+    /// Picks from a few ranges, so that revocations often match a granted permission.
     fn keys(&mut self) -> Keys {
         let first = self.random.below(KEYS) as u8;
         match self.random.below(4) {

@@ -1,15 +1,11 @@
 //! Members whose WAL is corrupted twice, without any recovery in between.
 //!
 //! ```text
-//!   rot: entries are lost --> it hears leaders, and no leader hears it --> rot again: what had it promised?
-//!                             new terms are written, and no entries
+//!   corruption loses entries --> it receives but cannot send --> second corruption: does it still
+//!                                so it persists only new terms   know what it acknowledged?
 //! ```
-//! As soon as it has an entry of a later leader, what it had promised before matters no more. So nobody may learn which
-//! entries it lacks.
-//!
-//! Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
-//!
-//! Not here: damage while entries come back (`wal_corruption.rs`).
+//! Its lost acknowledgments stop mattering as soon as it has an entry from a later leader. So no
+//! leader may learn which entries it lacks.
 
 use super::Draw;
 use crate::base::fate::Fate;
@@ -26,14 +22,16 @@ impl Draw {
         if self.settings.members < 3 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
-        // What the store holds is not lost with the log. Without any of it the second damage is beyond repair.
+        // The backend must lag, or no entries are lost. If it were empty, the second corruption
+        // could not be repaired.
         self.settings.backend_batch_interval = SECOND;
         let election = self.settings.election_timeout;
         let whom = Target::Member(fate.named("member").below(self.settings.members) as u8 + 1);
         let begin = 1900 * MILLI + fate.named("at").below(500) * MILLI;
         let rot = FaultKind::Rot(whom, Files::Entries);
         self.add(Trigger::At(begin), 20 * MILLI, rot.clone());
-        // If the newest term is damaged, nothing can be mended: there must be others before it.
+        // A corrupted record of the newest term cannot be repaired, so add older ones for the
+        // corruption to hit.
         let mut at = begin;
         for _ in 0..3 + fate.named("leaders").below(2) {
             at += 3 * election;

@@ -1,12 +1,9 @@
 //! Members whose WAL is corrupted again before they have caught up.
 //!
 //! ```text
-//!   store far behind --> rot: entries are lost that were acknowledged --> the leader brings some back
-//!                        rot again, soon                              --> both promises count
+//!   lagging backend --> corruption loses acknowledged entries --> the leader resends some
+//!                       another corruption soon after         --> both losses must be remembered
 //! ```
-//! Drawn as fates of their own (`base/fate.rs`), so that they do not change what else a seed draws.
-//!
-//! Not here: damage at any time (`faults.rs`).
 
 use super::Draw;
 use crate::base::fate::Fate;
@@ -15,7 +12,6 @@ use crate::plan::types::{FaultKind, Files, Moment, Target, Trigger, Who};
 
 /// How many runs in a million have such faults.
 const RUNS: u32 = 30_000;
-/// The most of them in a run.
 const MOST: u64 = 5;
 
 impl Draw {
@@ -25,7 +21,7 @@ impl Draw {
         if self.settings.members < 3 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
-        // What the store holds is not lost with the log.
+        // The backend must lag, or no entries are lost.
         self.settings.backend_batch_interval = (1 + fate.named("behind").below(4)) * SECOND;
         let whom = Target::Member(fate.named("member").below(self.settings.members) as u8 + 1);
         let mut at = SECOND + fate.named("at").below(2 * SECOND) / MILLI * MILLI;
@@ -34,7 +30,7 @@ impl Draw {
             let lasts = (10 + fate.named("lasts").below(100)) * MILLI;
             self.add(Trigger::At(at), lasts, FaultKind::Rot(whom, Files::Log));
             if fate.named("power").below(2) == 0 {
-                // Among what is removed is the file that says what the log had promised.
+                // One of the removed files is the record of lost acknowledgments.
                 let (who, moment) = (Who::Anyone, Moment::Removes);
                 let when = Trigger::Nth { who, moment, nth: 1, after: at + lasts };
                 self.add(when, 100 * MILLI, FaultKind::PowerLoss(Target::It));

@@ -10,7 +10,7 @@ use crate::base::time::MILLI;
 use crate::plan::types::{Filter, Keys, Op, Request, Stream, Watch};
 
 impl Draw {
-    /// A request about watches. A cancel does not name its watch yet.
+    /// Generates a watch request. `name_watchers` fills in the target of a cancel later.
     pub(super) fn watch_request(&mut self, workload: &Workload) -> Request {
         let stream = Stream(self.pick(&[0, 0, 1]));
         match self.random.below(20) {
@@ -42,8 +42,8 @@ impl Draw {
         }
     }
 
-    /// Lets each cancel name an earlier watch of its client. If there is none, it becomes a request
-    /// for progress.
+    /// Points each cancel at an earlier watch of its client. If there is none, it becomes a
+    /// progress request.
     pub(super) fn name_watchers(&mut self, ops: &mut [Op]) {
         for at in 0..ops.len() {
             if ops[at].request != Request::Cancel(0) {

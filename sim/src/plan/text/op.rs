@@ -1,6 +1,4 @@
-//! The text of a client's operation, which is one line of a plan.
-//!
-//! Not here: what the words mean (`plan/types/op.rs`).
+//! Prints and parses a client operation, which is one line of a plan.
 
 use std::fmt;
 
@@ -12,7 +10,7 @@ use crate::plan::types::{
     Relation, Request, RevisionRef, Stream, Txn, TxnOp, Watch,
 };
 
-/// A word that is written, after a blank, if the flag is set.
+/// Displays a space and a keyword, if the flag is set.
 struct Flag(bool, &'static str);
 
 impl fmt::Display for Flag {

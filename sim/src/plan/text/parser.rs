@@ -8,14 +8,14 @@ use crate::plan::types::domain::{Domain as _, Number};
 use crate::plan::types::{Fault, Op, Plan, Setting, Settings};
 use crate::plan::validation::{Line, Problem, Severity, problems};
 
-/// A plan, and what its text said besides.
+/// A parsed plan, with its format and warnings.
 #[derive(Clone, Debug)]
 pub struct Parsed {
     /// The plan.
     pub plan: Plan,
     /// The format of the text.
     pub format: Format,
-    /// The lines that cannot mean what they say.
+    /// Warnings about lines that have no effect, or a different one than written.
     pub warnings: Vec<String>,
     /// The settings as written, in format 2.
     pub(crate) numbers: Numbers,

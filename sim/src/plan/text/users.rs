@@ -40,7 +40,7 @@ impl fmt::Display for UserChange {
 }
 
 impl UserChange {
-    /// Reads a change that begins with `first`; none if no change does.
+    /// Parses a change whose keyword is `first`. Returns `None` for any other keyword.
     pub(super) fn read(first: &str, words: &mut Words<'_>) -> Read<Option<Self>> {
         Ok(Some(match first {
             "check-users" => Self::Check(words.expect_one_of(&["on", "off"])? == 0),

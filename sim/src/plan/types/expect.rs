@@ -4,12 +4,10 @@
 //!   expect at least 1 power losses
 //!   expect bug read-without-quorum to break linearizability
 //! ```
-//! A plan is stored because it once brought a cluster into some rare situation. The code changes,
-//! and one day the same plan may no longer get there: it still holds, but tests nothing. Such a
-//! plan is *stale*. To notice this, a stored plan lists the counters that it must reach. If it was
-//! found with a planted bug, it also names the invariant that this bug must break.
-//!
-//! Not here: the replay (`search/replay.rs`).
+//! A plan is stored because it once drove a cluster into a rare situation. As the code changes, the
+//! plan may stop reaching it: it still passes, but tests nothing. To detect such a *stale* plan, a
+//! stored plan lists the counters that it must reach. If it was found with a planted bug, it also
+//! names the invariant that the bug must violate.
 
 use crate::base::bug::Bug;
 use crate::base::counters::{Counter, Counters};
@@ -19,24 +17,24 @@ use crate::base::violation::Invariant;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Expect {
-    /// Counters that must reach a number, without any planted bug.
+    /// The minimum values of counters, in a run without a planted bug.
     pub at_least: Vec<(Counter, u64)>,
-    /// What a planted bug must break.
+    /// The violation that a planted bug must cause.
     pub broken: Option<Broken>,
 }
 
-/// A planted bug and what it breaks.
+/// A planted bug and the invariant that it violates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Broken {
     /// The bug.
     pub bug: Bug,
-    /// The invariant that does not hold with it.
+    /// The invariant that it violates.
     pub invariant: Invariant,
 }
 
 impl Expect {
-    /// The counters that were not reached: which, what was expected, and what it was.
+    /// Returns the counters that fell short, as (counter, minimum, actual).
     pub fn missed<'a>(
         &'a self,
         counters: &'a Counters,

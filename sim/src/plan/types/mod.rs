@@ -17,7 +17,7 @@ pub use users::{Access, Name, UserChange};
 
 use crate::base::time::{MILLI, Micros};
 
-/// The time between an answer and the next put of the same client.
+/// The time between a response and the same client's next put.
 pub(crate) const WRITE_PAUSE: Micros = 20 * MILLI;
 
 macro_rules! words {
@@ -31,10 +31,10 @@ macro_rules! words {
         }
 
         impl $name {
-            /// Every one of them.
+            /// All variants.
             pub const ALL: &[Self] = &[$(Self::$variant,)+];
 
-            /// The word for it in a plan.
+            /// Returns its keyword in a plan.
             #[must_use]
             pub const fn word(self) -> &'static str {
                 match self {
@@ -53,27 +53,27 @@ words! {
     Actor {
         /// Runs consensus.
         Consensus = "consensus",
-        /// Writes the log.
+        /// Writes the WAL.
         Log = "wal",
         /// Applies committed entries to the store.
         Applier = "apply",
-        /// Removes what was compacted.
+        /// Removes compacted history.
         Sweeper = "compaction",
-        /// Writes the durable copy of the store.
+        /// Writes the backend.
         Storage = "storage",
         /// Routes client calls, and reads the store for them.
         Router = "router",
-        /// Makes, stores and deletes snapshots.
+        /// Captures, persists and deletes snapshots.
         Snapshotter = "snapshots",
         /// Sends events to watchers.
         Hub = "watch-hub",
-        /// Makes the next file of the log ahead of time.
+        /// Preallocates the next WAL segment.
         Preallocator = "preallocator",
     }
 }
 
 words! {
-    /// Moments that a fault can wait for. Each is right after what it names.
+    /// Steps of a member that can trigger a fault. The fault begins right after the step.
     #[non_exhaustive]
     Moment {
         /// An append was acknowledged to the leader.
@@ -86,41 +86,41 @@ words! {
         Writes = "writes",
         /// Any file operation.
         Operates = "operates",
-        /// A write of the log became durable.
+        /// A WAL write became durable.
         Syncs = "syncs",
         /// The member became leader.
         Leads = "leads",
-        /// The member leads, and its commit index moved.
+        /// The leader advanced its commit index.
         Commits = "commits",
-        /// Entries were applied, and their rows are not in the durable copy yet.
+        /// Entries were applied, and their rows are not in the backend yet.
         Applies = "applies",
-        /// A batch of rows was written to the durable copy.
+        /// A batch of rows was written to the backend.
         Stores = "stores",
         /// A compaction was applied.
         Compacts = "compacts",
-        /// A part of what was compacted was removed.
+        /// One step of removing compacted history was taken.
         Sweeps = "sweeps",
-        /// A client asked for a linearizable read.
+        /// A client requested a linearizable read.
         Asks = "reads",
         /// A watcher is unsynced: its client is slow, or it begins in the past.
         CatchesUp = "catches-up",
-        /// The process began to start.
+        /// The process began its startup.
         Starts = "starts",
-        /// A part of an incoming snapshot was stored, or all of it.
+        /// A chunk of an incoming snapshot was persisted.
         Keeps = "stores-chunk",
-        /// A snapshot replaced the store, and the durable copy is still the old one.
+        /// A snapshot replaced the store, but not yet the backend.
         Installs = "installs",
-        /// One step of replacing the durable copy was taken.
+        /// One step of replacing the backend was taken.
         Replaces = "replaces",
-        /// The process has read its store, and works.
+        /// The process has loaded its store, and started its actors.
         Opens = "opens",
-        /// The member asked its disk to write a change of who counts.
+        /// The member requested a WAL write that contains a configuration entry.
         Reconfigures = "reconfigures",
-        /// A file of the log was removed, and the directory is not synced yet.
+        /// A WAL file was removed, and the directory is not synced yet.
         Removes = "removes",
-        /// The member has asked the leader about leases of its clients.
+        /// The member forwarded lease requests to the leader.
         AsksLeases = "forwards-leases",
-        /// The last part of a snapshot has come, and is not stored yet.
+        /// The last chunk of a snapshot has arrived, and is not persisted yet.
         Completes = "receives-last-chunk",
         /// An entry was suspended between two steps.
         Suspends = "suspends",
@@ -130,43 +130,43 @@ words! {
 }
 
 words! {
-    /// Files in which a bit may turn over, or which are lost.
+    /// The files that a corruption fault affects.
     #[non_exhaustive]
     Files {
-        /// Those of the log.
+        /// A bit flips in any WAL file.
         Log = "wal",
-        /// The same, except for the one that says what a damaged log had promised.
+        /// A bit flips in any WAL file except the record of lost acknowledgments.
         Entries = "wal-segments",
-        /// Snapshots that came from the leader.
+        /// Snapshots received from the leader.
         Snapshot = "snapshot",
-        /// All those of the log, which are gone.
+        /// All WAL files are deleted.
         WholeLog = "whole-wal",
     }
 }
 
 words! {
-    /// What an operator does about a member.
+    /// An operator's action on a member.
     #[non_exhaustive]
     MemberOp {
-        /// Adds it. A machine that was removed is emptied first.
+        /// Adds it. A previously removed machine is wiped first.
         Add = "add",
         /// Adds it as a learner.
         AddLearner = "add-learner",
         /// Makes a learner a voter.
         Promote = "promote",
-        /// Removes it for good.
+        /// Removes it permanently.
         Remove = "remove",
-        /// Tells its new address.
+        /// Updates its peer URL.
         Readdress = "update",
-        /// Starts a removed member again, with the data that it has.
+        /// Restarts a removed member with its existing data.
         Return = "return",
     }
 }
 
 words! {
-    /// Which direction of a link is cut.
+    /// The direction in which a link is partitioned.
     Direction {
-        /// Both.
+        /// Messages are lost in both directions.
         Both = "both",
         /// What the target sends is lost.
         Out = "out",
@@ -176,7 +176,7 @@ words! {
 }
 
 words! {
-    /// What happens to messages in flight when a link is cut.
+    /// What happens to messages in flight when a partition begins.
     InFlight {
         /// They still arrive.
         Lands = "lands",
@@ -189,11 +189,11 @@ words! {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Plan {
-    /// Seed, sizes, speeds.
+    /// The seed, sizes, timings and features.
     pub settings: Settings,
-    /// What may go wrong.
+    /// The faults to inject.
     pub faults: Vec<Fault>,
-    /// What the clients ask.
+    /// The clients' operations.
     pub ops: Vec<Op>,
     /// What a replay of a stored plan must reach. A run does not depend on it.
     pub expect: Expect,
@@ -213,7 +213,7 @@ impl Plan {
     }
 }
 
-/// Something that goes wrong.
+/// A fault to inject.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Fault {
@@ -223,7 +223,7 @@ pub struct Fault {
     pub when: Trigger,
     /// How long it lasts. A crashed member starts again after this.
     pub lasts: Micros,
-    /// What it is.
+    /// Its kind and target.
     pub what: FaultKind,
 }
 
@@ -233,44 +233,44 @@ pub struct Fault {
 pub enum Trigger {
     /// At a time.
     At(Micros),
-    /// The `nth` time that something happens to `who`, counted from `after`.
+    /// The `nth` time that `who` reaches `moment`, counted from `after`.
     Nth {
-        /// To whom.
+        /// The members to observe.
         who: Who,
-        /// What happens.
+        /// The step to wait for.
         moment: Moment,
         /// Counted from 1.
         nth: u32,
-        /// Before this time nothing counts.
+        /// Occurrences before this time are ignored.
         after: Micros,
     },
 }
 
-/// The members whose moments count.
+/// The members that a trigger observes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Who {
     /// This member, counted from 1.
     Member(u8),
-    /// Whoever leads at that moment.
+    /// The leader at that moment.
     Leader,
     /// Every member.
     Anyone,
 }
 
-/// The members that a fault hits.
+/// The members that a fault affects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Target {
     /// This member, counted from 1.
     Member(u8),
-    /// The leader of the newest term; nobody if there is none.
+    /// The leader of the highest term, if there is one.
     Leader,
-    /// The member for which the moment came that the fault waited for.
+    /// The member that triggered the fault.
     It,
     /// Every member.
     All,
 }
 
-/// What goes wrong.
+/// The kinds of faults.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum FaultKind {
@@ -278,46 +278,45 @@ pub enum FaultKind {
     Crash(Target),
     /// The machine loses power.
     PowerLoss(Target),
-    /// The process is told to stop. If it still runs at the end of the fault, it is killed.
+    /// The process shuts down gracefully. If it is still running when the fault ends, it is killed.
     Stop(Target),
     /// The process is suspended, and then continues.
     Pause(Target),
     /// One actor of the process is suspended.
     Stall(Target, Actor),
-    /// File operations take so many times as long.
+    /// File operations are slower by this factor.
     SlowDisk(Target, u32),
-    /// The next sync of the log fails.
+    /// The next fsync of the WAL fails.
     FailingDisk(Target),
-    /// There is no room for new files.
+    /// There is no disk space for new files.
     FullDisk(Target),
     /// Another program fills the data or the WAL disk to below its reserve. Writes still succeed.
     LowDiskSpace(Target),
-    /// The process is killed, and its data directory is lost: it comes back with a new one. At most
-    /// a minority of the members is hit in a run, and none before each has voted or followed a
-    /// leader.
+    /// The process is killed, and restarts with an empty data directory. At most a minority of the
+    /// members is affected in a run, and none until each has voted or followed a leader.
     Wipe(Target),
-    /// The process is killed, and the durable copy of its key space is lost: it gets the state of
-    /// another member. This is skipped while so many have lost data that no quorum is left.
+    /// The process is killed and loses its backend, so it fetches the keyspace from a peer. This is
+    /// skipped if too many members have already lost data.
     LoseStore(Target),
-    /// The process is killed, its data directory is copied, and it starts again. At the end of the
-    /// fault it is killed again, and gets the copy back. This is skipped if some other member does
-    /// not know of the later start yet. At most a minority of the members is hit in a run.
+    /// The process is killed, its data directory is copied, and it restarts. When the fault ends,
+    /// it is killed again and the copy is restored, unless some peer has not seen the later start.
+    /// At most a minority of the members is affected in a run.
     OldCopy(Target),
-    /// The process is killed, and a bit of a file at rest turns over. At most a minority of the
-    /// members is hit in a run.
+    /// The process is killed, and a bit flips in a file at rest. At most a minority of the members
+    /// is affected in a run.
     Rot(Target, Files),
-    /// The target, and the `with` members after it, are cut off from the others.
+    /// The target and the next `with` members are partitioned from the others.
     Isolate {
-        /// The first member that is cut off.
+        /// The first partitioned member.
         target: Target,
         /// How many members stay connected to it.
         with: u8,
-        /// In which direction.
+        /// The direction of the partition.
         direction: Direction,
         /// What happens to messages in flight.
         in_flight: InFlight,
     },
-    /// These links are cut, each given by sender and receiver.
+    /// These links are partitioned. Each is given as (sender, receiver).
     Cut(Vec<(u8, u8)>, InFlight),
     /// Messages are lost at this rate, in millionths.
     Loss(Target, u32),
@@ -327,26 +326,26 @@ pub enum FaultKind {
     Reorder(Target, u32, Micros),
     /// At this rate messages are delayed by up to this time, and later ones wait for them.
     Delay(Target, u32, Micros),
-    /// Nobody can dial the member, which can dial the others.
+    /// The member cannot be dialed, but can dial its peers.
     Undialled(Target),
-    /// The member's address changes. Nothing arrives over its connections any more, and nobody can
-    /// dial it until the fault ends, when its name is resolved to the new address.
+    /// The member's address changes. Its connections go silent, and it cannot be dialed until the
+    /// fault ends, when its name resolves to the new address.
     Moved(Target),
-    /// The member's connections, and those that are made during the fault, carry messages one way
-    /// only, for as long as they live.
+    /// The member's open connections, and those made during the fault, become one-way for the rest
+    /// of their lifetime.
     OneWay(Target),
-    /// Many connect to the port that the member has for other members, and send nothing.
+    /// Many connections are opened to the member's peer port, and send nothing.
     Strangers(Target),
-    /// The clock runs faster or slower by so many millionths.
+    /// The clock drifts at this rate, in parts per million.
     Drift(Target, i64),
-    /// The clock jumps by so many microseconds.
+    /// The clock jumps by this many microseconds.
     Jump(Target, i64),
-    /// Nothing goes wrong: an operator asks the leader for a change of the members.
+    /// An operator requests a membership change. This is not a failure.
     Members(Target, MemberOp),
 }
 
 impl FaultKind {
-    /// The members that it hits; none for a cut, which names links.
+    /// Returns the fault's target, or `None` for `Cut`, which names links instead.
     pub(crate) fn target(&self) -> Option<Target> {
         match self {
             Self::Crash(target)

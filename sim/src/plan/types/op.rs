@@ -1,4 +1,4 @@
-//! What clients ask.
+//! The clients' operations in a plan.
 //!
 //! ```text
 //!   put k1 size 24 lease l3 prev         txn if mod k1 = seen then put k1 size 8 else range k1 end
@@ -7,12 +7,9 @@
 //!   watch s1 k0.. from back 2 prev       move-leader 2
 //!   log-in                               what administrators do: users.rs
 //! ```
-//! A plan cannot know which revisions there will be in a run, nor what a client will have seen. So
-//! it says "two before the newest that I saw" ([`RevisionRef`]) and "as I saw it last"
-//! ([`Operand::Seen`]), and the client puts in the actual number when it asks.
-//!
-//! Not here: the text (`text/op.rs`), which requests a seed draws (`generator/ops.rs`), the messages of
-//! the API that are sent (`workloads/clients/requests.rs`).
+//! A plan cannot know the revisions of a run, or what a client will have seen. So it uses relative
+//! references ([`RevisionRef`], [`Operand::Seen`]), which the client resolves when it sends the
+//! request.
 
 use super::{UserChange, words};
 use crate::base::time::Micros;
@@ -23,19 +20,19 @@ use crate::base::time::Micros;
 pub struct Op {
     /// Its number, which it keeps when the plan changes. Puts write it as their value.
     pub number: u32,
-    /// The client that asks, counted from 0.
+    /// The client that sends it, counted from 0.
     pub client: u8,
-    /// How long the client waits after the answer to its previous operation.
+    /// How long the client waits after the response to its previous operation.
     pub think: Micros,
-    /// What it asks.
+    /// The request to send.
     pub request: Request,
 }
 
-/// What a client asks.
+/// A client's request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Request {
-    /// Write a pair.
+    /// Write a key-value.
     Put(Put),
     /// Delete keys.
     Delete(Delete),
@@ -47,66 +44,66 @@ pub enum Request {
     Compact {
         /// The revision to compact at.
         at: RevisionRef,
-        /// Whether the answer waits until the old history is removed.
+        /// Whether the response waits until the old history is removed.
         physical: bool,
     },
-    /// Ask for a lease.
+    /// Grant a lease.
     Grant {
         /// Its id.
         lease: Lease,
         /// Its time to live, in seconds.
         ttl: i64,
     },
-    /// End a lease.
+    /// Revoke a lease.
     Revoke(Lease),
-    /// Renew a lease once, and wait for the answer.
+    /// Renew a lease once, and wait for the response.
     KeepAlive(Lease),
     /// Renew a lease repeatedly, while the client does other things.
     Keep {
-        /// Which.
+        /// The lease to renew.
         lease: Lease,
-        /// The time from one answer to the next renewal.
+        /// The time from one response to the next renewal.
         every: Micros,
-        /// How often.
+        /// The number of renewals.
         times: u32,
     },
-    /// Ask how long a lease still lives.
+    /// Query the remaining TTL of a lease.
     TimeToLive {
-        /// Which.
+        /// The lease to query.
         lease: Lease,
-        /// Whether the attached keys are wanted.
+        /// Whether to list the attached keys.
         keys: bool,
     },
-    /// Ask for all leases.
+    /// List all leases.
     Leases,
-    /// Create a watch. The client does not wait for the answer. The stream is opened if necessary.
+    /// Create a watch, without waiting for the response. The stream is opened if necessary.
     Watch(Watch),
     /// Cancel the watch that the operation of this number created.
     Cancel(u32),
-    /// Request progress messages on a stream.
+    /// Request a progress notification on a stream.
     Progress(Stream),
-    /// From here on, read a message of the stream only every so often.
+    /// From now on, read the stream's messages at this interval.
     Pace(Stream, Micros),
     /// Close a stream with all its watches.
     Close(Stream),
-    /// Move leadership to this member, counted from 1.
+    /// Transfer leadership to this member, counted from 1.
     MoveLeader(u8),
-    /// Log in, and use the token from then on.
+    /// Authenticate, and use the token from then on.
     LogIn,
     /// Change users and roles, as `root`.
     Users(UserChange),
 }
 
-/// A write of one pair. The value is the operation's number, padded.
+/// A write of one key. The value is the operation's number, padded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Put {
-    /// Which key.
+    /// The key's number.
     pub key: u8,
-    /// Bytes of the value; none keeps the present value.
+    /// The size of the value in bytes, or `None` to keep the current value.
     pub size: Option<u32>,
     /// Which lease the key is attached to.
     pub lease: PutLease,
-    /// Whether the answer shows the pair before.
+    /// Whether to return the previous key-value.
     pub prev: bool,
 }
 
@@ -115,33 +112,33 @@ pub struct Put {
 pub enum PutLease {
     /// No lease.
     None,
-    /// This one.
+    /// The given lease.
     Attach(Lease),
-    /// The one that it has, if any.
+    /// The key's current lease, if any.
     Keep,
 }
 
 /// A delete.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Delete {
-    /// Which.
+    /// The keys to delete.
     pub keys: Keys,
-    /// Whether the answer shows the pairs before.
+    /// Whether to return the deleted key-values.
     pub prev: bool,
 }
 
 /// A read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Range {
-    /// Which keys.
+    /// The keys to read.
     pub keys: Keys,
-    /// At most so many pairs; 0 is no limit.
+    /// The maximum number of key-values, or 0 for no limit.
     pub limit: u32,
-    /// The revision to read at; none reads the newest one.
+    /// The revision to read at, or `None` for the current one.
     pub at: Option<RevisionRef>,
-    /// Whether the member answers from its own store, without asking the leader.
+    /// Whether the member reads its own store without contacting the leader.
     pub serializable: bool,
-    /// What the answer is restricted to, if anything.
+    /// Restricts the response to keys or to a count.
     pub only: Option<Only>,
 }
 
@@ -172,13 +169,13 @@ pub enum TxnOp {
 /// One condition of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Compare {
-    /// What is looked at,
+    /// The field to compare.
     pub aspect: Aspect,
-    /// of which keys,
+    /// The keys to compare.
     pub keys: Keys,
-    /// and how it must stand
+    /// The comparison operator.
     pub relation: Relation,
-    /// to what.
+    /// The value to compare with.
     pub operand: Operand,
 }
 
@@ -194,13 +191,13 @@ pub enum Operand {
 /// A revision, relative to what clients have seen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RevisionRef {
-    /// So many before the newest that this client saw.
+    /// This many revisions before the newest that this client saw.
     Back(u32),
-    /// So many after the newest that this client saw.
+    /// This many revisions after the newest that this client saw.
     Ahead(u32),
-    /// So many before the newest delete that any client saw.
+    /// This many revisions before the newest delete that any client saw.
     Tombstone(u32),
-    /// So many before the newest compact revision that any client was told of.
+    /// This many revisions before the newest compact revision that any client saw.
     Mark(u32),
 }
 
@@ -219,19 +216,19 @@ pub enum Lease {
 pub struct Watch {
     /// The stream that it is created on.
     pub stream: Stream,
-    /// Which keys.
+    /// The keys to watch.
     pub keys: Keys,
-    /// The revision to start at; none starts now.
+    /// The start revision, or `None` to start now.
     pub from: Option<RevisionRef>,
-    /// The watch id; none lets the member choose.
+    /// The watch ID, or `None` to let the member choose.
     pub id: Option<i64>,
     /// Which events are filtered out.
     pub without: Option<Filter>,
-    /// Whether events show the pair before the change.
+    /// Whether events include the previous key-value.
     pub prev: bool,
     /// Whether large messages may come in fragments.
     pub fragment: bool,
-    /// Whether progress messages are wanted when there are no events.
+    /// Whether to send progress notifications while there are no events.
     pub progress: bool,
 }
 
@@ -244,9 +241,9 @@ pub struct Stream(pub u8);
 pub enum Keys {
     /// One key.
     One(u8),
-    /// From the first to before the second.
+    /// The half-open range between two keys.
     Span(u8, u8),
-    /// From this one on.
+    /// All keys from this one onward.
     From(u8),
 }
 
@@ -255,7 +252,7 @@ words! {
     Only {
         /// Keys without values.
         Keys = "keys-only",
-        /// The number of pairs.
+        /// The number of keys.
         Count = "count-only",
     }
 }
@@ -303,7 +300,7 @@ words! {
 }
 
 impl Keys {
-    /// The first key that may be among them.
+    /// Returns the first key of the range.
     #[must_use]
     pub const fn first(self) -> u8 {
         match self {

@@ -1,37 +1,35 @@
-//! What an administrator does with users and roles.
+//! An administrator's changes to users and roles.
 //!
 //! ```text
 //!   add-user u1        add-role r1     allow r1 read k0..k3      give u1 r1      check-users on
 //!   new-password u1    delete-role r1  forbid r1 k0..k3          take u1 r1      check-users off
 //! ```
 //! Client 3 is user `u3`, unless it is the administrator, who is `root`.
-//!
-//! Not here: which changes a seed draws (`generator/users.rs`), what they permit (`invariants/permissions/mod.rs`).
 
 use super::{Keys, words};
 
 /// A change of users and roles.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UserChange {
-    /// Checks users from here on, or does so no longer.
+    /// Enables or disables authentication.
     Check(bool),
     /// Adds a user.
     AddUser(Name),
     /// Deletes a user.
     DeleteUser(Name),
-    /// Gives a user another password.
+    /// Changes a user's password.
     NewPassword(Name),
     /// Adds a role.
     AddRole(Name),
     /// Deletes a role.
     DeleteRole(Name),
-    /// Adds a permission to a role.
+    /// Grants a permission to a role.
     Allow(Name, Access, Keys),
-    /// Takes a permission from a role.
+    /// Revokes a permission from a role.
     Forbid(Name, Keys),
-    /// Gives a role to a user.
+    /// Grants a role to a user.
     Give(Name, Name),
-    /// Takes a role from a user.
+    /// Revokes a role from a user.
     Take(Name, Name),
 }
 
@@ -45,7 +43,7 @@ pub enum Name {
 }
 
 words! {
-    /// What a permission is for.
+    /// The access that a permission grants.
     Access {
         /// Reading.
         Read = "read",
@@ -57,13 +55,13 @@ words! {
 }
 
 impl Name {
-    /// The name of a user.
+    /// Returns this name as a user name, such as `u3`.
     #[must_use]
     pub fn user(self) -> String {
         self.text('u')
     }
 
-    /// The name of a role.
+    /// Returns this name as a role name, such as `r3`.
     #[must_use]
     pub fn role(self) -> String {
         self.text('r')

@@ -1,14 +1,12 @@
-//! Reads the lines of a trace: when, in which lane, of which kind, and the message that has
-//! arrived.
+//! Parses trace lines into events with a time, a lane and a kind, and links each receive to its
+//! send.
 //!
 //! ```text
 //!   "   2.041337 n2 send 2 -> 1 @4 vote yes"      [2041337, lane 1, kind vote, "send 2 -> 1 .."]
 //!   "   2.043010 n1 receive 2 -> 1 @4 vote yes"   [2043010, lane 0, kind vote, number of the send]
 //! ```
-//! The lines of a send and of its arrival have the same words, and are matched by these. An arrival
-//! belongs to the newest such send that has not arrived yet. If there is none, it is a second copy.
-//!
-//! Not here: what follows from the lines (`timeline.rs`).
+//! A send and its receive are matched by their identical message text. A receive belongs to the
+//! newest matching send that has not arrived yet. If there is none, it is a duplicate.
 
 use std::collections::HashMap;
 
@@ -16,23 +14,23 @@ use serde::Serialize;
 
 use crate::base::time::{Micros, SECOND};
 
-/// Something that happened.
+/// A parsed trace line.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Event {
     pub(super) at: Micros,
-    /// The lane of a member or client; none if it happened outside of the cluster.
+    /// The lane of a member or client, or `None` for other events.
     pub(super) lane: Option<usize>,
     /// The line without time and name.
     pub(super) text: String,
 }
 
-/// All events, and the same as the page has them.
+/// All events, both parsed and in the page's row format.
 #[derive(Debug, Default)]
 pub(super) struct Events {
     pub(super) list: Vec<Event>,
     pub(super) rows: Vec<Row>,
     pub(super) kinds: Vec<Kind>,
-    /// By the words of the message.
+    /// The sends so far, by message text.
     copies: HashMap<String, Copies>,
 }
 
@@ -40,7 +38,8 @@ pub(super) struct Events {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct Kind(String, bool);
 
-/// Time, lane (or null), number of the kind, and the text, or the number of the send that arrives.
+/// An event in the page's format: time, lane (or null), index of its kind, and its text or the
+/// index of the matching send.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct Row(Micros, Option<usize>, usize, Said);
 
@@ -51,7 +50,7 @@ enum Said {
     Sent(usize),
 }
 
-/// Sends with the same words: those that have not arrived yet, and the last one.
+/// The sends of one message text: those still in flight, and the latest.
 #[derive(Debug, Default)]
 struct Copies {
     under_way: Vec<usize>,
@@ -112,7 +111,7 @@ fn event(line: &str, members: usize) -> Option<Event> {
     })
 }
 
-/// n1, n2, .. and behind them c0, c1, ..
+/// Returns the lane for a name. Members (`n1`, `n2`, ...) precede clients (`c0`, `c1`, ...).
 fn lane(name: &str, members: usize) -> Option<usize> {
     let number = |rest: &str| rest.parse::<usize>().ok();
     match name.split_at_checked(1)? {
@@ -122,13 +121,13 @@ fn lane(name: &str, members: usize) -> Option<usize> {
     }
 }
 
-/// The word behind the term in `2 -> 1 @4 vote yes`.
+/// Returns the word after the term, such as `vote` in `2 -> 1 @4 vote yes`.
 fn message_kind(rest: &str) -> Option<&str> {
     let (_, said) = rest.split_once('@')?;
     said.split(' ').nth(1)
 }
 
-/// The kind of an event that is no message. Lines of clients may begin with the number of a call.
+/// Returns the kind of an event other than a message. A client's line may begin with a call number.
 fn verb_kind(verb: &str, lane: Option<usize>) -> &str {
     match lane {
         None => "world",
@@ -160,7 +159,7 @@ mod tests {
         ]);
         let ends: Vec<&str> = rows.iter().filter_map(|row| row.rsplit(',').next()).collect();
         assert_eq!(ends[2..5], ["1]", "0]", "1]"], "the newest, the one before, a second copy");
-        assert_eq!(rows[5], r#"[1000033,1,0,"receive 3 -> 2 @2 vote yes"]"#, "from nowhere");
+        assert_eq!(rows[5], r#"[1000033,1,0,"receive 3 -> 2 @2 vote yes"]"#, "no matching send");
     }
 
     #[test]

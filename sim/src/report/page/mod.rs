@@ -9,17 +9,15 @@
 //!   n2 ~~~~~~~~~~~~~~~~~~~~~~~\~~~~~~### term 3 ###    bars: calls and their outcomes
 //!   c0    [put k1 ok r2]   [range k1 ?.....
 //! ```
-//! The page is made from the lines of the trace, the same ones that a person reads. So it costs
-//! nothing if nobody wants a page, it does not change the run, and new kinds of messages and faults
-//! are shown without a change here.
+//! The page is built from the text of the trace. So it costs nothing unless requested, does not
+//! affect the run, and shows new kinds of messages and faults without a change here.
 //!
 //! Invariants:
-//! - G1. A page refers to no other file and no address: it can be opened anywhere.
-//! - G2. No text of a run can end the script element that the data are in.
+//! - A page is self-contained: it refers to no other file or URL.
+//! - No text from a run can close the script element that holds the data.
 //!
-//! Not here: reading lines (`report/page/lines.rs`), who led when (`report/page/timeline.rs`). In the browser,
-//! `data.js` reads the data, `layout.js` gives everything a colour and a place, `drawing.js` draws,
-//! and `controls.js` handles mouse and keys.
+//! In the browser, `data.js` reads the data, `layout.js` assigns colors and positions, `drawing.js`
+//! draws, and `controls.js` handles the mouse and keyboard.
 
 mod lines;
 mod timeline;
@@ -38,11 +36,11 @@ use crate::plan::types::Plan;
 use crate::report::numbers::numbers;
 use crate::run::Outcome;
 
-/// Longer texts of keys and values are cut.
+/// Keys and values are truncated to this many characters.
 const LONGEST: usize = 48;
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("style.css");
-/// In the order in which they run.
+/// The scripts, in order of execution.
 const SCRIPTS: [&str; 4] = [
     include_str!("data.js"),
     include_str!("layout.js"),
@@ -50,12 +48,12 @@ const SCRIPTS: [&str; 4] = [
     include_str!("controls.js"),
 ];
 
-/// Keeps the lines of a run.
+/// Records the trace lines of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Recorder(Arc<Mutex<Vec<String>>>);
 
 impl Recorder {
-    /// The reader for the run. Each line is also handed to `other`.
+    /// Returns a reader that records each line, and also passes it to `other`.
     #[must_use]
     pub fn reader(&self, mut other: Option<Reader>) -> Reader {
         let lines = Arc::clone(&self.0);
@@ -67,13 +65,13 @@ impl Recorder {
         })
     }
 
-    /// Takes the lines out.
+    /// Removes and returns the recorded lines.
     #[must_use]
     pub fn take(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The page of the run that was recorded. `origin` says how to run it again.
+    /// Renders the recorded run as HTML. `origin` describes how to reproduce it.
     #[must_use]
     pub fn page(&self, plan: &Plan, origin: &str, outcome: &Outcome) -> String {
         self.page_with_text(plan, &plan.text(Format::V3), origin, outcome)
@@ -88,7 +86,7 @@ impl Recorder {
     ) -> String {
         let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let data = page_data(plan, text, origin, outcome, &lines).to_string();
-        // G2: JSON needs no angle bracket.
+        // Escaping `<` keeps the data from closing its script element.
         let data = data.replace('<', "\\u003c");
         // The data come last, so that nothing is replaced inside of them.
         PAGE.replace("@STYLE@\n", STYLE)
@@ -98,7 +96,7 @@ impl Recorder {
     }
 }
 
-/// All that the page shows. Times are in microseconds. Lanes count from 0, members first.
+/// Returns the data of a page. Times are in microseconds. Lanes are numbered from 0, members first.
 fn page_data(plan: &Plan, text: &str, origin: &str, outcome: &Outcome, lines: &[String]) -> Value {
     let mut story = Story::new(plan);
     lines.iter().for_each(|line| story.add(line));
@@ -114,7 +112,7 @@ fn page_data(plan: &Plan, text: &str, origin: &str, outcome: &Outcome, lines: &[
     Value::Object(parts.flatten().collect())
 }
 
-/// What the judges say of a run, and the operations that they have seen.
+/// Returns the verdict of a run, its explanation and the clients' operations, as JSON.
 #[must_use]
 pub fn judgement(plan: &Plan, outcome: &Outcome) -> Value {
     json!({
@@ -124,7 +122,7 @@ pub fn judgement(plan: &Plan, outcome: &Outcome) -> Value {
     })
 }
 
-/// What happened, for a page that grows while the run goes on.
+/// The events of a run in progress, for a page that is updated incrementally.
 #[derive(Debug)]
 pub struct Story {
     events: Events,
@@ -133,18 +131,18 @@ pub struct Story {
 }
 
 impl Story {
-    /// The story of a run that begins.
+    /// Creates an empty event list for a run of `plan`.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
         Self { events: Events::default(), members: plan.settings.machines(), told: 0 }
     }
 
-    /// One more line of the trace.
+    /// Adds a line of the trace.
     pub fn add(&mut self, line: &str) {
         self.events.add(line, self.members);
     }
 
-    /// The events since the last call, and what follows from all of them up to this time.
+    /// Returns the events since the last call, and all role spans and faults up to `now`.
     pub fn news(&mut self, now: Micros) -> Value {
         let Events { kinds, rows, .. } = &self.events;
         let news = json!({
@@ -167,12 +165,12 @@ fn verdict(violation: &Violation) -> Value {
     })
 }
 
-/// The operations of the clients, as the history has them.
+/// Returns the clients' operations from the history.
 fn operations(outcome: &Outcome) -> Vec<Value> {
     let mut text = Vec::new();
     if let Some(history) = &outcome.history {
         let written = history.write(&mut text);
-        written.expect("memory takes whatever is written");
+        written.expect("writing to memory cannot fail");
     }
     let text = String::from_utf8(text).expect("JSON is UTF-8");
     let records = text.lines().map(serde_json::from_str::<Value>);
@@ -180,7 +178,7 @@ fn operations(outcome: &Outcome) -> Vec<Value> {
     records.filter(|record| record.get("op").is_some()).map(cut).collect()
 }
 
-/// The same value with long texts cut.
+/// Truncates all long strings in a JSON value.
 fn cut(value: Value) -> Value {
     match value {
         Value::String(text) if text.chars().count() > LONGEST => {

@@ -1,11 +1,9 @@
-//! What follows from the lines of a trace: the role and term of each member over time, and the
-//! faults.
+//! Derives each member's role and term over time, and the faults, from a trace.
 //!
 //! ```text
 //!   start, opens term=2, turns candidate in term 3, leads term 3, is killed
 //!     |-- follower 2 --|-- candidate 3 ---|-- leader 3 --|-- down --
 //! ```
-//! Not here: reading the lines (`lines.rs`).
 
 use serde::Serialize;
 
@@ -13,11 +11,11 @@ use super::lines::{Event, Events};
 use crate::base::time::Micros;
 use crate::report::numbers::numbers;
 
-/// A time in which a member had one role: lane, from, to, term, role.
+/// A period in which a member had one role: lane, start, end, term, role.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct Span(usize, Micros, Micros, u64, String);
 
-/// A fault: its number, from, to, the words of the plan, the members that it hits.
+/// A fault: its number, start, end, text from the plan, and the affected members.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct Fault(u64, Micros, Micros, String, Vec<u64>);
 
@@ -92,7 +90,7 @@ pub(super) fn faults(events: &Events, end: Micros) -> Vec<Fault> {
     faults
 }
 
-/// The fault of `begin fault 3 at 2s for 800ms isolate leader with 0 both drops, hits n2`.
+/// Parses a line such as `begin fault 3 at 2s for 800ms isolate leader with 0 both drops, hits n2`.
 fn begun(event: &Event, end: Micros) -> Option<Fault> {
     let text = event.text.strip_prefix("begin fault ")?;
     let (number, text) = text.split_once(' ')?;

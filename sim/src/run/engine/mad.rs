@@ -5,11 +5,9 @@
 //!   node wire: a task per message in flight             (messages survive their sender)
 //!   node clients: a task per client        node outside: faults and checks
 //! ```
-//! Tasks that are ready run in an order drawn from the seed. So actors meet in orders that a plain
-//! queue of events never produces. A sleep of this runtime takes at least a millisecond. What is
-//! due sooner happens at once, but in a turn of its own.
-//!
-//! Not here: what a turn does (`run/world/`).
+//! Ready tasks run in an order drawn from the seed, so actors interleave in ways that a plain event
+//! queue never produces. A madsim sleep takes at least a millisecond. An event that is due sooner
+//! runs immediately, but in its own turn.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -29,7 +27,7 @@ use crate::plan::types::Actor;
 use crate::run::Outcome;
 use crate::run::world::{Event, Location, ProcessChange, World};
 
-/// For events that are due within this time there is no sleep, which would take longer.
+/// Events due within this time run without a sleep, which would overshoot.
 const SOON: Micros = MILLI / 2;
 
 /// A scheduled event. Events are ordered by time, then by number.
@@ -124,7 +122,7 @@ impl Runner {
         runner
     }
 
-    /// A node for a member. Whenever it starts, its first task starts the actors.
+    /// Creates a member's node. On each start, its first task spawns the actors.
     fn member_node(self: &Arc<Self>, handle: &Handle, at: usize) -> NodeId {
         let runner = self.clone();
         let start = move || {
@@ -139,7 +137,7 @@ impl Runner {
         handle.create_node().name(format!("n{}", at + 1)).init(start).build().id()
     }
 
-    /// A task: waits for its next event and handles it, again and again.
+    /// Handles the events of one queue as they become due.
     async fn work(self: Arc<Self>, queue: Shared<Queue>) {
         loop {
             let due = next(&queue).await;
@@ -220,7 +218,7 @@ fn push(queue: &Shared<Queue>, due: Scheduled) {
     }
 }
 
-/// The next event of a queue, when it is due.
+/// Waits until the next event of a queue is due, and returns it.
 async fn next(queue: &Shared<Queue>) -> Scheduled {
     loop {
         let head = poll_fn(|context| head_of(queue, context, Micros::MAX)).await;
@@ -240,7 +238,7 @@ async fn next(queue: &Shared<Queue>) -> Scheduled {
     }
 }
 
-/// When the first event before `limit` is due; waits for one.
+/// Polls for an event that is due before `limit`, and returns its time.
 fn head_of(queue: &Shared<Queue>, context: &Context<'_>, limit: Micros) -> Poll<Micros> {
     let mut queue = lock(queue);
     if let Some(due) = queue.heap.peek().filter(|due| due.0.at < limit) {

@@ -9,7 +9,7 @@ pub const NO_MADSIM: &str = "built without --cfg madsim: RUSTFLAGS in the enviro
     from another directory) overrides .cargo/config.toml; add `--cfg madsim` to RUSTFLAGS or use \
     `make`";
 
-/// The engine that this build does not have.
+/// A stub for builds without madsim.
 #[cfg(not(madsim))]
 pub mod mad {
     use crate::run::Outcome;

@@ -1,4 +1,4 @@
-//! The raw engine: a queue of events, in the order of time; equal times in the order of scheduling.
+//! The raw engine: an event queue ordered by time, and then by order of scheduling.
 
 use crate::base::time::Micros;
 use crate::run::Outcome;
@@ -12,18 +12,19 @@ pub fn run(world: World) -> Outcome {
     steps.close()
 }
 
-/// A run that its caller takes on event by event.
+/// A run that the caller advances one event at a time.
 pub struct Steps {
     world: World,
-    /// The last one is the next. Few others are due before a new one, so inserting it moves less than in a heap.
+    /// Sorted so that the next event is last. New events are usually due soon, which makes
+    /// insertion cheaper than in a heap.
     waiting: Vec<Due>,
     events: Vec<Option<Event>>,
     free: Vec<usize>,
     number: u32,
 }
 
-/// When an event is due, its number, and its place in `events`, from the highest bits on: single numbers are
-/// compared fastest.
+/// An event's time, sequence number and slot in `events`, packed into one integer for fast
+/// comparison.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Due(u128);
 
@@ -40,7 +41,8 @@ impl Due {
         self.0 as u32 as usize
     }
 
-    /// How many of those that wait are due later. Most new events are among the next few.
+    /// Returns the number of waiting events that are due later. The last few are searched first,
+    /// because most new events belong there.
     fn place_among(self, waiting: &[Self]) -> usize {
         let (late, soon) = waiting.split_at(waiting.len().saturating_sub(8));
         match soon.iter().rposition(|other| *other > self) {
@@ -51,7 +53,7 @@ impl Due {
 }
 
 impl Steps {
-    /// A run before its first event.
+    /// Creates a run that has not handled any event yet.
     #[must_use]
     pub fn new(world: World) -> Self {
         let (events, free) = (Vec::new(), Vec::new());
@@ -71,26 +73,26 @@ impl Steps {
         true
     }
 
-    /// When the next event is due; none if the run is over.
+    /// Returns the time of the next event, or `None` if the run is over.
     pub fn due(&mut self) -> Option<Micros> {
         self.queue();
         let next = self.waiting.last().filter(|_| !self.world.is_over());
         next.map(|due| due.at())
     }
 
-    /// The world as it is.
+    /// Returns the world in its current state.
     #[must_use]
     pub fn world(&self) -> &World {
         &self.world
     }
 
-    /// Ends the run, and judges it.
+    /// Finishes the run, and checks its history.
     #[must_use]
     pub fn close(self) -> Outcome {
         self.world.close()
     }
 
-    /// Ends the run before its end, and judges what clients have seen so far.
+    /// Stops the run early, and checks the history so far.
     #[must_use]
     pub fn close_early(self) -> Outcome {
         self.world.close_early()

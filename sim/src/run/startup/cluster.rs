@@ -172,7 +172,7 @@ impl Cluster {
         is_valid.then_some(reply)
     }
 
-    /// Writes the identity file, and ends a process that was rejected.
+    /// Writes the identity file, and stops a process that was rejected.
     pub fn persist(&mut self, at: usize) {
         let machine = &mut self.machines[at];
         let Process::Running(member) = &mut machine.process else { return };

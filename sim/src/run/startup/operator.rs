@@ -1,5 +1,5 @@
-//! Carries out the steps of a plan. The operator keeps its own member list, and derives from its
-//! own actions which directories are stale.
+//! Executes the steps of a plan. The operator keeps its own member list, and derives from its own
+//! actions which directories are stale.
 
 use std::collections::BTreeMap;
 use std::mem;

@@ -27,7 +27,7 @@ words! {
         Copy = "copy",
         /// Starts it with an empty directory.
         EmptyDisk = "empty-disk",
-        /// The same, with the flags with which it first bootstrapped.
+        /// Like `EmptyDisk`, with its original bootstrap flags.
         OldFlags = "old-flags",
         /// Starts it with its last copy.
         OldDisk = "old-disk",
@@ -45,13 +45,13 @@ words! {
         PowerCut = "power-cut",
         /// Runs a copy of its directory on another machine, while it keeps running.
         RunCopy = "run-copy",
-        /// The same for all members at once.
+        /// Like `RunCopy`, for all members at once.
         RunCopies = "run-copies",
-        /// The same with its last copy, which may be from an earlier start.
+        /// Like `RunCopy`, with its last copy, which may be from an earlier start.
         RunOldCopy = "run-old-copy",
-        /// The same with `--force-new-cluster`.
+        /// Like `RunCopy`, with `--force-new-cluster`.
         RunForcedCopy = "run-forced-copy",
-        /// The same with its flags and an empty directory.
+        /// Like `RunCopy`, with its flags and an empty directory.
         RunEmpty = "run-empty",
         /// Deletes its backend, even if it is the sole voter.
         LoseAnyBackend = "lose-any-backend",
@@ -63,11 +63,11 @@ words! {
 words! {
     /// What interrupts the startups of a step. Each process is then started again.
     Interruption {
-        /// The process is killed after so many operations.
+        /// The process is killed after the given number of operations.
         Crash = "crash",
-        /// The machine loses power after so many operations.
+        /// The machine loses power after the given number of operations.
         PowerLoss = "power-loss",
-        /// The disk has so many free bytes.
+        /// The disk has only the given number of free bytes.
         DiskFull = "disk-full",
     }
 }
@@ -93,7 +93,7 @@ pub(super) struct Step {
     /// Whether the machine is partitioned from the others at first.
     pub partitioned: bool,
     pub interruption: Option<(Interruption, u64)>,
-    /// The next step begins after so many ticks, whether or not the cluster has settled.
+    /// The next step begins after this many ticks, whether or not the cluster has settled.
     pub overlap: Option<u64>,
 }
 

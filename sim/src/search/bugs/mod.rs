@@ -1,11 +1,10 @@
-//! Puts known bugs back into the core, one at a time, and counts the seeds that it takes to find
-//! each.
+//! Enables planted bugs one at a time, and counts the seeds needed to find each.
 //!
-//! A simulator that finds no bug proves nothing. So each planted bug must be found within a number
-//! of seeds, by an invariant that is about it, and the same seeds must all hold without it. The
-//! plan that has found it is then shrunk, to see how much of it a person would have to read.
+//! A simulator that finds no bugs proves nothing. So each planted bug must be found within a number
+//! of seeds, by an invariant that it is expected to violate, and the same seeds must pass without
+//! it. The failing plan is then shrunk, to measure how much a person would have to read.
 //!
-//! A hunt that begins with a recorded seed shows that the bug is found, but not how soon.
+//! A search that starts from a recorded seed shows that the bug is found, but not how quickly.
 
 mod seeds;
 
@@ -25,7 +24,7 @@ pub const fn is_planted() -> bool {
     cfg!(planted)
 }
 
-/// The error if it has none.
+/// The error message for a build without planted bugs.
 pub const NOT_PLANTED: &str =
     "this build contains no planted bugs: use `make bugs`, or add BUG=name to the make command";
 
@@ -33,28 +32,28 @@ pub const NOT_PLANTED: &str =
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Hunt {
-    /// Which bug.
+    /// The planted bug.
     pub bug: Bug,
-    /// The recorded seed that it began with.
+    /// The recorded seed that was tried first.
     pub recorded: Option<u64>,
     /// The first run that found it.
     pub caught: Option<Failure>,
     /// How many seeds it took, or how many were run without finding it.
     pub seeds: u64,
-    /// What is left of the plan that has found it.
+    /// The shrunk plan of that run.
     pub shrunk: Option<Shrunk>,
 }
 
-/// The first line of a table of hunts. A number like `#7` is not how many seeds it took, but the recorded
-/// one that finds the bug still.
+/// The header of the results table. In the seeds column, `#7` is not a count, but a recorded seed
+/// that still finds the bug.
 pub const HEAD: &str =
     "bug                                      seeds faults    ops seconds  invariant";
 
-/// Looks for one bug: first with the seed that is recorded for it, if there is one, and only if that
-/// does not find it any more with all seeds of a sweep. `each` is called after every run.
+/// Searches for one bug: first with its recorded seed, if any, and then with all seeds of the
+/// sweep. `each` is called after every run.
 ///
 /// # Panics
-/// If this build holds no bugs.
+/// If this build has no planted bugs.
 pub fn hunt(bug: Bug, recorded: Option<u64>, all: &Sweep, each: &(impl Fn() + Sync)) -> Hunt {
     assert!(is_planted(), "{NOT_PLANTED}");
     let search = |seeds: Range<u64>| {
@@ -80,7 +79,7 @@ pub fn hunt(bug: Bug, recorded: Option<u64>, all: &Sweep, each: &(impl Fn() + Sy
 }
 
 impl Hunt {
-    /// Whether the bug was found, by an invariant that is about it.
+    /// Whether the bug was found by an invariant that it is expected to violate.
     #[must_use]
     pub fn is_good(&self) -> bool {
         let speaks = |failure: &Failure| self.bug.may_break(failure.violation.invariant);
@@ -112,7 +111,7 @@ pub fn medians(hunts: &[Hunt]) -> Option<(usize, usize, f64)> {
     Some((faults, ops, took.as_secs_f64()))
 }
 
-/// The median; of two in the middle the greater one.
+/// Returns the median, or the greater of the two middle values.
 pub(crate) fn median<T: Ord + Copy>(mut all: Vec<T>) -> Option<T> {
     all.sort_unstable();
     all.get(all.len() / 2).copied()

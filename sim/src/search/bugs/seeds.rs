@@ -10,7 +10,7 @@ use std::str::FromStr;
 use super::Hunt;
 use crate::base::bug::Bug;
 
-/// What stands above the lines.
+/// The header of a seeds file.
 const HEADER: &str = "\
 # A seed that finds each planted bug, where `make bugs QUICK=1` begins.
 # Written by `make bugs RECORD=1`.
@@ -55,7 +55,7 @@ impl Seeds {
         self.0.get(&bug).copied()
     }
 
-    /// Notes what a hunt has shown: a seed that finds its bug, or that none is known.
+    /// Records the seed that found a hunt's bug, or forgets the old seed if none did.
     pub fn note(&mut self, hunt: &Hunt) {
         match &hunt.caught {
             Some(failure) if hunt.is_good() => self.0.insert(hunt.bug, failure.seed),
@@ -74,7 +74,7 @@ impl fmt::Display for Seeds {
 impl FromStr for Seeds {
     type Err = String;
 
-    /// Passes over bugs that are there no more.
+    /// Skips bugs that no longer exist.
     fn from_str(text: &str) -> Result<Self, String> {
         let mut seeds = BTreeMap::new();
         let lines = text.lines().zip(1..).filter(|(line, _)| !line.starts_with('#'));

@@ -1,16 +1,13 @@
-//! Which seed comes next: of several, the one whose plan is most unlike those that were run.
+//! Chooses, among several candidate plans, the one that is least like those already run.
 //!
 //! ```text
-//!   seeds --draw--> members change + a snapshot is lost + ..     each pair has been run 0, 3, 40 times ..
-//!                   users + history goes by itself + ..          mean of 1 / (1 + times): the highest is run
-//!                   ..
+//!   seeds --> membership change + lost snapshot + ..    each pair has run 0, 3, 40, .. times;
+//!             users + automatic compaction + ..         the highest mean of 1 / (1 + times) wins
 //! ```
-//! A seed leaves most kinds of things out, so two rare ones seldom meet, and bugs that need both are found late.
-//! By the sum instead of the mean, plans with the most faults would win, whose clusters get hardly anything done.
-//! To draw a plan costs a thousandth of running it. Nothing is joined here that seeds would not join: plans that
-//! are put together from parts of others find less.
-//!
-//! Not here: what a run reached (`features.rs`).
+//! A seed omits most features, so two rare ones seldom coincide, and bugs that need both are found
+//! late. A sum instead of the mean would favor the plans with the most faults, whose clusters get
+//! little done. Generating a plan costs a thousandth of running it. Only whole generated plans are
+//! used, because plans spliced from parts of others find fewer bugs.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -20,17 +17,18 @@ use crate::base::fate::fold;
 use crate::plan::text::numbers::Numbers;
 use crate::plan::types::{FaultKind, Plan, Trigger};
 
-/// How often each two parts were in a plan that was run.
+/// Counts how often each pair of parts has occurred in a plan that was run.
 #[derive(Default)]
 pub struct Choice {
     places: BTreeMap<u64, usize>,
-    /// By the places of both parts; a part with itself is the part alone.
+    /// Indexed by both parts. The diagonal counts each part alone.
     times: Vec<Vec<u32>>,
     runs: u32,
 }
 
 impl Choice {
-    /// Takes the plan with the rarest pairs, and counts it as run. None if there is no plan.
+    /// Returns the plan with the rarest pairs, and counts it as run. Returns `None` if there are no
+    /// plans.
     pub fn pick(&mut self, plans: impl Iterator<Item = Plan>) -> Option<Plan> {
         let plans = plans.map(|plan| {
             let parts = self.places(&plan);
@@ -60,7 +58,7 @@ impl Choice {
     }
 
     fn rarity(&self, parts: &[usize]) -> f64 {
-        // What every plan has says nothing.
+        // Parts that occur in every plan are ignored.
         let tells = |part: &usize| self.runs == 0 || self.times[*part][*part] < self.runs;
         let parts: Vec<usize> = parts.iter().copied().filter(tells).collect();
         let pairs = parts
@@ -73,7 +71,7 @@ impl Choice {
     }
 }
 
-/// What a plan has: settings that are not 0, kinds of faults, moments that they wait for, kinds of requests.
+/// Returns hashes of a plan's parts: nonzero settings, and kinds of faults, triggers and requests.
 fn parts(plan: &Plan) -> Vec<u64> {
     let settings = &plan.settings;
     let changed = settings.differences(&Numbers::default().decode());
@@ -97,7 +95,7 @@ fn parts(plan: &Plan) -> Vec<u64> {
     parts
 }
 
-/// Stands for a variant of an enum.
+/// Hashes the variant of an enum value.
 fn kind<T>(name: &str, value: &T) -> u64 {
     let mut hasher = DefaultHasher::new();
     discriminant(value).hash(&mut hasher);

@@ -1,12 +1,10 @@
-//! Drawing at random against guided search: how many runs each takes to find planted bugs.
+//! Compares random and guided search by the number of runs that each needs to find planted bugs.
 //!
 //! ```text
-//!   candidates --at random, from some seeds--> the slowest --at random and guided, from others--> medians
+//!   bugs --random search--> the slowest --both searches, from other seeds--> medians
 //! ```
-//! Those on which chance was hard once would seem slow. So the hunts that choose the slowest bugs are not
-//! those that are compared.
-//!
-//! Not here: the bugs (`sim/bugs`).
+//! A bug may seem slow because of one unlucky search. So the searches that select the slowest bugs
+//! use other seeds than those that are compared.
 
 use std::fmt;
 use std::time::Duration;
@@ -21,39 +19,39 @@ use crate::search::bugs::median;
 use crate::search::shrink::Budget;
 use crate::search::sweep::Sweep;
 
-/// How to compare.
+/// The parameters of a comparison.
 #[derive(Clone, Copy, Debug)]
 pub struct Comparison {
-    /// Decides from where each hunt begins.
+    /// Determines the starting seed of each search.
     pub seed: u64,
-    /// How often a bug is hunted in each way.
+    /// The number of searches per bug and strategy.
     pub times: u64,
-    /// A hunt ends after so many runs.
+    /// The maximum number of runs per search.
     pub most: u64,
-    /// How many runs at once.
+    /// The number of parallel runs.
     pub threads: usize,
 }
 
-/// What hunts for a bug took: the median of the runs, and processor time of all of them.
+/// The cost of finding a bug: the median number of runs, and the total CPU time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Cost {
-    /// Runs until the bug was found, or as many as were allowed.
+    /// The runs until the bug was found, or the limit.
     pub runs: u64,
-    /// Processor time; none where the system does not tell it.
+    /// The CPU time, or `None` if the platform does not report it.
     pub time: Option<Duration>,
 }
 
-/// How a bug is hunted.
+/// A search strategy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Way {
     /// Each plan is drawn from a seed.
     Random,
-    /// By a search that has run nothing before.
+    /// A guided search that starts with an empty corpus.
     Guided,
 }
 
 impl Comparison {
-    /// The bugs that take the most runs at random, the slowest first.
+    /// Returns the bugs that random search takes the most runs to find, slowest first.
     pub fn slowest(&self, among: &[Bug], count: usize, each: &(impl Fn() + Sync)) -> Vec<Bug> {
         if among.len() <= count {
             return among.to_vec();
@@ -94,7 +92,7 @@ impl Comparison {
 }
 
 impl Cost {
-    /// The medians, each by itself.
+    /// Returns the median of each field separately.
     #[must_use]
     pub fn median(all: &[Self]) -> Self {
         let runs = median(all.iter().map(|cost| cost.runs).collect()).unwrap_or_default();

@@ -1,16 +1,15 @@
-//! The plans that are kept: for each thing that runs have reached, the one that reached most besides.
+//! The retained plans: for each coverage feature, the rarest plan that has reached it.
 //!
 //! ```text
-//!   rarity of a plan = sum over all that it reached: 1 / runs that reached it
+//!   rarity of a plan = sum over its features of 1 / (runs that reached the feature)
 //!
 //!   a snapshot is installed        plan 17
-//!   .. and its member is killed    plan 80     rarer than 17: takes its place, too
+//!   .. and its member is killed    plan 80     rarer than 17, so it replaces that too
 //! ```
-//! Whoever varies a plan picks something that was reached, and gets the plan that is kept for it. So what is
-//! rare is tried as often as what is common, and plans pile up what is rare.
+//! A mutation starts from the plan of a randomly chosen feature. So rare features are tried as
+//! often as common ones, and accumulate in the plans.
 //!
-//! Invariants:
-//! - C1. The same runs in the same order keep the same plans.
+//! The same runs in the same order produce the same corpus.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -20,7 +19,7 @@ use quorate_core::random::Random;
 use super::features::Feature;
 use crate::plan::types::Plan;
 
-/// What was reached, and who is kept for it.
+/// The features reached so far, each with a retained plan.
 pub struct Corpus<P = Plan> {
     /// In the order in which they were first reached.
     known: Vec<Known<P>>,
@@ -44,8 +43,8 @@ impl<P> Default for Corpus<P> {
 }
 
 impl<P> Corpus<P> {
-    /// Notes what a plan has reached, and keeps it if it is the best one for any of that. Returns how much of
-    /// it is new.
+    /// Records a plan's features, and retains the plan for those where it is the rarest. Returns
+    /// the number of new features.
     pub fn add(&mut self, plan: P, reached: &BTreeSet<Feature>) -> usize {
         let before = self.known.len();
         let next = |at: &mut usize| std::mem::replace(at, *at + 1);
@@ -69,13 +68,13 @@ impl<P> Corpus<P> {
         self.known.len() - before
     }
 
-    /// A plan that is kept; none if there is none.
+    /// Returns the plan of a random feature, or `None` if the corpus is empty.
     pub fn pick(&self, random: &mut Random) -> Option<&P> {
         let known = self.known.len() as u64;
         (known > 0).then(|| &self.known[random.below(known) as usize].kept.plan)
     }
 
-    /// How much was reached.
+    /// Returns the number of features reached.
     #[must_use]
     pub fn reached(&self) -> usize {
         self.known.len()

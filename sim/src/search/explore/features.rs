@@ -1,13 +1,12 @@
-//! What a run has reached: the kinds of lines in its trace, and the counters that moved.
+//! The coverage of a run: the kinds of lines in its trace, and its nonzero counters.
 //!
 //! ```text
 //!   2.041337 n2 send 2 -> 1 @4 append-accepted matched=17      send -> append-accepted
 //!   4.165000 begin fault 15 when anyone leads nth 1 ..         begin fault when anyone leads nth ..
 //! ```
-//! Without its numbers a line says what happened, and not to whom. A cluster has some hundreds of such
-//! kinds. Whatever the simulator traces counts, so new faults and messages need no change here.
-//!
-//! Not here: what clients ask, which the plan says already.
+//! Without its numbers, a line describes what happened but not to which member. There are a few
+//! hundred such kinds. Everything that is traced is covered, so new faults and messages need no
+//! change here. Client lines are ignored, because the plan already determines the requests.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,13 +19,13 @@ use crate::run::Outcome;
 use crate::run::{Engine, simulate};
 use crate::search::watch_plan;
 
-/// Something that a run can reach, as a hash.
+/// The hash of one unit of coverage.
 pub type Feature = u64;
 
-/// So many words of a line count.
+/// The number of words of a line that are hashed.
 const WORDS: usize = 5;
 
-/// Runs a plan, and returns with its outcome what it has reached.
+/// Runs a plan, and returns its outcome and its coverage.
 #[must_use]
 pub fn reach(plan: Plan, planted: Option<Bug>) -> (Outcome, BTreeSet<Feature>) {
     let reached = Arc::new(Mutex::new(BTreeSet::new()));
@@ -44,7 +43,7 @@ pub fn reach(plan: Plan, planted: Option<Bug>) -> (Outcome, BTreeSet<Feature>) {
     (outcome, reached)
 }
 
-/// What kind of line this is; none for those of clients.
+/// Returns the feature of a trace line, or `None` for a client's line.
 fn feature(line: &str) -> Option<Feature> {
     let (_, what) = line.trim_start().split_once(' ')?;
     if what.starts_with('c') {

@@ -1,21 +1,18 @@
-//! Guided search: busy plans that put rare things together are run first. Plans that reached something rare
-//! are kept, and varied once new ones reach nothing new.
+//! Guided search. It prefers busy plans that combine rare features. Plans that reach rare coverage
+//! are kept in a corpus, and are mutated once fresh plans stop reaching anything new.
 //!
 //! ```text
-//!   some busy plans ----> the one with the rarest parts --+
-//!                                                         +--> run --> what it reached --+
-//!   a kept plan --vary-----------------------------------+      |                       |
-//!        ^                                                       +--> a finding          |
-//!        +------------- for each thing that was reached, a plan is kept ----------------+
+//!   several busy plans --> the one with the rarest parts --+
+//!                                                          +--> run --> coverage --+
+//!   a corpus plan --mutate---------------------------------+     |                 |
+//!        ^                                                       +--> a finding    |
+//!        +---------------- one plan is kept per coverage feature ------------------+
 //! ```
-//! Planted bugs show what helps. Most of those that seeds find late need two or three rare things in one run; and a
-//! plan that finds a bug often finds it again when only chance is drawn anew.
+//! The design follows from the planted bugs. Most of those that random seeds find late need two or
+//! three rare features in one run, and a plan that finds a bug often finds it again with another
+//! seed.
 //!
-//! Invariants:
-//! - X1. The same seed and as many runs give the same search, on however many threads.
-//!
-//! Not here: which seed comes next (`choice.rs`), what counts as reached (`features.rs`), which plans are kept
-//! (`corpus.rs`), how they are varied (`vary.rs`), how it compares with seeds in their order (`compare.rs`).
+//! The same seed and number of runs give the same search, with any number of threads.
 
 pub mod choice;
 pub mod compare;
@@ -42,13 +39,14 @@ use choice::Choice;
 use corpus::Corpus;
 use features::reach;
 
-/// One in so many plans is a kept one that is varied, unless the last batch has reached something new.
+/// After a batch that reached nothing new, one in this many plans is a mutation from the corpus.
 const VARIED: u64 = 4;
-/// From so many seeds the next one is chosen.
+/// The number of candidate seeds for each fresh plan.
 const SEEDS_EACH: u64 = 10;
-/// So many plans are made before anything is learned from them, so that several can run at once (X1).
+/// The number of plans that are generated before any result is used. A fixed size allows parallel
+/// runs and keeps the search deterministic.
 const BATCH: u64 = 8;
-/// The seeds of plans are below this one, so that they are easy to read.
+/// The upper bound on plan seeds, which keeps them readable.
 const SEEDS: u64 = 1 << 32;
 
 /// A guided search, whose corpus stores plans as `P`.
@@ -64,7 +62,7 @@ pub struct Search<P = Plan> {
     is_stuck: bool,
 }
 
-/// Where plans that fail are written, unless said otherwise.
+/// The default directory for failing plans.
 pub const FOLDER: &str = "target/explore";
 
 /// A plan that breaks an invariant.
@@ -73,7 +71,7 @@ pub const FOLDER: &str = "target/explore";
 pub struct Finding {
     /// The plan.
     pub plan: Plan,
-    /// What did not hold.
+    /// The violation that it causes.
     pub violation: Violation,
 }
 
@@ -84,7 +82,8 @@ impl Finding {
         folder.join(format!("{:016x}.plan", fold(self.plan.text(format).as_bytes())))
     }
 
-    /// Writes the plan into a folder. Returns lines that tell what did not hold, and how to go on.
+    /// Writes the plan into a folder. Returns a report with the violation and the commands to
+    /// replay and shrink it.
     ///
     /// # Errors
     /// If it cannot be written.
@@ -105,7 +104,7 @@ impl Finding {
 }
 
 impl Search {
-    /// A search that has not run anything yet, with a planted bug if there is one.
+    /// Creates a search, optionally with a planted bug.
     #[must_use]
     pub fn new(seed: u64, planted: Option<Bug>) -> Self {
         Self::with(seed, planted, Generator::Current, |plan| plan)
@@ -155,7 +154,7 @@ impl<P: Clone + Into<Plan>> Search<P> {
         None
     }
 
-    /// The plan that is to be run next.
+    /// Chooses the next plan to run.
     pub fn next_plan(&mut self) -> Plan {
         let Self { generator, random, planted, choice, corpus, is_stuck, .. } = self;
         if *is_stuck
@@ -176,7 +175,7 @@ impl<P: Clone + Into<Plan>> Search<P> {
         self.runs
     }
 
-    /// The plans that are kept, and what they have reached.
+    /// Returns the retained plans and their coverage.
     #[must_use]
     pub const fn corpus(&self) -> &Corpus<P> {
         &self.corpus

@@ -1,14 +1,13 @@
-//! New plans from kept ones: chance is drawn anew, and a few faults and requests are changed.
+//! Mutates a corpus plan: gives it a new seed, and changes a few faults and requests.
 //!
 //! ```text
-//!   fault 9 at 4322ms for 743ms crash 2   moved next to another fault, repeated, left out, for another time,
-//!                                         or: when anyone installs nth 1 after 4322ms
+//!   fault 9 at 4322ms for 743ms crash 2   is moved, duplicated, removed or resized, or gets a
+//!                                         trigger: when anyone installs nth 1 after 4322ms
 //! ```
-//! A plan that breaks an invariant often does so again with other lost messages and torn disks, and so a plan
-//! that reached something rare is worth more than one run.
+//! A failing plan often fails again with different lost messages and torn writes. So a plan with
+//! rare coverage is worth more than one run.
 //!
-//! Invariants:
-//! - V1. A varied plan reads back from its text, and a run can rely on it.
+//! A mutated plan is valid, and round-trips through its text.
 
 use quorate_core::random::Random;
 
@@ -16,18 +15,18 @@ use crate::base::time::{MILLI, Micros};
 use crate::plan::generator::Generator;
 use crate::plan::types::{Fault, Moment, Plan, Request, Trigger, Who};
 
-/// The most things that are changed at once.
+/// The maximum number of changes in one mutation.
 const MOST: u64 = 4;
-/// How near a fault is moved to another one.
+/// The maximum distance when a fault is moved next to another.
 const NEAR: Micros = 20 * MILLI;
 
-/// Varies a plan, with this seed.
+/// Mutates a plan, and gives it this seed.
 #[must_use]
 pub fn vary(mut plan: Plan, generator: Generator, seed: u64, random: &mut Random) -> Plan {
     plan.settings.seed = seed;
     // It holds only for a single fault.
     plan.settings.isolation_check = false;
-    // Members of a former release count on the crash that ends it.
+    // Members at the old release depend on the crash that upgrades them.
     if plan.settings.old_release_member + plan.settings.old_release_count == 0 {
         for _ in 0..random.below(MOST + 1) {
             match random.below(4) {
@@ -61,7 +60,7 @@ fn change_fault(plan: &mut Plan, generator: Generator, random: &mut Random) {
     }
 }
 
-/// One of the first times that something happens after this time.
+/// Returns a trigger for an early occurrence of a random moment after this time.
 fn moment(after: Micros, generator: Generator, random: &mut Random) -> Trigger {
     let who = if random.below(2) == 0 { Who::Anyone } else { Who::Leader };
     let moments = match generator {
@@ -73,12 +72,12 @@ fn moment(after: Micros, generator: Generator, random: &mut Random) -> Trigger {
     Trigger::Nth { who, moment, nth: 1 + random.below(most) as u32, after }
 }
 
-/// Lets a client ask at another time, or ask something else that the plan has.
+/// Changes an operation's think time, or replaces its request with another from the plan.
 fn change_request(plan: &mut Plan, random: &mut Random) {
     let (one, other) = (any(plan.ops.len(), random), any(plan.ops.len(), random));
     let Some((one, other)) = one.zip(other) else { return };
     let is_users = |place: usize| matches!(plan.ops[place].request, Request::Users(_));
-    // Only the administrator changes users, and does so in an order.
+    // Only the administrator may change users, and the order of those changes matters.
     if random.below(2) == 0 || is_users(one) || is_users(other) {
         plan.ops[one].think = random.below(500) * MILLI;
     } else {

@@ -1,12 +1,12 @@
-//! A cluster in numbers, and everything that can happen to it next.
+//! The compact state of a cluster, and its enabled actions.
 //!
-//! Two things are done at once, which leaves out some orders of events:
-//! - Pre-votes are asked for and given with the timeout that they follow. Any of the others may be out of
-//!   reach at that moment.
-//! - Once no member may crash any more, all writes are durable at once. So slow disks are tried only
-//!   while a crash is left.
+//! Two reductions omit some interleavings:
+//! - A pre-vote round completes atomically with its timeout. Any subset of the peers may be
+//!   unreachable for it.
+//! - Once the crash budget is spent, writes become durable immediately. So slow disks are explored
+//!   only while a crash is still possible.
 //!
-//! A new leader's first heartbeat is lost: its first append says the same.
+//! A new leader's first heartbeat is dropped, because its first append is equivalent.
 
 use quorate_core::types::NodeId;
 
@@ -19,14 +19,14 @@ use crate::base::violation::Violation;
 /// A set of members, as bits.
 type Reach = u8;
 
-/// All members, the messages under way, and what may still happen.
+/// All members, the messages in flight, and the remaining budget.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Cluster {
     /// The state of each member.
     pub nodes: Vec<Number>,
     wire: Wire,
     left: Budget,
-    /// What has happened so far (`past.rs`).
+    /// The history that the invariants need (`past.rs`).
     past: Number,
 }
 
@@ -68,27 +68,27 @@ pub struct Budget {
     pub repeated: u8,
 }
 
-/// Something that can happen next.
+/// An enabled action.
 #[derive(Clone, Copy, Debug)]
 pub struct Action {
-    /// To which member.
+    /// The member that takes the step.
     pub node: usize,
-    /// What.
+    /// The event that it handles.
     pub cause: Cause,
-    /// Who answers its request for pre-votes.
+    /// The peers that receive its pre-vote requests.
     pub reach: Reach,
-    /// The place of its message.
+    /// The index of the message to deliver, and how it arrives.
     message: Option<(usize, Arrival)>,
     left: Budget,
 }
 
 impl Cluster {
-    /// A cluster to which nothing has happened.
+    /// Creates the initial state.
     pub fn new(nodes: Vec<Number>, left: Budget, past: Number) -> Self {
         Self { nodes, wire: Wire::default(), left, past }
     }
 
-    /// Everything that can happen next.
+    /// Returns all enabled actions.
     pub fn actions(&self, table: &Table, bounds: &Bounds) -> Vec<Action> {
         let mut all = Vec::with_capacity(32);
         self.arrivals(table, &mut all);
@@ -161,14 +161,15 @@ impl Cluster {
         }
     }
 
-    /// Members that are neither added nor removed differ by their names only. So of these it is the first
-    /// one that begins. (A leader that hands over prefers the last of several equals: that is left out.)
+    /// Symmetry reduction: members that are neither added nor removed are interchangeable, so only
+    /// the first of them may have the first timeout. This ignores that a leadership transfer
+    /// prefers the last of several equal targets.
     fn is_double(&self, node: usize, bounds: &Bounds) -> bool {
         let stay = usize::from(bounds.members - bounds.budget.removals);
         self.left.timeouts == bounds.budget.timeouts && (1..stay).contains(&node)
     }
 
-    /// What comes of an action.
+    /// Returns the state after an action.
     pub fn after(&self, action: &Action, table: &mut Table) -> Result<Self, Violation> {
         let mut after = Self { left: action.left, ..self.clone() };
         if let Some((at, arrival)) = action.message {

@@ -1,22 +1,23 @@
-//! Tries everything that can happen to a small cluster, with the members that are shipped.
+//! A bounded model checker that explores all states of a small cluster of real core members.
 //!
 //! ```text
-//!   every state of the cluster that was not seen before
-//!      x everything that can happen next:  a message arrives, a write is durable, a member loses its
-//!        |                                 patience or crashes, a client asks for something
+//!   every unvisited state of the cluster
+//!      x every enabled action:  a message arrives, a write becomes durable, a member times out
+//!        |                      or crashes, a client sends a request
 //!        v
-//!   core::member::Member, run once for each of its own states and events (`table.rs`)
+//!   core::member::Member, run once for each of its own states and events
 //!        |
-//!        +--> new states, each checked (`past.rs`), until there are no more within the bounds
+//!        +--> new states, each checked, until none is left within the bounds
 //! ```
-//! The search goes breadth first, so what it finds first is the shortest way there. Of a state it keeps
-//! 64 bits, and from which state it came. With a hundred million states, two different ones are taken for
-//! one with a chance of 1 in 3700.
+//! The search is breadth-first, so the first violation has a shortest path. Each state is stored as
+//! a 64-bit hash, with that of its predecessor. With 100 million states, the chance of a collision
+//! is 1 in 3700.
 //!
-//! Not `stateright`: it wants each state to hold its members, and would run the core for each of them.
+//! `stateright` is not used because it stores the members in every state, and would run the core
+//! for each.
 //!
-//! Left out: leases, several inputs in one flush, a store that is behind its log, snapshots in several
-//! parts.
+//! Not modeled: leases, several inputs in one flush, a store that lags behind its log, and
+//! snapshots with several chunks.
 //!
 //! Reading order: `node.rs`, `table.rs`, `print.rs`, `wire.rs`, `cluster.rs`, `past.rs`.
 
@@ -48,11 +49,11 @@ use crate::base::violation::Violation;
 pub use self::cluster::Budget;
 pub use self::table::Counts;
 
-/// Members at the beginning and added ones, at most.
+/// The maximum number of members, including added ones.
 const MOST_MEMBERS: u8 = 6;
 const MOST_TIMEOUTS: u8 = 6;
 
-/// What is wrong with bounds that are not sound.
+/// The error message for invalid bounds.
 pub const UNSOUND: &str =
     "at least one member must remain; the maximum is 6 members and 6 timeouts";
 
@@ -77,34 +78,33 @@ pub struct Bounds {
     pub seconds: u64,
 }
 
-/// What was found.
+/// The result of a search.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Report {
-    /// Different states of the cluster.
+    /// The number of distinct cluster states.
     pub states: usize,
-    /// What its members did.
+    /// Statistics about the members' states and steps.
     pub counts: Counts,
-    /// The most actions that it took to get to one of them.
+    /// The greatest depth reached, in actions.
     pub depth: usize,
-    /// Whether there is no other state within the bounds.
+    /// Whether all states within the bounds were visited.
     pub is_exhausted: bool,
     /// How long it took.
     pub took: Duration,
-    /// An invariant that does not hold, and the shortest way there.
+    /// The violation, if any, and the shortest path to it.
     pub violation: Option<(Violation, Vec<String>)>,
 }
 
-/// The search.
 struct Search<'a> {
     bounds: &'a Bounds,
     table: Table,
     first: Cluster,
-    /// From which state each one came; the first one from itself.
+    /// The hash of each visited state's predecessor. The initial state maps to itself.
     origins: FastMap<u64, u64>,
 }
 
-/// Tries everything within the bounds.
+/// Explores all states within the bounds.
 ///
 /// # Panics
 /// If the bounds are not [sound](Bounds::are_sound).
@@ -134,7 +134,8 @@ pub fn search(bounds: &Bounds, planted: Option<Bug>) -> Report {
     }
 }
 
-/// What `make exhaust` tries: all of it in one search would be more states than a machine holds.
+/// The budgets of `make exhaust`. They run separately, because one combined search would not fit in
+/// memory.
 fn budgets() -> [Budget; 3] {
     let elections = Budget { timeouts: 2, crashes: 1, ..Budget::default() };
     [
@@ -145,13 +146,14 @@ fn budgets() -> [Budget; 3] {
 }
 
 impl Bounds {
-    /// The same with each of the usual budgets.
+    /// Returns these bounds with each of the standard budgets.
     #[must_use]
     pub fn each_alone(&self) -> Vec<Self> {
         budgets().into_iter().map(|budget| Self { budget, ..*self }).collect()
     }
 
-    /// Whether there are members, some of which stay, and not too many of them or of their terms.
+    /// Whether at least one member remains, and the numbers of members and timeouts are within the
+    /// limits.
     #[must_use]
     pub fn are_sound(&self) -> bool {
         let Budget { timeouts, removals, additions, .. } = self.budget;
@@ -170,15 +172,15 @@ impl<'a> Search<'a> {
         let mut table = Table::default();
         let nodes =
             ids(all).map(|id| table.number_node(Node::new(id, &founders, bounds.lying_disks)));
-        let nodes = nodes.collect::<Result<_, _>>().expect("a cluster begins in order");
+        let nodes = nodes.collect::<Result<_, _>>().expect("the initial state is valid");
         let past = table.number_past(Past::default());
         let first = Cluster::new(nodes, budget, past);
         let print = hash_of(&first);
         Self { bounds, table, first, origins: FastMap::from_iter([(print, print)]) }
     }
 
-    /// Hands out the new states behind a state. Returns a violation, with the state and the action that
-    /// lead to it.
+    /// Passes each unvisited successor of a state to `next`. On a violation, returns it with the
+    /// state's hash and the action.
     fn expand(
         &mut self,
         cluster: &Cluster,
@@ -199,7 +201,8 @@ impl<'a> Search<'a> {
         None
     }
 
-    /// The actions that lead to a state, and one more. Only hashes are kept, so they are done again.
+    /// Describes the path to state `last`, followed by `action`. Only hashes are stored, so the
+    /// path is replayed.
     fn path(&mut self, last: u64, action: Action) -> Vec<String> {
         let mut prints = vec![last];
         while let Some(origin) = self.origins.get(&prints[0]).filter(|origin| **origin != prints[0])
@@ -212,7 +215,7 @@ impl<'a> Search<'a> {
                 let after = cluster.after(&action, &mut self.table).ok()?;
                 (hash_of(&after) == *print).then_some((action, after))
             });
-            let (action, after) = step.expect("it was found this way");
+            let (action, after) = step.expect("the search has taken this step");
             path.push(self.table.tell(action.node, action.cause, Some(after.nodes[action.node])));
             cluster = after;
         }

@@ -1,4 +1,4 @@
-//! One member on an abstract disk: the shipped [`Member`], its store, and what a restart reads back.
+//! One member on an abstract disk: the real [`Member`], its store, and its durable state.
 //!
 //! ```text
 //!   event --> Member --> writes ---- persist: the oldest one ----> disk --receipt--> Member
@@ -6,13 +6,13 @@
 //!                    --> entries --> Store --> Member               +--crash--> another Member
 //!                    <-> snapshots
 //! ```
-//! Committed entries are applied at once. The store is durable only when an event says so, and then the
-//! log may begin behind it. A member that restarts applies the rest of its log again.
+//! Committed entries are applied immediately. The store becomes durable only through an explicit
+//! event, after which the log may be truncated. A restarted member applies the rest of its log
+//! again.
 //!
-//! A snapshot is one chunk: the entries that led to it. Whoever gets it has it on disk at once, and applies
-//! them to an empty store. So each disk knows the whole log, also what the member has forgotten of it.
-//!
-//! Not here: which event comes next (`cluster.rs`).
+//! A snapshot is a single chunk that contains all the entries that it covers. Its recipient
+//! persists it immediately, and applies the entries to an empty store. So each disk model holds the
+//! whole log, including the truncated part.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -45,26 +45,26 @@ pub enum Event {
     Timeout,
     /// Its oldest write is durable.
     Persist,
-    /// Its process ends, with all writes that are not durable, and starts again.
+    /// It crashes, loses all writes that are not durable, and restarts.
     Crash,
-    /// Its store's durable copy is synced, so that its log may forget what is in there.
+    /// Its backend is synced, so that its log may be truncated.
     Store,
-    /// A client wants to read what is there now.
+    /// A client requests a linearizable read.
     Read,
     /// A client puts a key.
     Put,
     /// A client adds a member.
     Add(NodeId),
-    /// A client removes one.
+    /// A client removes a member.
     Remove(NodeId),
 }
 
-/// What an event leads to outside of the member.
+/// The externally visible effects of an event.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Effects {
-    /// The messages that leave.
+    /// The outgoing messages.
     pub sends: Vec<Envelope>,
-    /// How many entries the store had applied when the client read.
+    /// The applied index at which a read was served, if any.
     pub shown: Option<u64>,
 }
 
@@ -74,14 +74,14 @@ pub struct Node {
     config: Config,
     member: Member,
     requests: u64,
-    /// The read that waits.
+    /// The pending read.
     read: Option<RequestId>,
     store: Arc<Store>,
     disk: Durable,
     writes: VecDeque<Write>,
     /// The received snapshot.
     snapshot: Vec<Entry>,
-    /// What its disk holds after each crash, if that lies.
+    /// With `--lying-disks`, the state to which its disk reverts in each crash.
     lie: Option<Durable>,
 }
 
@@ -91,25 +91,25 @@ struct Durable {
     hard: HardState,
     /// All entries since the first one.
     log: Vec<Entry>,
-    /// So many of them are no longer in the log.
+    /// The number of entries that were truncated from the log.
     base: usize,
-    /// So many are in the store's durable copy.
+    /// The number of entries that the backend covers.
     stored: usize,
 }
 
 impl Node {
-    /// A member of a cluster that these found together. Whoever is not among them has an empty disk. A
-    /// lying one holds after a crash what it holds here.
+    /// Creates a member. An initial member has the bootstrap entry, and any other has an empty
+    /// disk. A lying disk reverts to this state in each crash.
     pub fn new(id: NodeId, founders: &[NodeId], lies: bool) -> Self {
         let config = Config {
             id,
             cluster: ClusterId(1),
             boot: 0,
             heartbeat: Ticks(1),
-            election: Ticks(1), // No timeout is random: a tick is one.
+            election: Ticks(1), // Each tick is a timeout, without randomness.
             discard_batch: 1,
             lease_checkpoint: Ticks(u64::MAX),
-            kept_tail: 0, // But only what the store holds durably is discarded.
+            kept_tail: 0, // Only entries in the backend are discarded.
             window: WINDOW_BYTES,
             retention: RETENTION_BYTES,
             forwards: FORWARDS,
@@ -146,7 +146,7 @@ impl Node {
         Self { config, member, requests, read, store, disk, writes, snapshot, lie }
     }
 
-    /// Has something happen.
+    /// Handles an event.
     pub fn step(&mut self, event: Event) -> Effects {
         match event {
             Event::Receive(envelope) => self.member.handle(Input::Receive(envelope)),
@@ -200,7 +200,7 @@ impl Node {
     fn request(&mut self, action: Action) {
         let id = self.next_request();
         let request = request::command(id.into(), action, Seconds(1), RequestLimits::USUAL);
-        self.member.handle(Input::Request(id, request.expect("a sound request")));
+        self.member.handle(Input::Request(id, request.expect("the request is valid")));
     }
 
     fn flush(&mut self) -> Effects {
@@ -266,17 +266,17 @@ impl Node {
         store
     }
 
-    /// What the member tells of its state.
+    /// Returns the member's Raft state.
     pub fn view(&self) -> View {
         self.member.view()
     }
 
-    /// Whether it waits for its disk.
+    /// Whether it has writes that are not durable yet.
     pub fn is_writing(&self) -> bool {
         !self.writes.is_empty()
     }
 
-    /// Whether a client waits for it to read.
+    /// Whether it has a pending read.
     pub fn is_reading(&self) -> bool {
         self.read.is_some()
     }
@@ -290,13 +290,13 @@ impl Node {
 }
 
 impl Durable {
-    /// A write is durable. Its entries replace what is in their place, and all behind it.
+    /// Makes a write durable. Its entries replace the log from their first index onward.
     fn put(&mut self, write: &Write, snapshot: &[Entry]) {
         self.hard = write.hard;
         if let Some(mark) = write.discard.filter(|mark| mark.index > self.base().index) {
             let base = mark.index.0 as usize;
             if self.log.get(base - 1).is_none_or(|entry| entry.term != mark.term) {
-                // The log begins anew behind a snapshot, which a restart would install.
+                // The log restarts after a snapshot, which a restart would install.
                 self.log = snapshot.to_vec();
                 self.stored = base;
             }
@@ -314,7 +314,7 @@ impl Durable {
     }
 }
 
-/// Entries as the bytes of a chunk, in the form in which a leader sends them.
+/// Encodes entries as the bytes of a chunk, using the format of AppendEntries.
 fn to_bytes(entries: &[Entry]) -> Bytes {
     let (prev, commit, quiet) = (LogId::default(), Index(0), false);
     let message = Message::Append { prev, entries: entries.to_vec(), commit, quiet };
@@ -332,8 +332,8 @@ fn from_bytes(bytes: &[u8]) -> Vec<Entry> {
     }
 }
 
-/// The receipt for a write. Only a planner of a log makes receipts, and all of a number are equal: so
-/// these are from a log that holds nothing else.
+/// Returns the receipt for a write. Only a WAL can create receipts, and those with the same number
+/// are equal, so they come from a dummy WAL.
 fn receipt(number: u64) -> Receipt {
     static RECEIPTS: OnceLock<Vec<Receipt>> = OnceLock::new();
     let receipts = RECEIPTS.get_or_init(|| {

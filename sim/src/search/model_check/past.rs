@@ -1,34 +1,32 @@
-//! What has happened and must not be undone: the invariants that span members.
+//! The history of a run, and the invariants that span members.
 //!
-//! - One leader per term (Raft paper, figure 3).
-//! - Each later leader has every committed entry, and nobody commits another one in its place.
-//! - Two logs that share an entry share all before it.
-//! - Who reads sees the effects of all entries that anybody knew to be committed when the read began.
-//!
-//! Not here: that the quorums of successive configurations share a voter, which each log shows by itself
-//! (`table.rs`), and what members assert.
+//! - There is at most one leader per term (Figure 3).
+//! - Every later leader has every committed entry, and no member commits another entry at its
+//!   index.
+//! - Two logs that share an entry share all earlier entries.
+//! - A read sees all entries that any member knew to be committed when the read began.
 
 use super::MOST_MEMBERS;
 use super::table::{Known, LogEntry, Number};
 use crate::base::violation::{Invariant, Violation};
 
-/// Terms, at most.
+/// The maximum number of terms.
 const TERMS: usize = 16;
 
 /// The leaders and the committed log of a run so far.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Past {
-    /// Who has led each term, counted from 1; 0 for nobody.
+    /// The leader of each term, counted from 1, or 0 for none.
     leaders: [u8; TERMS],
     /// Each entry, and the term in which it was committed.
     committed: Vec<(Number, u64)>,
-    /// How many entries the read that waits at each member must see.
+    /// The number of entries that each member's pending read must see.
     reads: [u8; MOST_MEMBERS as usize],
 }
 
 impl Past {
-    /// Whether what a member does is one for the past: it wins an election, knows of more entries that are
-    /// committed, or begins or ends a read.
+    /// Whether a step changes the history: the member wins an election, advances its commit index,
+    /// or starts or finishes a read.
     pub fn is_made(before: &Known, now: &Known, shown: Option<u64>) -> bool {
         Self::is_won(before, now)
             || now.commit > before.commit
@@ -40,7 +38,7 @@ impl Past {
         now.leads() && !(before.leads() && before.term == now.term)
     }
 
-    /// Notes such a change, and checks it.
+    /// Records and checks a member's step.
     pub fn learn(
         &mut self,
         node: usize,
@@ -100,7 +98,7 @@ impl Past {
     }
 }
 
-/// If two logs have an entry of one index and term, all up to there is the same.
+/// Checks Log Matching: logs with an entry of the same index and term are identical up to it.
 pub fn match_logs(one: &[LogEntry], other: &[LogEntry]) -> Result<(), Violation> {
     let last = one.iter().zip(other).rposition(|(one, other)| one.term == other.term);
     let Some(last) = last.filter(|last| one[..=*last] != other[..=*last]) else { return Ok(()) };

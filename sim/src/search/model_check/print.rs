@@ -1,22 +1,22 @@
-//! Hashes that stand for states.
+//! Fingerprints of states.
 //!
-//! A member's state has no `Hash`, but it prints itself: `Debug` is derived, and names every field of the
-//! core's types but random numbers, which decide nothing here (`node.rs`). What only counts is left out:
-//! else the same state would come back under a new number for ever. A test compares what is found with
-//! and without it.
+//! A member's state does not implement `Hash`, so its derived `Debug` output is hashed. That
+//! includes every field of the core's types except random generators, which have no effect here
+//! (`node.rs`). Pure counters are omitted, or the same state would keep reappearing with new
+//! values. A test compares the results with and without them.
 
 use std::fmt::{self, Write as _};
 use std::hash::{BuildHasher, Hash, Hasher};
 
 use foldhash::quality::{FixedState, FoldHasher};
 
-/// A field, and the type that it is in; none if it has no other type's name.
+/// The name of a field's struct, or `None` for any struct, and the name of the field.
 pub type Field = (Option<&'static str>, &'static str);
 
-/// Fields that decide nothing. The first three count how often something has happened; the fourth tells
-/// what every voter holds, and here only the store decides what is discarded.
+/// Fields that do not affect behavior. The first three are counters. The fourth is the index that
+/// all voters have, which is irrelevant because only the store triggers truncation here.
 pub const COUNTERS: &[Field] = &[CHANGES, LISTED, LEASE_ROUND, SETTLED];
-/// While no write is under way, their numbers do not matter either.
+/// While no write is in progress, the write numbers are omitted too.
 pub const IDLE_COUNTERS: &[Field] = &[
     CHANGES,
     LISTED,
@@ -29,7 +29,7 @@ pub const IDLE_COUNTERS: &[Field] = &[
 const CHANGES: Field = (None, "changes");
 const LISTED: Field = (None, "members_version");
 const SETTLED: Field = (None, "replicated_index");
-/// Those of reads count in answers, too.
+/// Only lease rounds are omitted. Read rounds matter, because responses carry them.
 const LEASE_ROUND: Field = (Some("Rounds"), "round");
 
 /// The hash of a value.
@@ -37,11 +37,11 @@ pub fn hash_of(value: &impl Hash) -> u64 {
     FixedState::default().hash_one(value)
 }
 
-/// The hash of what a value prints, but for the numbers in some fields.
+/// Hashes a value's `Debug` output, omitting the numbers in the given fields.
 pub fn print_of(value: &impl fmt::Debug, without: &[Field]) -> u128 {
     let halves = [0, 0x9e37_79b9_7f4a_7c15].map(|seed| FixedState::with_seed(seed).build_hasher());
     let mut print = Print { halves, without, last: None, types: Vec::new(), is_left_out: false };
-    write!(print, "{value:?}").expect("a hash takes everything");
+    write!(print, "{value:?}").expect("hashing cannot fail");
     let [one, other] = print.halves;
     u128::from(one.finish()) << 64 | u128::from(other.finish())
 }
@@ -49,7 +49,8 @@ pub fn print_of(value: &impl fmt::Debug, without: &[Field]) -> u128 {
 struct Print<'a> {
     halves: [FoldHasher<'static>; 2],
     without: &'a [Field],
-    /// The last word, and the types whose fields are being printed, if they are named in `without`.
+    /// The last token, if it is a struct that `without` names. `types` has the same for each
+    /// enclosing struct.
     last: Option<&'static str>,
     types: Vec<Option<&'static str>>,
     /// Whether the number that may come next is left out.

@@ -1,10 +1,8 @@
-//! What members do: each step is computed once, by the core, and looked up from then on.
+//! Memoizes the steps of members: the core computes each one once.
 //!
-//! What a member does depends on its own state and on what happens to it, and on nothing else. So its
-//! states get numbers, and so do messages, and a step leads from number to number. A cluster comes by the
-//! same steps in millions of combinations, for which the core runs some hundred thousand times.
-//!
-//! Not here: which states are the same (`print.rs`).
+//! A step depends only on the member's own state and the event. So states and messages are interned
+//! as numbers, and a step maps numbers to numbers. A cluster combines the same steps in millions of
+//! ways, while the core runs only a few hundred thousand times.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -24,10 +22,10 @@ use crate::base::panics;
 use crate::base::violation::{Invariant, Violation};
 use crate::invariants::raft::overlap;
 
-/// Stands for a state of a member, a message, an entry or a past.
+/// The ID of an interned member state, message, entry or history.
 pub type Number = u32;
 
-/// An event, with a number for its message.
+/// An event, with its message interned.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Cause {
     Receive(Number),
@@ -41,16 +39,15 @@ pub enum Cause {
     Remove(NodeId),
 }
 
-/// What is to be known of a member's state.
+/// The part of a member's state that the search inspects.
 #[derive(Debug)]
 pub struct Known {
     pub term: u64,
     pub role: RoleKind,
     pub is_writing: bool,
-    /// Whether a client waits for it to read.
+    /// Whether it has a pending read.
     pub is_reading: bool,
-    /// How many entries its log has forgotten, how many its store has applied, and how many it knows to be
-    /// committed.
+    /// The number of entries that were truncated from its log.
     pub base: usize,
     pub applied: usize,
     pub commit: usize,
@@ -62,11 +59,11 @@ pub struct Known {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogEntry {
     pub term: u64,
-    /// Stands for term and command.
+    /// The interned term and command.
     pub number: Number,
 }
 
-/// What is to be known of a message.
+/// The part of a message that the search inspects.
 #[derive(Clone, Copy, Debug)]
 pub struct Sent {
     pub from: usize,
@@ -75,53 +72,53 @@ pub struct Sent {
     pub kind: Kind,
 }
 
-/// To whom a message is of use.
+/// Classifies a message by the recipients that can act on it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// It asks for a pre-vote, or gives one.
+    /// A pre-vote request or response.
     PreVote,
-    /// It is a heartbeat.
+    /// A heartbeat outside a read round.
     Heartbeat,
-    /// To a candidate of its term.
+    /// Relevant only to a candidate of its term.
     ForCandidate,
-    /// To the leader of its term.
+    /// Relevant only to the leader of its term.
     ForLeader,
-    /// To a member whose client waits to read.
+    /// Relevant only to a member with a pending read.
     ForReader,
-    /// To nobody, but for its term.
+    /// A rejected vote, which matters only for its term.
     Refusal,
-    /// To anybody.
+    /// Relevant to any recipient.
     Other,
 }
 
-/// What a member does.
+/// The result of one step of a member.
 #[derive(Clone, Debug)]
 pub struct Step {
     /// Its next state.
     pub next: Number,
-    /// The messages that leave.
+    /// The outgoing messages.
     pub sends: Rc<[Number]>,
-    /// How many entries a client has seen the effects of.
+    /// The applied index at which a read was served, if any.
     pub shown: Option<u64>,
 }
 
-/// How much of everything was met, each different one once.
+/// The numbers of distinct items that a search has encountered.
 #[derive(Clone, Copy, Debug)]
 pub struct Counts {
     /// States of a member.
     pub nodes: usize,
     /// Steps of the core.
     pub steps: usize,
-    /// Those with which a client has read.
+    /// Steps that served a read.
     pub reads: usize,
     /// Messages with a snapshot.
     pub snapshots: usize,
 }
 
-/// All states, messages and steps that were met.
+/// All states, messages and steps encountered so far.
 #[derive(Default)]
 pub struct Table {
-    /// Whether states differ that differ only by what counts.
+    /// Whether to distinguish states that differ only in counters.
     pub is_exact: bool,
     nodes: Vec<(Node, Known)>,
     node_numbers: HashMap<u128, Number>,
@@ -134,17 +131,17 @@ pub struct Table {
 }
 
 impl Table {
-    /// A member's state.
+    /// Returns the summary of an interned member state.
     pub fn known(&self, node: Number) -> &Known {
         &self.nodes[node as usize].1
     }
 
-    /// A message.
+    /// Returns the summary of an interned message.
     pub fn sent(&self, message: Number) -> Sent {
         self.messages[message as usize].1
     }
 
-    /// How much of everything was met.
+    /// Returns the statistics so far.
     pub fn counts(&self) -> Counts {
         let is_snapshot = |(envelope, _): &&(Envelope, Sent)| {
             matches!(envelope.message, Message::Snapshot { .. })
@@ -159,7 +156,7 @@ impl Table {
         }
     }
 
-    /// What an event does to a member.
+    /// Returns the result of an event at a member, computing it on first use.
     pub fn step(&mut self, node: Number, cause: Cause) -> Result<Step, Violation> {
         if let Some(step) = self.steps.get(&(node, cause)) {
             return step.clone();
@@ -189,7 +186,7 @@ impl Table {
         Ok(Step { next: self.number_node(next)?, sends, shown: effects.shown })
     }
 
-    /// The number of a member's state. A new one is checked, as far as that can be done by itself.
+    /// Interns a member's state. A new state is checked against the invariants of a single log.
     pub fn number_node(&mut self, node: Node) -> Result<Number, Violation> {
         let print = print_of(
             &node,
@@ -237,7 +234,7 @@ impl Table {
         number
     }
 
-    /// The number of a past.
+    /// Interns a history.
     pub fn number_past(&mut self, past: Past) -> Number {
         let next = self.pasts.len() as Number;
         let number = *self.past_numbers.entry(past.clone()).or_insert(next);
@@ -247,7 +244,7 @@ impl Table {
         number
     }
 
-    /// What becomes of the past when a member goes from one state to another.
+    /// Returns the history after a member's step from one state to another.
     pub fn learn(
         &mut self,
         past: Number,
@@ -264,7 +261,7 @@ impl Table {
         Ok(self.number_past(next))
     }
 
-    /// An event in the words of the traces, and what the member is after it.
+    /// Describes an event as a trace does, followed by the member's resulting state.
     pub fn tell(&self, node: usize, cause: Cause, after: Option<Number>) -> String {
         let what = match cause {
             Cause::Receive(message) => format!("receive {}", self.messages[message as usize].0),
@@ -294,7 +291,8 @@ fn check_configurations(log: &[Entry]) -> Result<(), Violation> {
     Violation::of(Invariant::Membership, what)
 }
 
-/// A request is proposed again only when it is certainly in no log that counts: so no log holds it twice.
+/// Checks that no log contains a request twice. A request is proposed again only when its first
+/// copy can no longer commit.
 fn check_requests(log: &[Entry]) -> Result<(), Violation> {
     let mut seen = HashSet::new();
     let mut ids = log.iter().filter_map(|entry| requester_of(&entry.command));
@@ -322,7 +320,7 @@ impl fmt::Display for Known {
 }
 
 impl Sent {
-    /// The connection that it takes.
+    /// Returns the sender and the recipient.
     pub fn link(&self) -> (usize, usize) {
         (self.from, self.to)
     }
@@ -332,7 +330,7 @@ impl From<&Envelope> for Sent {
     fn from(envelope: &Envelope) -> Self {
         let kind = match envelope.message {
             Message::RequestPreVote { .. } | Message::PreVote { .. } => Kind::PreVote,
-            // One that begins a round of reads is not sent again soon.
+            // A heartbeat that starts a read round is not resent soon, so it must not be dropped.
             Message::Heartbeat { round: 0, .. } => Kind::Heartbeat,
             Message::ReadIndex { .. } => Kind::ForReader,
             Message::Vote { granted: true } => Kind::ForCandidate,

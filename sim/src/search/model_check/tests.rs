@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use super::{Bounds, Budget, Search};
 
-/// What members are, in all states that the search comes by.
+/// Returns the number of visited states, and the distinct combinations of member summaries.
 fn sights(budget: Budget, is_exact: bool) -> (usize, BTreeSet<String>) {
     let bounds = Bounds { members: 3, budget, lying_disks: false, states: 0, seconds: 0 };
     let mut search = Search::new(&bounds);
@@ -24,7 +24,7 @@ fn what_only_counts_is_left_out_and_nothing_is_missed() {
     let snapshots = Budget { timeouts: 2, discards: 1, ..Budget::default() };
     for budget in [elections, removal, reads, snapshots] {
         let ((few, seen), (many, all)) = (sights(budget, false), sights(budget, true));
-        assert!(few < many, "{few} states, and {many} with what counts");
-        assert!(seen == all, "{} sights, and {} with what counts", seen.len(), all.len());
+        assert!(few < many, "{few} states, and {many} with counters");
+        assert!(seen == all, "{} summaries, and {} with counters", seen.len(), all.len());
     }
 }

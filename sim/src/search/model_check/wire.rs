@@ -1,34 +1,34 @@
-//! The messages under way.
+//! The messages in flight.
 //!
-//! Between two members they arrive in the order of sending, as over a connection, unless the bounds let
-//! them be lost, overtaken or repeated. No bound is needed for a message that never arrives: a state in
-//! which it is still under way is the same to everybody.
+//! Each link delivers in order, like a connection, unless the bounds allow loss, reordering or
+//! duplication. A message that never arrives needs no budget, because no member can distinguish it
+//! from one that is still in flight.
 //!
-//! Lost in any case, so that they do not multiply the states:
-//! - answers that nobody waits for any more: nothing would come of them;
+//! To limit the number of states, these are always dropped:
+//! - responses that their recipient no longer waits for, which would have no effect;
 //! - messages of a term that both ends have left.
 
 use quorate_core::raft::RoleKind;
 
 use super::table::{Kind, Number, Sent, Table};
 
-/// Sorted by links, so that the order of messages on different links makes no difference.
+/// The messages, sorted by link so that the order across links does not distinguish states.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Wire(Vec<Number>);
 
 /// How a message arrives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Arrival {
-    /// Those before it on its link are lost.
+    /// Any earlier messages on its link are lost.
     InOrder,
-    /// The same, and it arrives once more.
+    /// Like `InOrder`, but a duplicate stays in flight.
     Repeated,
     /// It overtakes those before it.
     Early,
 }
 
 impl Wire {
-    /// Each message, with its place and the number of those before it on its link.
+    /// Returns each message with its index and the number of earlier messages on its link.
     pub fn messages(&self, table: &Table) -> impl Iterator<Item = (usize, Number, u8)> {
         let (mut last, mut before) = (None, 0);
         self.0.iter().enumerate().map(move |(at, number)| {
@@ -38,14 +38,14 @@ impl Wire {
         })
     }
 
-    /// A message leaves.
+    /// Appends a message to its link.
     pub fn put(&mut self, number: Number, table: &Table) {
         let link = table.sent(number).link();
         let at = self.0.partition_point(|other| table.sent(*other).link() <= link);
         self.0.insert(at, number);
     }
 
-    /// The message at a place arrives.
+    /// Delivers the message at index `at`.
     pub fn take(&mut self, at: usize, arrival: Arrival, table: &Table) {
         let link = table.sent(self.0[at]).link();
         let first = self.0.partition_point(|other| table.sent(*other).link() < link);
@@ -56,7 +56,7 @@ impl Wire {
         }
     }
 
-    /// Loses what is lost in any case.
+    /// Drops the messages that are obsolete (see the module documentation).
     pub fn forget(&mut self, nodes: &[Number], table: &Table) {
         self.0.retain(|number| {
             let Sent { from, to, term, kind } = table.sent(*number);

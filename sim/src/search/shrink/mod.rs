@@ -1,4 +1,4 @@
-//! Shrinks a failing plan: takes out whatever the failure does not need.
+//! Shrinks a failing plan by removing everything that the failure does not need.
 //!
 //! ```text
 //!   +--> members --> faults --> clients, operations --> time --> settings --> words --+
@@ -6,19 +6,15 @@
 //!   |    from here on                                                                 |
 //!   +---------------- again, until a round has changed nothing -----------------------+
 //! ```
-//! This works because random decisions do not depend on each other (`base/fate.rs`). Without one fault
-//! or operation, the same things happen to all others, and mostly the failure is still there. When
-//! an operation is taken out, the later ones of its client keep their times, too.
+//! This works because random decisions are independent of each other (`base/fate.rs`). Removing one
+//! fault or operation does not change the decisions about the others, so the failure usually
+//! remains. When an operation is removed, the later ones of its client keep their times.
 //!
 //! Invariants:
-//! - S1. The result breaks the same invariant as the plan. If it is an assertion, it is the same
-//!   assertion, because nearly any nonsense breaks some assertion.
-//! - S2. With a planted bug: without that bug, the result holds.
-//! - S3. The same plan and the same number of runs give the same result, unless the time limit ends
-//!   them.
-//!
-//! Not here: taking groups out (`base/ddmin.rs`), what is taken out (`search/shrink/parts.rs`,
-//! `search/shrink/time.rs`, `search/shrink/words.rs`), what a replay of the result must reach (`search/replay.rs`).
+//! - The result violates the same invariant as the original. For an assertion it must be the same
+//!   assertion, because almost any nonsense trips one.
+//! - With a planted bug, the result passes without that bug.
+//! - The same plan and number of runs give the same result, unless the time limit is reached.
 
 mod parts;
 mod settings;
@@ -41,12 +37,12 @@ use crate::run::{Engine, simulate_cluster};
 use crate::search::replay;
 use crate::search::watch_plan;
 
-/// What shrinking may cost.
+/// The limits on shrinking.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
-    /// How many candidates are run.
+    /// The maximum number of candidates to run.
     pub runs: u64,
-    /// How long it takes, in real time.
+    /// The maximum wall-clock time.
     pub time: Duration,
 }
 
@@ -100,25 +96,26 @@ impl fmt::Display for Size {
     }
 }
 
-/// What is left of a failing plan.
+/// The result of shrinking.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Shrunk {
     /// The plan, including what a replay must reach.
     pub plan: Plan,
-    /// What does not hold in it. None if something else than a failure was shrunk.
+    /// Its violation, or `None` if it was shrunk for a property other than a failure.
     pub violation: Option<Violation>,
-    /// The size of the plan before.
+    /// The size of the original plan.
     pub before: Size,
     /// How many candidates were run.
     pub runs: u64,
     /// How long it took, in real time.
     pub took: Duration,
-    /// Whether nothing more can be taken out. Otherwise the budget is spent.
+    /// Whether no further reduction was found before the budget ran out.
     pub complete: bool,
 }
 
-/// Called for every candidate, with the number of runs so far and the size of the present plan.
+/// A progress callback, called for each candidate with the number of runs and the size of the
+/// current plan.
 pub type Each<'a> = &'a mut dyn FnMut(u64, Size);
 
 /// Shrinks a plan whose cluster fails on the raw engine. Returns `None` if the cluster passes.
@@ -140,7 +137,7 @@ pub fn shrink(
     let mut fails = |candidate: &Plan| {
         let outcome = raw(candidate, planted);
         let same = outcome.verdict.as_ref().is_err_and(|found| is_same(&violation, found));
-        // S2: a plan that also fails without the bug shows nothing about it.
+        // A plan that also fails without the bug shows nothing about it.
         let told = same && (planted.is_none() || raw(candidate, None).verdict.is_ok());
         told.then_some(outcome)
     };
@@ -153,8 +150,9 @@ pub fn shrink(
     Some(shrunk)
 }
 
-/// Shrinks a plan. `keeps` runs a candidate, and returns its outcome if the candidate may replace
-/// the plan. Also returns the outcome of the result. None if `keeps` refuses the plan itself.
+/// Shrinks a plan, and returns the result with its outcome. `keeps` runs a candidate, and returns
+/// its outcome if the candidate may replace the plan. Returns `None` if `keeps` rejects the
+/// original plan.
 pub fn shrink_while(
     plan: Plan,
     format: Format,
@@ -200,7 +198,7 @@ struct Shrinker<'a> {
 
 impl Shrinker<'_> {
     fn rounds(&mut self) {
-        // First what makes runs long, so that the rest is faster.
+        // The steps that shorten runs the most come first, which speeds up the others.
         let steps: [fn(&mut Self); 10] = [
             Self::drop_unasked,
             Self::drop_members,
@@ -216,7 +214,7 @@ impl Shrinker<'_> {
         loop {
             let accepted = self.accepted;
             for step in steps {
-                // Only to make the candidates of a long plan takes minutes.
+                // For a long plan, even generating the candidates can take minutes.
                 if self.is_spent() {
                     return;
                 }
@@ -228,8 +226,8 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Runs a candidate, if it can be run. It replaces the plan if it still fails. Returns whether it
-    /// did.
+    /// Runs a new, valid candidate, and adopts it if it still fails. Returns whether it was
+    /// adopted.
     fn attempt(&mut self, mut candidate: Plan) -> bool {
         if self.is_spent() {
             return false;
@@ -262,7 +260,7 @@ impl Shrinker<'_> {
     }
 }
 
-/// Whether two failures are the same (S1).
+/// Whether two violations are of the same invariant and, for assertions, of the same assertion.
 fn is_same(one: &Violation, other: &Violation) -> bool {
     let letters = |text: &str| text.chars().filter(|c| c.is_alphabetic()).collect::<String>();
     one.invariant == other.invariant

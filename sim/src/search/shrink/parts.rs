@@ -1,6 +1,4 @@
-//! Takes out faults, clients, operations and members.
-//!
-//! Not here: when things happen (`time.rs`).
+//! Removes faults, clients, operations and members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +9,7 @@ use crate::plan::types::{Op, Plan, Settings};
 use crate::plan::validation::{Line, problems};
 
 impl Shrinker<'_> {
-    /// Operations that were never sent before the run failed, and the time after the failure.
+    /// Removes the operations that were never sent, and the time after the failure.
     pub(super) fn drop_unasked(&mut self) {
         let asked = self.asked();
         let mut candidate = self.plan.clone();
@@ -30,7 +28,7 @@ impl Shrinker<'_> {
         });
     }
 
-    /// Clients with all their operations.
+    /// Removes whole clients, with all their operations.
     pub(super) fn drop_clients(&mut self) {
         let clients: BTreeSet<u8> = self.plan.ops.iter().map(|op| op.client).collect();
         ddmin(clients.into_iter().collect(), |kept| {
@@ -39,7 +37,7 @@ impl Shrinker<'_> {
         });
     }
 
-    /// Looks for the smallest number of clients that take locks, and of those that observe them.
+    /// Minimizes the numbers of lock clients and election observers.
     pub(super) fn drop_lock_clients(&mut self) {
         let settings: [fn(&mut Settings) -> &mut u64; 2] =
             [|all| &mut all.lock_clients, |all| &mut all.election_observers];
@@ -111,8 +109,8 @@ impl Shrinker<'_> {
         candidate
     }
 
-    /// The plan with some of its operations. They are sent at the same times as before: a client
-    /// pauses for as long as the operations took that are left out.
+    /// Returns the plan with only the selected operations. Their send times are preserved by adding
+    /// the duration of the removed ones to the think times.
     fn with_ops(&self, kept: impl Fn(&Op) -> bool) -> Plan {
         let spans = self.spans();
         let mut candidate = self.plan.clone();
@@ -130,7 +128,7 @@ impl Shrinker<'_> {
         candidate
     }
 
-    /// How long each operation took until its client could go on.
+    /// Returns how long each operation blocked its client.
     fn spans(&self) -> BTreeMap<u32, Micros> {
         let asked = self.asked();
         let mut last: BTreeMap<u8, (u32, Micros)> = BTreeMap::new();
@@ -144,7 +142,7 @@ impl Shrinker<'_> {
         spans
     }
 
-    /// When each operation of the plan was sent.
+    /// Returns when each operation was sent.
     pub(super) fn asked(&self) -> BTreeMap<u32, Micros> {
         let record = self.outcome.history.iter().flat_map(|history| history.operations());
         let known = |number: u64| u32::try_from(number).ok();

@@ -1,11 +1,9 @@
-//! Takes out time: what comes after the failure, and gaps in which nothing begins.
+//! Shortens a plan by removing the time after the failure, and idle gaps.
 //!
 //! ```text
 //!   0 ......... fault .... op .. op ............... fault .. failure ....... end
 //!   0 .. fault .. op op .. fault .. failure
 //! ```
-//! Not here: how long a fault lasts and how long a client pauses, which are numbers like others
-//! (`words.rs`).
 
 use std::collections::BTreeSet;
 
@@ -15,7 +13,7 @@ use crate::plan::types::{Plan, Trigger};
 
 /// Shorter gaps are left alone.
 const GAP: Micros = 20 * MILLI;
-/// How often the end is moved.
+/// The number of bisection steps for the duration.
 const HALVINGS: u32 = 6;
 
 impl Shrinker<'_> {
@@ -34,7 +32,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Looks for the earliest end by bisection, as if the run also failed with every later end.
+    /// Bisects for the shortest duration, assuming that every longer one also fails.
     fn end_sooner(&mut self) {
         let (mut low, mut high) = (0, self.plan.settings.duration);
         for _ in 0..HALVINGS {
@@ -45,7 +43,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// When faults and operations begin.
+    /// Returns the start times of all faults and operations.
     fn begins(&self) -> BTreeSet<Micros> {
         let faults = self.plan.faults.iter().map(|fault| match fault.when {
             Trigger::At(at) => at,
@@ -54,7 +52,7 @@ impl Shrinker<'_> {
         faults.chain(self.asked().into_values()).filter(|at| *at > 0).collect()
     }
 
-    /// The plan with everything that begins after `from` moved forward.
+    /// Returns the plan with everything that starts after `from` moved earlier by `span`.
     fn without(&self, from: Micros, span: Micros) -> Plan {
         let asked = self.asked();
         let mut candidate = self.plan.clone();
@@ -65,7 +63,7 @@ impl Shrinker<'_> {
         let mut moved = BTreeSet::new();
         for op in &mut candidate.ops {
             let later = asked.get(&op.number).is_some_and(|at| *at > from);
-            // The later ones of its client wait for its answer, and so move with it.
+            // The client's later operations wait for its response, so they move with it.
             if later && moved.insert(op.client) {
                 op.think = op.think.saturating_sub(span);
             }

@@ -1,16 +1,16 @@
-//! Makes what is left of a plan easy to read: fewer words, round numbers.
+//! Simplifies the text of a shrunk plan by dropping words and rounding numbers.
 //!
 //! ```text
 //!   jitter 1730us                                      jitter 2ms
 //!   op 31 client 2 think 325427us put k4 size 15 prev  op 31 client 2 think 300ms put k4 size 0
 //! ```
-//! It works on the text of a plan and does not know what the words mean. Every text that can be
-//! read as a plan is a candidate, so new kinds of faults and operations shrink like the old ones.
+//! This pass does not interpret the words. Any text that parses as a plan is a candidate, so new
+//! kinds of faults and operations shrink without extra code.
 //!
 //! Invariants:
-//! - W1. Numbers of faults and operations stay, because random decisions refer to them.
-//! - W2. A candidate has fewer words, or a number with fewer digits, or a smaller one with as many.
-//!   So this comes to an end.
+//! - Faults and operations keep their numbers, because random decisions are derived from them.
+//! - Every candidate has fewer words, a number with fewer significant digits, or a smaller number
+//!   with as many. The pass therefore terminates.
 
 use super::Shrinker;
 use crate::base::time::Span;
@@ -20,7 +20,7 @@ use crate::plan::text::Parsed;
 impl Shrinker<'_> {
     pub(super) fn simplify_words(&mut self) {
         let lines = self.plan.to_string().lines().count();
-        // The first line is the head.
+        // Skip the header line.
         for line in 1..lines {
             self.simplify_line(line);
         }
@@ -32,7 +32,7 @@ impl Shrinker<'_> {
             && let Some(words) = self.line(at)
         {
             let (fixed, setting) = match words[0].as_str() {
-                "fault" | "op" => (2, false), // W1.
+                "fault" | "op" => (2, false), // Keep the fault or operation number.
                 "seed" | "members" | "clients" => return,
                 _ => (1, true),
             };
@@ -57,13 +57,13 @@ impl Shrinker<'_> {
         let mut lines: Vec<&str> = text.lines().collect();
         let line = words.join(" ");
         lines[at] = &line;
-        // Most candidates cannot be read as a plan, and are skipped.
+        // Most candidates do not parse and are skipped.
         Parsed::lenient(&lines.join("\n")).is_ok_and(|candidate| self.attempt(candidate.plan))
     }
 }
 
-/// Simpler versions of a line, changed at this word. A setting is only rounded: it says how fast
-/// something is, and a run with a much smaller one may take for ever.
+/// Returns simpler versions of a line, changed at the given word. Settings are only rounded: they
+/// control timing, and a much smaller value could make the run take forever.
 fn candidates(words: &[String], place: usize, setting: bool) -> Vec<Vec<String>> {
     let mut all = Vec::new();
     let most = if setting { 0 } else { 2 };
@@ -78,7 +78,7 @@ fn candidates(words: &[String], place: usize, setting: bool) -> Vec<Vec<String>>
     all
 }
 
-/// Simpler numbers or spans (W2), the simplest first; if `rounded`, only rounded ones.
+/// Returns simpler numbers or durations, simplest first.
 fn simpler_numbers(word: &str, rounded: bool) -> Vec<String> {
     let digits = word.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
     let unit: Option<Micros> = match &word[digits.len()..] {
@@ -102,7 +102,7 @@ fn simpler_numbers(word: &str, rounded: bool) -> Vec<String> {
     found.into_iter().map(show).collect()
 }
 
-/// How simple a number is: first by its digits without the zeros at the end, then by its size.
+/// Orders numbers by their count of significant digits, then by value.
 fn weight(value: u64) -> (u32, u64) {
     let mut digits = value;
     while digits > 0 && digits.is_multiple_of(10) {
@@ -111,7 +111,7 @@ fn weight(value: u64) -> (u32, u64) {
     (if value == 0 { 0 } else { digits.ilog10() + 1 }, value)
 }
 
-/// Rounds a number to some digits, down or, with `up`, up.
+/// Rounds to `digits` significant digits: down if `up` is 0, and up if it is 1.
 fn round(value: u64, digits: u32, up: u64) -> u64 {
     let length = value.checked_ilog10().map_or(1, |log| log + 1);
     let step = 10_u64.pow(length.saturating_sub(digits));

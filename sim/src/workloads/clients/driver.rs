@@ -24,25 +24,25 @@ use crate::plan::types::{
 };
 use crate::workloads::tokens;
 
-/// Operations of probers, and those that are asked again, are numbered from here.
+/// The first operation number for probes and retries.
 const PROBES: u32 = 1_000_000;
-/// Renewals of a keeper are numbered from here, so many for each operation.
+/// The first operation number for lease renewals. Each planned operation has a block of numbers.
 const RENEWALS: u32 = 2_000_000;
 const RENEWALS_EACH: u32 = 100;
 /// Each client numbers its sessions in a range of this size.
 pub const SESSIONS_PER_CLIENT: u64 = 100_000;
-/// The lease that all clients renew, if they ask for all kinds of things, and its TTL in seconds.
+/// The lease that all probers renew in the mixed workload, and its TTL in seconds.
 const SHARED_LEASE: i64 = 78;
 const SHARED_TTL: i64 = 3;
-/// How often they renew it, and for how long.
+/// The shared lease is renewed during a short window at the start of each interval.
 const RENEWED_EVERY: Micros = 1300 * MILLI;
 const RENEWED_FOR: Micros = 60 * MILLI;
-/// The id of the long lease.
+/// The lease that is granted after the faults to check expiry.
 pub const LONG_LEASE: LeaseId = LeaseId(77);
 
 impl Clients {
-    /// Lets a prober write on while a follower must catch up or is disturbed, unless it is connected to
-    /// that follower.
+    /// Keeps a prober writing while a follower is catching up or being disturbed, unless the prober
+    /// is connected to that follower.
     fn write_on(&mut self, cluster: &mut Cluster, client: usize) {
         let member = self.member(client);
         let catches_up = cluster.timeline.lagging.is_some_and(|lagging| lagging != member);
@@ -69,7 +69,7 @@ impl Clients {
         }
     }
 
-    /// Lets every prober ask for a put and a read of all keys.
+    /// Queues a put and a read of all keys for every prober.
     pub fn open_probers(&mut self, cluster: &mut Cluster) {
         let everything =
             Range { keys: Keys::From(0), limit: 0, at: None, serializable: false, only: None };
@@ -112,7 +112,8 @@ impl Clients {
         self.do_now(cluster, client, number, &request);
     }
 
-    /// Sends a request. The client waits for the answers to calls, but not to watches and renewals.
+    /// Sends a request. The client waits for the responses to calls, but not to watches and
+    /// renewals.
     fn do_now(&mut self, cluster: &mut Cluster, client: usize, number: u32, request: &Request) {
         match request {
             Request::Keep { lease, every, times } => {
@@ -158,7 +159,7 @@ impl Clients {
         }
     }
 
-    /// Lets the client's keeper renew a lease for some time.
+    /// Schedules periodic renewals of a lease on the client's keeper.
     fn keep(
         &mut self,
         cluster: &mut Cluster,
@@ -256,7 +257,7 @@ impl Clients {
         count_reply(&mut cluster.out.counters, &pending.call, &reply, pending.newest);
         if matches!((&pending.call, &reply), (ApiRequest::LogIn { .. }, Reply::Auth(_))) {
             caller.token = Some(number);
-            // Its next call may come to a member that has not applied the log-in yet.
+            // The next call may reach a member that has not applied the Authenticate yet.
             let moves = cluster.fate("logged in").of(u64::from(number)).below(2) == 0;
             if moves && cluster.plan.settings.client_failover {
                 let caller = &mut self.list[client];
@@ -268,7 +269,7 @@ impl Clients {
         self.finish(cluster, client, record::outcome(&reply, cluster.now), answered);
     }
 
-    /// A call is over. Without an outcome it is no part of the record.
+    /// Completes the pending call. A call without an outcome is omitted from the history.
     fn finish(
         &mut self,
         cluster: &mut Cluster,
@@ -292,7 +293,8 @@ impl Clients {
         self.go_on(cluster, client, answered);
     }
 
-    /// What a client does after a call.
+    /// Schedules the client's next request, with failover or a retry if the last one got no
+    /// response.
     fn go_on(&mut self, cluster: &mut Cluster, client: usize, answered: bool) {
         let prober = client >= self.probers();
         let moves = cluster.plan.settings.client_failover && !prober;
@@ -355,7 +357,7 @@ impl Clients {
         self.reply(cluster, CallOrigin::Client(client, number), reply);
     }
 
-    /// Sends an answer to a client, or the error that there will be none.
+    /// Sends a response or a connection error to a client.
     pub fn reply(&mut self, cluster: &mut Cluster, origin: CallOrigin, reply: Reply) {
         match origin {
             CallOrigin::Client(client, number) => {
@@ -387,10 +389,10 @@ impl Clients {
     }
 }
 
-/// What a prober asks instead of a put, if clients are to ask for all kinds of things.
+/// Returns the request that a prober sends instead of a put in the mixed workload.
 fn further_request(cluster: &Cluster, client: usize) -> Option<Request> {
     let kind = cluster.fate("further request").of(client as u64).of(cluster.now).below(4);
-    // All renew the lease together, and then nobody does until there may be a checkpoint of it.
+    // All probers renew the lease together, then pause long enough for a lease checkpoint.
     let kind = if cluster.now % RENEWED_EVERY < RENEWED_FOR { 4 } else { kind };
     let lease = Lease::Id(SHARED_LEASE);
     let keys = Keys::One(client as u8);

@@ -12,7 +12,7 @@ use super::Client;
 use crate::cluster::Cluster;
 use crate::plan::types::Name;
 
-/// What a client shows with a request.
+/// Returns the credentials that a client sends with `request`.
 pub fn credentials(
     cluster: &Cluster,
     clients: &[Client],
@@ -31,7 +31,7 @@ pub fn credentials(
     clients[client].token.map_or(Credentials::None, |it| Credentials::Token(token(it)))
 }
 
-/// What those show who may always do everything.
+/// Returns root's certificate, or no credentials if the plan does not use auth.
 pub fn credentials_of_root(cluster: &Cluster) -> Credentials {
     if !cluster.plan.settings.auth {
         return Credentials::None;
@@ -39,7 +39,7 @@ pub fn credentials_of_root(cluster: &Cluster) -> Credentials {
     Credentials::Certificate(Arc::from(Name::Root.user()))
 }
 
-/// The token that a log-in with this number gives.
+/// Returns the token issued by Authenticate call `number`.
 pub fn token(number: u32) -> TokenId {
     let mut id = [0; 32];
     id[..4].copy_from_slice(&number.to_be_bytes());

@@ -24,22 +24,21 @@ use crate::plan::types::Actor;
 /// Small limits, so that some requests must wait.
 const LIMITS: KeepAliveLimits = KeepAliveLimits { asked: 1, leases: 8 };
 
-/// The same streams as the clients see them, by client.
+/// The client side of the keep-alive streams, by client index.
 #[derive(Debug, Default)]
 pub struct Keepers {
     streams: BTreeMap<usize, Stream>,
     opened: u64,
 }
 
-/// A stream as its client sees it.
+/// The client side of one keep-alive stream.
 #[derive(Debug)]
 struct Stream {
     number: u64,
     member: usize,
     boot: u64,
-    /// Requests without an answer.
+    /// Requests awaiting a response.
     open: VecDeque<(LeaseId, OpenCall)>,
-    /// Whether the client will read an answer soon.
     reads: bool,
 }
 
@@ -53,7 +52,7 @@ impl Stream {
 }
 
 impl Keepers {
-    /// A request that a member has not answered, though the stream is open.
+    /// Describes a request that is still awaiting a response on an open stream, if any.
     pub fn unanswered(&self) -> Option<String> {
         let mut streams = self.streams.iter();
         streams.find_map(|(client, stream)| {
@@ -62,13 +61,13 @@ impl Keepers {
         })
     }
 
-    /// What is still open when the run ends.
+    /// Closes all streams, and returns their pending requests with an unknown outcome.
     pub fn close(&mut self) -> Vec<Operation> {
         let streams = std::mem::take(&mut self.streams).into_values();
         streams.flat_map(|stream| stream.into_record("the run ended")).collect()
     }
 
-    /// A keeper sends a request, over a new stream if it has none.
+    /// Sends a renewal, opening a stream if the client has none.
     pub fn renew(
         &mut self,
         cluster: &mut Cluster,
@@ -104,7 +103,7 @@ impl Keepers {
         true
     }
 
-    /// Takes an answer of consensus, if a stream waits for it. Returns whether one does.
+    /// Handles a response from the consensus actor. Returns whether it was for a keep-alive stream.
     pub fn answer_keeper(
         &mut self,
         cluster: &mut Cluster,
@@ -117,7 +116,7 @@ impl Keepers {
         let Some((number, lease)) = running.keep_alives.asked.remove(&id) else { return false };
         let mut streams = self.streams.iter_mut();
         let Some((client, stream)) = streams.find(|(_, it)| it.number == number) else {
-            return true; // The client has gone.
+            return true; // The stream was closed.
         };
         let client = *client;
         let Answer::Lease(life) = answer else {
@@ -135,7 +134,7 @@ impl Keepers {
         true
     }
 
-    /// A keeper reads an answer.
+    /// Reads the next response on the client's stream and records it.
     pub fn read_keeper(
         &mut self,
         cluster: &mut Cluster,
@@ -150,8 +149,9 @@ impl Keepers {
         stream.reads = keep_alives.has_answer();
         if let Some(KeptAlive { lease, life, revision }) = answer {
             let place = stream.open.iter().position(|(asked, _)| *asked == lease);
-            let (_, asked) =
-                place.and_then(|index| stream.open.remove(index)).expect("S2: one answer");
+            let (_, asked) = place
+                .and_then(|index| stream.open.remove(index))
+                .expect("one response per request");
             let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
             let ttl = life.map_or(0, |life| life.granted.0);
             let reply = Reply::KeepAlive(LeaseKeepAliveResponse { header, id: lease.0, ttl });
@@ -183,7 +183,7 @@ impl Keepers {
         operations.extend(stream.into_record(why));
     }
 
-    /// A member is gone, and all streams to it.
+    /// Closes all streams to a member that has stopped.
     pub fn break_keepers(
         &mut self,
         cluster: &mut Cluster,
@@ -221,7 +221,7 @@ fn put_questions(cluster: &mut Cluster, member: usize, number: u64) {
     cluster.wake(member, Actor::Consensus);
 }
 
-/// How long a client takes to read an answer. After the faults all are fast.
+/// Returns how long a client takes to read a response. After the faults, all clients are fast.
 fn keeper_pace(cluster: &Cluster) -> Micros {
     let settings = &cluster.plan.settings;
     if cluster.timeline.healthy_since.is_some() {

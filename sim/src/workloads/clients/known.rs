@@ -1,5 +1,5 @@
-//! What clients have seen, which resolves relative references in a plan, such as "the newest
-//! delete".
+//! The state that clients have observed, used to resolve relative references in a plan, such as
+//! "the newest delete".
 //!
 //! This knowledge may be stale, so a comparison against it fails if another client was faster.
 
@@ -14,40 +14,41 @@ use quorate_core::router::Request as ApiRequest;
 use crate::cluster::reply::Reply;
 use crate::plan::types::RevisionRef;
 
-/// What one client has seen.
+/// The state that one client has observed.
 #[derive(Debug)]
 pub struct Known {
     /// The newest revision.
     pub newest: i64,
-    /// The pairs that it saw last, by key.
+    /// The last observed version of each key.
     pairs: BTreeMap<Bytes, KeyValue>,
-    /// The last lease of this client for which the member chose the id.
+    /// This client's most recent lease with a server-assigned ID.
     pub own: Option<i64>,
 }
 
-/// What any client has seen.
+/// The revisions observed by any client.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KnownToAny {
     /// The newest revision.
     pub newest: i64,
     /// The newest revision that deleted something.
     pub tombstone: i64,
-    /// The newest revision that was compacted at.
+    /// The newest compaction revision.
     pub mark: i64,
 }
 
 impl Known {
-    /// Before the first answer.
+    /// Creates the state of a client that has received no response yet.
     pub fn new() -> Self {
         Self { newest: 1, pairs: BTreeMap::new(), own: None }
     }
 
-    /// The pair of a key as it was seen last. A key that was never seen counts as missing.
+    /// Returns the last observed version of `key`. A key that was never observed is treated as
+    /// absent.
     pub fn pair(&self, key: &Bytes) -> KeyValue {
         self.pairs.get(key).cloned().unwrap_or_default()
     }
 
-    /// The revision that a plan means.
+    /// Resolves a plan's relative revision.
     pub fn revision(&self, point: RevisionRef, known_to_any: &KnownToAny) -> i64 {
         match point {
             RevisionRef::Back(by) => (self.newest - i64::from(by)).max(1),
@@ -57,7 +58,7 @@ impl Known {
         }
     }
 
-    /// Learns from an answer.
+    /// Updates the observed state from a reply.
     pub fn learn(&mut self, call: &ApiRequest, reply: &Reply, known_to_any: &mut KnownToAny) {
         let Some(revision) = reply.revision() else { return };
         self.newest = self.newest.max(revision);
@@ -134,8 +135,8 @@ impl Known {
         }
     }
 
-    /// The answer to a put has its revision and perhaps the previous pair. The rest is derived from
-    /// these, or guessed.
+    /// A put response has only the revision and possibly the previous key-value. The other fields
+    /// are derived from these, or guessed.
     fn wrote(&mut self, put: &PutRequest, answer: &PutResponse, revision: i64) {
         let before = answer.prev_kv.clone().unwrap_or_default();
         let pair = KeyValue {

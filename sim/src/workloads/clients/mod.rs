@@ -4,7 +4,7 @@
 //! member. Each client has a *keeper*, which renews its leases in the background. After the faults,
 //! one *prober* per member retries its requests until they succeed.
 //!
-//! C1. A call is recorded as rejected only if it certainly had no effect. Otherwise its outcome is
+//! A call is recorded as rejected only if it certainly had no effect. Otherwise its outcome is
 //! unknown.
 
 pub mod driver;
@@ -38,7 +38,8 @@ use crate::plan::types::{Op, Plan, Request};
 #[derive(Debug)]
 pub struct Clients {
     pub list: Vec<Client>,
-    /// How many of them follow the plan. They come first, then their keepers, then the probers.
+    /// The number of clients that follow the plan. They come first in `list`, followed by their
+    /// keepers and then the probers.
     planned: usize,
     pub record: Vec<Operation>,
     pub streams: Streams,
@@ -55,11 +56,11 @@ pub struct Client {
     pending: Option<Pending>,
     reply: Option<Reply>,
     known: Known,
-    /// What a prober must still ask.
+    /// The requests that a prober has yet to complete.
     wants: VecDeque<Request>,
-    /// What it asks again if there is no answer.
+    /// The request to retry if there is no response.
     insists_on: Option<Request>,
-    /// The log-in whose token it uses.
+    /// The number of the Authenticate call that issued the client's token.
     token: Option<u32>,
 }
 
@@ -67,14 +68,13 @@ pub struct Client {
 pub struct Pending {
     asked: OpenCall,
     call: ApiRequest,
-    /// What the client has shown to prove who it is.
     credentials: Credentials,
-    /// The pages of a streamed range that it has taken.
+    /// The pages of a streamed range received so far.
     pages: Vec<Vec<KeyValue>>,
-    /// Which member has accepted the call, and which process of it. The client may have moved since, for
-    /// the sake of a stream.
+    /// The member that accepted the call, and its boot number. The client may have switched members
+    /// since then to reopen a stream.
     endpoint: Option<(usize, u64)>,
-    /// The newest revision that any client had seen when it asked.
+    /// The newest revision that any client had seen when the call was sent.
     newest: i64,
 }
 
@@ -99,13 +99,13 @@ impl Clients {
         }
     }
 
-    /// The member and the content of a call that is on its way.
+    /// Returns the target member, request and credentials of a pending call.
     pub fn call(&self, client: usize, number: u32) -> Option<(usize, ApiRequest, Credentials)> {
         let pending = self.on_its_way(client, number)?;
         Some((self.list[client].member, pending.call.clone(), pending.credentials.clone()))
     }
 
-    /// The same call, borrowed.
+    /// Returns a borrowed view of a call, for the checker.
     pub fn client_call(&self, client: usize, number: u32) -> ClientCall<'_> {
         let pending = self.on_its_way(client, number).map(|it| (&it.call, &it.credentials));
         ClientCall { number, pending }
@@ -115,14 +115,15 @@ impl Clients {
         self.list[client].pending.as_ref().filter(|pending| pending.asked.number == number)
     }
 
-    /// A process of the member has accepted a call.
+    /// Records which member process accepted the pending call.
     pub fn connected(&mut self, client: usize, member: usize, boot: u64) {
         if let Some(pending) = &mut self.list[client].pending {
             pending.endpoint = Some((member, boot));
         }
     }
 
-    /// Keeps a page of a streamed range. Returns how many there are; none if the client waits no more.
+    /// Stores a page of a streamed range. Returns the page count, or `None` if the call is no
+    /// longer pending.
     pub fn take_page(&mut self, client: usize, number: u32, page: Vec<KeyValue>) -> Option<usize> {
         let pending = self.list[client].pending.as_mut();
         let pending = pending.filter(|pending| pending.asked.number == number)?;
@@ -130,14 +131,14 @@ impl Clients {
         Some(pending.pages.len())
     }
 
-    /// The pages of a streamed range that a client has taken.
+    /// Returns the key-values of a streamed range that the client has received so far.
     pub fn pages(&self, client: usize, number: u32) -> impl Iterator<Item = &KeyValue> {
         let pending = self.list[client].pending.as_ref();
         let pending = pending.filter(|pending| pending.asked.number == number);
         pending.into_iter().flat_map(|pending| pending.pages.iter().flatten())
     }
 
-    /// Keeps an answer that is on its way. Returns whether the client still waits for it.
+    /// Stores a reply for delivery. Returns whether the client is still waiting for it.
     pub fn post(&mut self, client: usize, number: u32, reply: Reply) -> bool {
         let client = &mut self.list[client];
         let waits = client.pending.as_ref().is_some_and(|pending| pending.asked.number == number);
@@ -149,24 +150,24 @@ impl Clients {
         false
     }
 
-    /// Whether no client of the plan waits for an answer.
+    /// Returns whether no planned client or keeper has a pending call.
     pub fn are_idle(&self) -> bool {
         self.list[..self.probers()].iter().all(|client| client.pending.is_none())
     }
 
-    /// Whether every prober got all its answers.
+    /// Returns whether every prober has completed all its requests.
     pub fn are_content(&self) -> bool {
         self.list[self.all_probers()].iter().all(|prober| prober.wants.is_empty())
     }
 
-    /// A member is down for good: nothing is asked of it any more.
+    /// Drops the queued probes for a member that is permanently down.
     pub fn give_up_member(&mut self, member: usize) {
         let probers = self.all_probers();
         let theirs = self.list[probers].iter_mut().filter(|prober| prober.member == member);
         theirs.for_each(|prober| prober.wants.clear());
     }
 
-    /// The records of all clients. Calls that are still open have an unknown outcome.
+    /// Returns the history of all clients. Pending calls get an unknown outcome.
     pub fn close(&mut self) -> Vec<Record> {
         for client in &mut self.list {
             if let Some(pending) = client.pending.take() {
@@ -179,17 +180,17 @@ impl Clients {
         operations.chain(self.streams.close().into_iter().map(Record::Watch)).collect()
     }
 
-    /// The clients that demand answers after the faults.
+    /// Returns the indexes of the probers.
     pub fn all_probers(&self) -> std::ops::Range<usize> {
         self.probers()..self.list.len()
     }
 
-    /// The member that a client talks to.
+    /// Returns the member that a client is connected to.
     pub fn member(&self, client: usize) -> usize {
         self.list[client].member
     }
 
-    /// One more thing that a prober is to ask.
+    /// Appends a request to a prober's queue.
     pub fn want(&mut self, prober: usize, request: Request) {
         self.list[prober].wants.push_back(request);
     }

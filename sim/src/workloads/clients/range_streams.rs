@@ -23,13 +23,14 @@ use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
 
-/// In so many of a hundred runs, clients read ranges page by page,
+/// The percentage of runs in which clients stream ranges.
 const RUNS: u64 = 25;
-/// namely so many of a million ranges. As many transactions have ranges that may be old.
+/// The share of ranges that are streamed in those runs. Also the share of read-only transactions
+/// that get serializable ranges.
 const RANGES: u32 = 700_000;
-/// A slow client is one that takes up to so long for a page.
+/// The maximum time that a slow client takes to read a page.
 const SLOW: Micros = 200_000;
-/// So many of a million pages are taken slowly.
+/// The share of pages that are read slowly.
 const SLOW_PAGES: u32 = 300_000;
 
 impl Clients {
@@ -49,7 +50,7 @@ impl Clients {
             && matches!(self.client_call(client, number).pending, Some((Request::Range(range), _)) if range.revision <= 0)
     }
 
-    /// Sends a page to the client, and waits until it has taken that.
+    /// Sends a page, and suspends the stream until the client has read it.
     pub fn send_page(
         &mut self,
         cluster: &mut Cluster,
@@ -71,7 +72,8 @@ impl Clients {
         let Some(running) = cluster.hosts[member].running() else { return };
         running.open_pages.insert(number, (origin, route));
         let fate = cluster.fate("page").of(u64::from(number)).of(pages as u64);
-        // Whoever demands an answer in time does not use that time up itself, however many pages there are.
+        // A prober must not exhaust its own timeout by reading slowly, however many pages there
+        // are.
         let hurries = self.all_probers().contains(&client)
             && pages as u64 * SLOW > cluster.plan.settings.client_timeout / 2;
         let is_slow = fate.happens(SLOW_PAGES) && !hurries;
@@ -80,7 +82,7 @@ impl Clients {
         cluster.schedule_after(cluster.plan.settings.scheduling_delay + pause, taken);
     }
 
-    /// Holds all pages together against the same range, read at once at the same revision.
+    /// Compares the concatenated pages with the same range, read at once at the same revision.
     pub fn check_stream(
         &self,
         cluster: &mut Cluster,
@@ -124,7 +126,7 @@ impl Clients {
     }
 }
 
-/// The request as the client makes it.
+/// Randomly turns a range into a streamed range, or makes a transaction's ranges serializable.
 pub fn perhaps_streamed(cluster: &Cluster, number: u32, request: Request) -> Request {
     match request {
         Request::Range(range) if is_streamed(cluster, number) => Request::RangeStream(range),
@@ -133,8 +135,8 @@ pub fn perhaps_streamed(cluster: &Cluster, number: u32, request: Request) -> Req
     }
 }
 
-/// A transaction that only reads may say of some of its ranges that an older state will do. If one does not, the
-/// whole is as new as that must be (KV-23). So the judge need not know.
+/// Randomly makes all but one of a read-only transaction's ranges serializable. One linearizable
+/// range makes the whole transaction linearizable (KV-23), so the checker need not know.
 fn perhaps_content(cluster: &Cluster, number: u32, mut txn: TxnRequest) -> TxnRequest {
     let fate = cluster.fate("content range").of(u64::from(number));
     if spec::is_linearizable_read(&txn) && fate.happens(RANGES) {

@@ -22,9 +22,9 @@ use crate::plan::types::{
 };
 use crate::workloads::invalid::keys::NO_LEASE;
 
-/// Turns what a plan says into what a client sends.
+/// Builds the API request for one operation of a plan.
 pub struct RequestBuilder<'a> {
-    /// The client that asks.
+    /// The client that sends the request.
     pub client: u8,
     /// The number of the operation.
     pub number: u32,
@@ -32,14 +32,14 @@ pub struct RequestBuilder<'a> {
     pub known: &'a Known,
     /// What any client has seen.
     pub known_to_any: &'a KnownToAny,
-    /// How many values the operation has written: each gets another one.
+    /// The number of puts built so far, which makes each value unique.
     pub writes: u32,
     /// Whether values begin with their padding, so that they differ only after a long prefix.
     pub pads_in_front: bool,
 }
 
 impl RequestBuilder<'_> {
-    /// The call for a request; none if it is a request about a stream.
+    /// Builds the API request. Returns `None` for stream operations.
     pub fn call(mut self, request: &Request) -> Option<ApiRequest> {
         Some(match request {
             Request::Put(put) => ApiRequest::Put(self.put(put)),
@@ -174,7 +174,7 @@ fn delete_range(delete: &Delete) -> DeleteRangeRequest {
     DeleteRangeRequest { key, range_end, prev_kv: delete.prev }
 }
 
-/// The id of a lease to be granted: 0 lets the member choose.
+/// Returns the ID for a lease grant; 0 lets the member choose.
 fn new_lease(lease: Lease) -> i64 {
     match lease {
         Lease::Id(id) => id,
@@ -198,7 +198,7 @@ fn relation(relation: Relation) -> CompareResult {
     }
 }
 
-/// A request for a watcher that begins at a revision; 0 is now.
+/// Builds a watch request. A `start_revision` of 0 watches from now on.
 pub fn watch_request(watch: &Watch, start_revision: i64) -> WatchCreateRequest {
     let (key, range_end) = bounds(watch.keys);
     let filters = match watch.without {
@@ -219,7 +219,7 @@ pub fn watch_request(watch: &Watch, start_revision: i64) -> WatchCreateRequest {
     }
 }
 
-/// A range of keys as the API has it: a key and an end.
+/// Converts `keys` to the API's `key` and `range_end`.
 pub fn bounds(keys: Keys) -> (Bytes, Bytes) {
     match keys {
         Keys::One(key) => (key_name(key), Bytes::new()),
@@ -228,12 +228,12 @@ pub fn bounds(keys: Keys) -> (Bytes, Bytes) {
     }
 }
 
-/// The name of a key of a plan.
+/// Returns the key for a plan's key number, such as `k07`.
 pub fn key_name(key: u8) -> Bytes {
     Bytes::from(format!("k{key:02}"))
 }
 
-/// The value that an operation writes: its number, the number of the write in it, and padding.
+/// Builds a unique value from the operation number, the index of the write, and padding.
 fn value(number: u32, write: u32, size: u32, pads_in_front: bool) -> Bytes {
     let name = if write == 0 { format!("{number}:") } else { format!("{number}.{write}:") };
     let padding = ".".repeat((size as usize).saturating_sub(name.len()));

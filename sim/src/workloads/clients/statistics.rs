@@ -7,7 +7,7 @@ use quorate_core::router::Request as ApiRequest;
 use crate::base::counters::{Counter, Counters};
 use crate::cluster::reply::Reply;
 
-/// Counts an answer. `newest` is the newest revision that anybody had seen when the call was made.
+/// Counts a reply. `newest` is the newest revision that any client had seen when the call was sent.
 pub fn count_reply(counters: &mut Counters, call: &ApiRequest, reply: &Reply, newest: i64) {
     match reply {
         Reply::LeaseGrant(_) => counters.count(Counter::LeasesGranted),

@@ -15,7 +15,7 @@ use quorate_core::api::wire::auth_command::Change;
 use super::requests::bounds;
 use crate::plan::types::{Access, UserChange};
 
-/// The message for a change.
+/// Converts a change into its API message.
 pub fn change_users(change: UserChange, number: u32) -> Change {
     let hashed_password = number.to_string();
     match change {

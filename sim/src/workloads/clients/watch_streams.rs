@@ -24,7 +24,7 @@ use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, watch_hub};
 use crate::plan::types::Stream;
 
-/// A watch id that nobody has, however many watches a stream has had.
+/// A watch ID that is never assigned.
 const UNKNOWN: i64 = i64::MAX;
 
 /// A stream, identified by its client and the number that the client gave it.
@@ -34,7 +34,7 @@ type StreamKey = (usize, Stream);
 #[derive(Debug, Default)]
 pub struct Streams {
     streams: BTreeMap<StreamKey, ClientStream>,
-    /// The same streams by the id that their member knows them by.
+    /// The streams by their server-side ID.
     by_id: BTreeMap<StreamId, StreamKey>,
     opened: u64,
     record: Vec<history::Watch>,
@@ -44,22 +44,22 @@ pub struct Streams {
 #[derive(Debug)]
 struct ClientStream {
     link: Option<Link>,
-    /// Whether a member was asked to open the stream, and has not answered yet.
+    /// Whether a request to open the stream is pending.
     opening: bool,
     /// How long the client takes to read a message.
     pace: Micros,
-    /// Whether it ever took longer than necessary.
+    /// Whether the plan has ever changed the read delay.
     was_slow: bool,
-    /// Messages that have arrived and were not read yet, each with its size.
+    /// Unread messages, with their sizes.
     queue: VecDeque<(WatchResponse, usize)>,
-    /// Bytes of these.
     unread: usize,
     watchers: Vec<Watcher>,
-    /// The watch ids that its member has chosen, and those of watchers that it has ended by itself.
+    /// Watch IDs that the member must not assign again: those it assigned, and those of watchers it
+    /// canceled itself.
     ids: BTreeSet<i64>,
 }
 
-/// A connection to a process of a member.
+/// A connection to one boot of a member.
 #[derive(Clone, Copy, Debug)]
 struct Link {
     id: StreamId,
@@ -68,7 +68,7 @@ struct Link {
 }
 
 impl Streams {
-    /// Whether every watcher has seen everything up to a revision.
+    /// Returns whether every watcher has seen all events up to `revision`.
     pub fn have_seen(&self, revision: i64) -> bool {
         self.streams
             .values()
@@ -76,7 +76,7 @@ impl Streams {
             .all(|watcher| watcher.has_seen(revision))
     }
 
-    /// The first watcher that has not seen everything up to a revision, and how far it is.
+    /// Describes the first watcher that has not seen all events up to `revision`.
     pub fn laggard(&self, revision: i64) -> Option<String> {
         let late = |client_stream: &ClientStream| {
             client_stream.watchers.iter().find(|it| !it.has_seen(revision)).map(Watcher::to_string)
@@ -86,7 +86,8 @@ impl Streams {
         })
     }
 
-    /// The first watcher at these members that wants to be told of its progress, and has heard nothing since some time.
+    /// Describes the first watcher on `members` that requested progress notifications but has
+    /// received nothing since `since`.
     pub fn neglected(&self, members: &[usize], newest: i64, since: Micros) -> Option<String> {
         let is_there = |link: &Link| members.contains(&link.member);
         let streams = self.streams.iter();
@@ -99,7 +100,7 @@ impl Streams {
         })
     }
 
-    /// The records of all watches. Those that still run have no end.
+    /// Returns the history of all watches, including those that are still running.
     pub fn close(&mut self) -> Vec<history::Watch> {
         let running = std::mem::take(&mut self.streams)
             .into_values()
@@ -109,7 +110,7 @@ impl Streams {
         std::mem::take(&mut self.record)
     }
 
-    /// A client creates a watch.
+    /// Creates a watch, opening its stream if necessary.
     pub fn watch(
         &mut self,
         cluster: &mut Cluster,
@@ -136,7 +137,7 @@ impl Streams {
         self.begin_watchers(cluster, key);
     }
 
-    /// Asks a member to open a stream; if it cannot be asked, tries again later.
+    /// Sends a request to open a stream, and schedules a retry if the member is unreachable.
     pub fn open_stream(
         &mut self,
         cluster: &mut Cluster,
@@ -163,7 +164,7 @@ impl Streams {
         }
     }
 
-    /// A member does not open a stream, or is down: the client tries again.
+    /// Schedules another attempt to open a stream, after a rejection or a connection failure.
     pub fn refuse_stream(&mut self, cluster: &mut Cluster, (client, stream): StreamKey) {
         if let Some(client_stream) = self.streams.get_mut(&(client, stream)) {
             client_stream.opening = false;
@@ -174,7 +175,7 @@ impl Streams {
         }
     }
 
-    /// A member answers whether it opens a stream.
+    /// Handles the response to a request to open a stream.
     pub fn stream_opened(
         &mut self,
         cluster: &mut Cluster,
@@ -228,7 +229,7 @@ impl Streams {
         }
     }
 
-    /// A client cancels the watch that an operation has created.
+    /// Cancels the watch that operation `op` created.
     pub fn cancel(&mut self, cluster: &mut Cluster, client: usize, op: u32) {
         let now = cluster.now;
         let mut due = Vec::new();
@@ -250,7 +251,7 @@ impl Streams {
         }
     }
 
-    /// A client requests progress messages on a stream.
+    /// Sends a progress request on a stream.
     pub fn ask_progress(&mut self, cluster: &mut Cluster, client: usize, stream: Stream) {
         let link = self.streams.get(&(client, stream)).and_then(|client_stream| client_stream.link);
         if let Some(Link { id, member, .. }) = link {
@@ -258,14 +259,14 @@ impl Streams {
         }
     }
 
-    /// A client reads a stream at another pace.
+    /// Sets how long the client takes to read each message of a stream.
     pub fn pace(&mut self, client: usize, stream: Stream, every: Micros) {
         if let Some(client_stream) = self.streams.get_mut(&(client, stream)) {
             (client_stream.pace, client_stream.was_slow) = (every.max(1), true);
         }
     }
 
-    /// A client closes a stream.
+    /// Closes a stream from the client side.
     pub fn close_stream(&mut self, cluster: &mut Cluster, client: usize, stream: Stream) {
         let Some(client_stream) = self.streams.remove(&(client, stream)) else {
             return;
@@ -280,7 +281,7 @@ impl Streams {
         }
     }
 
-    /// A message arrives at a client.
+    /// Queues a watch response for the client to read.
     pub fn put_into_stream(
         &mut self,
         cluster: &mut Cluster,
@@ -305,7 +306,7 @@ impl Streams {
         }
     }
 
-    /// A client reads the next message of a stream.
+    /// Reads and handles the next message of a stream.
     pub fn read_stream(&mut self, cluster: &mut Cluster, client: usize, stream: Stream) {
         let now = cluster.now;
         let key = (client, stream);
@@ -324,7 +325,8 @@ impl Streams {
             );
             return cluster.fail(Violation::new(Invariant::WatchIds, what));
         }
-        // No record would have it. Only progress is told to a stream as a whole.
+        // No watch would record this response, so check it here. Only progress notifications may
+        // address the whole stream.
         if statuses.is_empty() && (told.created || told.canceled || told.watch_id != -1) {
             let invariant =
                 if told.created { Invariant::WatchCreated } else { Invariant::WatchCancel };
@@ -343,8 +345,7 @@ impl Streams {
         self.settle(cluster, key, &statuses);
     }
 
-    /// Removes the watchers that have ended, and starts those again that have ended because of a
-    /// compaction.
+    /// Removes canceled watchers, and restarts those that were canceled by a compaction.
     fn settle(
         &mut self,
         cluster: &mut Cluster,
@@ -361,7 +362,7 @@ impl Streams {
                 }
                 WatcherStatus::Compacted(mark) => {
                     overtaken += 1;
-                    // At the end of the list, which is in the order of the requests.
+                    // Append it, because the list is in request order.
                     let ended = client_stream.watchers.remove(*at);
                     client_stream.watchers.push(ended.again(*mark));
                     self.record.push(ended.canceled());
@@ -372,13 +373,13 @@ impl Streams {
         self.begin_watchers(cluster, key);
     }
 
-    /// A member has ended a stream.
+    /// Handles a stream that the member has terminated.
     pub fn end_stream(&mut self, cluster: &mut Cluster, id: StreamId, why: &str) {
         let Some(key) = self.by_id.remove(&id) else { return };
         self.break_stream(cluster, key, why);
     }
 
-    /// A member is gone, and all streams to it.
+    /// Terminates all streams to a member that has stopped.
     pub fn break_streams(&mut self, cluster: &mut Cluster, member: usize) {
         let links = self.streams.values().filter_map(|client_stream| client_stream.link);
         let broken: Vec<StreamId> =
@@ -412,8 +413,8 @@ impl Streams {
         );
     }
 
-    /// After the faults: requests progress on every stream, and cancels watches that wait for
-    /// revisions which will not come.
+    /// Lets all streams catch up after the faults: requests progress, and cancels watches that wait
+    /// for revisions that will never exist.
     pub fn hurry_streams(&mut self, cluster: &mut Cluster, revision: i64) {
         let pace = cluster.plan.settings.scheduling_delay;
         let mut due = Vec::new();
@@ -435,7 +436,8 @@ impl Streams {
 }
 
 impl ClientStream {
-    /// Whether a new watcher gets an id that another one has, or that the member may not choose any more (WA-3).
+    /// Returns whether a new watcher was given an ID that is in use or must not be assigned again
+    /// (WA-3).
     fn reuses_id(&mut self, told: &WatchResponse) -> bool {
         if told.compact_revision > 0 || !told.cancel_reason.is_empty() {
             self.ids.insert(told.watch_id);
@@ -449,8 +451,8 @@ impl ClientStream {
         is_taken || !(is_chosen || self.ids.insert(told.watch_id))
     }
 
-    /// The client cancels the watchers that are `meant`. Returns their ids. If the member has ended one of them
-    /// already, the request hits the watcher for which the client has asked for the same id since.
+    /// Cancels the matching watchers and returns their IDs. If the member has already canceled one,
+    /// the request hits any later watcher that requested the same ID.
     fn cancel(&mut self, meant: impl Fn(&Watcher) -> bool, now: Micros) -> Vec<i64> {
         let watchers = self.watchers.iter_mut().filter(|watcher| meant(watcher));
         let ids: Vec<i64> = watchers.filter_map(|watcher| watcher.cancel(now)).collect();
@@ -469,14 +471,14 @@ fn count_told(cluster: &mut Cluster, told: &WatchResponse) {
     cluster.out.add(Counter::WatchersDenied, u64::from(denied));
 }
 
-/// Whether the client of a stream needs a leader.
+/// Returns whether the stream is opened with the require-leader option.
 fn needs_leader(cluster: &Cluster, (client, stream): (usize, Stream)) -> bool {
     let one_in = cluster.plan.settings.require_leader_every;
     let fate = cluster.fate("led stream").of(client as u64).of(u64::from(stream.0));
     one_in > 0 && fate.below(one_in) == 0
 }
 
-/// Hands a message to the watchers that it concerns. Returns the new status of each of them.
+/// Passes a response to the watchers that it addresses. Returns their indexes and new statuses.
 fn take_in(
     watchers: &mut [Watcher],
     told: &WatchResponse,

@@ -9,10 +9,10 @@ use quorate_core::watch::StreamId;
 use crate::base::time::Micros;
 use crate::cluster::record;
 
-/// An operation has so many numbers for its watches: one for each time that the watcher starts.
+/// The watch numbers reserved for each operation; every restart uses one.
 const WATCHES_PER_OP: u64 = 10_000;
 
-/// A watcher.
+/// A watch request, with its progress and the responses received so far.
 #[derive(Debug)]
 pub struct Watcher {
     op: u32,
@@ -23,9 +23,9 @@ pub struct Watcher {
     /// The first revision that it may not have seen completely, once that is known.
     next: Option<i64>,
     messages: Vec<history::WatchMessage>,
-    /// When it was told something last, other than in answer to a question about the whole stream.
+    /// When it last received a response, excluding stream-wide progress responses.
     heard_at: Option<Micros>,
-    /// When the client has canceled it.
+    /// When the client canceled it.
     canceled_at: Option<Micros>,
 }
 
@@ -45,14 +45,14 @@ struct Asked {
     boot: u64,
 }
 
-/// How a watcher is after a message.
+/// The state of a watcher after a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WatcherStatus {
-    /// It goes on.
+    /// Still active.
     Runs,
-    /// It has ended.
+    /// Canceled, and not to be restarted.
     Ended,
-    /// It has ended, because revisions that it had to see were compacted up to this one.
+    /// Canceled because it needed revisions below this compact revision.
     Compacted(i64),
 }
 
@@ -83,7 +83,7 @@ impl Watcher {
         }
     }
 
-    /// Whether its client wants a certain id for it.
+    /// Returns whether the client requested a specific watch ID.
     pub fn chooses_id(&self) -> bool {
         self.request.watch_id != 0
     }
@@ -104,18 +104,18 @@ impl Watcher {
         self.next.is_some_and(|next| next > revision)
     }
 
-    /// Whether it starts only after this revision.
+    /// Returns whether the watch starts after `revision`.
     pub fn waits_for_later(&self, revision: i64) -> bool {
         self.request.start_revision > revision
     }
 
-    /// Whether it wants to be told of its progress, and has heard nothing since some time.
+    /// Returns whether it requested progress notifications but has received nothing since `since`.
     pub fn is_neglected(&self, newest: i64, since: Micros) -> bool {
         let is_due = self.request.progress_notify && !self.is_canceled();
         is_due && !self.waits_for_later(newest) && self.heard_at.is_some_and(|at| at < since)
     }
 
-    /// Its request is sent.
+    /// Marks the create request as sent, and returns it.
     pub fn begin(
         &mut self,
         now: Micros,
@@ -127,21 +127,22 @@ impl Watcher {
         self.request.clone()
     }
 
-    /// The client cancels it. Returns its watch id; none if it has none yet.
+    /// Marks the watcher as canceled and returns its ID, or `None` if it has no ID yet or is
+    /// already canceled.
     pub fn cancel(&mut self, now: Micros) -> Option<i64> {
         let id = self.id().filter(|_| self.canceled_at.is_none())?;
         self.canceled_at = Some(now);
         Some(id)
     }
 
-    /// The client cancels these ids: so it cancels this watcher, too, if it has asked for one of them.
+    /// Marks the watcher as canceled if its pending create request specifies one of `ids`.
     pub fn cancel_if_asking_for(&mut self, ids: &[i64], now: Micros) {
         if self.waits_for_creation() && self.chooses_id() && ids.contains(&self.request.watch_id) {
             self.canceled_at.get_or_insert(now);
         }
     }
 
-    /// Handles a message for it.
+    /// Records a response, and returns the resulting status.
     pub fn take_in(&mut self, told: &WatchResponse, now: Micros) -> WatcherStatus {
         self.messages.push(record::watch_message(told, now));
         if told.watch_id >= 0 {
@@ -167,11 +168,11 @@ impl Watcher {
         if let Stage::Asked(asked) = self.stage {
             self.stage = Stage::Created(asked, id);
         }
-        // A watch that begins now must remember when that was: etcd #11496.
+        // A watch without a start revision must remember where it started (etcd #11496).
         self.next.get_or_insert(shown + 1);
     }
 
-    /// Notes how far it is. In a fragment the last revision may be incomplete.
+    /// Advances the resume revision. The last revision of a fragment may be incomplete.
     fn on_told(&mut self, told: &WatchResponse, shown: i64) {
         let last = told.events.last().and_then(|event| event.kv.as_ref());
         let seen = match last {
@@ -183,24 +184,24 @@ impl Watcher {
         self.next = self.next.max(Some(seen + 1));
     }
 
-    /// The watcher that continues after the last revision that this one has seen.
+    /// Returns a watcher that resumes after the last revision that this one has seen.
     pub fn resumed(&self) -> Self {
         self.again(self.next.unwrap_or(0))
     }
 
-    /// The same watcher, started again at a revision; 0 is now.
+    /// Returns a copy that restarts at revision `start`; 0 watches from now on.
     pub fn again(&self, start: i64) -> Self {
         let request = WatchCreateRequest { start_revision: start, ..self.request.clone() };
         Self { restarts: self.restarts + 1, ..Self::new(self.client, self.op, request) }
     }
 
-    /// Its record, if it was canceled by client or member.
+    /// Converts a watcher that the client or the member canceled into its history record.
     pub fn canceled(self) -> history::Watch {
         let asked = self.canceled_at.map(history::Micros);
         self.into_record(history::WatchEnd::Canceled { asked })
     }
 
-    /// Its record.
+    /// Converts the watcher into its history record.
     pub fn into_record(self, end: history::WatchEnd) -> history::Watch {
         let (Stage::Asked(asked) | Stage::Created(asked, _)) = self.stage else {
             panic!("{self} was never asked for")

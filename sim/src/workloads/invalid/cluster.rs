@@ -10,10 +10,9 @@ use super::InvalidRequest;
 use crate::base::fate::Fate;
 use crate::plan::types::Settings;
 
-/// The id of a member that there never was.
 const NOBODY: u64 = 99;
 
-/// One of them.
+/// Picks an invalid membership change or downgrade.
 pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
     let (change, refusal) = match fate.named("cluster").below(8) {
         0 => {
@@ -31,7 +30,7 @@ pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
                 "etcdserver: invalid downgrade target version",
             );
         }
-        // While others change the members, these changes might be possible.
+        // These changes could become valid in plans that change the membership.
         3..7 if settings.spare_machines == 0 => of_founders(fate, settings.members),
         _ => of_nobody(fate),
     };
@@ -55,7 +54,7 @@ fn of_nobody(fate: Fate) -> (Option<Change>, &'static str) {
     }
 }
 
-/// About members of a cluster that stays as it was founded.
+/// Picks a change that is invalid as long as the cluster has its initial members.
 fn of_founders(fate: Fate, members: u64) -> (Option<Change>, &'static str) {
     let (change, refusal) = match fate.named("founders").below(6) {
         0 => (Change::Add(member(1, "sim://nowhere")), "etcdserver: member ID already exist"),

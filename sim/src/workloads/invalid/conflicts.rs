@@ -8,12 +8,13 @@ use quorate_core::api::etcdserverpb::{RequestOp, TxnRequest};
 use super::txns::{delete, inside, last_end, put};
 use crate::base::fate::Fate;
 
-/// The keys that are put, and at which spans begin and end. At the last one they only end.
+/// The keys for puts and range bounds. The last one is only used as a range end.
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
-/// How many are put.
+/// The number of keys that can be put.
 const PUT: usize = KEYS.len() - 1;
 
-/// One put and some deletes, in any order. If `strict`, they avoid the exceptions of TX-17.
+/// Generates one put and some deletes, in random order. If `strict`, they avoid the exceptions of
+/// TX-17.
 pub fn draw(fate: Fate, strict: bool) -> Vec<RequestOp> {
     let fate = fate.named("conflict");
     let key = fate.named("key").below(PUT as u64) as usize;
@@ -32,7 +33,8 @@ pub fn draw(fate: Fate, strict: bool) -> Vec<RequestOp> {
     operations
 }
 
-/// A delete of one key, of a span, which may be empty, or of all keys from one on; and whether it covers `key`.
+/// Generates a delete of one key, a possibly empty range, or an open-ended range. Also returns
+/// whether it covers `key`.
 fn span(fate: Fate, key: usize, strict: bool) -> (RequestOp, bool) {
     let first = fate.named("first").below(PUT as u64) as usize;
     let (range_end, covers) = match fate.named("kind").below(8) {
@@ -47,7 +49,7 @@ fn span(fate: Fate, key: usize, strict: bool) -> (RequestOp, bool) {
     (delete(KEYS[first], range_end), covers)
 }
 
-/// The same operation, or a transaction that executes it in one of two cases.
+/// Occasionally wraps the operation in either branch of a nested transaction.
 fn perhaps_inside(fate: Fate, operation: RequestOp) -> RequestOp {
     let list = vec![operation.clone()];
     match fate.named("inside").below(12) {

@@ -12,12 +12,12 @@ use crate::base::fate::Fate;
 use crate::base::spec::{MAX_REQUEST_BYTES, MAX_TTL};
 use crate::plan::types::Settings;
 
-/// A key that nobody puts.
+/// A key that is never written.
 pub const NOWHERE: &str = "nowhere";
-/// A lease that nobody grants.
+/// A lease that is never granted.
 pub const NO_LEASE: i64 = 0x6e6f_6e65;
 
-/// One of them.
+/// Picks an invalid KV or lease request.
 pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
     match fate.named("keys").below(3) {
         0 => read(fate),
@@ -68,7 +68,7 @@ fn read(fate: Fate) -> InvalidRequest {
     (if is_stream { Request::RangeStream(range) } else { Request::Range(range) }, refusal)
 }
 
-/// Any order but ascending by key. A target without a direction is ascending (KV-14).
+/// Picks any order except ascending by key. A target without a direction is ascending (KV-14).
 fn custom_order(fate: Fate) -> (SortOrder, SortTarget) {
     use SortTarget::{Create, Key, Mod, Value, Version};
     let target = [Key, Version, Create, Mod, Value][fate.named("target").below(5) as usize];
@@ -88,7 +88,7 @@ fn put(fate: Fate, settings: &Settings) -> InvalidRequest {
         2 => (PutRequest { ignore_lease: true, lease: 1, ..put }, "etcdserver: lease is provided"),
         3 => (PutRequest { ignore_value: true, ..put }, "etcdserver: key not found"),
         4 => (PutRequest { ignore_lease: true, ..put }, "etcdserver: key not found"),
-        // Where there is little room, it would be refused for that reason, and raise an alarm.
+        // With a small quota, this would fail with NOSPACE instead, and raise an alarm.
         5 if !settings.has_alarms() => (
             PutRequest { value: vec![0; MAX_REQUEST_BYTES].into(), ..put },
             "etcdserver: request is too large",

@@ -15,13 +15,13 @@ use super::operator;
 use crate::cluster::Cluster;
 use crate::cluster::router::CallOrigin;
 
-/// One in so many calls of clients is accompanied by such a request.
+/// On average, one in this many client calls is accompanied by an invalid request.
 const EVERY: u64 = 24;
 
-/// A request, and the text of its refusal.
+/// A request and its expected error message.
 pub type InvalidRequest = (Request, &'static str);
 
-/// Sometimes sends such a request next to the call of this number.
+/// Occasionally sends an invalid request alongside client call `number`.
 pub fn send_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     if cluster.fate("nonsense").of(u64::from(number)).below(EVERY) > 0 {
         return;
@@ -31,7 +31,7 @@ pub fn send_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     cluster.submit(member, CallOrigin::InvalidRequest(number), call);
 }
 
-/// The request next to the call of this number.
+/// Returns the invalid request that accompanies client call `number`.
 pub fn invalid_request(cluster: &Cluster, number: u32) -> InvalidRequest {
     let fate = cluster.fate("nonsense").of(u64::from(number)).named("what");
     let settings = &cluster.plan.settings;

@@ -12,7 +12,7 @@ use crate::base::fate::Fate;
 use crate::base::spec::{MAX_TXN_DEPTH, MAX_TXN_OPS};
 use crate::plan::types::Settings;
 
-/// One of them, sometimes inside another one.
+/// Picks an invalid transaction, sometimes nested in another one.
 pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
     // Where TX-17 applies, the conflicts must avoid its exceptions.
     let strict = settings.feature_levels;
@@ -32,7 +32,7 @@ pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
     (Request::Txn(txn), refusal)
 }
 
-/// Operations of which one changes a key that another one changes as well.
+/// Picks operations of which two modify the same key.
 fn twice(fate: Fate, strict: bool) -> Vec<RequestOp> {
     let end = last_end(strict);
     let among = |list| inside(of_list(list));
@@ -44,14 +44,14 @@ fn twice(fate: Fate, strict: bool) -> Vec<RequestOp> {
         3 => vec![delete("b", ""), put("b")],
         4 => vec![among(vec![put("b")]), delete("b", "")],
         5 => vec![otherwise(vec![delete("a", end)]), among(vec![put("b")])],
-        // The deletes make one span, and nothing is in the empty one.
+        // The first two deletes merge into one range, and the third is empty.
         6 => vec![delete("a", "c"), delete("b", "e"), delete("d", "d"), put("d")],
         7 => vec![delete("d", "e"), delete("a", end), delete("b", ""), put("f")],
         _ => vec![delete("b", "c"), delete("a", "d"), among(vec![put("c")])],
     }
 }
 
-/// The end of a range that covers all later keys of a conflict.
+/// Returns a range end that covers all later keys of a conflict.
 pub const fn last_end(strict: bool) -> &'static str {
     if strict { "j" } else { "\0" }
 }
@@ -97,7 +97,7 @@ fn malformed(fate: Fate) -> (TxnRequest, &'static str) {
             one(Op::RequestPut(PutRequest { lease: NO_LEASE, ..unknown() })),
             "etcdserver: requested lease not found",
         ),
-        // What comes before it must have no effect either.
+        // The operations before the invalid one must have no effect either.
         10 => {
             let lost = PutRequest { lease: NO_LEASE, ..unknown() };
             let lost = RequestOp { request: Some(Op::RequestPut(lost)) };
@@ -125,7 +125,7 @@ pub fn inside(txn: TxnRequest) -> RequestOp {
 }
 
 fn compare(key: &'static str) -> Compare {
-    // Whoever asks for the version of no key at all gets 0.
+    // A missing key has version 0.
     Compare { key: key.into(), ..Compare::default() }
 }
 

@@ -14,16 +14,16 @@ use super::InvalidRequest;
 use crate::base::fate::Fate;
 use crate::plan::types::Settings;
 
-/// A user and a role that nobody adds.
+/// A user and role name that is never created.
 const NOBODY: &str = "nobody";
 
-/// One of them.
+/// Picks an invalid auth request.
 pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
     let user = NOBODY.to_owned();
     let (change, refusal) = match fate.named("users").below(10) {
         0 => return (Request::User(user), "etcdserver: user name not found"),
         1 => return (Request::Role(user), "etcdserver: role name not found"),
-        // Where there are no users at all.
+        // Plans without auth have no users.
         2 if !settings.auth => {
             return (
                 Request::LogIn { user, token: None },

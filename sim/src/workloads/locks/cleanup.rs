@@ -1,4 +1,4 @@
-//! Asserts that a finished lock call has deleted its own key and no other (X1, X2).
+//! Asserts that a finished lock call has deleted its own key and no other.
 
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::RangeRequest;
@@ -15,8 +15,8 @@ use crate::cluster::Cluster;
 use crate::cluster::reply::Reply;
 
 impl LockClients {
-    /// X2: the key that was removed in revision `at` is not that of a client who relies on it. He may have put
-    /// it anew since then.
+    /// Checks that the key deleted at revision `at` does not belong to a lock holder. The holder
+    /// may have recreated the key since then.
     pub fn check_removed(&mut self, cluster: &mut Cluster, place: &Place, at: i64) {
         let held = self.holder(&place.key);
         if let Some(held) = held.filter(|held| held.token() <= at) {
@@ -28,15 +28,15 @@ impl LockClients {
     }
 }
 
-/// X1: a call has ended.
+/// Checks that an abandoned call left no key that it was the last to put.
 pub fn check_nothing_left(cluster: &mut Cluster, call: &LockCall) {
     let Steps::Work(work) = &call.steps else { return };
-    // Whoever was told of a lock has it; and what failed may be left to the lease.
+    // A granted lock keeps its key, and a failed call may leave cleanup to lease expiry.
     let Some(place) = work.place().filter(|_| !call.is_granted && !call.has_failed) else {
         return;
     };
     if place.granted.is_some() && place.created < place.written {
-        return; // An earlier call has made the key, and its client may rely on it.
+        return; // An earlier call created the key, and its client may rely on it.
     }
     if has_pair(cluster, call.member, &place.key, |kv| kv.mod_revision == place.written) {
         let what = format!(
@@ -48,7 +48,7 @@ pub fn check_nothing_left(cluster: &mut Cluster, call: &LockCall) {
     }
 }
 
-/// Whether a member that runs has this key, and `is_it` says that it is the one that is meant.
+/// Returns whether the member is running and has a `key` that satisfies the predicate.
 pub fn has_pair(
     cluster: &mut Cluster,
     member: usize,
@@ -62,7 +62,8 @@ pub fn has_pair(
     found.response().kvs.iter().any(is_it)
 }
 
-/// Whether a failure may leave a key to its lease. One that only says that there was no leader in time does not (LO-6).
+/// Returns whether a failure allows a key to remain until its lease expires. Timeouts and leader
+/// changes do not (LO-6).
 pub fn excuses(failure: &Failure) -> bool {
     use Unavailable::{LeaderChanged, NeverProposed, Timeout, TimeoutLeaderLost};
     !matches!(
@@ -71,7 +72,7 @@ pub fn excuses(failure: &Failure) -> bool {
     )
 }
 
-/// Whether a reply says that a key was deleted.
+/// Returns whether the reply reports a deleted key.
 pub fn removes(reply: &Reply) -> bool {
     match reply {
         Reply::DeleteRange(deleted) => deleted.deleted > 0,

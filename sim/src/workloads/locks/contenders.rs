@@ -29,14 +29,14 @@ use crate::cluster::event::Event;
 use crate::cluster::timeline::Phase;
 use crate::workloads::client_count;
 
-/// Names of locks: before all keys of plans, so that no client of a plan deletes them. The second one begins like
-/// the first, and its keys come before those.
+/// The lock names. They sort before all plan keys, so planned clients never delete them. The first
+/// is a prefix of the second, whose keys sort first.
 pub const NAMES: [&[u8]; 2] = [b"a0", b"a0-"];
-/// Their leases are numbered from here, so many for each client.
+/// The first lease ID for lock clients. Each client has a block of IDs.
 const LEASES: i64 = 500_000;
 const LEASES_EACH: i64 = 1000;
 
-/// All of them.
+/// All lock clients, and the history of the locks they held.
 #[derive(Debug, Default)]
 pub struct LockClients {
     list: Vec<LockClient>,
@@ -46,21 +46,21 @@ pub struct LockClients {
 #[derive(Debug, Default)]
 struct LockClient {
     sessions: u64,
-    /// How many leases it has had.
+    /// The number of completed rounds. Each round uses a new lease.
     round: u64,
     attempts: u64,
     stage: Stage,
-    /// The call that it waits for.
+    /// The pending call.
     call: Option<u64>,
     since: Micros,
     held: Option<Held>,
 }
 
-/// What a client believes to hold.
+/// A lock that a client believes it holds.
 #[derive(Debug)]
 struct Held {
     place: Place,
-    /// Where it is recorded.
+    /// The index in `LockClients::held`.
     record: usize,
     writes: u64,
 }
@@ -78,7 +78,7 @@ enum Stage {
 pub struct Holder<'a>(usize, &'a Place);
 
 impl Holder<'_> {
-    /// The revision that created its key.
+    /// Returns the fencing token: the create revision of the lock's key.
     pub fn token(&self) -> i64 {
         self.1.created
     }
@@ -92,7 +92,7 @@ impl fmt::Display for Holder<'_> {
 }
 
 impl LockClients {
-    /// The client that relies on a key.
+    /// Returns the client that believes it holds the lock with this key.
     pub fn holder(&self, key: &Bytes) -> Option<Holder<'_>> {
         let mut all = self.list.iter().enumerate();
         all.find_map(|(number, client)| {
@@ -116,7 +116,7 @@ impl LockClients {
         fate.of(state.round).of(state.attempts).of(writes)
     }
 
-    /// Which member a client calls, and how long it waits for this call.
+    /// Registers a pending call, and returns its target member and timeout.
     pub fn lock_client_waits(
         &mut self,
         cluster: &mut Cluster,
@@ -139,7 +139,7 @@ impl LockClients {
         (member, patience)
     }
 
-    /// Whether a client asks once more for the lock that it has or waits for, and hardly waits for that answer.
+    /// Returns whether the client repeats its lock request and then quickly abandons it.
     fn locks_again(&self, cluster: &Cluster, client: usize) -> bool {
         cluster.plan.settings.repeated_lock_requests
             && self.lock_fate(cluster, client, "locks again").happens(300_000)
@@ -155,7 +155,7 @@ impl LockClients {
         number as u64 * 100_000 + self.list[client].sessions
     }
 
-    /// A call of a client has ended.
+    /// Handles the outcome of a call, and schedules the client's next step.
     pub fn tell_lock_client(&mut self, cluster: &mut Cluster, client: usize, told: Told) {
         let state = &mut self.list[client];
         state.call = None;
@@ -175,7 +175,7 @@ impl LockClients {
                 self.hold_lock(cluster, client, place);
                 pause = pause_of_holder(cluster, think, pause);
             }
-            // It repeats the call with the same lease, often while the last one is still under way.
+            // Retry with the same lease, often while the previous call is still in progress.
             (Stage::Lock, _) if think.named("again").happens(700_000) => {
                 self.list[client].attempts += 1;
                 pause = think.below(5 * MILLI);
@@ -230,7 +230,7 @@ impl LockClients {
 }
 
 impl LockCalls {
-    /// A client does the next thing, until the faults are over.
+    /// Runs a client's next step, unless the fault phase is over.
     pub fn lock_client(&mut self, cluster: &mut Cluster, client: usize) {
         if cluster.timeline.phase != Phase::Safety || self.clients.list[client].call.is_some() {
             return;
@@ -278,7 +278,7 @@ impl LockCalls {
         }
     }
 
-    /// Writes to a key that the lock protects, or tells observers something.
+    /// Writes a key that the lock protects, or proclaims a new value to observers.
     fn write_under_lock(&mut self, cluster: &mut Cluster, client: usize) {
         if is_observed(cluster)
             && self.clients.lock_fate(cluster, client, "proclaim").happens(400_000)
@@ -355,7 +355,7 @@ fn is_observed(cluster: &Cluster) -> bool {
     cluster.plan.settings.election_observers > 0
 }
 
-/// One holder in four is paused, for longer than most leases live.
+/// Returns the holder's next delay. One time in four, it exceeds most lease TTLs.
 fn pause_of_holder(cluster: &mut Cluster, think: Fate, pause: Micros) -> Micros {
     if !think.named("pause").happens(250_000) {
         return pause;
@@ -364,7 +364,7 @@ fn pause_of_holder(cluster: &mut Cluster, think: Fate, pause: Micros) -> Micros 
     SECOND + think.named("long").below(3 * SECOND)
 }
 
-/// How the service Election names a leader. Without a lease, the key keeps the one that it has.
+/// Builds the Election service's leader key. With lease 0, the key keeps its current lease.
 fn leader_key(place: &Place) -> LeaderKey {
     let Place { key, created, .. } = place;
     let name = key.split(|byte| *byte == b'/').next().unwrap_or(&[]);

@@ -3,12 +3,13 @@
 //! Each call dies with its member's process. The requests that it makes are recorded as those of a
 //! separate client, so that the linearizability checker sees every write.
 //!
-//! - X1. An abandoned call leaves no key that it was the last to put.
-//! - X2. An abandoned call does not delete the key of a client that holds the lock.
-//! - X3. A client whose resignation succeeded no longer leads.
-//! - X4. A call whose watch was compacted does not watch from that revision again.
-//! - X5. An abandoned call waits for no other client.
-//! - X6. An abandoned call does not begin.
+//! Invariants:
+//! - An abandoned call leaves no key that it was the last to put.
+//! - An abandoned call does not delete the key of a client that holds the lock.
+//! - A client whose resignation succeeded no longer leads.
+//! - A call whose watch was compacted does not watch from that revision again.
+//! - An abandoned call waits for no other client.
+//! - An abandoned call does not begin.
 
 mod cleanup;
 mod contenders;
@@ -39,16 +40,16 @@ use crate::cluster::router::CallOrigin;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, watch_hub};
 
-/// Operations of lock clients and their calls are numbered from here.
+/// The first operation number for lock clients and their calls.
 const OPERATIONS: u32 = 3_000_000;
-/// The sessions of the services are numbered from here.
+/// The first session number for the services.
 const SESSIONS: u64 = 1_000_000_000;
-/// Their streams, too: those of clients come first.
+/// The first watch stream ID for the services. Lower IDs belong to clients.
 const STREAMS: u64 = 1 << 40;
-/// How long it may take until a member notices that a client has gone.
+/// The maximum time until a member notices that a client has disconnected.
 const GONE: Micros = 1500 * MILLI;
 
-/// All calls of lock clients, and these.
+/// The lock clients, the election observers, and their open calls.
 #[derive(Debug, Default)]
 pub struct LockCalls {
     open: BTreeMap<u64, LockCall>,
@@ -65,61 +66,61 @@ pub struct LockCalls {
 pub struct LockCall {
     steps: Steps,
     member: usize,
-    /// Who waits for it; none when he has gone.
+    /// The waiting client, or `None` once it has stopped waiting.
     client: Option<Asker>,
     observes: bool,
     session: u64,
     asked: Option<OpenCall>,
     watches: Option<(StreamId, Vec<WatchCreateRequest>)>,
-    /// Whether its member knows that he has gone.
+    /// Whether the member has noticed that the client disconnected.
     is_given_up: bool,
-    /// Whether he was told that he has the lock.
+    /// Whether the result was delivered to the client.
     is_granted: bool,
-    /// Whether its last call has failed for good: then it may leave something behind.
+    /// Whether the last request failed permanently, in which case a key may be left behind.
     has_failed: bool,
-    /// The compact revision that ended its last watch.
+    /// The compact revision that canceled its last watch.
     compacted: i64,
-    /// The key of a leader who resigns, and the revision that made it.
+    /// For Resign, the leader's key and its create revision.
     resigns: Option<(Bytes, i64)>,
 }
 
-/// Who makes a call.
+/// The client that makes a call.
 #[derive(Clone, Copy, Debug)]
 pub enum Asker {
-    /// A client that takes locks.
+    /// A client that acquires locks.
     Contender(usize),
-    /// One that observes an election.
+    /// A client that observes an election.
     Observer(usize),
 }
 
-/// What a call consists of.
+/// A single request, or the state machine of a Lock or Election call.
 #[derive(Debug)]
 pub enum Steps {
-    /// One call that is no lock's.
+    /// A single KV or lease request.
     Once(Request),
     Work(Box<Work>),
 }
 
-/// What a lock client is told.
+/// The result of a call, as its client sees it.
 #[derive(Debug)]
 pub enum Told {
-    /// What became of a plain call.
+    /// The reply to a plain request.
     Plain(Box<Reply>),
-    /// It has a lock.
+    /// The lock was acquired.
     Granted(Place),
-    /// Any other answer of the services.
+    /// Any other successful service response.
     Done,
-    /// A failure, or none in time.
+    /// An error or a timeout.
     Failed,
 }
 
 impl LockCalls {
-    /// Whether nothing is under way, other than observing.
+    /// Returns whether only observers have open calls.
     pub fn are_idle(&self) -> bool {
         self.open.values().all(|call| call.observes)
     }
 
-    /// A client makes a plain call. Returns the number of the operation.
+    /// Starts a plain request, and returns its operation number.
     pub fn begin_plain(
         &mut self,
         cluster: &mut Cluster,
@@ -132,7 +133,7 @@ impl LockCalls {
         number
     }
 
-    /// A client calls one of the two services.
+    /// Starts a call to the Lock or Election service.
     pub fn begin_work(&mut self, cluster: &mut Cluster, client: Asker, request: LockRequest) {
         let session = SESSIONS + self.begun;
         let resigns = match &request {
@@ -180,28 +181,28 @@ impl LockCalls {
         self.go_on_with_lock(cluster, id);
     }
 
-    /// Whether an observer waits on, since all that is left is to hear who leads in the end: another call
-    /// would tell it what this one has missed.
+    /// Returns whether an observer should keep waiting for the final leader. A new call would hide
+    /// any update that this one missed.
     pub fn waits_for_the_last(&self, cluster: &Cluster, id: u64) -> bool {
         let client = self.open.get(&id).and_then(|call| call.client);
         let Some(Asker::Observer(observer)) = client else { return false };
         cluster.timeline.phase != Phase::Safety && self.observers.has_put(observer)
     }
 
-    /// A client does not wait any longer. The member hears of it later.
+    /// Handles a client timeout. The member notices the disconnect later.
     pub fn lock_patience_over(&mut self, cluster: &mut Cluster, id: u64) {
         self.leave_call(cluster, id)
             .into_iter()
             .for_each(|client| self.tell_asker(cluster, client, Told::Failed));
     }
 
-    /// Makes a call whose client does not wait for it at all.
+    /// Starts a call and abandons it immediately.
     pub fn begin_and_leave(&mut self, cluster: &mut Cluster, client: Asker, request: LockRequest) {
         self.begin_work(cluster, client, request);
         self.leave_call(cluster, self.begun);
     }
 
-    /// Returns who has waited for it.
+    /// Detaches and returns the waiting client, and schedules the disconnect.
     fn leave_call(&mut self, cluster: &mut Cluster, id: u64) -> Option<Asker> {
         let client = self.open.get_mut(&id)?.client.take()?;
         let delay = cluster.fate("lock client gone").of(id).below(GONE);
@@ -216,7 +217,7 @@ impl LockCalls {
         }
     }
 
-    /// A member hears that a client has gone.
+    /// Cancels a call when the member notices that its client has disconnected.
     pub fn lock_client_gone(&mut self, cluster: &mut Cluster, id: u64) {
         if let Some(call) = self.open.get_mut(&id)
             && let Steps::Work(work) = &mut call.steps
@@ -228,7 +229,7 @@ impl LockCalls {
         }
     }
 
-    /// Does what a call needs next, until it has to wait.
+    /// Drives a call until it has to wait.
     fn go_on_with_lock(&mut self, cluster: &mut Cluster, id: u64) {
         while let Some(call) = self.open.get_mut(&id) {
             if call.asked.is_some() {
@@ -239,14 +240,15 @@ impl LockCalls {
                 Steps::Work(work) => work.next(),
             };
             match next {
-                // It waits at the member like any other call, and `lock_admitted` hears of its turn.
+                // The request queues at the member like any other, which then calls
+                // `lock_admitted`.
                 Next::Admit(request) | Next::Call(request) => {
                     return self.call_for_lock(cluster, id, request);
                 }
                 Next::Watch(requests) => return self.watch_for_lock(cluster, id, requests),
                 Next::Tell(result) => {
                     let Steps::Work(work) = &mut call.steps else { return };
-                    // An observer is told more than once.
+                    // An observer receives a stream of responses.
                     if let (Some(Asker::Observer(observer)), Ok(LockResponse::Leader(news))) =
                         (call.client, &result)
                     {
@@ -311,7 +313,7 @@ impl LockCalls {
         }
     }
 
-    /// A member lets a call for a lock in, or refuses it. Returns whether that is still wanted.
+    /// Handles the member's admission of a request. Returns whether it should still be executed.
     pub fn lock_admitted(&mut self, cluster: &mut Cluster, id: u64) -> bool {
         let Some(call) = self.open.get_mut(&id) else { return true };
         let Steps::Work(work) = &mut call.steps else { return true };
@@ -323,7 +325,7 @@ impl LockCalls {
                 cluster.fail(Violation::new(Invariant::NothingLeft, what));
                 return false;
             }
-            Next::Admit(_) => work.admitted(Ok(())), // A refusal follows as its answer.
+            Next::Admit(_) => work.admitted(Ok(())), // A rejection arrives as the response.
             Next::Done => {
                 self.end_lock_call(cluster, id);
                 return false;
@@ -333,7 +335,7 @@ impl LockCalls {
         true
     }
 
-    /// A member answers a call that was made for a lock.
+    /// Handles the response to a call's pending request.
     pub fn lock_answered(&mut self, cluster: &mut Cluster, id: u64, told: CallResult) {
         let now = cluster.now;
         let Some(call) = self.open.get_mut(&id) else { return };
@@ -404,7 +406,7 @@ impl LockCalls {
         watch_hub::send(cluster, member, WatchInput::Close(stream));
     }
 
-    /// A message of the hub, if it is for a lock. Returns whether it is.
+    /// Handles a watch response. Returns whether the stream belongs to a lock call.
     pub fn lock_watched(
         &mut self,
         cluster: &mut Cluster,
@@ -434,12 +436,12 @@ impl LockCalls {
         true
     }
 
-    /// The hub has ended a stream, if it is one of a lock. Returns whether it is.
+    /// Handles the termination of a watch stream. Returns whether it belonged to a lock call.
     pub fn lock_unwatched(&mut self, cluster: &mut Cluster, stream: StreamId, why: Ending) -> bool {
         let Some(id) = self.by_stream.remove(&stream) else { return false };
         let Some(call) = self.open.get_mut(&id) else { return true };
         call.watches = None;
-        // As in the server, a call that asks something meanwhile hears of it when it watches again.
+        // As in the server, a call with a pending request notices only when it watches again.
         if call.asked.is_none()
             && let Steps::Work(work) = &mut call.steps
         {
@@ -449,7 +451,7 @@ impl LockCalls {
         true
     }
 
-    /// A member is gone, and all calls with it.
+    /// Fails all calls on a member that has stopped.
     pub fn break_locks(&mut self, cluster: &mut Cluster, member: usize) {
         let calls = self.open.iter().filter(|(_, call)| call.member == member);
         let lost: Vec<u64> = calls.map(|(id, _)| *id).collect();

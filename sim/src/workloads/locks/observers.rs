@@ -3,10 +3,12 @@
 //! Near the end of a run, each observer puts a key without a lease. One of those keys eventually
 //! leads, and every observer must learn that on the call that it has open.
 //!
-//! - O1. Each response of a call differs from the previous one, and is not older.
-//! - O2. A reported leader did lead, with that value, at or before the response's revision.
-//! - O3. Every observer learns the final leader.
-//! - O4. While a leader stays, a call reports each of its values that was not compacted (LO-12).
+//! Invariants:
+//! - Each response of a call differs from the previous one, and is not older.
+//! - A reported leader did lead, with that value, at or before the response's revision.
+//! - Every observer learns the final leader.
+//! - While the leader is unchanged, a call reports each of its values that was not compacted
+//!   (LO-12).
 
 use std::collections::BTreeMap;
 
@@ -30,10 +32,10 @@ use crate::cluster::record;
 use crate::cluster::reply::Reply;
 use crate::workloads::client_count;
 
-/// What observers put when the faults are over begins like this, behind the name.
+/// Follows the election name in the keys that observers put near the end of a run.
 const LAST: &str = "/last-";
 
-/// All of them.
+/// All election observers, and the leaders that they observed.
 #[derive(Debug, Default)]
 pub struct ElectionObservers {
     list: Vec<Observer>,
@@ -44,15 +46,15 @@ pub struct ElectionObservers {
 struct Observer {
     /// How many calls it has made.
     calls: u64,
-    /// The call that it waits for.
+    /// The pending call.
     call: Option<u64>,
-    /// What this call has told last, and of which revision.
+    /// The revision and leader of the current call's last response.
     last: Option<(i64, KeyValue)>,
     has_put: bool,
     knows_last: bool,
 }
 
-/// What an observer was told.
+/// A leader that was reported to an observer.
 #[derive(Debug)]
 struct News {
     observer: usize,
@@ -67,12 +69,13 @@ impl ElectionObservers {
         self.list[observer].has_put
     }
 
-    /// O3. Whether all of them know who leads in the end.
+    /// Returns whether every observer has learned the final leader.
     pub fn know_the_last(&self) -> bool {
         self.list.iter().all(|observer| observer.knows_last)
     }
 
-    /// O2.
+    /// Checks that each reported leader did lead, with that value, at or before the response's
+    /// revision.
     pub fn check(&self, history: &AppliedHistory) -> Check {
         for name in NAMES {
             let leaders = if self.news.is_empty() { Vec::new() } else { leaders(name, history) };
@@ -99,8 +102,8 @@ impl ElectionObservers {
         }
     }
 
-    /// Which member an observer calls, and how long it waits for this call. In the end only members that
-    /// were added may be left.
+    /// Registers a pending call, and returns its target member and timeout. Any machine can be the
+    /// target, because all initial members may have been removed.
     pub fn observer_waits(
         &mut self,
         cluster: &mut Cluster,
@@ -115,7 +118,7 @@ impl ElectionObservers {
         (member, SECOND + fate.named("patience").below(4 * SECOND))
     }
 
-    /// A call of an observer has ended.
+    /// Handles the outcome of a call, and schedules the next one.
     pub fn tell_observer(&mut self, cluster: &mut Cluster, observer: usize, told: &Told) {
         let state = &mut self.list[observer];
         state.call = None;
@@ -128,7 +131,7 @@ impl ElectionObservers {
 }
 
 impl LockCalls {
-    /// An observer makes its next call.
+    /// Starts an observer's next call.
     pub fn observe_election(&mut self, cluster: &mut Cluster, observer: usize) {
         let state = &mut self.observers.list[observer];
         if state.call.is_some() || state.knows_last {
@@ -155,7 +158,7 @@ impl LockCalls {
         );
     }
 
-    /// An observer is told who leads.
+    /// Records and checks a leader that was reported to an observer.
     pub fn hear_of_leader(
         &mut self,
         cluster: &mut Cluster,
@@ -191,7 +194,7 @@ impl LockCalls {
     }
 }
 
-/// Who led, with each value, and from which revision on.
+/// Returns each leader and value of an election, with the revision at which it took effect.
 fn leaders(name: &[u8], history: &AppliedHistory) -> Vec<(i64, KeyValue)> {
     let mut contenders = BTreeMap::new();
     let mut leaders = Vec::new();
