@@ -1,4 +1,4 @@
-//! Generates the gRPC services. The messages of etcd's are core's, so nothing is translated on the way.
+//! Generates the gRPC services. They use the core's message types, so no conversion is needed.
 
 #[path = "build/schema.rs"]
 mod schema;
@@ -12,7 +12,7 @@ const PROTO: &str = "../../core/proto";
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed={PROTO}");
     let clients = protox::compile(["rpc.proto"], [PROTO])?;
-    // The client side keeps the library's codec: the tests use it to check ours.
+    // Clients keep tonic's codec, so that tests check ours against it.
     messages_of_core().build_server(false).compile_fds(clients)?;
     let services = protox::compile(["rpc.proto", "lock.proto", "election.proto"], [PROTO])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
@@ -27,7 +27,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .out_dir(server)
         .build_client(false)
         .codec_path("crate::grpc::codec::Codec")
-        // A method that is not written yet answers Unimplemented.
+        // Methods without an implementation return `Unimplemented`.
         .generate_default_stubs(true)
         .compile_fds(services)?;
     tonic_prost_build::configure().build_client(false).compile_fds(health)?;
@@ -35,7 +35,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// The table of all methods for the metrics: `src/grpc/methods.rs` has the type.
+/// Generates the method table for metrics, which `src/grpc/methods.rs` includes.
 fn list_methods(services: &[&FileDescriptorSet]) -> String {
     let mut lines = Vec::new();
     for file in services.iter().flat_map(|files| &files.file) {

@@ -1,7 +1,6 @@
-//! Counts allocations, for `make counts`. Only builds with debug assertions have it, and what is
-//! released has none.
+//! Counts allocations for `make counts`, in builds with debug assertions only.
 //!
-//! The count is on the metrics page (`node/common/src/metrics/process.rs`).
+//! The count is exported as a metric (`node/common/src/metrics/process.rs`).
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::sync::atomic::Ordering;
@@ -12,7 +11,7 @@ use quorate_common::metrics::process::ALLOCATIONS;
 #[global_allocator]
 static ALLOCATOR: Counted = Counted;
 
-/// The allocator of the released server, counted.
+/// Wraps the release build's allocator to count its calls.
 struct Counted;
 
 // SAFETY: every call goes to mimalloc unchanged. Counting takes no memory.

@@ -1,11 +1,12 @@
-//! Keeps the allocator from holding memory that the member does not use, where that costs little.
+//! Tunes mimalloc to return unused memory, where that costs little CPU.
 //!
-//! **Huge pages.** One takes its 2 MiB as soon as a byte of it is used, and the allocator asks for them. That
-//! wastes 30 to 40 MiB of a busy member. It is little beside a large store, in which a read of a random key takes
-//! a sixth less CPU with them.
+//! **Huge pages.** The allocator requests them, and each occupies 2 MiB once any byte is used. That
+//! wastes 30 to 40 MiB in a busy member. They are therefore enabled only for a large store, where
+//! they cut the CPU cost of a random read by a sixth.
 //!
-//! **Freed memory** goes back to the kernel at once, which saves 12 MiB under small requests. Large values and
-//! many watchers would take a third more CPU, to get the same memory again and again.
+//! **Freed memory** is returned to the kernel immediately, which saves 12 MiB under small requests.
+//! With large values or many watchers, faulting it back in would cost a third more CPU, so it is
+//! then returned after a delay:
 //!
 //! ```text
 //!            many page faults, or huge pages
@@ -13,14 +14,12 @@
 //!           <---------------------------------
 //!                  neither, for ten seconds
 //! ```
-//! The allocator only sees that this time is over while it is busy. So a thread reminds it: otherwise a member
-//! that rests would keep all that its start or its last burst has taken.
+//! The allocator checks that delay only while it is in use. A background thread therefore triggers
+//! the purge, or an idle member would keep the memory of its startup or last burst.
 //!
-//! **Pages of threads that sleep.** A full page belongs to no thread, until the one that filled it frees something
-//! in it and takes it back. What others free there afterwards stays until that thread allocates again. So a thread
-//! takes back few pages.
-//!
-//! Not here: which allocator it is (`main.rs`).
+//! **Pages of idle threads.** A full page has no owner, until the thread that filled it frees a
+//! block and reclaims it. Blocks that other threads free there are then held until the owner
+//! allocates again. So each thread may reclaim only a few pages.
 
 use std::ffi::c_long;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,26 +33,27 @@ use libmimalloc_sys::{
 use quorate_common::metrics::process::page_faults;
 use quorate_common::platform;
 
-/// A store of so many bytes is large.
+/// The store size from which huge pages are enabled.
 const LARGE: u64 = 512 << 20;
 
 /// The allocator's default delay, in milliseconds. It keeps freed memory four times as long.
 const SECOND: c_long = 1000;
-/// A thread that has more pages for blocks of one size takes none back.
+/// A thread with more pages than this in a size class reclaims no others.
 const OWN_PAGES: c_long = 1;
 /// How often page faults are counted.
 const LOOK: Duration = Duration::from_millis(250);
-/// So many between two looks take a twentieth of a processor.
+/// This many page faults per sample cost 5% of a CPU.
 const MANY_FAULTS: u64 = 5000;
-/// For so many looks after that, freed memory is kept.
+/// The number of samples for which freed memory is kept after a burst of faults.
 const KEEPING: u32 = 40;
 
 /// Whether huge pages are allowed.
 static HUGE_PAGES: AtomicBool = AtomicBool::new(true);
-/// Whether whoever started this process has forbidden them. Then they stay so.
+/// Whether the parent process disabled huge pages. If so, they stay disabled.
 static INHERITS_BAN: AtomicBool = AtomicBool::new(false);
 
-/// Forbids them before `main`: what the runtime allocates until then would take two for good.
+/// Disables huge pages before `main`. Otherwise the runtime's early allocations would pin two of
+/// them.
 // SAFETY: the loader calls what is in this section, with arguments that may be ignored. This needs nothing but
 // system calls.
 #[cfg_attr(target_os = "linux", unsafe(link_section = ".init_array"))]
@@ -66,22 +66,22 @@ static BEFORE_MAIN: extern "C" fn() = {
     forbid
 };
 
-/// Allows or forbids huge pages for what is allocated from now on, also by processes that this one starts.
+/// Enables or disables huge pages for future allocations, including those of child processes.
 pub fn allow_huge_pages(allowed: bool) {
     let is_banned = INHERITS_BAN.load(Ordering::Relaxed);
     let allowed = allowed && !is_banned;
     if HUGE_PAGES.swap(allowed, Ordering::Relaxed) != allowed && !is_banned {
-        // An error: this kernel has none.
+        // This fails if the kernel has no huge pages.
         let _ = platform::disable_huge_pages(!allowed);
     }
 }
 
-/// The same by the bytes of the store.
+/// Enables huge pages only if the store is large.
 pub fn choose_pages(store: u64) {
     allow_huge_pages(store >= LARGE);
 }
 
-/// Starts the thread that has freed memory returned. It ends with the process.
+/// Starts the thread that returns freed memory to the kernel. It runs until the process exits.
 pub fn return_freed_memory() -> Result<(), String> {
     set_option(mi_option_page_max_reclaim, OWN_PAGES);
     let thread = thread::Builder::new().name("allocator".to_owned()).spawn(run);
@@ -104,16 +104,16 @@ fn run() {
     }
 }
 
-/// From now on freed memory is kept for a while, or not at all. What is due by that is returned.
+/// Selects delayed or immediate purging, and purges whatever is due.
 fn keep_freed_memory(keeps: bool) {
-    set_option(mi_option_purge_delay, SECOND); // Without a delay, the allocator does not look at what it has kept.
+    set_option(mi_option_purge_delay, SECOND); // With no delay, `collect` skips retained memory.
     collect(!keeps);
     if !keeps {
         set_option(mi_option_purge_delay, 0);
     }
 }
 
-/// Returns all freed memory, or what has been kept long enough.
+/// Purges all freed memory, or only memory whose delay has elapsed.
 fn collect(all: bool) {
     // SAFETY: any thread may call this at any time.
     unsafe { mi_collect(all) };
@@ -125,17 +125,17 @@ fn set_option(option: mi_option_t, value: c_long) {
     unsafe { mi_option_set(option, value) };
 }
 
-/// The page faults of the process.
+/// Detects bursts of page faults.
 #[derive(Default)]
 struct Faults {
-    /// All of them, at the last look.
+    /// The process's page faults at the last sample.
     total: u64,
-    /// For how many more looks they count as many.
+    /// The number of samples for which the last burst remains recent.
     looks: u32,
 }
 
 impl Faults {
-    /// Returns whether there were many of late.
+    /// Records a sample, and returns whether there was a recent burst.
     fn look(&mut self, total: u64) -> bool {
         let new = total.saturating_sub(std::mem::replace(&mut self.total, total));
         self.looks = if new >= MANY_FAULTS { KEEPING } else { self.looks.saturating_sub(1) };

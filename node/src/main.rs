@@ -1,4 +1,4 @@
-//! `quorate`: one binary, its subcommands, its names.
+//! The `quorate` binary, which dispatches on its own name and its first argument.
 //!
 //! ```text
 //! quorate [flags]        one member of a cluster (`server/`)
@@ -6,10 +6,8 @@
 //! quorate utl ...        tools for backups and stopped members (`cli/`), also when called as `etcdutl`
 //! quorate bench ...      the load generator (`cli/`)
 //! quorate gateway ...    forwards connections to members (`proxy/`)
-//! quorate grpc-proxy ..  forwards calls, and joins what can be joined (`proxy/`)
+//! quorate grpc-proxy ..  forwards, coalesces and caches gRPC calls (`proxy/`)
 //! ```
-//!
-//! Not here: anything that could be wrong in a distributed way. That is the core's.
 
 #![warn(clippy::print_stderr, reason = "it can panic: use `to_stderr!`")]
 
@@ -24,8 +22,8 @@ mod allocations;
 mod allocator;
 mod serve;
 
-/// Requests are many small allocations on one thread that are freed on another. Builds without
-/// optimisation count them (`allocations.rs`).
+/// mimalloc suits requests, which make many small allocations on one thread and free them on
+/// another. Debug builds also count allocations (`allocations.rs`).
 #[cfg(not(debug_assertions))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -49,10 +47,11 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs a program with its command line.
+/// The entry point of a subcommand.
 type Run = fn(&[OsString]) -> ExitCode;
 
-/// What the name of the program or its first word asks for, and its command line; none: the server.
+/// Selects a tool by the binary's name or the first argument, and returns it with its arguments.
+/// `None` selects the server.
 fn tool<'a>(program: &OsStr, line: &'a [OsString]) -> Option<(Run, &'a [OsString])> {
     match Path::new(program).file_name().and_then(OsStr::to_str) {
         Some("etcdctl") => return Some((ctl::run, line)),

@@ -97,7 +97,7 @@ fn exit_on_failure(error: &Error) {
     exit(1);
 }
 
-/// Has a panic in any thread end the process: the other threads must not go on with a wrong state.
+/// Aborts the process on any panic, so that other threads cannot continue with inconsistent state.
 fn abort_on_panic() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

@@ -1,8 +1,8 @@
-//! The files of a member, as an operator sees them: what released versions wrote opens whole, large
-//! values that came fast survive a kill, and starts take no disk.
+//! Tests of a member's files: data from released versions opens intact, a burst of large values
+//! survives SIGKILL, and restarts use no extra disk space.
 //!
-//! Only processes of the built binary, and `tar`. Members call each other at the
-//! URLs that are in their data, so the ports of the released ones are not free ones.
+//! They need only the built binary and `tar`. Peer URLs are stored in the data, so released
+//! clusters use fixed ports.
 
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
@@ -23,7 +23,7 @@ use tempfile::TempDir;
 #[path = "members/common/ports.rs"]
 mod ports;
 
-/// How long a start may take on a slow and shared machine.
+/// Generous, for slow and shared machines.
 const SOON: Duration = Duration::from_secs(30);
 
 /// The peer ports that all released clusters use. A test holds the lock while its members run.
@@ -62,7 +62,7 @@ impl Member {
         Self::new("one", peer, &format!("one=http://127.0.0.1:{peer}"))
     }
 
-    /// One with the data that a released version wrote.
+    /// Creates a member from the archived data directory of a released version.
     fn released(name: &str, peer: u16, list: &str, archive: &str) -> Self {
         let member = Self::new(name, peer, list);
         let data = member.directory.path().join("data");
@@ -103,7 +103,7 @@ impl Member {
         process.wait().unwrap();
     }
 
-    /// What `quorate ctl` prints.
+    /// Runs `quorate ctl`, and returns its output.
     fn ctl(&self, words: &[&str]) -> String {
         let output = self.try_ctl(words).unwrap_or_else(|error| panic!("{words:?}: {error}"));
         String::from_utf8_lossy(&output).into_owned()
@@ -117,7 +117,7 @@ impl Member {
         if output.status.success() { Ok(output.stdout) } else { Err(error) }
     }
 
-    /// How many files the log has, and their bytes.
+    /// Returns the number of WAL files and their total size.
     fn log_files(&self) -> (usize, u64) {
         let files = fs::read_dir(self.directory.path().join("data/member/wal")).unwrap();
         let sizes: Vec<u64> = files.map(|file| file.unwrap().metadata().unwrap().len()).collect();
@@ -131,7 +131,7 @@ impl Drop for Member {
     }
 }
 
-/// The binary, without the caller's environment.
+/// Returns a command for the binary, with an empty environment.
 fn quorate() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     command.env_clear();
@@ -146,13 +146,13 @@ fn sum(bytes: &[u8]) -> String {
     digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Holds a member against the `.txt` that was written beside its archive.
+/// Compares a member's keyspace and member list with the `.txt` manifest next to its archive.
 #[track_caller]
 fn assert_holds(member: &Member, told: &str) {
     assert_has_keyspace(member, told);
     let told = fs::read_to_string(released(told)).unwrap();
     let members = member.ctl(&["member", "list"]);
-    // Client URLs are those of the last start.
+    // Client URLs change with every start.
     let without_client_url = |line: &str| {
         let fields: Vec<_> = line.split(", ").collect();
         [&fields[..4], &fields[5..]].concat().join(", ")
@@ -162,13 +162,13 @@ fn assert_holds(member: &Member, told: &str) {
     assert!(members.lines().map(without_client_url).eq(expected), "{members}");
 }
 
-/// The same without the members, which a restore replaces.
+/// Compares only the keyspace, since a restore replaces the members.
 #[track_caller]
 fn assert_has_keyspace(member: &Member, told: &str) {
     let told = fs::read_to_string(released(told)).unwrap();
     let after = |words: &str| {
         let found = told.lines().find_map(|line| line.strip_prefix(words));
-        found.unwrap_or_else(|| panic!("nothing is said of {words}")).trim()
+        found.unwrap_or_else(|| panic!("the manifest lacks {words}")).trim()
     };
     let newest = member.try_ctl(&["get", "", "--prefix"]).unwrap();
     assert_eq!(sum(&newest), after("sha256 of 'get \"\" --prefix'"));
@@ -305,7 +305,8 @@ fn a_backup_of_6e98bee4_is_restored() {
     assert_is_backup_of_grown_cluster(backup.path());
 }
 
-/// Each batch takes a file of the log or most of one, so the next is wanted before it can be ready.
+/// Each batch fills most of a WAL segment, so the next one is needed before it has been
+/// preallocated.
 #[test]
 fn large_values_that_came_fast_are_there_after_a_kill() {
     let mut member = Member::single();

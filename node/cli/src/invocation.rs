@@ -7,13 +7,14 @@ use std::process::ExitCode;
 use quorate_client::failure::Failure;
 use quorate_common::to_stderr;
 
-/// How somebody who reads the help has called this program: by the name of etcd's, or by its own.
+/// Returns the name to show in help: that of etcd's tool if the binary was invoked as such, and
+/// otherwise our own.
 pub fn called(etcds: &'static str, own: &'static str) -> &'static str {
     let program = std::env::args_os().next().unwrap_or_default();
     if Path::new(&program).file_name() == Some(OsStr::new(etcds)) { etcds } else { own }
 }
 
-/// Prints the error, if there is one.
+/// Prints any error, and returns the exit code.
 pub fn finish(result: Result<(), Failure>) -> ExitCode {
     let Err(failure) = result else { return ExitCode::SUCCESS };
     if !failure.text.is_empty() {

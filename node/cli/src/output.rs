@@ -1,22 +1,22 @@
 //! Output formats and tables, for `ctl` and `utl`.
 
-/// A format of the output.
+/// An output format, selected by `--write-out`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
-    /// Lines for people.
+    /// Plain lines.
     Simple,
     /// One line of Go's JSON.
     Json,
     /// `"Name" : value` per line.
     Fields,
-    /// A frame of dashes.
+    /// An ASCII table.
     Table,
-    /// The message as it came.
+    /// The binary protobuf encoding.
     Protobuf,
 }
 
 impl Format {
-    /// The name on the command line, which is also that of the message about it.
+    /// Returns the name used in flags and error messages.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Simple => "simple",
@@ -27,17 +27,17 @@ impl Format {
         }
     }
 
-    /// The format of this name.
+    /// Looks up a format by name.
     pub fn named(name: &str) -> Option<Self> {
         let all = [Self::Simple, Self::Json, Self::Fields, Self::Table, Self::Protobuf];
         all.into_iter().find(|format| format.name() == name)
     }
 }
 
-/// Cells are folded at blanks so that no line is longer, unless a word is.
+/// Cells wrap at whitespace to this width. Longer words are not split.
 const FOLD: usize = 30;
 
-/// A table of these cells.
+/// Renders an ASCII table.
 pub fn framed<const N: usize>(
     titles: [&str; N],
     rows: impl Iterator<Item = [String; N]>,

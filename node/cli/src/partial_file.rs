@@ -9,10 +9,10 @@ use std::thread::JoinHandle;
 
 use quorate_client::failure::{Exit, Failure};
 
-/// Bytes of a file that are written before its disk is told to take them.
+/// The number of bytes between background syncs.
 const UNSYNCED: usize = 16 << 20;
 
-/// A file that gets its name when all of it is there, and is removed otherwise.
+/// A temporary file that is renamed by `finish`, and deleted if it is dropped earlier.
 pub struct Draft {
     file: File,
     part: PathBuf,
@@ -24,7 +24,7 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Begins the file at `path`, which only its owner may read.
+    /// Creates the temporary file for `path`, readable only by its owner.
     pub fn create(path: &Path) -> Result<Self, Failure> {
         let part = PathBuf::from(format!("{}.part", path.display()));
         let opened = open_alone(&part).and_then(|file| Ok((file.try_clone()?, file)));
@@ -41,20 +41,20 @@ impl Draft {
         if self.unsynced >= UNSYNCED
             && let Some(thread) = &self.thread
         {
-            // If it is still busy, or has failed, that is seen in the end.
+            // If the thread is busy or has failed, `finish` deals with that.
             let _ = thread.wakeup.try_send(());
             self.unsynced = 0;
         }
         Ok(())
     }
 
-    /// Opens what is written so far.
+    /// Opens the temporary file for reading.
     pub fn reopen(&self) -> Result<File, Failure> {
         let part = self.part.display();
         File::open(&self.part).map_err(|why| unwritten(format!("could not open {part} ({why})")))
     }
 
-    /// Makes it durable, and gives it its name.
+    /// Syncs the file, and renames it to its final path.
     pub fn finish(mut self) -> Result<(), Failure> {
         let synced = self.thread.take().map_or(Ok(()), SyncThread::end);
         synced.and_then(|()| self.file.sync_all()).map_err(|why| self.failed(&why))?;
@@ -76,7 +76,7 @@ impl Drop for Draft {
     }
 }
 
-/// Syncs the file each time that it is woken. Ends with the first error, or when nobody can wake it.
+/// Syncs the file on each wakeup. Exits on the first error, or when the sender is dropped.
 struct SyncThread {
     wakeup: SyncSender<()>,
     thread: JoinHandle<io::Result<()>>,
@@ -90,18 +90,19 @@ impl SyncThread {
         Self { wakeup, thread }
     }
 
-    /// Waits for its end. An error that it has met is told to nobody else.
+    /// Stops the thread and returns its error, which a later fsync would not report again.
     fn end(self) -> io::Result<()> {
         drop(self.wakeup);
         self.thread.join().expect("it does nothing but sync")
     }
 }
 
-/// Opens an empty file that no other backup is written to.
+/// Opens, locks and truncates the file, unless another backup is being written to it.
 fn open_alone(path: &Path) -> io::Result<File> {
     let file =
         OpenOptions::new().create(true).write(true).truncate(false).mode(0o600).open(path)?;
-    // Another error: this file system has no locks. Another name: the other backup has just become whole.
+    // Other errors mean that the file system has no locks. If the path has changed, another backup
+    // has just finished.
     if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) || !has_name(&file, path) {
         return Err(io::Error::other("another backup is being saved to this path"));
     }

@@ -1,23 +1,20 @@
-//! Calls to a cluster: which endpoint gets them, how long they may take, when they are repeated.
+//! Endpoint selection, timeouts and retries for calls to a cluster.
 //!
 //! ```text
 //! endpoints a, b, c    connect to a ... refused --> b ... connected --> call
 //!                      after c again a, until the command times out
 //! ```
 //!
-//! The kernel accepts connections for a process that hangs, so an endpoint is reached only when it has said something.
-//! If an endpoint cannot be reached, any command can be sent to the next one. But after the answer
-//! "unavailable", or if the connection breaks during a call, the command may have been carried out:
-//! then only reads are repeated. Those that need a leader go first to a member that has one.
+//! The kernel accepts connections for a hung process, so an endpoint is considered reachable only
+//! once it sends data. Any request can fail over from an unreachable endpoint. After an
+//! `Unavailable` status or a broken connection, the request may have been executed, so only reads
+//! are retried. Linearizable reads first try the members that have a leader.
 //!
-//! Streams outlive their connections. The commands that use them open them again at the next
-//! endpoint ([`Client::connect`]) if [`Client::is_transient`] says that this may help.
+//! When a stream fails, its caller reopens it on the next endpoint ([`Client::connect`]) if
+//! [`Client::is_transient`] returns true.
 //!
-//! If there is a user, its login precedes everything else. A call whose token is refused has changed
-//! nothing, so any call is made again then, once.
-//!
-//! Not here: TLS (`connector.rs`), what a login is (`credentials.rs`), what a status says (`status.rs`), the
-//! requests (`node/cli/src/ctl/kv.rs`, `node/cli/src/ctl/lease.rs` and so on).
+//! If a user is configured, the client authenticates first. A call whose token is rejected had no
+//! effect, so it is retried once with a new token.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -46,23 +43,21 @@ use crate::status::{error_text, is_of_learner, is_unanswered, is_unprocessed, re
 /// Pause before an endpoint is tried again.
 pub const PAUSE: Duration = Duration::from_millis(25);
 
-/// The same after a TLS connection was refused.
+/// The pause after a TLS failure.
 const TLS_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long a command without a time limit waits at least before it says that it reaches nobody.
+/// The minimum wait before a command without a timeout warns that no endpoint is reachable.
 const SHORTEST_SILENCE: Duration = Duration::from_secs(1);
 
-/// The largest part of an answer that a server may send at once. Each has its price at both ends, which
-/// counts for a backup.
+/// The maximum HTTP/2 frame size. Large frames reduce the overhead of downloading a snapshot.
 const FRAME: u32 = 1 << 20;
-/// The HTTP/2 library ends a connection whose unread frames, at 256 bytes each, come to half of its window. With this one, a
-/// stream's own window stops small events before that.
+/// The HTTP/2 library closes a connection whose unread frames, at 256 bytes each, total half of its
+/// window. At this size, a stream's own window throttles small events first.
 const CONNECTION_WINDOW: u32 = 64 << 20;
 
 /// Servers disconnect a client that pings more often. Go's client has the same minimum.
 const SHORTEST_KEEPALIVE: Duration = Duration::from_secs(10);
 
-/// The error when the time is over.
 const LATE: &str = "context deadline exceeded";
 
 /// A client of a cluster.
@@ -72,15 +67,16 @@ pub struct Client {
     /// The endpoint that was reached last: the next call begins there.
     first: Arc<AtomicUsize>,
     trouble: Trouble,
-    /// The endpoints that could not be reached when they were last tried, and why, unless that was told.
+    /// The endpoints whose last connection attempt failed, with the error if it has not been logged
+    /// yet.
     unreached: Arc<Mutex<BTreeMap<String, Option<String>>>>,
-    /// How long a call may take, with all its attempts. None: for ever.
+    /// The timeout of a call, including its retries.
     limit: Option<Duration>,
-    /// The user, if the calls are somebody's.
+    /// The credentials, if any.
     login: Option<Login>,
-    /// How long it may take to reach an endpoint, and to log in there.
+    /// The timeout for connecting and authenticating to one endpoint.
     dial_timeout: Duration,
-    /// Whether it says nothing while it waits without a limit.
+    /// Suppresses warnings while waiting without a timeout.
     is_quiet: bool,
 }
 
@@ -98,48 +94,48 @@ pub struct Connected {
     pub place: usize,
 }
 
-/// Whether a call may be repeated if it is not known whether it was carried out.
+/// Whether a call may be retried when its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Repeat {
-    /// It changes nothing.
+    /// The call has no side effects, so it may be retried.
     Harmless,
-    /// The same, and a member answers it without a leader.
+    /// Like `Harmless`, but a member can serve the call without a leader.
     Local,
-    /// It would change something twice.
+    /// A retry could apply the change twice.
     Never,
 }
 
 impl Repeat {
-    /// That of a read.
+    /// Returns the policy for a read.
     pub fn of_read(is_serializable: bool) -> Self {
         if is_serializable { Self::Local } else { Self::Harmless }
     }
 }
 
 impl Client {
-    /// A client for all endpoints of the settings.
+    /// Creates a client for all configured endpoints.
     pub fn new(settings: &Settings) -> Result<Self, Failure> {
         Self::to(&settings.endpoints, settings)
     }
 
-    /// The same without the default timeout: it applies only if the user has given one. For
-    /// commands that can run for ever.
+    /// Creates a client for a long-running command, which times out only if the user set a timeout
+    /// explicitly.
     pub fn with_given_timeout(settings: &Settings) -> Result<Self, Failure> {
         let limit = settings.is_timeout_given.then_some(settings.command_timeout);
         Ok(Self { limit, ..Self::new(settings)? })
     }
 
-    /// The same client with another limit for each call.
+    /// Sets the timeout of each call.
     pub fn within(self, limit: Duration) -> Self {
         Self { limit: Some(limit), ..self }
     }
 
-    /// The same for a program that has a log of its own.
+    /// Disables the warnings printed while waiting, for callers that do their own logging.
     pub fn quiet(self) -> Self {
         Self { is_quiet: true, ..self }
     }
 
-    /// A client for these endpoints only.
+    /// Creates a client for these endpoints only.
     pub fn to(endpoints: &[String], settings: &Settings) -> Result<Self, Failure> {
         if endpoints.is_empty() {
             return Err(Failure::new(Exit::Connection, "etcdclient: no available endpoints"));
@@ -164,22 +160,24 @@ impl Client {
         })
     }
 
-    /// How many endpoints there are.
+    /// Returns the number of endpoints.
     pub fn endpoints(&self) -> usize {
         self.endpoints.len()
     }
 
-    /// The index of the one that was reached last.
+    /// Returns the index of the endpoint that was reached last.
     pub fn place(&self) -> usize {
         self.first.load(Ordering::Relaxed)
     }
 
-    /// How long an endpoint may say nothing before the next one is asked; none if there is no other.
+    /// Returns how long to wait for an endpoint before trying the next, or `None` if there is only
+    /// one.
     pub fn patience(&self) -> Option<Duration> {
         (self.endpoints() > 1).then_some(self.dial_timeout)
     }
 
-    /// Whether a stream that ended with this status can be continued elsewhere, or later.
+    /// Returns whether a stream that failed with this status can be resumed on another endpoint, or
+    /// later.
     pub fn is_transient(&self, status: &Status) -> bool {
         is_unanswered(status)
             || status.code() == Code::Internal
@@ -187,19 +185,19 @@ impl Client {
             || self.is_for_another(status)
     }
 
-    /// Whether another endpoint may do what this one has refused.
+    /// Returns whether a learner rejected the request, and there is another endpoint to try.
     fn is_for_another(&self, status: &Status) -> bool {
         self.endpoints() > 1 && is_of_learner(status)
     }
 
-    /// Logs in, unless that is done or there is no user. Calls do it by themselves. Whoever opens a
-    /// stream does it first, because a stream cannot tell that the login was refused.
+    /// Authenticates if there is a user and no token yet. Unary calls do this automatically. Call
+    /// it before opening a stream, which cannot report an authentication failure.
     pub async fn log_in(&self) -> Result<(), Failure> {
         if self.login.as_ref().is_none_or(|login| login.known().is_some()) {
             return Ok(());
         }
         let failed = |text: &str| Failure::new(Exit::Connection, text);
-        // An endpoint that drops packets takes all of its time.
+        // An endpoint that drops packets uses up its whole timeout.
         let limit = self.dial_timeout.saturating_mul(u32::try_from(self.endpoints()).unwrap_or(1));
         match tokio::time::timeout(limit, self.reach(0)).await {
             Ok(Ok(_)) => Ok(()),
@@ -223,7 +221,7 @@ impl Client {
         let erase = |response: Response<Answer>| Box::new(response.into_inner()) as AnyResponse;
         let ask = |channel| ask(channel).map_ok(erase).boxed();
         let response = self.call_erased(repeat, &ask).await?;
-        Ok(*response.downcast().expect("the response has the type that `ask` returns"))
+        Ok(*response.downcast().expect("the response has the type that `send` returns"))
     }
 
     /// Not generic, and boxed, so that the retry logic is compiled once for all methods.
@@ -257,13 +255,13 @@ impl Client {
         }
     }
 
-    /// Why the last TLS connection did not come about, if that was not told yet.
+    /// Takes the last TLS error, if it has not been reported yet.
     pub fn trouble(&self) -> Option<String> {
         self.trouble.take()
     }
 
-    /// The pause after all endpoints were tried. Certificates do not change as soon as a server comes
-    /// back.
+    /// Returns the pause after all endpoints failed. It is longer for TLS errors, which take longer
+    /// to fix than a restart.
     fn pause(&self) -> Duration {
         if self.trouble.is_set() { TLS_PAUSE } else { PAUSE }
     }
@@ -274,7 +272,7 @@ impl Client {
         }
     }
 
-    /// Why there was no answer in time, as far as that is known.
+    /// Logs the connection errors that may explain a timeout.
     fn log_delay(&self) {
         self.log_trouble();
         for (endpoint, why) in self.unreached().iter_mut() {
@@ -288,7 +286,7 @@ impl Client {
         self.unreached.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for `work`, but no longer than a call may take.
+    /// Runs `work` with the timeout of a call.
     pub async fn in_time<Done>(&self, work: impl Future<Output = Done>) -> Result<Done, Failure> {
         let Some(limit) = self.limit else { return Ok(self.without_limit(work).await) };
         let late = |_| {
@@ -298,7 +296,7 @@ impl Client {
         tokio::time::timeout(limit, work).await.map_err(late)
     }
 
-    /// Waits for `work` however long it takes, and says so if no endpoint can be reached.
+    /// Runs `work` to completion, and warns if no endpoint is reachable.
     async fn without_limit<Done>(&self, work: impl Future<Output = Done>) -> Done {
         let mut work = pin!(work);
         loop {
@@ -311,16 +309,16 @@ impl Client {
         }
     }
 
-    /// Connects to the first endpoint that can be reached from the one at `place` on, however
-    /// long that takes, for a stream. The error is the refusal of the login.
+    /// Connects for a stream, trying the endpoints in turn from the given index, without a timeout.
+    /// Fails only if authentication does.
     pub async fn connect(&self, place: usize) -> Result<Connected, Status> {
         let connected = self.without_limit(self.reach(place)).await;
-        // A token expires if it is not used for minutes, and a stream uses it at its beginning only.
+        // An idle token expires after minutes, and a stream uses its token only when it opens.
         self.login.iter().for_each(Login::forget);
         connected
     }
 
-    /// Makes so many connections, to the endpoints in turn. They share one login.
+    /// Opens `count` connections, round-robin across the endpoints. They share one token.
     pub async fn connections(&self, count: usize) -> Result<Vec<UserChannel>, Failure> {
         self.log_in().await?;
         let mut channels = Vec::with_capacity(count);
@@ -331,8 +329,8 @@ impl Client {
         Ok(channels)
     }
 
-    /// Whether this is the refusal of a token. Then it is dropped, and what has failed can be tried
-    /// again.
+    /// Discards the token if `message` rejects it. Returns true in that case, so that the caller
+    /// can retry.
     pub fn drop_refused_token(&self, message: &str) -> bool {
         let Some(login) = &self.login else { return false };
         let is_refused = credentials::is_refused_token(message);
@@ -354,10 +352,10 @@ impl Client {
                 tokio::time::sleep(pause).await;
             }
         }
-        unreachable!("the round has no end");
+        unreachable!("the range is unbounded");
     }
 
-    /// Tries the endpoints in turn until one has answered.
+    /// Tries the endpoints in turn until one responds.
     async fn attempt(&self, repeat: Repeat, ask: &AnyCall<'_>) -> Result<AnyResponse, Status> {
         let (count, first) = (self.endpoints(), self.place());
         let mut needs_leader = count > 1 && repeat == Repeat::Harmless;
@@ -366,7 +364,8 @@ impl Client {
                 let Some((channel, token)) = self.open(place).await? else { continue };
                 let channel = InterceptedService::new(channel, token.needing_leader(needs_leader));
                 let mut answer = ask(channel.clone()).await;
-                // Whoever has no other member to ask is told why if he insists.
+                // With no other endpoint, retry on the same connection, so that the member reports
+                // its reason.
                 if self.endpoints.len() == 1 && answer.as_ref().is_err_and(is_unprocessed) {
                     answer = ask(channel).await;
                 }
@@ -381,14 +380,14 @@ impl Client {
         }
     }
 
-    /// Connects to one endpoint, and logs in there if that is not done. None if it does not answer.
+    /// Connects to one endpoint, and authenticates if needed. Returns `None` if it is unavailable.
     async fn open(&self, place: usize) -> Result<Option<(Channel, Token)>, Status> {
         let (endpoint, at) = &self.endpoints[place];
         let (name, connector) = (at.to_string(), Connector::new(at.clone(), self.trouble.clone()));
         let channel = match connector.channel(endpoint, self.patience()).await {
             Ok(channel) => channel,
             Err(why) => {
-                // What is wrong with TLS is told in its own words.
+                // TLS errors are reported separately.
                 if !self.trouble.is_set() {
                     self.unreached().entry(name).or_insert(Some(why));
                 }
@@ -409,7 +408,7 @@ impl Client {
     }
 }
 
-/// Where an endpoint is, as the user wrote it, and the protocol to speak there inside of TLS.
+/// Parses an endpoint, and loads its TLS configuration with `protocol` for ALPN.
 pub fn place(text: &str, settings: &Settings, protocol: &'static [u8]) -> Result<Place, Failure> {
     let refused = |why: String| Failure::new(Exit::Arguments, why);
     let url = Url::of_endpoint(text, settings.is_secure).map_err(refused)?;
@@ -422,13 +421,14 @@ pub fn place(text: &str, settings: &Settings, protocol: &'static [u8]) -> Result
     Ok(Place { url, tls })
 }
 
-/// How calls to a place are made.
+/// Builds the gRPC channel settings for an endpoint.
 pub fn endpoint(text: &str, place: &Place, settings: &Settings) -> Result<Endpoint, Failure> {
     let scheme = if place.tls.is_some() { "https" } else { "http" };
     let address = place.url.authority();
     let refused = || Failure::new(Exit::Arguments, format!("{text}: no valid endpoint"));
     let origin = format!("{scheme}://{address}").parse().map_err(|_| refused())?;
-    // TLS is ours. Tonic, where it is built with its own, would ask for that with `https`.
+    // Our connector handles TLS. With `https`, tonic would require its own TLS if that feature is
+    // enabled.
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|_| refused())?;
     Ok(endpoint
         .origin(origin)
@@ -437,17 +437,18 @@ pub fn endpoint(text: &str, place: &Place, settings: &Settings) -> Result<Endpoi
         .keep_alive_timeout(settings.keepalive_timeout)
         .max_frame_size(FRAME)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        // Answers to calls that were given up would count as an attack, in all the life of a connection.
+        // Otherwise responses to canceled calls would accumulate until the library assumes an
+        // attack.
         .http2_max_local_error_reset_streams(None)
         .tcp_nodelay(true))
 }
 
-/// A request that a member without a leader refuses, instead of letting it wait.
+/// Builds a request that a member without a leader rejects instead of delaying.
 pub fn with_leader<Message>(message: Message) -> Request<Message> {
     require_leader(Request::new(message))
 }
 
-/// The revision of the store when it gave an answer with this header.
+/// Returns the revision in a response header, or 0 if there is no header.
 pub fn revision(header: Option<ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }

@@ -1,11 +1,10 @@
-//! Connects to one endpoint: over the network, with or without TLS, or to a socket of this machine.
+//! Connects to one endpoint over TCP or a Unix socket, with or without TLS.
 //!
 //! ```text
 //!   http://h:p    plain             h:p   as the flags say: with --cacert, --cert or --key, or
 //!   https://h:p   TLS                     --insecure-transport=false, it is TLS
 //!   unix://path   a socket          unixs://path   a socket with TLS
 //! ```
-//! Not here: which endpoint is tried (`client.rs`).
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -29,18 +28,18 @@ use tonic::transport::{Channel, Endpoint};
 /// Connects to one endpoint.
 #[derive(Clone)]
 pub struct Connector {
-    /// Where it is.
+    /// The endpoint to connect to.
     pub place: Place,
-    /// The last TLS connection that did not come about, and why.
+    /// The last TLS error.
     pub trouble: Trouble,
-    /// Told when something has come from the server, or its connection has ended.
+    /// Notified when the server first sends data or closes the connection.
     heard: Arc<Notify>,
 }
 
-/// Where an endpoint is.
+/// The address and TLS configuration of an endpoint.
 #[derive(Clone)]
 pub struct Place {
-    /// Its host and port, or its socket.
+    /// The endpoint's URL.
     pub url: Url,
     /// Set if the URL requires TLS.
     pub tls: Option<SharedClient>,
@@ -53,33 +52,34 @@ impl fmt::Display for Place {
     }
 }
 
-/// Why TLS did not begin. A call only ends when its time is over, and its own error says no more.
+/// A shared slot for the last TLS error. Calls retry until they time out, so their own error does
+/// not reveal the cause.
 #[derive(Clone, Default)]
 pub struct Trouble(Arc<Mutex<Option<String>>>);
 
 impl Trouble {
-    /// Takes the text out.
+    /// Takes the message.
     pub fn take(&self) -> Option<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// Whether there is a text.
+    /// Returns whether an error is stored.
     pub fn is_set(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
-    /// Notes why a connection was of no use.
+    /// Stores an error, replacing the previous one.
     pub fn set(&self, why: String) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(why);
     }
 }
 
-/// A connection that notes why the server has ended TLS: after the handshake it may still refuse the
-/// certificate of a client, and the HTTP library does not say so.
+/// A connection that records TLS errors. A server can reject a client certificate after the
+/// handshake, and the HTTP library hides the reason.
 pub struct Watched {
     stream: Stream,
     trouble: Trouble,
-    /// None once it is told.
+    /// `None` after the first read completes.
     heard: Option<Arc<Notify>>,
 }
 
@@ -121,13 +121,13 @@ impl AsyncWrite for Watched {
 }
 
 impl Connector {
-    /// One that notes its trouble there.
+    /// Creates a connector that records TLS errors in the given slot.
     pub fn new(place: Place, trouble: Trouble) -> Self {
         Self { place, trouble, heard: Arc::default() }
     }
 
-    /// Connects for gRPC. The kernel accepts connections for a process that hangs: so whoever has other endpoints waits
-    /// for its first bytes, too, with so much `patience`.
+    /// Opens a gRPC channel. Given a timeout, it also waits for the server's first bytes, because
+    /// the kernel accepts connections even for a hung process.
     pub async fn channel(
         self,
         endpoint: &Endpoint,
@@ -145,7 +145,7 @@ impl Connector {
         Ok(channel)
     }
 
-    /// Connects, and begins TLS if the place asks for it.
+    /// Connects, and performs the TLS handshake if required.
     pub async fn connect(self) -> io::Result<TokioIo<Watched>> {
         let Place { url, tls } = &self.place;
         let mut stream = if url.is_file() {

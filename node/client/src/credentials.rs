@@ -1,16 +1,13 @@
-//! Logging in: a name and a password become a token, which goes with every call.
+//! Authentication: exchanges a name and password for a token, which is sent with every call.
 //!
 //! ```text
 //!   --user, --password ---> Authenticate ---> token ---> metadata `token` of each call
 //!                                ^                              |
-//!                                +------- refused: again -------+
+//!                                +------ rejected: retry -------+
 //! ```
 //!
-//! All clients of a command share one token, since every member knows it. If the cluster lets
-//! everybody in, calls go without one.
-//!
-//! Not here: which endpoint is asked, and when a call is made again (`client.rs`); how the password
-//! is read (`password.rs`).
+//! All clients of a command share one token, since it is valid on every member. If authentication
+//! is disabled, calls carry no token.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -25,11 +22,9 @@ use crate::failure::Failure;
 use crate::log::log;
 use crate::password::{self, Password};
 
-/// The answer of a cluster that lets everybody in.
 const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
-/// Refusals that end with a new token. The last one comes if the cluster has let everybody in until
-/// a moment ago.
+/// Errors that a new token fixes. The last occurs if authentication has just been enabled.
 const REFUSALS: [&str; 3] = [
     "etcdserver: invalid auth token",
     "etcdserver: revision of auth store is old",
@@ -40,30 +35,31 @@ const REFUSALS: [&str; 3] = [
 #[derive(Clone, Debug)]
 pub struct Login {
     name: String,
-    /// What a missing password is asked for with.
+    /// The prompt for a missing password.
     prompt: &'static str,
     state: Arc<Mutex<State>>,
 }
 
 #[derive(Debug)]
 struct State {
-    /// None before it was asked for.
+    /// `None` until the user has been prompted.
     password: Option<Password>,
-    /// None before the login, and after the token was refused.
+    /// `None` before authentication, and after the token is rejected.
     token: Option<Token>,
 }
 
-/// What the server has given for name and password: nothing if it lets everybody in.
+/// An interceptor that adds the auth token to requests. It has no token if authentication is
+/// disabled.
 #[derive(Clone, Default, Debug)]
 pub struct Token {
     value: Option<MetadataValue<Ascii>>,
-    /// Whether the calls that carry it ask for a leader.
+    /// Whether to mark requests as requiring a leader.
     needs_leader: bool,
 }
 
 impl Login {
-    /// From the values of `--user` and `--password`: the name can have the password behind it, if
-    /// that is not given by itself. None without a name.
+    /// Parses `--user` and `--password`. If `password` is empty, `user` may be `name:password`.
+    /// Returns `None` if the name is empty.
     pub fn new(user: &str, password: &str) -> Option<Self> {
         let (name, password) = match user.split_once(':') {
             _ if !password.is_empty() => (user, Some(password)),
@@ -76,13 +72,13 @@ impl Login {
         (!name.is_empty()).then_some(login)
     }
 
-    /// The same with another prompt for the password.
+    /// Sets the password prompt.
     pub fn with_prompt(self, prompt: &'static str) -> Self {
         Self { prompt, ..self }
     }
 
-    /// Asks for the password, unless it is known. As with etcdctl, an empty one is not sent: then
-    /// the calls are nobody's, and this returns false.
+    /// Prompts for the password unless it is known. Returns false if it is empty, in which case
+    /// calls are unauthenticated, as in etcdctl.
     pub fn ask_password(&self) -> Result<bool, Failure> {
         let mut state = self.state();
         let password = match state.password.take() {
@@ -94,12 +90,12 @@ impl Login {
         Ok(is_given)
     }
 
-    /// The token, if there is one already.
+    /// Returns the cached token.
     pub fn known(&self) -> Option<Token> {
         self.state().token.clone()
     }
 
-    /// The token, for which the server behind `channel` is asked if there is none.
+    /// Returns the cached token, or authenticates over `channel` to get one.
     pub async fn token(&self, channel: Channel) -> Result<Token, Status> {
         if let Some(token) = self.known() {
             return Ok(token);
@@ -119,7 +115,7 @@ impl Login {
         Ok(token)
     }
 
-    /// Drops the token: the next call has to log in.
+    /// Discards the token, so that the next call authenticates again.
     pub fn forget(&self) {
         self.state().token = None;
     }
@@ -130,7 +126,7 @@ impl Login {
 }
 
 impl Token {
-    /// The same for calls that a member without a leader is to refuse, or not.
+    /// Sets whether a member without a leader should reject the calls.
     pub fn needing_leader(self, needs_leader: bool) -> Self {
         Self { needs_leader, ..self }
     }
@@ -138,7 +134,7 @@ impl Token {
     fn new(text: &str) -> Result<Self, Status> {
         let mut value: MetadataValue<Ascii> =
             text.parse().map_err(|_| Status::internal("the server returned an invalid token"))?;
-        // `Debug` hides it then.
+        // Hides the token from `Debug`.
         value.set_sensitive(true);
         Ok(Self { value: Some(value), needs_leader: false })
     }
@@ -153,12 +149,12 @@ impl Interceptor for Token {
     }
 }
 
-/// Whether a message is such a refusal, perhaps with its code before it.
+/// Returns whether an error message, with or without its code prefix, calls for a new token.
 pub fn is_refused_token(message: &str) -> bool {
     REFUSALS.iter().any(|refusal| message.ends_with(refusal))
 }
 
-/// Makes a request such a one.
+/// Marks a request so that a member without a leader rejects it.
 pub fn require_leader<Message>(mut request: Request<Message>) -> Request<Message> {
     let value = MetadataValue::from_static("true");
     request.metadata_mut().insert("hasleader", value);

@@ -1,18 +1,16 @@
-//! The SRV records of a domain: where the members of a cluster are, for each other or for clients.
+//! Discovers a cluster's peer or client URLs from DNS SRV records.
 //!
 //! ```text
 //!   --discovery-srv example.com                         with --discovery-srv-name b
 //!   _etcd-server-ssl._tcp.example.com  --> https        _etcd-server-ssl-b._tcp.example.com
 //!   _etcd-server._tcp.example.com      --> http         _etcd-server-b._tcp.example.com
 //! ```
-//! The resolver is that of the system, or a server that a flag names: DNS servers that know services, as
-//! Consul's, often have a port of their own. The addresses of the hosts in the records come from the system
-//! in any case, as for every other connection.
+//! Queries go to the system's resolver, or to a server given by a flag, since service registries
+//! such as Consul often use their own port. The host names in the records are always resolved by
+//! the system.
 //!
-//! A short name is completed by the system's search list. That is done here, for both kinds of records at once:
-//! the resolver would report only the last of its errors, and might find each kind in another domain.
-//!
-//! Not here: what the records mean for a member (core's `discovery/records.rs`).
+//! This module applies the search list to short names itself, for both record names together. The
+//! resolver would report only its last error, and could find the two in different domains.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -27,42 +25,42 @@ use hickory_resolver::system_conf;
 /// More records than any cluster has.
 const MOST_RECORDS: usize = 100;
 
-/// A domain with records about members.
+/// A discovery domain.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Domain {
     name: String,
-    /// What the service names end in, with its dash.
+    /// The suffix of the service names, including its dash.
     suffix: String,
-    /// The DNS server; none: those of the system.
+    /// Overrides the system's DNS servers.
     server: Option<SocketAddr>,
 }
 
-/// Whom the records are for.
+/// The kind of URLs to discover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Whom {
-    /// Members that found a cluster.
+    /// Peer URLs (`_etcd-server`), for bootstrapping a cluster.
     Members,
-    /// Clients of a cluster.
+    /// Client URLs (`_etcd-client`).
     Clients,
 }
 
-/// A record.
+/// An SRV record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// The host, without the dot at its end.
+    /// The host, without a trailing dot.
     pub host: String,
-    /// Its port.
+    /// The port.
     pub port: u16,
-    /// Whether it speaks TLS.
+    /// Whether the endpoint uses TLS.
     pub is_secure: bool,
     /// The lowest number is tried first.
     pub priority: u16,
-    /// Its share among those of the same priority.
+    /// The relative weight among records of the same priority.
     pub weight: u16,
 }
 
 impl Domain {
-    /// Checks the names.
+    /// Validates the domain name and the service suffix.
     pub fn new(name: &str, suffix: &str, server: Option<SocketAddr>) -> Result<Self, String> {
         let dash = if suffix.is_empty() { "" } else { "-" };
         let domain = Self { name: name.to_owned(), suffix: format!("{dash}{suffix}"), server };
@@ -79,7 +77,7 @@ impl Domain {
         Ok(domain)
     }
 
-    /// The name of the records.
+    /// Returns the DNS name to query.
     fn service(&self, whom: Whom, is_secure: bool) -> String {
         let service = match whom {
             Whom::Members => "etcd-server",
@@ -89,17 +87,18 @@ impl Domain {
         format!("_{service}{ssl}{}._tcp.{}", self.suffix, self.name)
     }
 
-    /// Both names, for sentences.
+    /// Formats both DNS names for a message.
     pub fn services(&self, whom: Whom) -> String {
         format!("{} and {}", self.service(whom, true), self.service(whom, false))
     }
 
-    /// Where the records come from.
+    /// Describes the DNS server for a message.
     fn source(&self) -> String {
         self.server.map_or_else(|| "DNS".to_owned(), |server| format!("the DNS server {server}"))
     }
 
-    /// All records, those with TLS first, and each kind in the order in which they are to be tried.
+    /// Looks up all records. TLS records come first, and each kind is sorted by priority and
+    /// weight.
     pub async fn records(&self, whom: Whom) -> Result<Vec<Record>, String> {
         let (config, options) = self.configuration()?;
         let domains = self.completions(&config, options.ndots);
@@ -158,7 +157,7 @@ impl Domain {
         Ok((ResolverConfig::from_parts(None, Vec::new(), vec![server]), ResolverOpts::default()))
     }
 
-    /// The domains that this name may mean, in the order of resolv.conf(5). Each ends in a dot.
+    /// Returns the fully qualified domains to try, in the order of resolv.conf(5).
     fn completions(&self, config: &ResolverConfig, ndots: usize) -> Vec<Self> {
         if self.name.ends_with('.') {
             return vec![self.clone()];
@@ -173,8 +172,8 @@ impl Domain {
         names.into_iter().map(|name| Self { name, ..self.clone() }).collect()
     }
 
-    /// An error: nobody has said whether there are records. Members that went on without them would found
-    /// another cluster than those that have them.
+    /// Queries one name. An inconclusive result is an error, because a member that ignored some
+    /// records would bootstrap a different cluster than its peers.
     async fn look_up(
         &self,
         resolver: &TokioResolver,
@@ -187,7 +186,8 @@ impl Domain {
         let answer = match resolver.srv_lookup(name).await {
             Ok(answer) => answer,
             Err(NetError::Dns(DnsError::NoRecordsFound(_))) => return Ok(Found::Nothing(None)),
-            // Some servers refuse names that they do not know. One that has failed may know this one.
+            // Some servers reject unknown names, but SERVFAIL does not prove that there are no
+            // records.
             Err(NetError::Dns(DnsError::ResponseCode(code))) if code != ResponseCode::ServFail => {
                 return Ok(Found::Nothing(Some(format!("response code: {code}"))));
             }
@@ -243,7 +243,8 @@ fn parse_resolv_conf(text: &[u8]) -> Result<(ResolverConfig, ResolverOpts), Stri
         .map_err(|error| error.to_string())
 }
 
-/// Both answers for the first domain that has any records. Errors about other domains count only if none has.
+/// Returns both results for the first domain that has records. Errors for other domains are
+/// reported only if none has any.
 async fn search<Asked: Future<Output = [Result<Found, String>; 2]>>(
     domains: Vec<Domain>,
     ask: impl Fn(Domain) -> Asked,
@@ -259,23 +260,23 @@ async fn search<Asked: Future<Output = [Result<Found, String>; 2]>>(
     in_vain.into_iter().collect()
 }
 
-/// What came of one question.
+/// The result of one query.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Found {
     Records(Vec<Record>),
-    /// There are none, and perhaps the server has said why.
+    /// There are no records. Contains the server's reason, if any.
     Nothing(Option<String>),
 }
 
 impl Record {
-    /// As a URL.
+    /// Formats the record as a URL.
     pub fn url(&self) -> String {
         let scheme = if self.is_secure { "https" } else { "http" };
         format!("{scheme}://{}:{}", self.host, self.port)
     }
 }
 
-/// The address of a DNS server, as a flag names it.
+/// Parses the address of a DNS server. The default port is 53.
 pub fn server_of(text: &str) -> Result<SocketAddr, String> {
     let with_port = text.parse().ok();
     let alone = || text.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, 53));

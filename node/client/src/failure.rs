@@ -1,6 +1,6 @@
 //! Client errors, classified by etcdctl's exit codes.
 
-/// Why a command has failed. The text is empty if the error was printed already.
+/// The error of a failed command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failure {
     /// The class of the error.
@@ -10,17 +10,17 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// A failure with an error text.
+    /// Creates a failure with a message.
     pub fn new(exit: Exit, text: impl Into<String>) -> Self {
         Self { exit, text: text.into() }
     }
 
-    /// The error text alone.
+    /// Returns the message.
     pub fn into_text(self) -> String {
         self.text
     }
 
-    /// An error that was already reported.
+    /// Creates a failure that has already been reported.
     pub fn silent(exit: Exit) -> Self {
         Self::new(exit, "")
     }
@@ -29,30 +29,31 @@ impl Failure {
 /// The exit codes of etcdctl.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Exit {
-    /// The request was refused or could not be carried out.
+    /// The request was rejected or failed.
     Error,
     /// No endpoint can be reached.
     Connection,
-    /// A typed line is invalid or missing.
+    /// Interactive input is invalid or missing.
     Input,
     /// A flag has a value that is not supported.
     Feature,
-    /// The server has ended a stream.
+    /// The server closed a stream.
     Interrupted,
     /// The output could not be written.
     Output,
     /// The arguments are invalid.
     Arguments,
-    /// Ctrl-C, in a program whose starter ignores that signal. Shells show the same for the signal.
+    /// Ctrl-C, when the parent process ignores `SIGINT`. Shells report the same code for the
+    /// signal.
     CtrlC,
-    /// The same for `SIGTERM`.
+    /// Like `CtrlC`, for `SIGTERM`.
     Terminated,
-    /// The code of the program that was run.
+    /// The exit code of a child process.
     Program(u8),
 }
 
 impl Exit {
-    /// The number that the process ends with.
+    /// Returns the process's exit code.
     pub const fn code(self) -> u8 {
         match self {
             Self::Error => 1,

@@ -1,11 +1,10 @@
-//! Requests to one place of the web, straight or through a proxy.
+//! An HTTP client for one base URL, with optional proxy support.
 //!
 //! ```text
 //!   http             connect to the host                       GET /path
 //!   http by proxy    connect to the proxy                      GET http://host/path
 //!   https by proxy   connect to the proxy, CONNECT host:443    TLS, GET /path
 //! ```
-//! Not here: what is requested (`v2_discovery.rs`).
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HOST, PROXY_AUTHORIZATION};
@@ -23,10 +22,9 @@ use quorate_common::tls::client::Client;
 use quorate_common::url::Url;
 use tower::{Service, service_fn};
 
-/// The largest reply.
 const MOST_BYTES: usize = 1 << 20;
 
-/// A place of the web, and the way there.
+/// A base URL, and the proxy to reach it through.
 #[derive(Clone)]
 pub struct Location {
     url: String,
@@ -41,14 +39,14 @@ struct Proxy {
     route: Intercept,
 }
 
-/// A reply.
+/// An HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reply {
-    /// Whether it worked.
+    /// The status code.
     pub status: StatusCode,
-    /// The index of the store, in etcd's v2 API.
+    /// The `X-Etcd-Index` header of etcd's v2 API.
     pub index: Option<u64>,
-    /// What it says.
+    /// The response body.
     pub body: Bytes,
 }
 
@@ -70,17 +68,17 @@ impl Location {
         Ok(Self { url: url.to_owned(), path: uri.path().to_owned(), server, proxy })
     }
 
-    /// The URL.
+    /// Returns the base URL.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// Its path.
+    /// Returns the path of the base URL.
     pub fn path(&self) -> &str {
         &self.path
     }
 
-    /// Sends a request to a place below the URL. `form` is its body.
+    /// Sends a request for a path under the base URL, with `form` as its body.
     pub async fn send(
         &self,
         method: Method,
@@ -109,9 +107,9 @@ impl Location {
         Ok(Reply { status, index, body })
     }
 
-    /// Opens the connection for a request, and begins the request with the target that belongs there.
+    /// Opens a connection, and starts building a request whose target suits that route.
     async fn begin(&self, path: String) -> Result<(Stream, Builder), String> {
-        // Not earlier: a member that has data asks nobody, and needs no authorities for that.
+        // Load the CAs lazily: an initialized member skips discovery, and does not need them.
         let tls = self.server.is_secure().then(|| Client::new(Options::default(), b""));
         let tls = tls.transpose()?;
         let Some(proxy) = &self.proxy else {
@@ -134,7 +132,7 @@ impl Location {
 
 impl Proxy {
     fn new(text: &str) -> Result<Self, String> {
-        // It may have a password in it, so it is not repeated.
+        // The value may contain a password, so errors do not quote it.
         let wrong = |why: &str| format!("--discovery-proxy {why}: expected http://host:port");
         let text = text.trim().trim_end_matches('/');
         let text = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
@@ -149,7 +147,7 @@ impl Proxy {
         Ok(Self { server, route: route.ok_or_else(|| wrong("is not a valid URL"))? })
     }
 
-    /// Has the proxy connect to a server.
+    /// Opens a CONNECT tunnel to `server`.
     async fn connect(&self, server: &Url) -> Result<Stream, String> {
         let proxy = self.server.clone();
         let connector = service_fn(move |_: Uri| {
@@ -174,7 +172,7 @@ impl std::fmt::Debug for Location {
     }
 }
 
-/// Ends the task of a connection when nobody waits for its answer any more.
+/// Aborts the connection's task when the request completes or is canceled.
 struct Ending(tokio::task::JoinHandle<hyper::Result<()>>);
 
 impl Drop for Ending {
@@ -183,7 +181,7 @@ impl Drop for Ending {
     }
 }
 
-/// Where the server of a URL is. Those of the web need no port.
+/// Returns the scheme, host and port of `uri`. The port defaults to 80 or 443.
 fn server(uri: &Uri) -> Result<Url, String> {
     let port = match uri.scheme_str() {
         Some("http") => 80,

@@ -2,7 +2,7 @@
 
 use quorate_common::to_stderr;
 
-/// A line in the form of etcdctl's log.
+/// Prints a line in etcdctl's log format.
 pub fn log(level: &str, text: &str) {
     to_stderr!("{{\"level\":\"{level}\",\"msg\":{}}}", serde_json::Value::from(text));
 }

@@ -1,16 +1,15 @@
-//! Passwords that are typed, or read from standard input.
+//! Reads passwords from a terminal or from standard input.
 //!
-//! While one is typed, the terminal shows nothing. That must end with the prompt, however it ends.
-//! A program that is killed by Ctrl-C puts nothing back, so that key sends no signal meanwhile: it
-//! ends the line, like Enter, and is its last byte. The terminal is as before when the program then
-//! ends itself by the signal, or by an exit code if that is ignored. After a signal from elsewhere,
-//! `kill` for one, this is left to the shell.
+//! Echo is disabled during a prompt, and must be restored however the prompt ends. Ctrl-C would
+//! kill the process first, so it is temporarily made a line terminator. The process then restores
+//! the terminal and raises the signal itself, or exits if that is ignored. After an external
+//! signal, such as from `kill`, the shell must restore the terminal.
 //!
-//! As with etcdctl, prompts go to stdout, are shown without a terminal too, and blanks around a
-//! password do not count.
+//! As in etcdctl, prompts go to stdout even without a terminal, and surrounding whitespace is
+//! trimmed.
 //!
-//! **Departure**: of a line on standard input etcdctl takes the first word only, and an empty one
-//! makes a user with an empty password.
+//! Difference from etcd: etcdctl takes only the first word of a line on standard input, and accepts
+//! an empty password for a new user.
 
 use std::fmt;
 use std::io::{self, BufRead, Read, Stdin, Write};
@@ -26,17 +25,17 @@ use crate::failure::{Exit, Failure};
 /// The limit for a line on standard input, in bytes.
 const MAX_LINE: u64 = 64 << 10;
 
-/// A password, which no output shows.
+/// A password, which `Debug` redacts.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Password(String);
 
 impl Password {
-    /// From a flag.
+    /// Wraps a plaintext password.
     pub fn new(text: &str) -> Self {
         Self(text.to_owned())
     }
 
-    /// For a request.
+    /// Returns the plaintext.
     pub fn text(&self) -> &str {
         &self.0
     }
@@ -48,7 +47,7 @@ impl fmt::Debug for Password {
     }
 }
 
-/// Asks for the password of a new user, or for a new one, twice.
+/// Prompts for a new password and its confirmation.
 pub fn ask_new(user: &str) -> Result<Password, Failure> {
     let first = ask(&format!("Password of {user}: "))?;
     check_given(&first)?;
@@ -59,7 +58,7 @@ pub fn ask_new(user: &str) -> Result<Password, Failure> {
     Ok(first)
 }
 
-/// Asks for a password.
+/// Prompts for a password.
 pub fn ask(prompt: &str) -> Result<Password, Failure> {
     let failed = |why: io::Error| bad(&format!("failed to ask password: {why}"));
     let terminal = Hidden::new(io::stdin()).map_err(failed)?;
@@ -109,14 +108,14 @@ fn bad(text: &str) -> Failure {
     Failure::new(Exit::Arguments, text)
 }
 
-/// A terminal that does not show what is typed, until this is dropped.
+/// Disables terminal echo until it is dropped.
 struct Hidden {
     terminal: Stdin,
     before: Termios,
 }
 
 impl Hidden {
-    /// None if standard input is no terminal.
+    /// Returns `None` if standard input is not a terminal.
     fn new(terminal: Stdin) -> io::Result<Option<Self>> {
         let Ok(before) = tcgetattr(&terminal) else { return Ok(None) };
         let mut hidden = before.clone();
@@ -128,7 +127,7 @@ impl Hidden {
         Ok(Some(Self { terminal, before }))
     }
 
-    /// Reads what was typed. A terminal hands over one line at a time, whatever it ends with.
+    /// Reads one line. A terminal delivers a line per read, whatever its terminator.
     fn read(&self) -> io::Result<Vec<u8>> {
         let mut input = self.terminal.lock();
         let line = input.fill_buf()?.to_vec();
@@ -136,7 +135,7 @@ impl Hidden {
         Ok(line)
     }
 
-    /// Whether the line ends with a key that would have ended the program.
+    /// Returns whether the line ends with the interrupt or quit key.
     fn is_interrupted(&self, line: &io::Result<Vec<u8>>) -> bool {
         let last = line.as_ref().ok().and_then(|line| line.last());
         let codes = &self.before.special_codes;

@@ -9,23 +9,23 @@ use crate::credentials::Login;
 /// The endpoints, timeouts and credentials of a client.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// As the user wrote them.
+    /// The endpoints, as the user wrote them.
     pub endpoints: Vec<String>,
-    /// For endpoints that ask for TLS.
+    /// The options for TLS endpoints.
     pub tls: Options,
-    /// Whether endpoints without a scheme do.
+    /// Whether endpoints without a scheme use TLS.
     pub is_secure: bool,
-    /// For one attempt to connect.
+    /// The timeout of one connection attempt.
     pub dial_timeout: Duration,
-    /// For one short command.
+    /// The timeout of a short command.
     pub command_timeout: Duration,
-    /// Whether the user has given that timeout. Then it also holds for commands that can run for
-    /// ever.
+    /// Whether the user set `command_timeout` explicitly. If so, it also applies to long-running
+    /// commands.
     pub is_timeout_given: bool,
     /// Idle time before a ping.
     pub keepalive_time: Duration,
-    /// Wait for the answer to a ping.
+    /// The timeout for the acknowledgment of a ping.
     pub keepalive_timeout: Duration,
-    /// The user, if the calls are somebody's.
+    /// The credentials, if any.
     pub login: Option<Login>,
 }

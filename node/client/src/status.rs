@@ -1,6 +1,4 @@
-//! What the status of a failed call says, and how it is told to the user.
-//!
-//! Not here: what is done about it (`client.rs`).
+//! Classifies and formats the gRPC status of a failed call.
 
 use std::error::Error;
 
@@ -10,26 +8,25 @@ use tonic::{Code, Status};
 
 use crate::failure::{Exit, Failure};
 
-/// The refusal of a member that knows no leader.
 const NO_LEADER: &str = "etcdserver: no leader";
 
-/// Whether a learner has refused what another member would do.
+/// Returns whether the member rejected the request because it is a learner.
 pub fn is_of_learner(status: &Status) -> bool {
     status.message() == Unavailable::Learner.status().1
 }
 
-/// Whether a member has refused because it knows no leader.
+/// Returns whether the member rejected the request because it has no leader.
 pub fn is_leaderless(status: &Status) -> bool {
     status.message() == NO_LEADER
 }
 
-/// Whether the status leaves open if the request was carried out.
+/// Returns whether it is unknown if the request was executed.
 pub fn is_unanswered(status: &Status) -> bool {
-    // A status from the server has no source; one that tonic makes of a broken connection has.
+    // Only a status that tonic creates from a transport error has a source.
     status.code() == Code::Unavailable || status.source().is_some()
 }
 
-/// Whether the request was never sent, or the member guarantees that it did not process it
+/// Returns whether the request was never sent, or the member guarantees that it did not process it
 /// (RFC 9113 §8.7).
 pub fn is_unprocessed(status: &Status) -> bool {
     // `hyper` cancels the requests that are still queued when their connection closes.
@@ -44,12 +41,12 @@ pub fn is_unprocessed(status: &Status) -> bool {
     })
 }
 
-/// The failure of a command whose request was answered with this status.
+/// Converts an error status to a command failure.
 pub fn refusal(status: &Status) -> Failure {
     Failure::new(Exit::Error, error_text(status))
 }
 
-/// A status as etcdctl prints it: the errors of etcd without their code, all others with it.
+/// Formats a status as etcdctl does: etcd's own errors without their code, and all others with it.
 pub fn error_text(status: &Status) -> String {
     if status.message().starts_with("etcdserver: ") {
         return status.message().to_owned();

@@ -1,13 +1,12 @@
-//! A registry behind a URL of etcd's v2 API: `--discovery`.
+//! A client of the discovery service that uses etcd's v2 API (`--discovery`).
 //!
 //! ```text
 //!   URL = http://host:2379/v2/keys/discovery/TOKEN, or https://discovery.etcd.io/TOKEN
 //!   GET URL/_config/size                                    how many members
 //!   GET URL                                                 all entries
 //!   PUT URL/ID?prevExist=false     value=n1=http://..       add this one
-//!   GET URL?wait=true&recursive=true&waitIndex=8            answered with the next change
+//!   GET URL?wait=true&recursive=true&waitIndex=8            wait for the next change
 //! ```
-//! Not here: when what is asked (core's `discovery/registry.rs`), the way to the server (`http_client.rs`).
 
 use http::{Method, StatusCode};
 use quorate_core::discovery::{Answer, Entry, Question};
@@ -18,11 +17,11 @@ use crate::http_client::{Location, Reply};
 /// Error codes of the v2 API.
 const KEY_NOT_FOUND: i64 = 100;
 const NODE_EXISTS: i64 = 105;
-/// From this one on the server itself has a problem, and may get over it.
+/// Server-side errors, which may be transient.
 const SERVER_ERRORS: std::ops::Range<i64> = 300..400;
 const INDEX_CLEARED: i64 = 401;
 
-/// The URL of a token, and the way there.
+/// The discovery service for one token.
 #[derive(Clone, Debug)]
 pub struct Service(Location);
 
@@ -39,12 +38,12 @@ impl Service {
         Ok(Self(location))
     }
 
-    /// The URL as it was given. It is the token of the cluster, too.
+    /// Returns the discovery URL, which is also the cluster token.
     pub fn url(&self) -> &str {
         self.0.url()
     }
 
-    /// Asks one question.
+    /// Sends one request to the service.
     pub async fn ask(&self, question: Question) -> Answer {
         let get = |path, query| self.0.send(Method::GET, path, query, None);
         let reply = match &question {
@@ -68,10 +67,10 @@ impl Service {
     }
 }
 
-/// What a reply means. What is no JSON of the v2 API comes from something else.
+/// Interprets a response. A body that is not v2 JSON means that the URL is not a discovery service.
 fn read(question: &Question, reply: &Reply) -> Answer {
     let Reply { status, index, body } = reply;
-    // A server that stops, or has enough of waiting, ends the reply before there is a change.
+    // A server that shuts down or times out closes the response without a change.
     if matches!(question, Question::Changes(_)) && status.is_success() {
         return Answer::Changed;
     }
@@ -97,7 +96,7 @@ fn read(question: &Question, reply: &Reply) -> Answer {
             let entries: Vec<Entry> =
                 node["nodes"].as_array().into_iter().flatten().filter_map(entry).collect();
             let newest = entries.iter().map(|entry| entry.created).max();
-            // A proxy may keep the header to itself.
+            // A proxy may strip the header.
             Answer::Entries(entries, index.or(newest).unwrap_or(0))
         }
         Question::Register(_) => Answer::Registered,
@@ -133,7 +132,7 @@ fn entry(node: &Value) -> Option<Entry> {
     Some(Entry { id, value, created: node["createdIndex"].as_u64()? })
 }
 
-/// A value as forms have it.
+/// Percent-encodes a form value.
 fn form(text: &str) -> String {
     let byte = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' => {
@@ -223,7 +222,7 @@ mod tests {
         assert_eq!(form("a=http://a:1,ü"), "a%3Dhttp%3A%2F%2Fa%3A1%2C%C3%BC");
     }
 
-    /// The first byte says what was asked, the second one the status.
+    /// The first byte selects the request, and the second the status.
     #[test]
     fn fuzz_discovery_replies() {
         let seeds = [

@@ -1,26 +1,24 @@
-//! Watchers on one stream, which are created again on a new stream if that one breaks.
+//! Watchers that share a stream, and resume on a new one if it breaks.
 //!
 //! ```text
-//!  New --create--> requested --created--> Runs --canceled--> Ended
+//!  New --create--> requested --created--> Running --canceled--> Ended
 //!   ^                                      |
-//!   +----- the stream broke: again, from the revision after the last one seen
+//!   +----- the stream broke: resume after the last revision seen
 //! ```
 //!
-//! If the server refuses to create a watcher, its answer does not say which one. So at most one
-//! creation is under way, and later requests wait in a queue.
+//! A rejected creation does not identify its watcher, so at most one creation is in flight, and
+//! later requests are queued.
 //!
 //! Invariants:
-//! - W1. A watcher that is created again starts at the revision after the last one that it has
-//!   seen: in an event, in a progress message, or, if it was to start with the next change, in the
-//!   answer to its creation. So it misses no event and gets none twice (semantics WA-11, WA-24).
-//! - W2. The message that ends a watcher is the last one for it.
+//! - A watcher resumes after the last revision that it saw in an event, a progress notification or,
+//!   if it had no start revision, the creation response. So no event is lost or duplicated (WA-11,
+//!   WA-24).
+//! - A cancellation is a watcher's last message.
 //!
-//! The server checks the token of the user again for each new watcher, and it may have expired by
-//! then: the first refusal of a token only leads to a new stream, with a new login.
+//! The server checks the token for each new watcher, and it may have expired by then. So after the
+//! first rejection, the client authenticates again and opens a new stream.
 //!
-//! **Departure**: etcdctl also gives up if the next member that it connects to knows no leader yet.
-//!
-//! Not here: what is done with the messages (`node/cli/src/ctl/watch.rs`).
+//! Difference from etcd: etcdctl gives up if the member that it reconnects to has no leader yet.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -45,15 +43,15 @@ pub struct Watchers {
     client: Client,
     watchers: Vec<Watcher>,
     orders: VecDeque<Order>,
-    /// The watcher whose creation is under way.
+    /// The watcher whose creation is in flight.
     creating: Option<usize>,
     stream: Option<Stream>,
     /// The index of the endpoint that is tried next.
     place: usize,
     news: VecDeque<News>,
-    /// Whether the token was refused since the last creation.
+    /// Whether the token was rejected since the last successful creation.
     is_refused: bool,
-    /// Whether a stream that ends for want of a leader is opened again.
+    /// Whether to reopen a stream that was closed because there is no leader.
     waits_for_leader: bool,
 }
 
@@ -61,7 +59,7 @@ pub struct Watchers {
 pub struct News {
     /// The number of the watcher.
     pub watcher: usize,
-    /// Events, progress, or the end.
+    /// Events, a progress notification, or the cancellation.
     pub answer: WatchResponse,
 }
 
@@ -90,7 +88,7 @@ struct Stream {
 }
 
 impl Watchers {
-    /// Begins without watchers.
+    /// Creates an empty set of watchers.
     pub fn new(client: Client) -> Self {
         Self {
             client,
@@ -105,8 +103,8 @@ impl Watchers {
         }
     }
 
-    /// One watcher of a command that runs for long. It outlasts a time without a leader, and hears of progress, so that
-    /// a new stream does not begin in history that is compacted.
+    /// Creates one watcher for a long-running command. It survives the loss of the leader, and
+    /// requests progress notifications so that it does not resume at a compacted revision.
     pub fn lasting(client: Client, request: WatchCreateRequest) -> Self {
         let mut watchers = Self { waits_for_leader: true, ..Self::new(client) };
         watchers.add(WatchCreateRequest { progress_notify: true, ..request });
@@ -120,14 +118,13 @@ impl Watchers {
         self.send_orders();
     }
 
-    /// Asks for a progress message to all watchers.
+    /// Requests a progress notification for all watchers.
     pub fn ask_progress(&mut self) {
         self.orders.push_back(Order::Progress);
         self.send_orders();
     }
 
-    /// Waits for the next message; for ever, if no watcher is left. The future can be dropped
-    /// without losing a message.
+    /// Waits for the next message, or forever if no watcher is left. This is cancel safe.
     pub async fn next(&mut self) -> News {
         loop {
             if let Some(news) = self.news.pop_front() {
@@ -156,11 +153,11 @@ impl Watchers {
         self.place = place;
         self.queue_creations();
         let (requests, outgoing) = unbounded_channel();
-        // With the first request, because some servers do not answer at all before one.
+        // Queue the first request now, because some servers send nothing until they get one.
         self.creating = send_until_creation(&self.watchers, &mut self.orders, &requests);
         let outgoing = client::with_leader(UnboundedReceiverStream::new(outgoing));
         let mut service = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
-        // A member that is not ready lets it wait for as long as that takes.
+        // A member that is not ready would block the call indefinitely.
         let patience = self.client.patience().unwrap_or(Duration::MAX);
         let Ok(opened) = tokio::time::timeout(patience, service.watch(outgoing)).await else {
             return self.stream_ended(None).await;
@@ -194,8 +191,8 @@ impl Watchers {
         }
     }
 
-    /// Handles the end of the stream. Errors that are not transient end all watchers. So does a
-    /// missing leader, unless they wait for one: the server has waited before it ended the stream.
+    /// Handles a closed stream. A permanent error cancels all watchers. So does a missing leader,
+    /// unless `waits_for_leader` is set, since the server has already waited for one.
     async fn stream_ended(&mut self, status: Option<Status>) {
         self.stream = None;
         self.place += 1;
@@ -243,14 +240,14 @@ impl Watchers {
         }
     }
 
-    /// Whether the token of the user was refused, but not twice in a row.
+    /// Discards a rejected token and returns true, unless the previous token was rejected too.
     fn is_first_refusal(&mut self, reason: &str) -> bool {
         let is_first = !self.is_refused && self.client.drop_refused_token(reason);
         self.is_refused |= is_first;
         is_first
     }
 
-    /// Ends a watcher with a message that does not come from a server, and so has no header.
+    /// Cancels a watcher with a locally generated response, which has no header.
     fn refuse(&mut self, number: usize, cancel_reason: String) {
         let watcher = &mut self.watchers[number];
         if watcher.state == State::Ended {
@@ -270,14 +267,14 @@ impl Watcher {
         } else if let Some(pair) = last {
             self.request.start_revision = pair.mod_revision + 1;
         } else {
-            // A progress message: all events up to here have come.
+            // A progress notification: all events up to this revision were delivered.
             let next = client::revision(answer.header) + 1;
             self.request.start_revision = next.max(self.request.start_revision);
         }
     }
 }
 
-/// Sends requests up to the first creation; the next ones wait for its answer.
+/// Sends queued requests up to and including the first creation, and returns its watcher.
 fn send_until_creation(
     watchers: &[Watcher],
     orders: &mut VecDeque<Order>,
@@ -290,7 +287,7 @@ fn send_until_creation(
             }
             Order::Progress => (RequestUnion::ProgressRequest(WatchProgressRequest {}), None),
         };
-        // If the stream is closed, the error comes with the next answer.
+        // If the stream is closed, the next read reports the error.
         let _ = requests.send(WatchRequest { request_union: Some(union) });
         if creating.is_some() {
             return creating;

@@ -1,10 +1,10 @@
-//! Writes the tables by which the JSON gateway reads and writes messages, from the descriptors of the
-//! gRPC services: a new field or method is there by itself. `src/grpc/schema.rs` has their types.
+//! Generates the JSON gateway's schema tables from the gRPC descriptors, so new fields and methods
+//! are picked up automatically. The types are in `src/grpc/schema.rs`.
 
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind};
 use tonic_prost_build::FileDescriptorSet;
 
-/// All messages, and all methods with the places of their messages.
+/// Generates the `MESSAGES` and `METHODS` tables. Messages are referenced by index.
 pub fn tables(services: &[&FileDescriptorSet]) -> Result<String, Box<dyn std::error::Error>> {
     let mut pool = DescriptorPool::new();
     for files in services {
@@ -12,8 +12,9 @@ pub fn tables(services: &[&FileDescriptorSet]) -> Result<String, Box<dyn std::er
     }
     let names: Vec<String> =
         pool.all_messages().map(|message| message.full_name().to_owned()).collect();
-    let place =
-        |name: &str| names.iter().position(|other| other == name).expect("it is in the pool");
+    let place = |name: &str| {
+        names.iter().position(|other| other == name).expect("the message is in the descriptor pool")
+    };
     let messages = pool.all_messages().map(|message| {
         assert!(message.fields().len() <= 64, "the JSON gateway has a bit for each field");
         let fields = message.fields().map(|field| describe(&field, place));

@@ -1,21 +1,21 @@
-//! The causes of an error. The outermost one often says only that something went wrong.
+//! Helpers for walking an error's source chain, since the outermost error is often vague.
 
 use std::error::Error;
 use std::iter;
 
-/// An error and its causes, the innermost one last.
+/// Iterates over an error and its sources, outermost first.
 pub fn chain<'a>(
     error: &'a (dyn Error + 'static),
 ) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     iter::successors(Some(error), |&error| error.source())
 }
 
-/// What has really happened.
+/// Returns the root cause.
 pub fn innermost<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     chain(error).last().unwrap_or(error)
 }
 
-/// The first cause of this type.
+/// Returns the first error of type `E` in the chain.
 pub fn cause_of<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
     chain(error).find_map(|cause| cause.downcast_ref())
 }

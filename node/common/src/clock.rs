@@ -4,10 +4,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use quorate_core::types::Ticks;
 
-/// The unit of time of consensus.
+/// The duration of one Raft tick.
 pub const TICK: Duration = Duration::from_millis(10);
 
-/// The whole ticks that have passed since `clock`, which moves on by as many.
+/// Returns the number of whole ticks elapsed since `clock`, and advances `clock` by that amount.
 #[inline]
 pub fn passed(clock: &mut Instant) -> Ticks {
     let ticks = clock.elapsed().as_nanos() / TICK.as_nanos();
@@ -16,7 +16,7 @@ pub fn passed(clock: &mut Instant) -> Ticks {
     Ticks(ticks.into())
 }
 
-/// The present moment, in milliseconds of Unix time.
+/// Returns the current Unix time in milliseconds.
 pub fn now() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

@@ -97,7 +97,7 @@ fn find_subcommand<'c>(command: &'c Command, word: &OsStr) -> Option<&'c Command
     command.find_subcommand(word).or(matching.next().filter(|_| matching.next().is_none()))
 }
 
-/// The flag and its value as one word, or nothing if the value selects the default.
+/// Joins the flag and its value into one argument. Returns `None` if the value selects the default.
 fn with_value(flag: &Arg, value: &OsStr) -> Option<OsString> {
     let name = flag.get_long().expect("every flag has a long name");
     let text = value.to_str().unwrap_or_default();
@@ -121,7 +121,7 @@ fn with_value(flag: &Arg, value: &OsStr) -> Option<OsString> {
     Some(word)
 }
 
-/// An item of a list, which Go's flags read as CSV.
+/// Parses one item of a list flag, which Go reads as CSV.
 pub fn list_item(text: &str) -> Result<String, Infallible> {
     Ok(text.trim().trim_matches('"').to_owned())
 }

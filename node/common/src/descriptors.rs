@@ -1,16 +1,14 @@
-//! How many files this process may open.
+//! The open file limit of the process.
 //!
-//! The soft limit is raised to the hard one, as programs in Go do: it is low only for programs
-//! that use `select`.
-//!
-//! Not here: how they are divided between the member and those who connect (core's `Shares`).
+//! The soft limit is raised to the hard limit, as Go programs do. It is low by default only for the
+//! sake of programs that use `select`.
 
 use quorate_core::limits::Shares;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::platform;
 
-/// Raises the limit as far as it goes. It is an error if even that is too low for a member.
+/// Raises the limit to the maximum. Fails if that is still too low for a member.
 pub fn raise() -> Result<(), String> {
     let limit = getrlimit(Resource::Nofile);
     let current = platform::max_open_files(limit);
@@ -34,12 +32,13 @@ pub fn check() -> Result<(), String> {
     })
 }
 
-/// How the descriptors are divided. A limit that was lowered too far counts as the minimum.
+/// Returns the file descriptor budgets for the current limit, or for the required minimum if the
+/// limit has dropped below it.
 pub fn shares() -> Shares {
     Shares::of(limit()).or_else(|few| Shares::of(few.enough)).expect("the minimum is enough")
 }
 
-/// The limit; `usize::MAX` if there is none.
+/// Returns the soft limit, or `usize::MAX` if unlimited.
 fn limit() -> usize {
     let limit = getrlimit(Resource::Nofile).current;
     limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))

@@ -1,5 +1,5 @@
-//! Texts as Go's standard library reads and writes them: etcdctl is a Go program, and scripts have
-//! come to rely on its spelling of numbers, durations and quoted strings.
+//! Parsing and formatting compatible with Go's standard library. Scripts rely on how etcdctl, a Go
+//! program, handles numbers, durations and quoted strings.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub fn parse_int(text: &str) -> Result<i64, String> {
     integer(text, negative, digits, radix)
 }
 
-/// `strconv.ParseUint` with base 0, for numbers that an `i64` holds.
+/// `strconv.ParseUint` with base 0, limited to the range of `i64`.
 pub fn parse_unsigned(text: &str) -> Result<i64, String> {
     let is_signed = text.starts_with(['-', '+']);
     let number = if is_signed { integer(text, false, "", 10) } else { parse_int(text) };
@@ -38,13 +38,13 @@ pub fn parse_decimal(text: &str) -> Result<i64, String> {
     integer(text, negative, digits, 10)
 }
 
-/// `strconv.ParseInt` with base 16 and no prefix, as leases are written.
+/// `strconv.ParseInt` with base 16 and no prefix, as used for lease IDs.
 pub fn parse_hex(text: &str) -> Result<i64, String> {
     let (negative, digits) = signed(text);
     integer(text, negative, digits, 16)
 }
 
-/// `strconv.ParseUint` with base 16, as members are written.
+/// `strconv.ParseUint` with base 16, as used for member IDs.
 pub fn parse_unsigned_hex(text: &str) -> Result<u64, String> {
     let failed = |why| format!("strconv.ParseUint: parsing {}: {why}", quote(text.as_bytes()));
     if text.is_empty() || !text.chars().all(|digit| digit.is_ascii_hexdigit()) {
@@ -53,7 +53,7 @@ pub fn parse_unsigned_hex(text: &str) -> Result<u64, String> {
     u64::from_str_radix(text, 16).map_err(|_| failed("value out of range"))
 }
 
-/// `%016x`: a minus sign counts as a digit.
+/// Formats like `%016x`, where a minus sign counts toward the width.
 pub fn padded_hex(id: i64) -> String {
     if id < 0 { format!("-{:015x}", id.unsigned_abs()) } else { format!("{id:016x}") }
 }
@@ -83,7 +83,7 @@ pub fn parse_bool(text: &str) -> Result<bool, String> {
     }
 }
 
-/// `time.ParseDuration`, but for negative durations, which mean nothing to a client.
+/// `time.ParseDuration`, except that negative durations are rejected: a client has no use for them.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let quoted = quote(text.as_bytes());
     let invalid = || format!("time: invalid duration {quoted}");
@@ -120,7 +120,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     Duration::try_from_secs_f64(seconds).map_err(|_| invalid())
 }
 
-/// `time.Duration.String`: below a second in one unit, from there on in hours, minutes and seconds.
+/// `time.Duration.String`: uses a single unit below one second, and otherwise hours, minutes and
+/// seconds.
 pub fn duration(span: Duration) -> String {
     let nanos = span.as_nanos();
     match nanos {
@@ -146,7 +147,7 @@ fn fraction(value: u128, unit: u128) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// `strconv.Quote` of bytes that need not be text.
+/// `strconv.Quote`. The bytes need not be valid UTF-8.
 pub fn quote(bytes: &[u8]) -> String {
     let mut quoted = String::from("\"");
     for chunk in bytes.utf8_chunks() {
@@ -157,7 +158,7 @@ pub fn quote(bytes: &[u8]) -> String {
     quoted
 }
 
-/// A byte as `\x` and two digits.
+/// Escapes a byte as `\xNN`.
 pub fn escaped(byte: u8) -> [u8; 4] {
     let digit = |value: u8| b"0123456789abcdef"[usize::from(value)];
     [b'\\', b'x', digit(byte >> 4), digit(byte & 15)]
@@ -182,8 +183,8 @@ fn quote_char(c: char, quoted: &mut String) {
     }
 }
 
-/// Rust's `escape_debug` escapes what Go calls unprintable. It also escapes a combining
-/// mark without a letter before it: hence the `a`.
+/// Returns whether Go prints `c` unescaped. Rust's `escape_debug` agrees, except that it escapes a
+/// leading combining mark, hence the `a` prefix.
 fn is_printable(c: char) -> bool {
     if c.is_ascii() {
         return !c.is_ascii_control();
@@ -192,11 +193,11 @@ fn is_printable(c: char) -> bool {
 }
 
 fn escape(quoted: &mut String, text: std::fmt::Arguments<'_>) {
-    quoted.write_fmt(text).expect("a String takes any text");
+    quoted.write_fmt(text).expect("writing to a String cannot fail");
 }
 
-/// `strconv.Unquote` of the string in double quotes or backquotes that a text begins with; also
-/// returns the text after it. `None` if there is no such string, or Go would refuse it.
+/// Applies `strconv.Unquote` to the double-quoted or backquoted string at the start of `text`.
+/// Returns the value and the remaining text, or `None` if there is no valid string.
 pub fn unquote(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let (quote, mut rest) = text.split_first()?;
     if *quote == b'`' {
@@ -262,8 +263,8 @@ fn number(digits: &[u8], radix: u32) -> Option<u32> {
     u32::from_str_radix(digits, radix).ok()
 }
 
-/// A size in SI units, as Go's `humanize.Bytes` writes it: below 10 with one decimal place, above
-/// that without.
+/// Formats a size in SI units like Go's `humanize.Bytes`: with one decimal place below 10, and none
+/// otherwise.
 pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
     if bytes < 10 {
@@ -402,7 +403,7 @@ mod tests {
             let _ = (parse_unsigned(&text), parse_unsigned_hex(&text), parse_bool(&text));
             if let Ok(span) = parse_duration(&text) {
                 let again = parse_duration(&duration(span)).unwrap();
-                // Both are sums of floating-point numbers.
+                // Allow for floating-point rounding.
                 assert!(again.abs_diff(span) <= span / 1_000_000_000 + Duration::from_nanos(1));
             }
         });

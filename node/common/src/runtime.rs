@@ -3,14 +3,14 @@
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// A runtime with so many threads of this name.
+/// Builds a runtime with `workers` threads called `name`.
 pub fn runtime(name: &str, workers: usize) -> Result<Runtime, String> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.worker_threads(workers).thread_name(name).enable_all().build();
     runtime.map_err(|error| format!("cannot start threads: {error}"))
 }
 
-/// Waits for the signal to end, and returns its name.
+/// Waits for SIGTERM or SIGINT, and returns its name.
 pub async fn wait_for_signal() -> Result<&'static str, String> {
     let listen =
         |kind| signal(kind).map_err(|error| format!("cannot install signal handlers: {error}"));

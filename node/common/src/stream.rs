@@ -1,6 +1,4 @@
-//! The bytes of a connection: on a plain socket, or encrypted.
-//!
-//! Not here: how TLS begins (`tls/`).
+//! A byte stream over a TCP or Unix socket, with or without TLS.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -12,16 +10,16 @@ use tokio_rustls::TlsStream;
 
 /// A connection.
 pub enum Stream {
-    /// Over the network.
+    /// A TCP socket.
     Tcp(TcpStream),
-    /// On this machine.
+    /// A Unix domain socket.
     Unix(UnixStream),
-    /// Either of them, encrypted.
+    /// TLS over either kind of socket.
     Tls(Box<TlsStream<Self>>),
 }
 
 impl Stream {
-    /// Whether nobody can read along.
+    /// Returns whether the connection uses TLS.
     pub fn is_encrypted(&self) -> bool {
         match self {
             Self::Tcp(_) | Self::Unix(_) => false,
@@ -29,7 +27,7 @@ impl Stream {
         }
     }
 
-    /// The socket below, if it is one of the network.
+    /// Returns the underlying TCP socket, if any.
     pub fn tcp(&self) -> Option<&TcpStream> {
         match self {
             Self::Tcp(stream) => Some(stream),

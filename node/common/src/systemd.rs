@@ -1,9 +1,9 @@
-//! Tells systemd how the process is (`sd_notify`): starting, ready, alive, stopping.
+//! Reports the process's state to systemd (`sd_notify`): starting, ready, alive, stopping.
 //!
 //! ```text
 //!   NOTIFY_SOCKET=/run/systemd/notify     EXTEND_TIMEOUT_USEC=..  READY=1  WATCHDOG=1 ..  STOPPING=1
 //! ```
-//! Without that variable nobody asks, and nothing is sent.
+//! Nothing is sent unless that variable is set.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -15,12 +15,11 @@ use crate::platform;
 
 /// The member serves clients.
 pub const READY: &str = "READY=1";
-/// The process is about to end.
+/// The process is shutting down.
 pub const STOPPING: &str = "STOPPING=1";
 const ALIVE: &str = "WATCHDOG=1";
 
-/// Sends a message. If that fails, systemd will act as if nothing had been said, and the log says
-/// why.
+/// Sends a message to systemd. A failure is only logged.
 pub fn notify(message: &str) {
     let Some(socket) = env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else {
         return;
@@ -38,7 +37,7 @@ fn send(socket: &OsString, message: &str) -> io::Result<()> {
     UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &address).map(drop)
 }
 
-/// Tells systemd that the process is alive, as often as its unit file asks for it (`WatchdogSec=`).
+/// Sends keep-alives to systemd if the unit file sets `WatchdogSec=`.
 pub async fn watchdog() {
     let limit = env::var("WATCHDOG_USEC").ok().and_then(|limit| limit.parse().ok());
     let for_us = env::var("WATCHDOG_PID").map_or(true, |id| id == std::process::id().to_string());

@@ -1,4 +1,4 @@
-//! The text of a file, whatever an editor has made of it.
+//! Reads configuration files, in the text encodings that editors commonly produce.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -31,8 +31,8 @@ pub fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Decodes text that may be in UTF-16, may begin with a byte-order mark, or may come from an old code
-/// page: its letters stand in comments mostly, and all others are the same in every one of them.
+/// Decodes UTF-8, UTF-16 with a byte-order mark, or a legacy code page. Code pages are read as
+/// Latin-1: they agree on ASCII, and other characters mostly occur in comments.
 pub fn decoded(bytes: &[u8]) -> String {
     match bytes {
         [0xff, 0xfe, rest @ ..] => of_utf16(rest, u16::from_le_bytes),
@@ -56,5 +56,5 @@ pub fn of_bytes(bytes: &[u8]) -> String {
     }
 }
 
-/// What some editors put at the beginning of a file.
+/// The byte-order mark that some editors put at the start of a file.
 pub const BYTE_ORDER_MARK: &str = "\u{feff}";

@@ -1,21 +1,20 @@
-//! The URLs in flags: where to listen, and what to tell others.
+//! The listen, advertise and endpoint URLs in flags.
 //!
-//! They are taken as people write them: with spaces around them, a slash behind the port, or capital
-//! letters in the scheme. A URL that this server cannot serve is refused, and the refusal says what
-//! to write instead. A user and a password before the host are passed on with the URL, and not used.
+//! Parsing tolerates surrounding spaces, a trailing slash and an uppercase scheme. Errors suggest a
+//! correction. Credentials before the host are preserved, but not used.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// A valid `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`. Prints as it was
-/// written, but for what makes no difference.
+/// A valid `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`. Displays in
+/// normalized form.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Url {
     text: String,
     scheme: Scheme,
-    /// Of a unix socket: the path of its file.
+    /// For a Unix socket, its path.
     host: String,
     port: u16,
 }
@@ -31,9 +30,9 @@ enum Scheme {
 /// Where a server listens.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Place {
-    /// In the network.
+    /// A TCP address.
     Address(SocketAddr),
-    /// On this machine, at this file.
+    /// The path of a Unix socket.
     File(PathBuf),
 }
 
@@ -78,7 +77,7 @@ impl Url {
             }
         };
         let (credentials, rest) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
-        // The log could not tell where they end, nor could any other reader.
+        // With these characters, log redaction could not find the end of the credentials.
         if credentials.contains(['/', '"', ' ']) {
             return Err(format!(
                 "\"{text}\": before the @, encode / as %2F, \" as %22 and a space as %20"
@@ -117,17 +116,17 @@ impl Url {
         Ok(Self { text: text.to_owned(), scheme, host: path.to_owned(), port: 0 })
     }
 
-    /// Whether it asks for TLS.
+    /// Returns whether the scheme requires TLS.
     pub fn is_secure(&self) -> bool {
         matches!(self.scheme, Scheme::Https | Scheme::Unixs)
     }
 
-    /// Whether it is a socket of this machine alone.
+    /// Returns whether this is a Unix socket.
     pub fn is_file(&self) -> bool {
         matches!(self.scheme, Scheme::Unix | Scheme::Unixs)
     }
 
-    /// Whether this is a TCP URL with port 0.
+    /// Returns whether this is a TCP URL with port 0.
     pub fn wants_free_port(&self) -> bool {
         self.port == 0 && !self.is_file()
     }
@@ -140,7 +139,8 @@ impl Url {
         }
     }
 
-    /// Where to listen. A name other than localhost could resolve to somebody else.
+    /// Returns the address to bind. Rejects host names other than localhost, which could resolve to
+    /// another machine.
     pub fn listen_place(&self) -> Result<Place, String> {
         if self.is_file() {
             return Ok(Place::File(PathBuf::from(&self.host)));
@@ -151,7 +151,7 @@ impl Url {
             ));
         }
         let found = self.resolve();
-        // As etcd does: where localhost is both, the older protocol is what clients try.
+        // Prefer IPv4, as etcd does, because that is what clients try.
         let v4 = found.iter().find(|address| address.is_ipv4());
         v4.or(found.first())
             .copied()
@@ -159,13 +159,13 @@ impl Url {
             .ok_or_else(|| format!("\"{self}\": the host does not resolve"))
     }
 
-    /// Host and port, as the resolver wants them.
+    /// Returns the host, without brackets, and the port.
     pub fn address(&self) -> (&str, u16) {
         (&self.host, self.port)
     }
 
-    /// The name that the server's certificate must have. As in etcd, that of a socket is its file
-    /// name without a port, such as `localhost` for `unixs://localhost:2379`.
+    /// Returns the name that the server's certificate must have. As in etcd, a Unix socket uses its
+    /// file name without a port, such as `localhost` for `unixs://localhost:2379`.
     pub fn server_name(&self) -> &str {
         if !self.is_file() {
             return &self.host;
@@ -174,7 +174,7 @@ impl Url {
         name.rsplit_once(':').map_or(name, |(host, _)| host).trim_matches(['[', ']'])
     }
 
-    /// The `Host` header of a request to this URL.
+    /// Returns the `Host` header for a request to this URL.
     pub fn authority(&self) -> String {
         let Self { host, port, .. } = self;
         if self.is_file() {
@@ -186,7 +186,7 @@ impl Url {
         }
     }
 
-    /// All addresses behind it, sorted; none if the name is unknown.
+    /// Resolves the host to a sorted list of addresses, which is empty if the lookup fails.
     pub fn resolve(&self) -> Vec<SocketAddr> {
         if self.is_file() {
             return Vec::new();
@@ -210,13 +210,14 @@ fn socket_path(text: &str) -> Option<(Scheme, &str)> {
     Some((scheme, rest.strip_prefix("//").unwrap_or(rest)))
 }
 
-/// The `host:port` to dial for an endpoint without a scheme. As in Go, `:2379` is this machine.
+/// Returns the `host:port` to dial for an endpoint without a scheme. As in Go, `:2379` is this
+/// machine.
 pub fn dial_address(endpoint: &str) -> String {
     let address = endpoint.split(['/', '?']).next().unwrap_or_default();
     with_default_host(address, "127.0.0.1")
 }
 
-/// The `host:port` to listen on. As in Go, `:2379` means all interfaces.
+/// Returns the `host:port` to listen on. As in Go, `:2379` means all interfaces.
 pub fn listen_address(address: &str) -> String {
     with_default_host(address, "0.0.0.0")
 }
@@ -226,7 +227,8 @@ fn with_default_host(address: &str, host: &str) -> String {
     if lacks_host { format!("{host}{address}") } else { address.to_owned() }
 }
 
-/// The refusal of a value, without what may be a password in that. The log could not tell where it is in what is no URL.
+/// Redacts possible credentials from an error message that quotes `value`. The log's own redaction
+/// handles only well-formed URLs.
 pub fn without_password(refusal: &str, value: &str) -> String {
     let Some((before, _)) = value.rsplit_once('@') else { return refusal.to_owned() };
     let is_scheme = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphabetic());
@@ -238,7 +240,7 @@ pub fn without_password(refusal: &str, value: &str) -> String {
     refusal.replace(&format!("{before}@"), &shown)
 }
 
-/// Whether two lists name the same places, if need be after asking the resolver (BO-2).
+/// Returns whether two URL lists are equal, either literally or after DNS resolution (BO-2).
 pub fn same_places(a: &[Url], b: &[Url]) -> bool {
     let sorted = |urls: &[Url]| {
         let mut texts: Vec<String> = urls.iter().map(Url::to_string).collect();

@@ -1,25 +1,25 @@
 //! The versions that this server reports.
 //!
-//! Clients and test suites decide by etcd's version what a server can do. So it reports the version
-//! of the etcd that it can replace, and its own version only to people.
+//! Clients and test suites infer features from etcd's version, so the API reports the version that
+//! this server is compatible with. Quorate's own version is informational.
 
 use quorate_core::version::{ClusterVersion, Release};
 
-/// The etcd whose behaviour this server has.
+/// The etcd version that this server is compatible with.
 pub const ETCD: &str = "3.6.14";
-/// The same as members compare it.
+/// The major and minor number of `ETCD`, which members compare.
 pub const RELEASE: Release = Release { major: 3, minor: 6 };
 /// The version of Quorate.
 pub const OWN: &str = env!("CARGO_PKG_VERSION");
 
-/// What `--version` prints. Scripts read the first line.
+/// Returns the output of `--version`. Scripts read the first line.
 pub fn banner() -> String {
     let (system, processor) = (std::env::consts::OS, std::env::consts::ARCH);
     format!("etcd Version: {ETCD}\nQuorate Version: {OWN}\nOS/Arch: {system}/{processor}\n")
 }
 
-/// The answer of `/version`, for this version of the cluster; none: it is not known yet. As in etcd, that
-/// of the stored data follows it.
+/// Returns the body of `/version`. `cluster` is `None` until the cluster version is known. As in
+/// etcd, the storage version follows it.
 pub fn json(cluster: Option<ClusterVersion>) -> String {
     let whole = cluster.map(|cluster| cluster.release.whole());
     let (cluster, storage) = match &whole {

@@ -5,7 +5,7 @@ use std::time::Instant;
 use quorate_common::clock::TICK;
 use quorate_core::types::Ticks;
 
-/// The clock of core's decisions.
+/// A monotonic clock for the core's state machines.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock(Instant);
 
@@ -19,7 +19,7 @@ impl Clock {
     }
 }
 
-/// A time in core's unit.
+/// Converts a duration to ticks.
 pub fn ticks(time: std::time::Duration) -> Ticks {
     Ticks(u64::try_from(time.as_nanos() / TICK.as_nanos()).unwrap_or(u64::MAX))
 }

@@ -1,12 +1,10 @@
-//! `--discovery-srv`: the members are in the SRV records of a domain, those for clients.
+//! Discovers the members' client URLs from DNS SRV records (`--discovery-srv`).
 //!
-//! Without `--insecure-discovery` only members with TLS count. A member whose certificate is not to be
-//! trusted is left out; one that is not there now may come back.
+//! Without `--insecure-discovery`, only TLS endpoints are used. A member with an untrusted
+//! certificate is dropped, but an unreachable one is kept, since it may recover.
 //!
-//! **Departure**: if nothing is left, etcd goes on with `--endpoints`, which is this machine if nobody has
-//! said otherwise.
-//!
-//! Not here: the questions to DNS (`node/client/src/dns.rs`).
+//! Difference from etcd: if no endpoint remains, etcd falls back to `--endpoints`, which defaults
+//! to localhost. Quorate fails.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -41,10 +39,11 @@ pub struct DiscoveryFlags {
     pub insecure_discovery: bool,
 }
 
-/// How long a member may take to show its certificate.
+/// The timeout for connecting to a member, and for its TLS handshake.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The members, if the flags name a domain. `trusted` are the authorities of their certificates.
+/// Discovers the endpoints if `--discovery-srv` is set. `trusted` is the CA file for their
+/// certificates.
 pub fn find(
     flags: &DiscoveryFlags,
     trusted: Option<PathBuf>,
@@ -99,7 +98,8 @@ async fn search(
     Ok(found)
 }
 
-/// Why a member is not to be trusted. Its certificate may be for its own host or for the whole domain.
+/// Returns the TLS error if a reachable member fails verification. Its certificate may name either
+/// its host or the discovery domain.
 async fn distrust(client: &Client, record: &Record, domain: &str) -> Option<String> {
     let mut refusal = None;
     for name in [&*record.host, domain] {

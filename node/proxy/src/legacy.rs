@@ -1,11 +1,9 @@
-//! `--proxy`: the gRPC proxy, for a command line that names where members reach each other.
+//! The legacy `--proxy` mode: a gRPC proxy that is configured with peer URLs.
 //!
 //! ```text
-//!   --initial-cluster --> a member's peer port: who is there? --> their URLs for clients --> grpc/
+//!   --initial-cluster --> member list from a peer port --> client URLs --> grpc/
 //! ```
-//! Requests over plain HTTP go to a member as they are: so did all of them with etcd's old proxy.
-//!
-//! Not here: the flags (`node/server/src/config/proxy.rs`).
+//! HTTP requests other than gRPC are forwarded unchanged, as by etcd's v2 proxy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,14 +19,14 @@ use tokio::time::sleep;
 
 use crate::grpc::{self, Config};
 
-/// The pause after which all members are asked again.
+/// The pause between attempts to get the member list.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The longest time for a connection, if the flag says that there is no limit.
+/// The dial timeout if the flag is 0.
 const NO_LIMIT: Duration = Duration::from_secs(24 * 60 * 60);
-/// Bytes of a message: the most that a member can be told to take, and what comes with it.
+/// The largest request size that a member can be configured with, plus overhead.
 const MESSAGE: usize = 33 << 20;
 
-/// Runs until a signal comes.
+/// Runs the proxy until SIGTERM or SIGINT.
 pub fn run(config: &ProxyConfig) -> Result<(), String> {
     logging::start(&config.log)?;
     config.remarks.iter().for_each(|remark| tracing::info!("{}", remark.text));
@@ -73,7 +71,7 @@ pub fn run(config: &ProxyConfig) -> Result<(), String> {
     })
 }
 
-/// Where clients find the members, as soon as one of them says so.
+/// Polls the peers until one returns the members' client URLs.
 async fn members(config: &ProxyConfig) -> Result<Vec<String>, String> {
     let is_secure = config.peers.iter().any(quorate_common::url::Url::is_secure);
     let options = config.peer_tls.options.clone();

@@ -1,13 +1,12 @@
-//! What stands between clients and a cluster: `quorate gateway` and `quorate grpc-proxy`.
+//! The proxies between clients and a cluster: `quorate gateway` and `quorate grpc-proxy`.
 //!
 //! ```text
-//!   gateway start      connections, as they are, to members that work        tcp.rs
-//!   grpc-proxy start   calls, of which many are joined or answered here      grpc/
-//!   --proxy on         the same, for command lines of old guides             legacy.rs
+//!   gateway start      forwards TCP connections to available members    tcp.rs
+//!   grpc-proxy start   forwards, coalesces and caches gRPC calls        grpc/
+//!   --proxy on         the gRPC proxy, with etcd's legacy flags         legacy.rs
 //! ```
-//! Flags, outputs and exit codes are those of etcd's programs of that name.
-//!
-//! Not here: every decision (core's `proxy/`).
+//! Flags, output and exit codes match etcd's. This crate does the I/O for the state machines in the
+//! core's `proxy/`.
 
 #![warn(clippy::print_stderr, reason = "it can panic: use `to_stderr!`")]
 
@@ -51,7 +50,7 @@ pub fn grpc_proxy(arguments: &[OsString]) -> ExitCode {
     }
 }
 
-/// Reads a command line, or says what is wrong with it.
+/// Parses the arguments, or prints an error or the help and returns the exit code.
 fn parsed<Line: Parser>(program: &str, arguments: &[OsString]) -> Result<Line, ExitCode> {
     let arguments = command_line::normalize(&Line::command(), arguments);
     let words = std::iter::once(OsString::from(program)).chain(arguments);
@@ -60,7 +59,7 @@ fn parsed<Line: Parser>(program: &str, arguments: &[OsString]) -> Result<Line, E
             to_stderr!("{}", error.to_string().trim_end());
             return ExitCode::FAILURE;
         }
-        // It is no error if stdout is closed.
+        // Ignore a closed stdout.
         let _ = error.print();
         ExitCode::SUCCESS
     })

@@ -1,13 +1,11 @@
-//! The gateway: bytes of clients' connections go to a member and back, whatever they are.
+//! The gateway: a TCP proxy that forwards each client connection to a member.
 //!
 //! ```text
 //!   client ---> accept ---> connect: a failed, b failed, c works ---> bytes both ways
 //!                              |                                      until both are done
 //!                              +--> failed ones are tried again in the background
 //! ```
-//! TLS goes through it untouched: members see the certificates of clients, and clients theirs.
-//!
-//! Not here: which member is next (core's `Endpoints`).
+//! TLS is not terminated, so clients and members see each other's certificates.
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -28,21 +26,20 @@ use crate::clock::{Clock, ticks};
 use crate::discovery;
 use crate::flags::GatewayFlags;
 
-/// How long a member may take to accept a connection.
 const DIAL: Duration = Duration::from_secs(5);
-/// The pause between two tries if the flag says 0, as in etcd.
+/// The retry delay if the flag is 0, as in etcd.
 const USUAL_PAUSE: Duration = Duration::from_secs(5 * 60);
-/// The longest time between two looks at whose pause is over.
+/// The maximum interval between checks for endpoints to retry.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// What all connections share.
+/// The state that all connections share.
 struct Gateway {
     endpoints: Mutex<Endpoints>,
     clock: Clock,
     pause: Duration,
 }
 
-/// Runs until a signal comes.
+/// Runs the gateway until SIGTERM or SIGINT.
 pub fn run(flags: &GatewayFlags) -> Result<(), String> {
     let own = resolve(&listen_address(&flags.listen_addr), "--listen-addr")?;
     let found = discovery::find(&flags.discovery, flags.trusted_ca_file.clone())?;
@@ -64,7 +61,7 @@ pub fn run(flags: &GatewayFlags) -> Result<(), String> {
     let gateway = Gateway { endpoints: Mutex::new(endpoints), clock: Clock::start(), pause };
     let runtime = runtime("gateway", 2)?;
     let served = runtime.block_on(serve(Arc::new(gateway), own, &addresses.join(",")));
-    // Connections that are open end with the process.
+    // Open connections close when the process exits.
     runtime.shutdown_background();
     served
 }
@@ -101,7 +98,7 @@ async fn accept(listener: &TcpListener, gateway: &Arc<Gateway>) {
 
 impl Gateway {
     async fn forward(self: Arc<Self>, mut client: TcpStream) {
-        // A client for whom there is no member finds a closed connection.
+        // If no member is reachable, close the client's connection.
         let Some(mut member) = self.connect().await else { return };
         for stream in [&client, &member] {
             let _ = stream.set_nodelay(true);
@@ -136,7 +133,7 @@ impl Gateway {
         }
     }
 
-    /// Sees from time to time whether failed endpoints are back.
+    /// Periodically probes failed endpoints, and reactivates those that recovered.
     async fn try_failed(self: Arc<Self>) {
         let mut clock = interval(self.pause.min(LOOK));
         loop {

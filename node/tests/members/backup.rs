@@ -1,4 +1,4 @@
-//! Backups in etcd's own format: the genuine etcdctl reads them, and a genuine etcd goes on from them.
+//! Backups use etcd's format: etcdctl can read them, and etcd can run from them.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,7 +7,7 @@ use crate::common::cluster::start_all;
 use crate::common::etcd::Release;
 use crate::common::{Server, ended, quorate};
 
-/// Runs a command that must succeed; returns what it shows.
+/// Runs a command that must succeed, and returns its output.
 pub fn shown(program: &[&str], endpoint: &str, line: &str) -> String {
     let mut command = Command::new(program[0]);
     command.args(&program[1..]).env("ETCDCTL_API", "3").env("ETCDCTL_ENDPOINTS", endpoint);
@@ -19,7 +19,7 @@ pub fn shown(program: &[&str], endpoint: &str, line: &str) -> String {
     text
 }
 
-/// Keys with a history, in one revision and in many, large ones, deleted ones, leases, users.
+/// Writes test data: overwritten, large and deleted keys, a compaction, a lease, users and roles.
 pub fn fill(endpoint: &str) {
     let ctl = |line: &str| shown(&["etcdctl"], endpoint, line);
     // Our own client starts in a third of the time.
@@ -44,7 +44,8 @@ pub fn fill(endpoint: &str) {
     }
 }
 
-/// What must be the same on both: pairs with all their revisions, at several moments, and the rest.
+/// Returns the state that a restore must preserve: key-values at two revisions, auth data, the hash
+/// and a lease's keys.
 pub fn content(endpoint: &str) -> Vec<String> {
     let ctl = |line: &str| shown(&["etcdctl"], endpoint, line);
     let pairs = |line: &str| {
@@ -66,7 +67,7 @@ pub fn content(endpoint: &str) -> Vec<String> {
     all
 }
 
-/// A genuine etcd that goes on from a backup.
+/// Restores a backup with etcd's tool, and starts etcd on it.
 pub fn restored(release: &Release, file: &Path) -> Server {
     let mut etcd = Server::single().into_program(&release.server);
     let mut restore = Command::new(&release.tool);
@@ -100,7 +101,7 @@ fn goes_on(release: &Release) {
         let file = directory.path().join(name);
         let saved = shown(program, &endpoint, &format!("snapshot save {}", file.display()));
         assert!(saved.contains(&format!("Snapshot saved at {}", file.display())), "{saved}");
-        // It checks each page of the file.
+        // etcd's `snapshot status` checks every page of the file.
         let status =
             shown(&[&release.tool], "", &format!("snapshot status {} -w json", file.display()));
         assert!(status.contains("\"revision\":303"), "{status}");

@@ -1,4 +1,4 @@
-//! Three members: they agree, they survive each other, and without a quorum they say so.
+//! Three-member clusters: replication, failover, and errors without a quorum.
 
 use std::collections::BTreeSet;
 use std::net::TcpStream;
@@ -79,7 +79,7 @@ async fn without_a_quorum_requests_fail_in_time() {
 
     let serializable = RangeRequest { key: "a".into(), serializable: true, ..Default::default() };
     assert_eq!(client.range(serializable).await.unwrap().kvs[0].value, "1");
-    assert_eq!(list(&client).await, [5], "what the member itself knows it still tells");
+    assert_eq!(list(&client).await, [5], "listing leases needs no quorum");
     let status = client.status().await.unwrap();
     assert_eq!(status.errors, ["etcdserver: no leader"]);
     let health = members[0].get("/health");
@@ -103,7 +103,7 @@ async fn keys_time_out(client: &Client) {
     assert_eq!((get.code(), get.message()), (Code::Unavailable, "etcdserver: request timed out"));
 }
 
-/// One stream needs a leader and ends without a question, the other one waits for an answer.
+/// The stream that requires a leader fails while idle. The other fails when its renewal times out.
 async fn leases_time_out(client: &Client, mut needy: KeepAlive, mut patient: KeepAlive) {
     let begin = Instant::now();
     patient.ask(5).await;
@@ -115,8 +115,8 @@ async fn leases_time_out(client: &Client, mut needy: KeepAlive, mut patient: Kee
     }
 }
 
-/// Clients of etcd take `no leader` as final. Whoever comes early waits, but for those who ask how
-/// the member is.
+/// etcd clients treat `no leader` as final, so early requests wait. Only status and health checks
+/// respond immediately.
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_comes_before_a_member_is_ready_waits_until_it_is() {
     let mut members = started(&[]);
@@ -132,9 +132,13 @@ async fn whoever_comes_before_a_member_is_ready_waits_until_it_is() {
     assert_eq!(client.status().await.unwrap().errors, ["etcdserver: no leader"]);
     assert_eq!(members[0].get("/livez").0, 200, "it lives");
     assert_eq!((members[0].get("/readyz").0, members[0].get("/health").0), (503, 503));
-    assert!(begin.elapsed() < Duration::from_secs(5), "operators wait: {:?}", begin.elapsed());
+    assert!(
+        begin.elapsed() < Duration::from_secs(5),
+        "health checks blocked: {:?}",
+        begin.elapsed()
+    );
     tokio::time::sleep(Duration::from_millis(500)).await;
-    assert!(!read.is_finished() && !watch.is_finished(), "they were told something early");
+    assert!(!read.is_finished() && !watch.is_finished(), "a request did not wait");
 
     members[1].start();
     assert_eq!(read.await.unwrap().unwrap().as_deref(), Some("1"));

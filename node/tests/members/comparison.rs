@@ -1,4 +1,4 @@
-//! Members that compare their keys, and one that holds others.
+//! Corruption checks: members compare their keyspace hashes to detect one that has diverged.
 
 use std::fs;
 use std::path::Path;
@@ -20,8 +20,9 @@ fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
 }
 
-/// A cluster whose last member has the key space of another cluster, which had the same members and as
-/// many entries, but another value. None if the two had different elections: then they do not fit.
+/// Starts a cluster whose last member has the backend of an earlier cluster with the same members
+/// but different data. Returns `None` if their elections differed, so that the backend does not
+/// match the WAL.
 fn with_other_keys(flags: &[&str]) -> Option<Vec<Server>> {
     let mut members = Server::cluster(3);
     for flag in flags {
@@ -36,7 +37,7 @@ fn with_other_keys(flags: &[&str]) -> Option<Vec<Server>> {
             let put = || (ctl(&members, &format!("put k {value}")).0 == Some(0)).then_some(());
             wait("a put", put);
         }
-        // The durable copy has them after 3 s.
+        // The writes reach the backend after 3 s.
         std::thread::sleep(Duration::from_millis(3500));
         members.iter_mut().for_each(Server::kill);
         if value == "theirs" {
@@ -45,7 +46,7 @@ fn with_other_keys(flags: &[&str]) -> Option<Vec<Server>> {
         }
     }
     copy(&kept, &other);
-    // A member that looks at its start compares itself with those that it reaches then.
+    // The initial check compares a member only with the peers that are reachable at its start.
     let is_ready = |member: &Server| member.log().matches("ready to serve").count() > 2;
     members[..2].iter_mut().for_each(Server::start);
     wait("the others to serve", || members[..2].iter().all(is_ready).then_some(()));

@@ -1,4 +1,4 @@
-//! Copies of data directories that run beside their originals, as when a cluster is cloned.
+//! Copies of data directories that run alongside their originals, as when a cluster is cloned.
 
 use std::fs;
 
@@ -41,7 +41,7 @@ fn deferrals(copy: &Server) -> usize {
     copy.log().matches("another process is already running as member").count()
 }
 
-/// Starts a copy, and waits until it has logged why so many peers do not admit it.
+/// Starts a copy, and waits until it logs that `peers` peers have deferred it.
 fn start_deferred(copy: &mut Server, peers: usize) {
     let before = deferrals(copy);
     copy.start();

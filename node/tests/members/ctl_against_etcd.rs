@@ -1,10 +1,8 @@
-//! `quorate ctl` beside the genuine `etcdctl`, both against a genuine etcd: what scripts see
-//! (stdout, the lines "Error: ...", the exit code) must be the same.
+//! Compares `quorate ctl` with the real `etcdctl`, both against etcd. Everything that scripts see
+//! must match: stdout, the "Error: ..." line and the exit code.
 //!
-//! Debian's programs are 3.4, `quorate ctl` speaks as 3.6 does; where the two are known to differ
-//! (more columns of `endpoint status`, `del --range`) the common part is compared.
-//!
-//! What happens without an installed etcd is told in `common/etcd.rs`.
+//! Debian ships etcd 3.4, while `quorate ctl` follows 3.6. Where they are known to differ (the
+//! columns of `endpoint status`, `del --range`), only the common part is compared.
 
 use std::io::Write;
 use std::os::unix::process::CommandExt;
@@ -21,7 +19,7 @@ impl Etcd {
 
     fn quorate(&self, args: &[&str]) -> Command {
         let mut command = self.program(env!("CARGO_BIN_EXE_quorate"), args);
-        // Called by that name, it calls itself so, too.
+        // This also changes the name in its messages.
         command.arg0("etcdctl");
         command
     }
@@ -35,7 +33,7 @@ impl Etcd {
         command
     }
 
-    /// Runs both programs with these arguments.
+    /// Runs etcdctl and then `quorate ctl` with these arguments.
     fn both(&self, args: &[&str]) -> (Seen, Seen) {
         let run = |mut command: Command| Seen::new(&command.output().unwrap());
         (run(self.etcdctl(args)), run(self.quorate(args)))
@@ -46,7 +44,8 @@ impl Etcd {
         assert_eq!(ours, theirs, "{args:?}");
     }
 
-    /// The same after a put of the same pairs, but for small numbers: each put moves the revision.
+    /// Like `assert_same`, but writes the given keys before each run, and masks small numbers
+    /// because the revisions differ.
     fn assert_alike(&self, pairs: &[(&str, &str)], args: &[&str]) {
         let run = |mut command: Command| {
             for (key, value) in pairs {
@@ -72,7 +71,7 @@ impl Seen {
         let stderr = String::from_utf8_lossy(&output.stderr);
         // 3.4 repeats the line of a usage error.
         let error = stderr.lines().find(|line| line.starts_with("Error: "));
-        // So does 3.4 with the usage itself, whose words are everybody's own.
+        // The wording of the help text differs between the clients.
         let stdout = String::from_utf8_lossy(&output.stdout);
         let stdout = if stdout.starts_with("NAME:") { "usage" } else { &stdout };
         Self {
@@ -148,7 +147,7 @@ fn output_of(mut command: Command) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// What a command shows that is told something on stdin.
+/// Runs a command with the given stdin.
 fn typed(mut command: Command, stdin: &str) -> Seen {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
@@ -215,7 +214,7 @@ fn cluster(etcd: &Etcd) {
     etcd.assert_same(&["endpoint", "status", "-w", "protobuf"]);
     etcd.assert_same(&["endpoint", "hashkv", "--cluster", "-w", "json"]);
     etcd.assert_same(&["endpoint", "health", "-w", "protobuf"]);
-    // 3.6 shows columns in between that 3.4 does not know.
+    // 3.6 has additional columns that 3.4 lacks.
     let (theirs, ours) = etcd.both(&["endpoint", "status", "--cluster"]);
     let ours: Vec<_> = ours.stdout.trim_end().split(", ").collect();
     let common = [&ours[..3], &ours[4..5], &ours[8..14]].concat().join(", ");
@@ -223,7 +222,7 @@ fn cluster(etcd: &Etcd) {
     let line = output_of(etcd.quorate(&["endpoint", "health"]));
     assert!(line.starts_with(&etcd.endpoint) && line.contains(HEALTHY), "{line}");
     for format in ["table", "json"] {
-        // All that is left to differ is how long it took.
+        // Only the duration may differ.
         etcd.assert_health_alike(&["endpoint", "health", "-w", format]);
         etcd.assert_health_alike(&["endpoint", "health", "--cluster", "-w", format]);
     }
@@ -274,7 +273,7 @@ fn stdin_and_environment(etcd: &Etcd) {
     }
 }
 
-/// What 3.4 has not got, by the words of the reference.
+/// Checks the features that 3.4 lacks against their documented behavior.
 fn etcd_3_6(etcd: &Etcd) {
     let quorate = |args: &[&str]| output_of(etcd.quorate(args));
     for key in ["r1", "r2", "r3"] {
@@ -284,7 +283,7 @@ fn etcd_3_6(etcd: &Etcd) {
     assert_eq!(quorate(&["del", "r1", "r3", "--range"]), "2\n");
     assert!(start.elapsed() < Duration::from_secs(2));
     assert_eq!(quorate(&["del", "r1", "r4"]), "1\n");
-    assert!(start.elapsed() > Duration::from_secs(2), "there is time to think again");
+    assert!(start.elapsed() > Duration::from_secs(2), "a range delete waits without --range");
     assert_eq!(quorate(&["get", "a", "--prefix", "--min-create-rev", "100000"]), "");
     assert_eq!(quorate(&["get", "a", "--max-mod-rev", "100000"]), "a\n4\n");
     let count = quorate(&["get", "a", "--prefix", "--count-only", "-w", "fields"]);
@@ -314,7 +313,7 @@ fn etcd_3_6(etcd: &Etcd) {
     assert!(version.ends_with("API version: 3.6\n"), "{version}");
 }
 
-/// Last, since nothing can be put afterwards.
+/// Runs last, because it exhausts the quota.
 fn alarms(etcd: &Etcd) {
     let value = "v".repeat(120_000);
     for n in 0..400 {
@@ -325,8 +324,7 @@ fn alarms(etcd: &Etcd) {
         }
     }
     etcd.assert_same(&["put", "one", "more"]);
-    // etcd writes behind its answers, in turns of 100 ms: the size of its file must have come to
-    // rest.
+    // etcd commits its backend every 100 ms, after responding, so wait for the file size to settle.
     let status = ["endpoint", "status", "-w", "json"];
     let mut before = String::new();
     wait("the size to settle", || {

@@ -1,5 +1,5 @@
-//! `check perf` and `check datascale`. How fast a machine is, is not tested: what they do to the
-//! cluster is.
+//! `check perf` and `check datascale`. These tests cover their effect on the cluster, not the
+//! machine's speed.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -9,6 +9,7 @@ use crate::common::session::{Stream, compare, compare_servers};
 use crate::common::tls::QUORATE;
 use crate::common::wait;
 
+/// A check rejects an unknown workload, and a prefix that already has keys.
 #[test]
 fn checks_refuse_what_is_not_theirs() {
     compare("checks_refuse_what_is_not_theirs", |run| {
@@ -21,7 +22,7 @@ fn checks_refuse_what_is_not_theirs() {
     });
 }
 
-/// The whole check takes a minute, so it is stopped; it must clean up all the same.
+/// The full check takes a minute, so the test interrupts it. It must still clean up.
 #[test]
 fn a_check_keeps_to_its_rate_and_removes_its_keys() {
     compare_servers("a_check_keeps_to_its_rate_and_removes_its_keys", |run| {
@@ -76,7 +77,7 @@ fn memory_is_measured_and_the_keys_are_removed() {
     });
 }
 
-/// A check as root over mutual TLS, which needs the metrics of the member, too.
+/// Runs the check as root over mTLS, which also applies to fetching the metrics.
 #[test]
 fn a_check_that_is_stopped_says_so() {
     for secured in Secured::each("a_check_that_is_stopped_says_so") {
@@ -87,7 +88,7 @@ fn a_check_that_is_stopped_says_so() {
         let mut check = Stream::new(child, line);
         let title = check.next_lines(1).concat();
         assert!(title.starts_with("Start data scale check for work load [10000 "), "{title}");
-        // None without an answer: the machine is busy.
+        // Returns `None` if the request fails because the machine is busy.
         let has_keys = || {
             let line = "--user root:root's get --prefix /etcdctl --keys-only --limit 1";
             let (code, text) = secured.authority.ctl(&QUORATE, &secured.url(0), program, line);

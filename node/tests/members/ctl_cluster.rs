@@ -1,5 +1,5 @@
-//! `quorate ctl` and `etcdctl` with three members of Quorate: leaders that are moved, and watches
-//! and leases that outlive the member that served them.
+//! `quorate ctl` and `etcdctl` against three members: leadership transfer, and failover of watches
+//! and leases.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
@@ -12,12 +12,12 @@ use crate::common::ports::free_port;
 use crate::common::session::Stream;
 use crate::common::{Server, ended, etcd, quorate, wait};
 
-/// Without the scheme: etcdctl 3.4 would call the member by a name that HTTP/2 does not allow.
+/// Omits the scheme, with which etcdctl 3.4 would send an invalid HTTP/2 authority.
 fn endpoint(server: &Server) -> &str {
     server.client_url.strip_prefix("http://").unwrap()
 }
 
-/// The program, with all these members to choose from.
+/// Builds a client command with these members as endpoints.
 fn command(program: &[&str], servers: &[&Server], line: &str) -> Command {
     let endpoints: Vec<_> = servers.iter().copied().map(endpoint).collect();
     let mut command = Command::new(program[0]);
@@ -36,7 +36,7 @@ fn ctl(servers: &[&Server], line: &str) -> Output {
     command(&QUORATE, servers, line).output().unwrap()
 }
 
-/// The place and the id of each member, and whether it leads.
+/// Returns each member's index and ID, and whether it is the leader.
 fn members(servers: &[Server]) -> Vec<(usize, String, bool)> {
     let statuses = servers.iter().enumerate().map(|(place, server)| {
         let output = ctl(&[server], "endpoint status");
@@ -62,7 +62,7 @@ fn the_leadership_goes_where_it_is_sent() {
         });
         let (_, old, _) = before.iter().find(|member| member.2).unwrap();
         let (place, new, _) = before.iter().find(|member| !member.2).unwrap();
-        // A member that does not lead cannot do it.
+        // A follower cannot transfer leadership.
         let follower = &servers[*place];
         let refused =
             command(&program, &[follower], &format!("move-leader {new}")).output().unwrap();
@@ -94,13 +94,13 @@ fn watches_and_leases_outlive_the_member_that_served_them() {
     assert_eq!(keeper.next_lines(1), alive);
     ctl(&all, "put key 0");
     assert_eq!(watch.next_lines(3), ["PUT\n", "key\n", "0\n"]);
-    // Both are on the first member of the list, and go on at the next.
+    // Both streams use the first endpoint, and fail over to the next.
     for round in ["1", "2", "3"] {
         servers[0].kill();
         let others: Vec<_> = servers[1..].iter().collect();
         let put = || ctl(&others, &format!("put key {round}")).status.success().then_some(());
         wait("the others to take a put", put);
-        // A put that was not answered may have been done, so there may be more than one.
+        // An unacknowledged put may have been applied, so there may be duplicates.
         assert_eq!(watch.next_lines(3).concat(), format!("PUT\nkey\n{round}\n"));
         servers[0].start();
         servers[0].wait_ready();
@@ -112,7 +112,7 @@ fn watches_and_leases_outlive_the_member_that_served_them() {
     assert_eq!(String::from_utf8_lossy(&left.stdout), "v\n");
 }
 
-/// Pings would find that out after 16 s.
+/// Keep-alive pings alone would take 16 s to detect this.
 #[test]
 fn a_lease_outlives_a_member_that_falls_silent() {
     let mut servers = started(&[]);
@@ -158,7 +158,7 @@ fn streams_pass_over_a_member_that_is_not_ready() {
     assert_eq!(keeper.next_lines(1), [format!("lease {lease} keepalived with TTL(60)\n")]);
 }
 
-/// It has two TTLs if it tries to revoke its lease for one more.
+/// The holder must not spend a second TTL trying to revoke its expired lease.
 #[test]
 fn a_holder_that_is_cut_off_ends_with_its_lease() {
     let mut server = Server::single();
@@ -199,7 +199,7 @@ fn an_interrupted_backup_leaves_no_file() {
     command.args(["snapshot", "save", "file"]).current_dir(&directory);
     let mut saving =
         Stream::new(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap(), "save");
-    // By its first bytes it waits for signals.
+    // Its signal handlers are installed by the time it sends anything.
     let (mut connection, _) = silent.accept().unwrap();
     connection.read_exact(&mut [0]).unwrap();
     saving.signal("TERM");

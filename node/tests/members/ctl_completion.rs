@@ -1,10 +1,10 @@
-//! `completion`: the script for bash in a bash, which completes a command line as a user types it.
+//! `completion`: checks the generated scripts, and runs the one for bash.
 
 use std::process::Command;
 
 use crate::common::{ended, quorate};
 
-/// Loads the script and has it complete the last of the words behind it, as the shell does it.
+/// Loads a completion script, and completes the last of the remaining arguments as bash would.
 const COMPLETE: &str = r#"
 source "$1"; shift
 COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); COMPREPLY=()
@@ -13,7 +13,7 @@ called=$(complete -p "$1" | sed 's/.*-F \([^ ]*\).*/\1/')
 printf '%s\n' "${COMPREPLY[@]}"
 "#;
 
-/// The program under this name.
+/// Runs the binary under `name`, and returns its output.
 fn script(name: &str, line: &str) -> String {
     let directory = tempfile::tempdir().unwrap();
     let link = directory.path().join(name);

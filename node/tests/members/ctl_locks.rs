@@ -1,4 +1,5 @@
-//! `lock` and `elect` of both programs: alike on both servers, and each heeds the other's keys.
+//! `lock` and `elect` behave the same with both clients and both servers, and the clients
+//! interoperate.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -10,7 +11,7 @@ use crate::common::session::{Session, Stream, compare, compare_servers};
 use crate::common::tls::QUORATE;
 use crate::common::{Server, wait};
 
-/// Waits until so many keys begin with this.
+/// Waits until exactly `count` keys have this prefix.
 fn wait_keys(run: &Session, prefix: &str, count: usize) {
     wait(&format!("{count} keys under {prefix}"), || {
         let keys = run.ask(&format!("get --prefix {prefix} --keys-only"));
@@ -42,7 +43,7 @@ fn locks() {
             let waiting = run.start("lock a");
             wait_keys(run, "a/", 3);
             assert!(next.is_silent(), "two have the lock");
-            // Whoever gives up leaves no key behind.
+            // An interrupted waiter deletes its key.
             waiting.signal("TERM");
             run.ends(waiting);
             wait_keys(run, "a/", 2);
@@ -52,7 +53,7 @@ fn locks() {
             run.ends(next);
             run.ctl("get --prefix a -w json");
         }
-        // Last, because etcdctl keeps the lock then until its lease ends.
+        // This comes last, because etcdctl then holds the lock until its lease expires.
         run.ctl("lock a -w table");
     });
 }
@@ -65,7 +66,7 @@ fn locks_that_are_lost() {
         let lease = key.trim_end().strip_prefix("a/").unwrap().to_owned();
         run.ctl(&format!("lease revoke {lease}"));
         run.ends(holder);
-        // The lock of a holder that was killed ends with its lease.
+        // A killed holder's lock expires with its lease.
         let mut killed = run.start("lock a --ttl 2");
         killed.wait_lines(2);
         drop(killed);
@@ -73,7 +74,7 @@ fn locks_that_are_lost() {
     });
 }
 
-/// etcdctl 3.4 ends with 1, whatever the program ends with.
+/// etcdctl 3.4 exits with 1 for any failure of the command.
 #[test]
 fn the_exit_code_is_that_of_the_program() {
     compare_servers("the_exit_code_is_that_of_the_program", |run| {
@@ -81,7 +82,7 @@ fn the_exit_code_is_that_of_the_program() {
         assert_eq!(run.last(), "Error: exit status 7\nSome(7)");
         run.ctl("lock a -- sh -c kill\t-KILL\t$$");
         assert_eq!(run.last(), "Error: signal: killed\nSome(255)");
-        // A signal does not open the lock under the feet of the program.
+        // A signal does not release the lock while the command runs.
         let mut holder = run.start("lock a -- sh -c echo\ton;sleep\t2;echo\toff");
         holder.wait_lines(1);
         holder.signal("TERM");
@@ -124,7 +125,7 @@ fn elections() {
     });
 }
 
-/// In turns, one holds what the other one wants.
+/// Each client in turn holds the lock or leadership while the other waits.
 #[test]
 fn both_programs_wait_for_each_other() {
     compare_servers("both_programs_wait_for_each_other", |run| {
@@ -146,9 +147,10 @@ fn both_programs_wait_for_each_other() {
     });
 }
 
-/// Reads a number, waits, and writes the next one: without a lock, some are lost.
+/// A slow, non-atomic increment, which loses updates without a lock.
 const COUNT: &str = "#!/bin/sh\nread n < \"$1\"\nsleep 0.01\necho $((n + 1)) > \"$1\"\n";
 
+/// The lock provides mutual exclusion between concurrent `quorate ctl` and `etcdctl` processes.
 #[test]
 fn nobody_counts_while_another_does() {
     let Some(etcd) = Etcd::start("nobody_counts_while_another_does") else { return };
@@ -202,7 +204,7 @@ fn the_program_of_a_lock_inherits_whether_huge_pages_are_forbidden() {
     }
 }
 
-/// A user needs no more than to read and write the keys under the name.
+/// A lock needs only read and write permission for the keys under its name.
 #[test]
 fn users_have_their_locks() {
     for secured in Secured::each("users_have_their_locks") {

@@ -1,4 +1,4 @@
-//! `make-mirror` between a genuine etcd and Quorate, in both directions, beside that of `etcdctl`.
+//! `make-mirror` between Quorate and etcd, compared with that of `etcdctl`.
 
 use std::iter;
 use std::process::{Command, Stdio};
@@ -18,7 +18,7 @@ fn command(program: &[&str], endpoint: &str, line: &str) -> Command {
     let mut command = Command::new(program[0]);
     command.args(&program[1..]).args(line.split(' '));
     command.env("ETCDCTL_ENDPOINTS", endpoint).stdin(Stdio::null());
-    // Ours warns of this variable, as 3.6 does.
+    // `quorate ctl` warns about this variable, as 3.6 does.
     if program == ["etcdctl"] {
         command.env("ETCDCTL_API", "3");
     }
@@ -44,7 +44,7 @@ fn quorate() -> (Server, String) {
     (server, endpoint)
 }
 
-/// Puts pairs in transactions of a hundred.
+/// Writes `count` keys, in transactions of 100.
 fn fill(endpoint: &str, prefix: &str, count: usize) {
     let pairs: Vec<_> = (0..count).map(|n| format!("put {prefix}{n} value-{n}\n")).collect();
     for puts in pairs.chunks(100) {
@@ -81,10 +81,10 @@ fn both_programs_copy_the_same() {
     let all = all.replace("''", "");
     let mut by_us = mirror(&QUORATE, &source, &ours);
     let mut by_them = mirror(&["etcdctl"], &source, &theirs);
-    // And once more, into a genuine etcd, under another name.
+    // A third mirror writes to etcd, under another prefix.
     let _renamed =
         mirror(&QUORATE, &source, &format!("--prefix k/ --dest-prefix copy/ {}", etcd.endpoint));
-    // While the mirrors read the first state, and after that.
+    // Write both during and after the initial copy.
     for round in 0..10 {
         ctl(&source, &format!("put k/{round} changed"));
         ctl(&source, &format!("del k/1{round}"));
@@ -96,7 +96,7 @@ fn both_programs_copy_the_same() {
     wait_same("the renamed copy", (&source, &values("k/")), (&etcd.endpoint, &values("copy/")));
     assert_eq!(ctl(&etcd.endpoint, "get --prefix k/"), "", "under the old name");
     assert_eq!(ctl(&etcd.endpoint, "get --prefix copy/other"), "");
-    // Both tell their counts at the same pace. Changes count, so the first counts may differ.
+    // Both report at the same interval. The counts include changes, so they may differ.
     for mirror in [&mut by_us, &mut by_them] {
         let mut count =
             || mirror.next_periodic_line(COUNT_INTERVAL).trim_end().parse::<u32>().unwrap();
@@ -163,7 +163,7 @@ fn the_destination_has_certificates_and_users_of_its_own() {
     fill(&source, "a/", 150);
     for secured in Secured::each("the_destination_has_certificates_and_users_of_its_own") {
         let file = |name| secured.authority.path(name);
-        // The time for the login counts, too, and a test machine may be slow.
+        // The dial timeout includes authentication, which is slow on a busy machine.
         let line = format!(
             "--dial-timeout 20s --prefix a/ --dest-cacert {} --dest-cert {} --dest-key {} \
              --dest-user ann:ann's {}",
@@ -179,14 +179,14 @@ fn the_destination_has_certificates_and_users_of_its_own() {
             let (_, text) = secured.authority.ctl(&QUORATE, &secured.url(0), Some("program"), get);
             (text == expected).then_some(())
         });
-        // What ann may not write ends the mirror.
+        // A permission error stops the mirror.
         let line = format!("make-mirror {}", line.replace("--prefix a/", "--dest-prefix z"));
         let (code, text) = ended(command(&QUORATE, &source, &line));
         assert_eq!((code, text.as_str()), (Some(1), "Error: etcdserver: permission denied\n"));
     }
 }
 
-/// The watch of the mirror ends with the leader, and begins anew behind what was compacted.
+/// The mirror's watch fails when the leader is lost, and must resume after the compacted revision.
 #[test]
 fn a_mirror_of_quiet_keys_outlasts_a_compaction_and_a_time_without_a_leader() {
     let mut source = started(&["--watch-progress-notify-interval=100ms"]);

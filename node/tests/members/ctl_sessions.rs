@@ -1,11 +1,12 @@
-//! Sessions of commands that `etcdctl` and `quorate ctl` must show alike, on etcd and on Quorate.
+//! Command sessions whose output must match for `etcdctl` and `quorate ctl`, on etcd and on
+//! Quorate.
 //!
-//! How they are run and compared is told in `common/session.rs`. More of what the installed etcdctl
-//! has not got is in `ctl_against_etcd.rs`, watches are in `ctl_watch.rs`.
+//! The harness is `common/session.rs`. Features that the installed etcdctl lacks are also tested in
+//! `ctl_against_etcd.rs`, and watches in `ctl_watch.rs`.
 
 use crate::common::session::{Session, compare, compare_behind_proxies, compare_servers};
 
-/// The words behind `|` and at the ends of lines.
+/// Splits `text` into commands at `|` and at newlines.
 fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.split(['\n', '|']).map(str::trim).filter(|line| !line.is_empty())
 }
@@ -66,7 +67,7 @@ const BAD_COMPARES: &str = "
     ver(\"a\") = \"0x1\" | ver(\"a\") = \"\" | ver(\"a\") = \" 1\" | \"a\" = \"b\"
     ver(\"a\") = \"9999999999999999999\" | c(\"\") = \"0\" | val('a') = '1'";
 
-/// All of them in one transaction.
+/// These run together in one transaction.
 const READS: &str = "
     get a | get \"a\" | g a | get \"spa ce\" | get a\"b | get \"a\"\"b\" | get \"a | get nothing
     get a --prefix | get a --prefix --keys-only | get a --prefix --limit=1 | get a b | get -- a
@@ -216,14 +217,14 @@ fn leases_in_time() {
             lease
         };
         for format in ["simple", "json", "fields"] {
-            // Revoked by somebody else: the next answer tells.
+            // The next keep-alive response reports that another client revoked the lease.
             let lease = grant(run);
             let mut stream = run.start(&format!("lease keep-alive {lease} -w {format}"));
             stream.wait_lines(1);
             run.ctl(&format!("lease revoke {lease}"));
             run.ends(stream);
         }
-        // Kept alive for longer than it would have lived, then left alone.
+        // Keep a lease alive beyond its TTL, and then let it expire.
         let lease = grant(run);
         let mut stream = run.start(&format!("lease keep-alive {lease}"));
         stream.wait_lines(6);
@@ -261,7 +262,7 @@ fn leaders() {
     });
 }
 
-/// Without `--cluster`: etcdctl 3.4 would call the member by a name that HTTP/2 does not allow.
+/// Omits `--cluster`, with which etcdctl 3.4 would send an invalid HTTP/2 authority.
 #[test]
 fn hashes() {
     compare("hashes", |run| {

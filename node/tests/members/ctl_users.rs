@@ -1,8 +1,8 @@
-//! Users, roles and logins: sessions that `etcdctl` and `quorate ctl` must show alike, each on a
-//! server of its own, and must leave it in the same state.
+//! Users, roles and authentication. `etcdctl` and `quorate ctl` must print the same output, and
+//! leave their servers in the same state.
 //!
-//! The installed etcdctl is 3.4. What 3.6 has besides, or shows differently, is in the last sessions,
-//! by the words of the reference.
+//! The installed etcdctl is 3.4. The last sessions check the differences of 3.6 against its
+//! documented behavior.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::Command;
@@ -12,7 +12,7 @@ use crate::common::session::{Session, compare};
 use crate::common::terminal::Terminal;
 use crate::common::{Server, quorate};
 
-/// The words behind `|` and at the ends of lines.
+/// Splits `text` into commands at `|` and at newlines.
 fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.split(['\n', '|']).map(str::trim).filter(|line| !line.is_empty())
 }
@@ -70,14 +70,14 @@ fn users() {
             "a:a-secret | h:x --password y | piped:secret | cut:secret | blanks:secret
              read:secret | read2:secret | root:rr | root:r | n2:x --password y",
         ) {
-            // With the right password, it is the permission that is missing.
+            // With the correct password, the error is a missing permission.
             run.state(&format!("get k --user {user}"));
         }
     });
 }
 
-/// No range twice, and none that is empty: what etcd keeps of these depends on their order, and 3.4
-/// takes more of them than 3.6.
+/// Avoids duplicate and empty ranges: etcd's handling of them depends on their order, and 3.4
+/// accepts more than 3.6.
 #[test]
 fn roles() {
     compare("roles", |run| {
@@ -127,7 +127,7 @@ fn roles() {
     });
 }
 
-/// On one server, because the ids in them cannot be masked.
+/// Uses a single server, because IDs in protobuf output cannot be masked.
 #[test]
 fn binary_answers_about_users() {
     let Some(etcd) = Etcd::start("binary_answers_about_users") else { return };
@@ -151,7 +151,7 @@ fn binary_answers_about_users() {
     }
 }
 
-/// Makes users and enables authentication.
+/// Creates users and enables authentication.
 fn enable(run: &mut Session) {
     for line in lines(
         "auth enable | auth disable | user add root:r | user add bob:b | user add none --no-password
@@ -175,7 +175,7 @@ fn logins() {
                 run.ctl(&format!("{user} {line}"));
             }
         }
-        // After wrong passwords, the next log-in waits longer than etcdctl does by itself.
+        // After wrong passwords, the next attempt is delayed beyond etcdctl's default timeout.
         for user in ["--user root:r", "--user root:wrong --dial-timeout=9s"] {
             for line in lines(
                 "get a | get z | put a 1 | del a | member list | lease list | lease grant
@@ -187,7 +187,7 @@ fn logins() {
             }
             run.typed(&format!("{user} txn"), "\nget a\n\n\n");
         }
-        // 3.4 lets everybody do the rest.
+        // 3.4 allows the other commands without authentication.
         for line in lines(
             "get a | get z | put a 1 | del a | endpoint health -w json | user list | role get reader",
         ) {
@@ -236,7 +236,7 @@ fn watches_of_users() {
     });
 }
 
-/// A new password ends all logins of a user, even if it is the old one.
+/// Setting a password invalidates the user's tokens, even if it is unchanged.
 #[test]
 fn a_refused_token_leads_to_a_new_login() {
     compare("a_refused_token_leads_to_a_new_login", |run| {
@@ -251,7 +251,7 @@ fn a_refused_token_leads_to_a_new_login() {
     });
 }
 
-/// Nothing to compare with: the installed etcdctl shows a change twice after a new login.
+/// Not compared, because the installed etcdctl duplicates an event after authenticating again.
 #[test]
 fn a_watch_logs_in_again() {
     let Some(etcd) = Etcd::start("a_watch_logs_in_again") else { return };
@@ -293,7 +293,7 @@ fn a_terminal_hides_passwords() {
 
 #[test]
 fn a_terminal_has_its_echo_back_however_a_prompt_ends() {
-    // Ctrl-C, Ctrl-\, an empty line, the end of the input, bytes that are no text.
+    // Ctrl-C, Ctrl-\, an empty line and EOF.
     for (keys, code, error) in [
         ("secret\x03", 130, ""),
         ("secret\x1c", 130, ""),
@@ -306,7 +306,7 @@ fn a_terminal_has_its_echo_back_however_a_prompt_ends() {
         assert!(!terminal.has_echo());
         terminal.press(keys);
         terminal.wait(error);
-        // As a shell shows it: whoever runs this may have Ctrl-C ignored.
+        // Map a signal to its code as a shell does, since the test runner may ignore SIGINT.
         let ended = child.wait().unwrap();
         let shown = ended.code().or(ended.signal().map(|signal| 128 + signal));
         assert_eq!(shown, Some(code), "{keys:?}");
@@ -314,7 +314,7 @@ fn a_terminal_has_its_echo_back_however_a_prompt_ends() {
     }
 }
 
-/// 3.4 shows the role root like one without permissions, and does not know the status.
+/// etcdctl 3.4 shows the root role without permissions, and lacks `auth status`.
 #[test]
 fn users_and_roles_of_3_6() {
     let Some(etcd) = Etcd::start("users_and_roles_of_3_6") else { return };

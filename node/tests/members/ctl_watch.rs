@@ -1,10 +1,9 @@
-//! `watch` as `etcdctl` and `quorate ctl` show it, on etcd and on Quorate.
-//!
-//! How the sessions are run and compared is told in `common/session.rs`.
+//! Compares the `watch` output of `etcdctl` and `quorate ctl`, on etcd and on Quorate. The harness
+//! is `common/session.rs`.
 
 use crate::common::session::{Session, compare, compare_servers};
 
-/// Changes of every kind, from revision 2 to 8.
+/// Writes every kind of change, at revisions 2 to 8.
 fn history(run: &mut Session) {
     for line in ["put a 1", "put a 2", "put ab x", "del a", "put a 3", "put b y", "del none"] {
         run.ctl(line);
@@ -16,7 +15,7 @@ fn history(run: &mut Session) {
 fn history_in_every_format() {
     compare("history_in_every_format", |run| {
         history(run);
-        // The lines that tell of it in each format, with and without what was before.
+        // The number of output lines in each format, without and with `--prev-kv`.
         let formats = [("simple", 12, 18), ("json", 1, 1), ("fields", 32, 50)];
         for (format, plain, with_previous) in formats {
             let line = format!("watch a --rev 2 -w {format}");
@@ -62,7 +61,7 @@ fn live_changes() {
             }
             run.shows(stream, shown[3]);
         }
-        // A first revision that is still to come.
+        // Start at a future revision.
         let stream = run.start("watch next --rev 17");
         run.ctl("put next early");
         run.ctl("put next late");
@@ -106,7 +105,7 @@ fn typed_commands() {
             stream.type_line(typed);
             run.shows(stream, lines);
         }
-        // A watcher that is refused does not disturb the others.
+        // A rejected watcher does not affect the others.
         let mut stream = run.start("watch -i");
         for line in ["watch x", "watch a a", "watch y", "progress"] {
             stream.type_line(line);
@@ -135,6 +134,7 @@ fn programs() {
     });
 }
 
+/// Invalid arguments, and watches that the server cancels.
 #[test]
 fn refusals_and_ends() {
     compare("refusals_and_ends", |run| {
@@ -174,7 +174,7 @@ fn refusals_and_ends() {
     });
 }
 
-/// The installed etcdctl cannot ask for it.
+/// Periodic progress notifications, which the installed etcdctl cannot request.
 #[test]
 fn progress_that_comes_by_itself() {
     compare_servers("progress_that_comes_by_itself", |run| {
@@ -189,7 +189,7 @@ fn progress_that_comes_by_itself() {
     });
 }
 
-/// After each cut the watchers go on where they were: nothing is missed, nothing is told twice.
+/// After each disconnect the watchers resume, without lost or duplicate events.
 #[test]
 fn broken_connections() {
     compare("broken_connections", |run| {
@@ -205,7 +205,7 @@ fn broken_connections() {
             shown += 5;
             stream.wait_lines(shown);
             proxy.cut();
-            // Nobody tells of these before the next connection.
+            // This event can be delivered only after reconnecting.
             run.ctl(&format!("put a missed-{round}"));
             shown += 5;
             stream.wait_lines(shown);
@@ -213,7 +213,7 @@ fn broken_connections() {
             run.ctl("put other 1");
         }
         run.shows(stream, shown);
-        // Cut before anything was seen: the creation told where to begin.
+        // Disconnect before any event, so that the watcher resumes from its creation revision.
         let mut stream = run.start_behind(&proxy, "watch -i");
         stream.type_line("watch b");
         stream.type_line("progress");

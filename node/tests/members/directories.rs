@@ -1,5 +1,5 @@
-//! Which data directories count: new ones while a cluster is founded or when they are late, their
-//! own ones always, and no other one in their place.
+//! Which data directories a cluster accepts: an empty one on a member's first start, even if late,
+//! and afterwards only that member's current directory.
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +22,7 @@ async fn a_cluster_is_founded_in_any_order_and_who_is_late_joins() {
     members[1].run();
     let second = members[1].client().await;
     assert_eq!(second.get("a").await.unwrap().as_deref(), Some("before"));
-    // It counts: with it, one of the founders may go.
+    // The late member is a voter, so the cluster survives the loss of another.
     members[2].kill();
     put_somehow(&second, "a", "after").await;
 }
@@ -35,7 +35,7 @@ async fn an_emptied_member_is_refused_until_its_directory_is_back() {
     let data = members[2].data.clone();
     let away = data.with_extension("away");
     fs::rename(&data, &away).unwrap();
-    // Whoever brings it back finds its place free, and a second try is told the same.
+    // A failed start creates no directory, so a second attempt fails in the same way.
     for _ in 0..2 {
         let (code, text) = members[2].refused();
         assert_eq!(code, Some(1), "{text}");
@@ -68,7 +68,7 @@ async fn an_older_copy_of_a_directory_is_refused() {
     assert!(text.contains("is an older copy of the data directory"), "{text}");
 }
 
-/// The log names those that say something else than the data.
+/// A flag that contradicts the stored data is logged.
 #[test]
 fn flags_about_founding_have_no_effect_on_a_member_with_data() {
     let mut server = Server::single();

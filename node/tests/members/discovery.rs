@@ -1,4 +1,4 @@
-//! Members that find each other: in DNS, in a registry, over etcd's v2 API. Everything is on loopback.
+//! Cluster discovery through DNS, a v3 registry and the v2 API, all on loopback.
 
 use std::process::Command;
 use std::time::Instant;
@@ -17,7 +17,7 @@ fn port(url: &str) -> u16 {
     url.rsplit(':').next().unwrap().parse().unwrap()
 }
 
-/// Members that are not named in `--initial-cluster`, but look for each other with these flags.
+/// Configures members that use these discovery flags instead of `--initial-cluster`.
 fn searching(size: usize, flags: &[&str]) -> Vec<Server> {
     let search = |member: Server| {
         let member = member.without("--initial-cluster");
@@ -26,7 +26,7 @@ fn searching(size: usize, flags: &[&str]) -> Vec<Server> {
     Server::cluster(size).into_iter().map(search).collect()
 }
 
-/// They are one cluster, and each has its own name.
+/// Asserts that the members form one cluster, with the expected names and peer URLs.
 async fn assert_cluster(members: &[Server]) {
     put_somehow(&members[0].client().await, "k", "v").await;
     assert_equal(members).await;
@@ -47,7 +47,7 @@ async fn assert_cluster(members: &[Server]) {
     }
 }
 
-/// Starts a member that must end, and returns what it says.
+/// Starts a member that must fail, and returns its output.
 fn refusal(member: &Server) -> String {
     let (code, text) = member.refused();
     assert_eq!(code, Some(1), "{text}");
@@ -84,7 +84,7 @@ async fn members_and_clients_find_a_cluster_in_dns() {
     assert_eq!(code, Some(1));
     assert!(text.contains("no SRV records _etcd-client-ssl._tcp.other.test"), "{text}");
 
-    // An added member finds others to ask in the same way, and need not be in the records.
+    // An added member also finds its peers through DNS, and need not be in the records.
     let added = Server::joining("m3", |peer| {
         let (code, text) = run(&["member", "add", "m3", &format!("--peer-urls={peer}")]);
         assert_eq!(code, Some(0), "{text}");
@@ -97,7 +97,7 @@ async fn members_and_clients_find_a_cluster_in_dns() {
     added.run();
     members.push(added);
 
-    // Whoever has data asks nobody.
+    // Initialized members skip discovery.
     for member in &mut members {
         member.stop("TERM");
     }
@@ -145,7 +145,7 @@ fn records_that_do_not_help_are_explained() {
     let text = refusal(&member);
     assert!(text.contains(&format!("https://localhost:{own} for this member")), "{text}");
 
-    // The records that it failed to tell might name other founders.
+    // SERVFAIL is fatal, because the missing records might list other initial members.
     dns.set(&format!("_etcd-server-ssl._tcp.{DOMAIN}"), &[]);
     dns.forget(&service);
     dns.fail();
@@ -177,7 +177,7 @@ async fn members_find_each_other_in_another_cluster() {
     wait("the first member to register", || members[0].log().contains("1 of 3").then_some(()));
     let (status, page) = wait("its health", || members[0].try_get("/health").ok());
     assert!(status == 503 && page.contains("discovering the initial members"), "{page}");
-    // It may be killed meanwhile: the entry is there, and is its own.
+    // A member that is killed while waiting reuses its registration.
     members[0].kill();
     start_all(&mut members);
     assert_cluster(&members).await;
@@ -210,7 +210,7 @@ async fn members_find_each_other_over_the_v2_api_of_quorate() {
     find_over_v2(&server.client_url).await;
 }
 
-/// One of the members begins as a genuine etcd, if that is installed.
+/// Bootstraps through a v2 registry. If etcd is installed, it registers the first member.
 async fn find_over_v2(registry: &str) {
     let url = format!("{registry}/v2/keys/discovery/6c007a14875d53d9");
     let mut members = searching(4, &["--discovery", &url, "--discovery-fallback=proxy"]);
@@ -221,7 +221,7 @@ async fn find_over_v2(registry: &str) {
     let mut curl = Command::new(put.next().unwrap());
     assert!(curl.args(["--silent", "--fail"]).args(put).output().unwrap().status.success());
 
-    // A member of etcd registers under the same key: ours goes on with its entry.
+    // etcd registers under the same key, so Quorate reuses its entry.
     if is_installed("discovery::find_over_v2") {
         let mut first = members.remove(0).into_etcd();
         first.start();
@@ -302,8 +302,7 @@ fn what_is_no_registry_is_explained() {
     wait("a warning", || waiting.log().contains("no response within").then_some(()));
 }
 
-/// The member is of a release with a v3 registry: 3.6 or later, from the directory that
-/// `GENUINE_ETCD_36` names.
+/// Needs an etcd with v3 discovery: 3.6 or later, in the directory that `GENUINE_ETCD_36` names.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs etcd 3.6 or later in GENUINE_ETCD_36"]
 async fn a_member_of_etcd_is_found_in_the_same_registry() {
@@ -331,7 +330,7 @@ async fn a_member_of_etcd_is_found_in_the_same_registry() {
     );
     assert!(urls.iter().all(|url| told.contains(url.as_str())), "{told}");
 
-    // Under the same flags, ours is the same member, and the two found the cluster.
+    // With the same flags, Quorate becomes the same member, and the two bootstrap the cluster.
     other.kill();
     std::fs::remove_dir_all(&other.data).unwrap();
     members.push(other.into_program(env!("CARGO_BIN_EXE_quorate")));

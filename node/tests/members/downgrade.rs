@@ -1,5 +1,4 @@
-//! The version of the cluster, and downgrades, as an operator sees them: with the client, with the genuine
-//! etcdctl, and on the pages.
+//! The cluster version and downgrades, through `quorate ctl`, etcdctl and the HTTP endpoints.
 
 use std::process::{Command, Stdio};
 
@@ -10,7 +9,7 @@ use crate::membership::ctl;
 const BEFORE: &str = r#"{"etcdserver":"3.6.14","etcdcluster":"3.6.0","storage":"3.6.0"}"#;
 const DURING: &str = r#"{"etcdserver":"3.6.14","etcdcluster":"3.5.0","storage":"3.5.0"}"#;
 
-/// Our client, and etcd's if it is there and knows the command: that of etcd 3.4 does not.
+/// Returns `quorate ctl`, and etcdctl if it supports `downgrade`, which 3.4 does not.
 fn clients() -> Vec<Vec<&'static str>> {
     let mut help = Command::new("etcdctl");
     help.args(["downgrade", "validate", "--help"]).stdout(Stdio::null()).stderr(Stdio::null());
@@ -37,7 +36,7 @@ fn run(client: &[&str], member: &Server, line: &str) -> (Option<i32>, String) {
     (code, text.lines().last().unwrap_or_default().to_owned())
 }
 
-/// Waits until all members say so of their cluster.
+/// Waits until every member's `/version` returns this body.
 fn wait_for_version(members: &[Server], version: &str) {
     for member in members {
         wait(version, || (member.get("/version").1 == version).then_some(()));
@@ -69,7 +68,7 @@ async fn a_cluster_goes_back_a_version_and_comes_forth_again() {
             let told = run(&client, &members[at], line);
             assert_eq!(told, (Some(expected.0), expected.1.to_owned()), "{client:?} {line}");
         }
-        // With an output that it cannot print, the call was made all the same.
+        // The last request took effect, although its output format is unsupported.
         wait_for_version(&members, DURING);
         let told = run(&client, &members[0], "downgrade validate 3.4");
         let busy = "Error: etcdserver: cluster has a downgrade job in progress";
@@ -79,7 +78,7 @@ async fn a_cluster_goes_back_a_version_and_comes_forth_again() {
         assert!(status.1.ends_with(", 3.5.0, true"), "{status:?}");
         let (_, metrics) = members[1].get("/metrics");
         assert!(metrics.contains("etcd_cluster_version{cluster_version=\"3.5\"} 1"));
-        // It survives a restart, and members that are up to date still take part.
+        // The downgrade survives a restart, and members of the newer release keep running.
         members[1].stop("TERM");
         members[1].run();
         wait_for_version(&members, DURING);

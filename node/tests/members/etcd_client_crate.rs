@@ -1,5 +1,4 @@
-//! The crate `etcd-client`, as a program that was written for etcd uses it: against a genuine etcd,
-//! to see that what is asked for here is etcd's behaviour, and against Quorate.
+//! Runs the `etcd-client` crate against Quorate, and against etcd to confirm the expectations.
 //!
 //! Building that crate needs `protoc`, so this test is only built with `--features etcd-client`.
 
@@ -14,14 +13,14 @@ use etcd_client::{
 use crate::common::Server;
 use crate::common::etcd::Etcd;
 
-/// A member of etcd that is empty, and a client of it; `None` if etcd is not installed.
+/// Starts an empty etcd and connects to it. Returns `None` if etcd is not installed.
 async fn etcd() -> Option<(Etcd, Client)> {
     let etcd = Etcd::start("etcd_client_crate")?;
     let client = Client::connect([&etcd.endpoint], None).await.unwrap();
     Some((etcd, client))
 }
 
-/// The same of Quorate.
+/// Starts an empty Quorate member and connects to it.
 async fn quorate() -> (Server, Client) {
     let mut server = Server::single().with("--bcrypt-cost=4");
     server.run();
@@ -29,7 +28,7 @@ async fn quorate() -> (Server, Client) {
     (server, client)
 }
 
-/// Runs a family of calls on the genuine server and on ours.
+/// Defines a test that runs a function of `calls` on both servers.
 macro_rules! on {
     ($family:ident) => {
         #[tokio::test]
@@ -53,7 +52,7 @@ on!(hashes);
 on!(users);
 on!(locks);
 
-/// The text of a refusal.
+/// Returns the message of an expected gRPC error.
 pub fn refusal<Answer: std::fmt::Debug>(answer: Result<Answer, Error>) -> String {
     match answer.unwrap_err() {
         Error::GRpcStatus(status) => status.message().to_owned(),
@@ -164,7 +163,7 @@ mod calls {
         let progress = stream.message().await?.unwrap();
         assert!(progress.events().is_empty());
         assert_eq!(progress.header().unwrap().revision(), first + 2);
-        // From the past, on the same stream; then cancelled.
+        // Watch from a past revision on the same stream, and then cancel.
         stream.watch("a", Some(WatchOptions::new().with_start_revision(first))).await?;
         let created = stream.message().await?.unwrap();
         assert!(created.created() && !created.canceled());
@@ -199,7 +198,7 @@ mod calls {
         let unknown = "etcdserver: requested lease not found";
         assert_eq!(refusal(client.lease_revoke(id).await), unknown);
         assert_eq!(client.lease_time_to_live(id, None).await?.ttl(), -1);
-        // One that nobody renews.
+        // A lease that is not renewed expires.
         let id = client.lease_grant(2, None).await?.id();
         client.put("b", "1", Some(PutOptions::new().with_lease(id))).await?;
         tokio::time::sleep(Duration::from_secs(1)).await;

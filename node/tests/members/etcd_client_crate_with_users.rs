@@ -1,7 +1,5 @@
-//! The crate `etcd-client` over mutual TLS, as a user who may not do everything, and how a program
-//! goes on when the member that it talks to restarts and has forgotten its token.
-//!
-//! Not here: the calls themselves, beside a genuine etcd (`etcd_client_crate.rs`).
+//! The `etcd-client` crate over mTLS as a restricted user, and its recovery when a restart
+//! invalidates its token.
 
 use std::fs;
 
@@ -13,7 +11,7 @@ use etcd_client::{
 use crate::common::secured::Secured;
 use crate::etcd_client_crate::refusal;
 
-/// Options for a program with this certificate.
+/// Returns connection options with this client certificate.
 fn options(secured: &Secured, certificate: Option<&str>) -> ConnectOptions {
     let read = |name: &str, kind: &str| {
         fs::read(secured.authority.path(&format!("{name}.{kind}"))).unwrap()
@@ -76,9 +74,8 @@ async fn work(client: &mut Client) -> Result<(), Error> {
     Ok(())
 }
 
-/// The crate logs in when it connects, and again by itself only if it is told to: with
-/// `with_auto_token_refresh`. Without, each call is refused until the program calls
-/// `refresh_token`.
+/// The crate authenticates when it connects, and again only with `with_auto_token_refresh`.
+/// Otherwise calls fail until the application calls `refresh_token`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_outlives_the_restart_of_its_member() {
     for secured in Secured::each("a_client_outlives_the_restart_of_its_member") {
@@ -95,7 +92,7 @@ async fn outlive_a_restart(mut secured: Secured) {
     for client in [&mut plain, &mut careful] {
         client.put("a/1", "1", None).await.unwrap();
     }
-    // A crash may leave the log-ins in the log, from which they come back.
+    // Stop gracefully: after a crash, replaying the WAL could restore the tokens.
     secured.members[0].stop("TERM");
     secured.members[0].run();
     careful.put("a/1", "2", None).await.unwrap();

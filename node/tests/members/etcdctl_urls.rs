@@ -1,5 +1,5 @@
-//! Debian's etcdctl (3.4) with endpoints that are URLs, against this server. Some of its commands
-//! send the URL where HTTP/2 has a host.
+//! Debian's etcdctl 3.4 with URLs as endpoints. Some of its commands send the whole URL as the
+//! HTTP/2 authority.
 
 use std::process::Command;
 
@@ -7,7 +7,7 @@ use crate::common::cluster::started;
 use crate::common::etcd::is_installed;
 use crate::common::wait;
 
-/// What the genuine etcdctl says; its error, if it fails.
+/// Runs etcdctl, and returns its stdout, or its stderr on failure.
 fn etcdctl(endpoints: &[&str], words: &[&str]) -> Result<String, String> {
     let mut command = Command::new("etcdctl");
     command.env("ETCDCTL_API", "3").args(["--endpoints", &endpoints.join(",")]).args(words);
@@ -24,7 +24,7 @@ fn commands_that_send_a_url_for_a_host_work() {
     let members = started(&[]);
     let urls: Vec<&str> = members.iter().map(|member| member.client_url.as_str()).collect();
     assert_eq!(etcdctl(&urls, &["put", "key", "value"]).as_deref(), Ok("OK"));
-    // URL, id, version, size, whether it leads, ..
+    // The columns are URL, ID, version, size, is-leader, and so on.
     let status = |url: &str| {
         let line = etcdctl(&[url], &["endpoint", "status"]).unwrap();
         line.split(", ").map(str::to_owned).collect::<Vec<String>>()

@@ -1,7 +1,5 @@
-//! The genuine `etcdctl` over mutual TLS, as a user who may not do everything: who is told by a
-//! password or by a certificate, what is refused, and what goes on when a member restarts.
-//!
-//! Not here: what it shows, beside `quorate ctl` (`ctl_*`).
+//! The real `etcdctl` over mTLS as a restricted user: password and certificate authentication,
+//! permissions, and member restarts.
 
 use std::process::Stdio;
 
@@ -16,7 +14,7 @@ const ETCDCTL: [&str; 1] = ["etcdctl"];
 const BY_PASSWORD: (Option<&str>, &str) = (Some("program"), "--user ann:ann's ");
 const BY_CERTIFICATE: (Option<&str>, &str) = (Some("ann"), "");
 
-/// Who asks: the name of a certificate, and flags.
+/// The name of a client certificate, and the authentication flags.
 type Who = (Option<&'static str>, &'static str);
 
 impl Secured {
@@ -24,7 +22,7 @@ impl Secured {
         self.authority.ctl(&ETCDCTL, &self.url(0), certificate, &format!("{flags}{line}"))
     }
 
-    /// The same for a command that goes on until it is dropped.
+    /// Starts a long-running etcdctl command.
     fn stream(&self, (certificate, flags): Who, line: &str) -> Stream {
         let line = format!("{flags}{line}");
         let mut command = self.authority.command(&ETCDCTL, &self.url(0), certificate, &line);
@@ -41,7 +39,8 @@ fn etcdctl_does_what_a_user_may_and_no_more() {
     Secured::each("etcdctl_does_what_a_user_may_and_no_more").for_each(do_what_ann_may);
 }
 
-/// Of several common names the last one is the user, and none is without `--client-cert-auth`.
+/// Checks that the last of several common names is the user, and that certificates identify no user
+/// without `--client-cert-auth`.
 fn certificates_count_as_in_etcd(mut secured: Secured) {
     let mut two_names = params("root", &[]);
     two_names.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "ann");
@@ -71,7 +70,7 @@ fn do_what_ann_may(mut secured: Secured) {
         (BY_PASSWORD, "put b 1", "permission denied"),
         (BY_PASSWORD, "user list", "permission denied"),
         (BY_CERTIFICATE, "auth disable", "permission denied"),
-        // A certificate in nobody's name.
+        // This certificate's common name is not a user.
         ((Some("program"), ""), "get a/1", "permission denied"),
         ((Some("program"), "--user ann:wrong "), "get a/1", "invalid user ID or password"),
         ((None, "--user ann:ann's "), "get a/1", ""),
@@ -91,12 +90,12 @@ fn do_what_ann_may(mut secured: Secured) {
         assert_eq!(watch.next_lines(3)[2], "before\n");
         watch
     });
-    // Who leads and who has given out tokens may be the one that is gone.
+    // The restarted member may be the leader, and the issuer of the tokens.
     secured.members[0].stop("TERM");
     secured.members[0].run();
     assert_eq!(secured.etcdctl(BY_CERTIFICATE, "put a/now after").0, Some(0));
-    // An etcd 3.4 that stops answers some of its streams over TLS with nothing but "200 OK", and its
-    // client takes that for the end of the watch.
+    // At shutdown, etcd 3.4 closes some TLS streams with a bare "200 OK", which its client treats
+    // as the end of the watch.
     for watch in watches.iter_mut().filter(|_| !secured.is_etcd) {
         assert_eq!(watch.next_lines(3)[2], "after\n");
     }
@@ -108,7 +107,7 @@ fn do_what_ann_may(mut secured: Secured) {
     certificates_count_as_in_etcd(secured);
 }
 
-/// Commands that go on, and what they are made of.
+/// Checks watches, leases, locks, elections and transactions as this user.
 fn sessions(secured: &Secured, ann: Who) {
     let ctl = |line: &str| {
         let (code, text) = secured.etcdctl(ann, line);

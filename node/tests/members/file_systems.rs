@@ -25,7 +25,7 @@ fn run(program: &str, arguments: &[&str]) -> String {
     output
 }
 
-/// A stopped member with one key, whose WAL starts at the first entry.
+/// Returns a stopped member with one key, whose WAL starts at the first entry.
 fn bootstrapped() -> Server {
     let mut member = Server::single();
     member.run();
@@ -34,7 +34,8 @@ fn bootstrapped() -> Server {
     member
 }
 
-/// The same with a truncated WAL, so that a rebuild from the WAL cannot hide a lost backend.
+/// Like `bootstrapped`, but with a truncated WAL, so that a rebuild from the WAL cannot hide a lost
+/// backend.
 fn with_truncated_wal() -> Server {
     let (source, mut member) = (bootstrapped(), Server::single());
     restore(&member, &save(&source.data, &[]), &[]);

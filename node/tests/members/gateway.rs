@@ -1,7 +1,4 @@
-//! The JSON gateway as `curl` and browsers use it.
-//!
-//! Not here: how it reads and writes each message (`gateway_against_etcd.rs`, and beside the code), clients
-//! that would take all memory (`memory.rs`).
+//! The JSON gateway, as `curl` and browsers use it.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -20,7 +17,7 @@ use crate::common::etcd::can_run;
 use crate::common::secured::Secured;
 use crate::common::{SOON, Server, ended, wait};
 
-/// Lines of manuals for etcd, each with a part of the answer that they promise.
+/// Examples from etcd's manuals, each with a part of the documented response.
 const MANUAL: [(&str, &str); 15] = [
     (
         r#"/v3/kv/put -X POST -d '{"key": "Zm9v", "value": "YmFy"}'"#,
@@ -63,7 +60,7 @@ const MANUAL: [(&str, &str); 15] = [
     (r#"/v3/auth/authenticate -X POST -d '{"name": "root", "password": "pass"}'"#, r#""token":""#),
 ];
 
-/// What `curl` prints, given the rest of a line for the shell.
+/// Runs `curl` in a shell with `rest` appended to the URL, and returns its output.
 fn curl(url: &str, rest: &str) -> String {
     let mut command = Command::new("sh");
     command.args(["-c", &format!("curl -sS -m 20 -L {url}{rest}")]);
@@ -99,7 +96,7 @@ fn a_stream_tells_each_message_at_once_and_leaves_nothing_behind() {
     let address = server.client_url.strip_prefix("http://").unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(SOON)).unwrap();
-    // Its end is not there yet: more may come, as on a stream of gRPC.
+    // Leave the request body open, as on a gRPC stream.
     let text = "{\"create_request\":{\"key\":\"YQ==\"}}\n{\"create_request\":{\"key\":\"Yg==\"}}";
     let head = format!("POST /v3/watch HTTP/1.1\r\nHost: {address}\r\nTransfer-Encoding: chunked");
     write!(stream, "{head}\r\n\r\n{:x}\r\n{text}\r\n", text.len()).unwrap();
@@ -121,7 +118,7 @@ fn a_stream_tells_each_message_at_once_and_leaves_nothing_behind() {
     stream.shutdown(std::net::Shutdown::Both).unwrap();
     let page = wait("the end of the watchers", || open("0"));
     let put = "{grpc_code=\"OK\",grpc_method=\"Put\",grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"} 2";
-    assert!(page.contains(put), "calls count as those of gRPC do");
+    assert!(page.contains(put), "gateway calls are in the gRPC metrics");
 }
 
 #[test]
@@ -168,7 +165,7 @@ async fn a_script_watches_over_a_websocket() {
         let text = message.into_text().unwrap();
         assert!(text.contains(part) && !text.contains('\n'), "{part}: {text}");
     };
-    // All at once, before there is an answer.
+    // Send all requests before reading a response.
     for key in ["YQ==", "Yg==", "Yw=="] {
         let create = format!("{{\"create_request\":{{\"key\":\"{key}\"}}}}");
         socket.send(create.into()).await.unwrap();
@@ -214,7 +211,8 @@ fn it_can_be_switched_off() {
     assert_eq!(server.post("/v3/kv/range", "{}"), (404, "404 page not found\n".to_owned()));
 }
 
-/// Nobody knows how long such an object will be, so each takes a quarter of the room for large requests.
+/// The size of such a message is unknown in advance, so each reserves a quarter of the budget for
+/// large requests.
 #[tokio::test]
 async fn websockets_keep_no_room_for_requests_that_are_handled() {
     let mut server = Server::single();
@@ -262,14 +260,14 @@ async fn a_long_answer_is_one_message_of_a_websocket_in_fragments() {
     socket.send(r#"{"key":"aw==","range_end":"bA=="}"#.into()).await.unwrap();
     let mut first = [0];
     socket.get_ref().peek(&mut first).await.unwrap();
-    assert_eq!(first, [0x01], "text, which goes on in the next frame");
+    assert_eq!(first, [0x01], "a non-final text frame");
     let text = socket.next().await.unwrap().unwrap().into_text().unwrap();
     let answer: Value = serde_json::from_str(&text).unwrap();
     assert_eq!(answer["kvs"].as_array().unwrap().len(), 12);
     assert!(socket.next().await.unwrap().unwrap().is_close());
 }
 
-/// Each takes a quarter of that room.
+/// Each message reserves a quarter of the budget.
 #[tokio::test]
 async fn large_messages_that_websockets_do_not_finish_share_the_room_for_large_requests() {
     let mut server = Server::single();

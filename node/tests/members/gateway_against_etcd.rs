@@ -1,8 +1,8 @@
-//! The JSON gateway beside a genuine etcd: the same random requests get the same answers.
+//! Sends the same random requests to the JSON gateways of Quorate and etcd, and compares the
+//! responses.
 //!
-//! With etcd 3.4, as Debian has it, texts are left out that it reads otherwise than 3.6, whose behaviour
-//! Quorate has: broken ones, `5.0`, base64 without its end. Its gateway also has another status for one
-//! of the codes.
+//! Quorate follows etcd 3.6. Against an older etcd, the test omits input that is parsed differently
+//! (malformed JSON, `5.0`, unpadded base64), and normalizes one HTTP status.
 
 use quorate_core::random::Random;
 use serde_json::{Map, Value, json};
@@ -11,17 +11,17 @@ use crate::common::etcd::Release;
 use crate::common::{Server, http_post};
 
 const REQUESTS: usize = 2500;
-/// In base64, as they come.
+/// Base64-encoded keys.
 const KEYS: [&str; 6] = ["YQ==", "Yg==", "Yw==", "ZMOp", "azE=", "/w=="];
 const LEASES: [i64; 3] = [7, 8, 9];
 
-/// A field: its name, in how many objects it is one time, and what it holds.
+/// A field's name, its odds of being present (one in n), and the generator of its value.
 type Part<'a> = (&'a str, usize, &'a dyn Fn(&mut Draw) -> Value);
 
-/// Draws requests.
+/// Generates random requests.
 struct Draw {
     random: Random,
-    /// Whether the other one reads as etcd 3.6 does.
+    /// Whether etcd is 3.6 or later.
     is_new: bool,
     /// The newest revision.
     revision: i64,
@@ -59,7 +59,7 @@ impl Draw {
         if self.one_in(3) { json!(place) } else { json!(names[place]) }
     }
 
-    /// An object with some of these fields, each in one of its spellings.
+    /// Generates an object with some of these fields, each in snake or camel case.
     fn object(&mut self, fields: &[Part<'_>]) -> Value {
         let mut object = Map::new();
         for (name, many, value) in fields {
@@ -128,7 +128,8 @@ impl Draw {
         match self.below(3) {
             0 => self.object(&[("request_range", 1, &|draw| {
                 let mut range = draw.range();
-                // If it is still to come, and a put is refused, too, etcd 3.4 tells the other reason.
+                // Given both a future revision and an invalid put, etcd 3.4 reports a different
+                // error.
                 range.as_object_mut().unwrap().remove("revision");
                 range
             })]),
@@ -141,7 +142,7 @@ impl Draw {
         (0..self.below(3)).map(|_| item(self)).collect()
     }
 
-    /// A path and what is sent there.
+    /// Generates a path and a request body.
     fn request(&mut self) -> (&'static str, String) {
         let lease = |draw: &mut Self| {
             let lease = draw.of(&LEASES);
@@ -170,7 +171,7 @@ impl Draw {
             _ => ("auth/role/get", self.object(&[("role", 1, &role)])),
         };
         let text = body.to_string();
-        // An empty text is a good one, and a lease without an id gets a random one.
+        // Corruption can produce a valid empty body, and a lease without an ID gets a random one.
         let may_break = !["lease/keepalive", "lease/grant"].contains(&path);
         let breaks = self.is_new && may_break && self.one_in(12);
         (path, if breaks { self.broken(&text) } else { text })
@@ -194,7 +195,7 @@ fn camel(name: &str) -> String {
     parts.fold(first, |name, part| format!("{name}{}{}", part[..1].to_uppercase(), &part[1..]))
 }
 
-/// An answer without what differs in any two clusters.
+/// Removes the header fields that differ between clusters.
 pub fn plain(value: Value) -> Value {
     match value {
         Value::Object(fields) => {
@@ -207,7 +208,7 @@ pub fn plain(value: Value) -> Value {
     }
 }
 
-/// What counts of a response. What is wrong with a text, each says in its own words.
+/// Reduces a response to its comparable parts. The wording of parse errors may differ.
 fn told((status, text): (u16, String)) -> (u16, Value) {
     let mut value =
         plain(serde_json::from_str(&text).unwrap_or_else(|_| panic!("no JSON: {text}")));
@@ -215,7 +216,7 @@ fn told((status, text): (u16, String)) -> (u16, Value) {
     let text =
         value["message"].as_str().filter(|text| text.starts_with("etcdserver")).map(str::to_owned);
     value = json!([code, text]);
-    // etcd before 3.6: a failed precondition.
+    // Before 3.6, etcd maps a failed precondition to 412.
     (if status == 412 { 400 } else { status }, value)
 }
 

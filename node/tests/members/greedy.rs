@@ -1,5 +1,4 @@
-//! Clients that take more than their share: what one of them does to itself, and not to others nor
-//! to the member.
+//! A client that uses too many resources harms only itself, not other clients or the member.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -19,7 +18,7 @@ use quorate_core::api::v3lockpb::{LockRequest, LockResponse};
 const KEEP_ALIVE: &str = "Lease/LeaseKeepAlive";
 const WATCH: &str = "Watch/Watch";
 
-/// A watch of one key on a connection that other streams share.
+/// A watch that shows whether a shared connection is still alive.
 struct Witness(Stream);
 
 impl Witness {
@@ -33,7 +32,7 @@ impl Witness {
         Self(stream)
     }
 
-    /// Whoever still hears of a change has a connection that lives.
+    /// Writes the watched key, and asserts that the event arrives.
     async fn hears(&mut self, member: &Server) {
         let revision = member.client().await.put("witness", "").await.unwrap();
         let told: WatchResponse = self.0.next().await.expect("the connection lives");
@@ -81,7 +80,7 @@ async fn keep_alives_of_more_leases_than_a_stream_has_places_for_are_all_answere
     }
 }
 
-/// What etcd's own client does with 1,250 leases: each of them again, every half second.
+/// Mimics etcd's client with 1,250 leases, which resends every keep-alive twice a second.
 #[tokio::test(flavor = "multi_thread")]
 async fn keep_alives_without_a_leader_end_their_stream_and_not_the_connection() {
     let mut members = started(&[]);
@@ -98,7 +97,7 @@ async fn keep_alives_without_a_leader_end_their_stream_and_not_the_connection() 
     }
     let end = loop {
         match stream.next::<LeaseKeepAliveResponse>().await {
-            // Before the others were gone.
+            // This was served before the quorum was lost.
             Ok(answer) => assert_eq!(answer.ttl, 0),
             Err(end) => break end,
         }
@@ -129,7 +128,7 @@ async fn who_asks_for_watches_and_reads_nothing_loses_that_stream_alone() {
     assert!(created.created);
 }
 
-/// Together they are more than the room for large requests.
+/// Together, these requests exceed the budget for large requests.
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_keep_no_room_for_requests_that_are_handled() {
     let mut member = Server::single();
@@ -145,7 +144,7 @@ async fn streams_keep_no_room_for_requests_that_are_handled() {
     }
 }
 
-/// Each of them keeps its name in memory.
+/// Each waiting call holds its lock name in memory.
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_for_locks_keep_their_room_while_the_member_is_not_ready() {
     let mut member = Server::cluster(3).remove(0);
@@ -164,7 +163,7 @@ async fn calls_for_locks_keep_their_room_while_the_member_is_not_ready() {
     assert_eq!(first.unwrap_err().message(), "etcdserver: too many requests");
 }
 
-/// A client cannot help them: they are under way when a request is refused before its end.
+/// Clients cannot avoid such frames: they are in flight when a request is rejected early.
 #[test]
 fn thousands_of_frames_of_streams_that_are_over_do_not_end_their_connection() {
     const PING: u8 = 6;
@@ -175,7 +174,7 @@ fn thousands_of_frames_of_streams_that_are_over_do_not_end_their_connection() {
     let mut member = Server::single();
     member.run();
     let mut socket = TcpStream::connect(&member.client_url["http://".len()..]).unwrap();
-    // Settings, and a `GET /` that ends all streams with lower numbers.
+    // SETTINGS, and a `GET /` that implicitly closes all streams with lower IDs.
     let begin = [frame(4, 0, 0, b""), frame(1, 5, 99_999, b"\x82\x86\x84\x01\x01h")].concat();
     socket.write_all(&[b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &begin[..]].concat()).unwrap();
     for streams in (0..2000).collect::<Vec<u32>>().chunks(100) {
@@ -191,7 +190,7 @@ fn thousands_of_frames_of_streams_that_are_over_do_not_end_their_connection() {
     }
 }
 
-/// The first one would stay in memory for as long as the client likes, and count nowhere.
+/// Otherwise the first message could stay in memory indefinitely, without a reservation.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_message_ends_a_call_that_takes_one() {
     let mut member = Server::single();
@@ -206,7 +205,7 @@ async fn a_second_message_ends_a_call_that_takes_one() {
     assert_eq!(member.client().await.get("k").await.unwrap(), None);
 }
 
-/// A browser posts text for any page, and a proxy for reading passes on each GET.
+/// Any web page can make a browser POST plain text, and a read-only proxy forwards every GET.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_post_of_grpc_is_a_call() {
     let mut member = Server::single();
@@ -220,7 +219,7 @@ async fn only_a_post_of_grpc_is_a_call() {
     assert_eq!(member.client().await.get("k").await.unwrap(), None);
 }
 
-/// Clients that connect and forget it. The member needs files for its log and its store.
+/// Leaked client connections must leave descriptors for the WAL and the backend.
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_take_no_files_from_the_member() {
     let mut member = Server::single().with_files(160);
@@ -231,10 +230,10 @@ async fn idle_connections_take_no_files_from_the_member() {
     let idle: Vec<TcpStream> = (0..400).map(|_| TcpStream::connect(address).unwrap()).collect();
     let value = "v".repeat(1_000_000);
     for n in 0..30 {
-        client.put(&format!("k{n}"), &value).await.expect("its next log file can be made");
+        client.put(&format!("k{n}"), &value).await.expect("the next WAL segment can be created");
     }
     let refused = "rejecting new connections for clients";
-    assert_eq!(member.log().matches(refused).count(), 1, "it is said once");
+    assert_eq!(member.log().matches(refused).count(), 1, "the warning is logged once");
     drop(idle);
     let metrics = || try_http_get(&member.client_url, "/metrics").ok();
     let (_, page) = wait("room for a connection", metrics);

@@ -1,4 +1,4 @@
-//! Leadership that is handed around under load: no client of any member loses a put to it.
+//! Repeated leadership transfers under load lose no put on any member.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,16 +8,15 @@ use crate::common::cluster::{leader, started};
 use crate::common::{Client, SOON};
 use quorate_core::api::etcdserverpb::MoveLeaderRequest;
 
-/// How often leadership changes hands.
 const MOVES: usize = 30;
-/// Clients of each member, each with one put at a time.
+/// The clients per member, each with one put in flight.
 const CLIENTS: usize = 4;
-/// A put that was lost ends after 11 s, with an error. Nothing here takes as long as that.
+/// Well below the 11 s after which a lost put times out.
 const PROMPT: Duration = Duration::from_secs(5);
-/// No member may lose patience on a busy machine: here leaders change by being told to.
+/// Prevents spontaneous elections on a busy machine.
 const PATIENT: &str = "--election-timeout=3000";
 
-/// Puts one after the other until told to stop. Returns how many, and how long the longest took.
+/// Puts until stopped. Returns the number of puts and the highest latency.
 async fn put_on(client: Client, name: String, stop: Arc<AtomicBool>) -> (u64, Duration) {
     let (mut count, mut longest) = (0, Duration::ZERO);
     while !stop.load(Ordering::Relaxed) {

@@ -1,12 +1,12 @@
-//! HashKV beside a genuine etcd: the same history gives the same number (KV-32).
+//! The same history has the same HashKV in Quorate and etcd (KV-32).
 //!
-//! Debian's etcd is 3.4, and the rule here is that of 3.6. They can be compared where both answer:
-//! - 3.4 refuses the compact revision itself, 3.6 hashes it: only revisions above it are compared;
-//! - 3.4 removes a tombstone at the compact revision, 3.6 keeps it and leaves it out of the hash,
-//!   so both hashes are the same;
-//! - 3.4 hashes what its removal has left, so every compaction here is a physical one.
+//! Quorate follows etcd 3.6, but Debian ships 3.4:
+//! - 3.4 rejects the compact revision itself, so only later revisions are compared.
+//! - 3.4 removes a tombstone at the compact revision. 3.6 keeps it but does not hash it, so the
+//!   hashes agree.
+//! - 3.4 hashes whatever compaction has not removed yet, so every compaction here is physical.
 //!
-//! What 3.6 alone answers is held against its definition in `core/tests/suite/store/history.rs`.
+//! `core/tests/suite/store/history.rs` tests the behavior specific to 3.6.
 
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
@@ -31,7 +31,7 @@ enum Step {
 }
 
 impl Client {
-    /// Carries a step out; returns the revision, or the text of the refusal.
+    /// Executes a step, and returns the revision or the error message.
     async fn take(&mut self, step: Step) -> Result<i64, String> {
         let header = match step {
             Step::Put(put) => self.kv.put(put).await.map(|done| done.into_inner().header),
@@ -55,14 +55,14 @@ impl Client {
         header.map(|header| header.unwrap().revision).map_err(|why| why.message().to_owned())
     }
 
-    /// The hash, the compact revision and the current one.
+    /// Returns the hash, the compact revision and the current revision.
     async fn hash(&mut self, revision: i64) -> (u32, i64, i64) {
         let hash = self.maintenance.hash_kv(HashKvRequest { revision }).await.unwrap().into_inner();
         (hash.hash, hash.compact_revision, hash.header.unwrap().revision)
     }
 }
 
-/// Clients of both servers, and what has happened.
+/// Clients of both servers, and the state of their common history.
 struct Pair {
     theirs: Client,
     ours: Client,
@@ -153,7 +153,7 @@ async fn equal_histories_have_equal_hashes() {
             pair.compare().await;
         }
     }
-    // Nothing is left: what then counts is what stayed at the compact revision.
+    // Delete every key, so that the hash depends on what was retained at the compact revision.
     pair.take(Step::Compact(pair.revision)).await;
     pair.take(Step::Delete(delete("a", "z"))).await;
     pair.compare().await;

@@ -1,6 +1,4 @@
-//! gRPC's own service about health, asked as load balancers and probes ask it.
-//!
-//! Not here: the pages over HTTP (`metrics.rs`).
+//! The gRPC health service, as load balancers and probes use it.
 
 use std::collections::HashMap;
 
@@ -104,7 +102,7 @@ async fn a_defragmentation_sends_clients_elsewhere_if_the_flag_says_so() {
         let mut watch = Probe::of(&server).watch("").await;
         assert_eq!(next(&mut watch).await, SERVING);
         if stops {
-            // One may be over before the watcher is told.
+            // Repeat, because one defragmentation may finish before the watcher is notified.
             let defragmenting = tokio::spawn(async move {
                 while maintenance.defragment(DefragmentRequest {}).await.is_ok() {}
             });
@@ -116,7 +114,7 @@ async fn a_defragmentation_sends_clients_elsewhere_if_the_flag_says_so() {
                 maintenance.defragment(DefragmentRequest {}).await.unwrap();
             }
             server.stop("TERM");
-            assert!(watch.message().await.is_err(), "nothing else was told");
+            assert!(watch.message().await.is_err(), "the status never changed");
         }
     }
 }

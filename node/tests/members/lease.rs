@@ -1,5 +1,5 @@
-//! Leases of real members: they live as long as they are kept alive, through whichever member and
-//! across leaders that are killed; then they end, and their keys with them.
+//! Leases live while they are renewed, through any member and across leader failures. Then they
+//! expire, and their keys are deleted.
 
 use std::time::{Duration, Instant};
 
@@ -8,12 +8,12 @@ use crate::common::lease::{KeepAlive, grant, list, look, put_with, revoke};
 use crate::common::{Client, Server};
 use tonic::Code;
 
-/// What the clocks and the threads of a busy machine may add to the end of a lease: half a second
-/// until the leader looks, and a second of an election timeout for a new one, are part of the
-/// rules.
+/// The tolerance for late expiry on a busy machine. It includes the leader's check interval of half
+/// a second, and a second for an election.
 const SLACK: Duration = Duration::from_secs(8);
 
-/// When the key is gone. It must be there until `earliest`.
+/// Waits until the key is deleted, and returns the time. Asserts that this is not before
+/// `earliest`.
 async fn wait_gone(client: &Client, key: &str, earliest: Instant) -> Instant {
     let latest = earliest + SLACK;
     loop {
@@ -104,7 +104,7 @@ async fn leases_and_attachments_survive_a_kill() {
     assert_eq!(left, ["key of 5"]);
 }
 
-/// A stream that asks nothing learns at once that its server stops (NL-4).
+/// An idle stream fails immediately when its server stops (NL-4).
 #[tokio::test]
 async fn an_idle_stream_ends_with_its_server() {
     let mut member = Server::single();
@@ -119,7 +119,7 @@ async fn an_idle_stream_ends_with_its_server() {
     assert!(stopped.await.unwrap().success());
 }
 
-/// Many leases on one stream: answers come in the order of the questions.
+/// With many leases on one stream, responses arrive in request order.
 #[tokio::test]
 async fn a_stream_through_a_follower_keeps_many_leases_alive() {
     const TTL: i64 = 5;
@@ -136,7 +136,7 @@ async fn a_stream_through_a_follower_keeps_many_leases_alive() {
         granted.await.unwrap();
     }
     put_with(&a, "kept", 7).await.unwrap();
-    // Whatever member is asked, a lease that was granted is known.
+    // Every member knows a granted lease.
     let mut stream = KeepAlive::open(&b).await;
     let begin = Instant::now();
     let mut renewed = Instant::now();
@@ -166,7 +166,7 @@ async fn a_lease_outlives_its_leader_by_its_ttl_and_not_for_ever() {
     let renewed = Instant::now();
     assert_eq!(stream.renew(5).await.unwrap(), 4);
     members[leads].kill();
-    // The stream goes on, at the new leader.
+    // The stream continues with the new leader.
     let again = Instant::now();
     assert_eq!(stream.renew(5).await.unwrap(), 4);
     assert!(again > renewed);

@@ -1,5 +1,5 @@
-//! Limits of requests that were set, not those of etcd's defaults: below them everything works, on
-//! every way that a command takes.
+//! Custom request limits: a request within them survives forwarding, replication, snapshots and
+//! restarts.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use quorate_core::request::LARGEST_REQUEST_BYTES;
 
-/// A transaction that puts so many pairs, each with a value of so many bytes.
+/// Builds a transaction of `count` puts, with values of `bytes` bytes.
 fn puts(count: usize, bytes: usize) -> TxnRequest {
     let value = bytes::Bytes::from(vec![b'v'; bytes]);
     let put = |n| PutRequest { key: format!("k{n}").into(), value: value.clone(), ..put() };
@@ -24,13 +24,12 @@ fn put() -> PutRequest {
     PutRequest::default()
 }
 
-/// The follower that takes the calls is the only member with these limits: what it lets through goes
-/// to the leader, into all logs, into a snapshot for a member that was away, and is read at the next
-/// start.
+/// Only the follower that receives the requests has the raised limits. They must still reach the
+/// leader, every WAL, and a lagging member's snapshot, and be readable after a restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_largest_requests_go_everywhere_though_one_member_alone_allows_them() {
     const OPS: usize = 4000;
-    // This is about sizes, and not about how soon a busy machine passes them on.
+    // Use long timeouts, since this tests sizes and not speed.
     let flags = [
         "--heartbeat-interval=500",
         "--election-timeout=5000",
@@ -42,7 +41,7 @@ async fn the_largest_requests_go_everywhere_though_one_member_alone_allows_them(
     start_all(&mut members);
     let leads = leader(&members).await;
     members.swap(leads, 0);
-    // The second one is started anew with other limits, and the third one is away.
+    // Restart the second member with higher limits, and stop the third.
     members[1].stop("TERM");
     let generous = members.remove(1).with("--max-txn-ops=4000");
     members.insert(1, generous.with(&format!("--max-request-bytes={LARGEST_REQUEST_BYTES}")));
@@ -64,7 +63,7 @@ async fn the_largest_requests_go_everywhere_though_one_member_alone_allows_them(
     let large = client.status().await.unwrap().raft_index;
     let begin = Instant::now();
     while members[..2].iter().any(|member| discarded(member) < large) {
-        assert!(begin.elapsed() < SOON, "the log keeps its head");
+        assert!(begin.elapsed() < SOON, "the Raft log was not truncated");
         client.put("small", "").await.unwrap();
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -81,7 +80,7 @@ async fn the_largest_requests_go_everywhere_though_one_member_alone_allows_them(
     assert_eq!(value.map(|value| value.len()), Some(room));
 }
 
-/// `times` times `times` ranges.
+/// Builds a nested transaction with `times * times` ranges.
 fn ranges(times: usize, keys_only: bool) -> TxnRequest {
     let range =
         RangeRequest { key: "k".into(), range_end: "l".into(), keys_only, ..Default::default() };
@@ -92,7 +91,7 @@ fn ranges(times: usize, keys_only: bool) -> TxnRequest {
     repeated(Op::RequestTxn(repeated(Op::RequestRange(range))))
 }
 
-/// These responses have 4 GiB and 400 MiB, but only refer to their keys.
+/// These responses encode to 4 GiB and 400 MiB, but hold only references to their keys.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_ranges_of_a_transaction_take_little_memory_on_any_member() {
     let members = started(&["--response-memory-bytes=2147483647"]);

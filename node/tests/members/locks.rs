@@ -1,5 +1,4 @@
-//! The services Lock and Election, as their clients see them: beside a genuine etcd, and in what they
-//! do better.
+//! The Lock and Election services: comparisons with etcd, and cases that Quorate handles better.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -47,7 +46,7 @@ impl Client {
         self.ask_for(path, message, SOON).await
     }
 
-    /// The server hears of this deadline, too.
+    /// Makes a call whose deadline is also sent to the server.
     async fn ask_for<A, B>(&self, path: &str, message: A, deadline: Duration) -> Result<B, Status>
     where
         A: Message + Default + 'static,
@@ -115,7 +114,7 @@ impl Client {
         client.server_streaming(request, path, codec).await.unwrap().into_inner()
     }
 
-    /// The keys under a name.
+    /// Returns the keys under a lock or election name.
     async fn keys(&self, name: &str) -> Vec<String> {
         let (key, range_end) = (format!("{name}/").into(), format!("{name}0").into());
         let range = RangeRequest { key, range_end, ..RangeRequest::default() };
@@ -130,7 +129,7 @@ impl Client {
             }
         };
         let waited = timeout(SOON, waiting).await;
-        assert!(waited.is_ok(), "{:?} are no {wanted:?}", self.keys(name).await);
+        assert!(waited.is_ok(), "{:?} differs from {wanted:?}", self.keys(name).await);
     }
 }
 
@@ -144,7 +143,7 @@ async fn next(leaders: &mut Streaming<LeaderResponse>) -> String {
     shown(told.unwrap().unwrap())
 }
 
-/// What a server answers to calls that wait for nobody, and to one that does.
+/// Records a server's responses to a series of calls, one of which blocks.
 async fn transcript(url: &str) -> Vec<String> {
     let client = Client::to(url);
     let mut lines = Vec::new();
@@ -208,7 +207,7 @@ async fn both_servers_answer_alike() {
     }
 }
 
-/// A server with the leases 1, 2 and 3, the first of which has the lock `a`.
+/// Starts a server with leases 1, 2 and 3, where lease 1 holds the lock `a`.
 async fn with_a_lock() -> (Server, Client) {
     let mut server = Server::single();
     server.run();
@@ -238,12 +237,12 @@ async fn a_leader_may_say_as_much_as_a_request_may_hold() {
 async fn whoever_gives_up_leaves_nothing_behind() {
     let (_server, client) = with_a_lock().await;
     let lock = |lease| LockRequest { name: "a".into(), lease };
-    // A deadline that the server knows.
+    // The call's deadline expires.
     let soon = Duration::from_millis(300);
     let late = client.ask_for::<_, LockResponse>(LOCK, lock(2), soon).await;
     assert!(late.is_err(), "two hold a lock");
     client.wait_keys("a", &["a/1"]).await;
-    // A client that goes away, whose lease the server had made.
+    // The client cancels a call whose lease the server granted.
     let other = client.clone();
     let waits = tokio::spawn(async move { other.lock("a", 0).await });
     while client.keys("a").await.len() < 2 {
@@ -251,7 +250,7 @@ async fn whoever_gives_up_leaves_nothing_behind() {
     }
     waits.abort();
     client.wait_keys("a", &["a/1"]).await;
-    // A call that is repeated outlives the first one.
+    // A retried call survives the cancellation of the first attempt.
     let first = client.clone();
     let first = tokio::spawn(async move { first.lock("a", 3).await });
     client.wait_keys("a", &["a/1", "a/3"]).await;
@@ -330,7 +329,7 @@ async fn an_unlock_that_is_given_up_before_its_member_is_ready_is_not_carried_ou
     assert_eq!(client.keys("a").await, ["a/1"]);
 }
 
-/// Its key would get the lock, and its client would not know.
+/// Otherwise the key would acquire the lock without its client knowing.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_is_told_that_there_is_no_leader_leaves_when_there_is_one() {
     let mut members = started(&[]);
@@ -345,7 +344,7 @@ async fn who_is_told_that_there_is_no_leader_leaves_when_there_is_one() {
     let (told, ()) =
         tokio::join!(second.unary(lock, PathAndQuery::from_static(LOCK), codec), async {
             client.wait_keys("a", &["a/1", "a/2"]).await;
-            // Until it waits for a change.
+            // Wait until the call is blocked on its watches.
             let watchers = "etcd_debugging_mvcc_watcher_total 2\n";
             wait("its watches", || members[0].get("/metrics").1.contains(watchers).then_some(()));
             members[1..].iter_mut().for_each(Server::kill);

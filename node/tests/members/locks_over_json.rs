@@ -1,4 +1,4 @@
-//! Locks and elections over the JSON gateway, beside a genuine etcd, and how long their clients wait.
+//! Locks, elections and `Grpc-Timeout` over the JSON gateway, compared with etcd.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,12 +9,12 @@ use crate::common::etcd::Etcd;
 use crate::common::{Server, http_post, http_post_with, wait};
 use crate::gateway_against_etcd::plain;
 
-/// `a`, `a/1f` and `e` in base64, as they come.
+/// `a`, `a/1f` and `e` in base64.
 const LOCK: &str = "YQ==";
 const LOCK_KEY: &str = "YS8xZg==";
 const ELECTION: &str = "ZQ==";
 
-/// What counts of a response: of a failure its code and its words.
+/// Reduces a response to its comparable parts. For an error, those are its code and message.
 fn told((status, text): (u16, String)) -> (u16, Value) {
     let line = text.lines().next().unwrap_or_default();
     let value = plain(serde_json::from_str(line).unwrap_or_else(|_| panic!("no JSON: {text}")));
@@ -28,13 +28,12 @@ fn ask(url: &str, path: &str, body: &Value) -> (u16, Value) {
     told(http_post(url, &format!("/v3/{path}"), &body.to_string()))
 }
 
-/// The same by a client that does not wait for ever.
 fn ask_for(url: &str, timeout: &str, path: &str, body: &Value) -> (u16, Value) {
     let header = format!("Grpc-Timeout: {timeout}");
     told(http_post_with(url, &format!("/v3/{path}"), &header, &body.to_string()))
 }
 
-/// Waits until so many contend under `e` or `a`.
+/// Waits until the range contains `wanted` keys.
 fn wait_contenders(url: &str, first: &str, end: &str, wanted: &str) {
     let range = json!({ "key": first, "range_end": end, "count_only": true });
     wait("contenders", || {
@@ -43,7 +42,7 @@ fn wait_contenders(url: &str, first: &str, end: &str, wanted: &str) {
     });
 }
 
-/// What a server answers to all calls of both services.
+/// Records a server's responses to every method of both services.
 fn transcript(url: &str) -> Vec<(u16, Value)> {
     let mut lines = Vec::new();
     for lease in [31, 47] {
@@ -66,7 +65,7 @@ fn transcript(url: &str) -> Vec<(u16, Value)> {
     lines.push(ask(url, "election/leader", &name));
     let proclaim = json!({ "leader": leader, "value": "eQ==" });
     lines.push(ask(url, "election/proclaim", &proclaim));
-    // Without its timeout it would go on for ever.
+    // This stream would never finish without a timeout.
     lines.push(ask_for(url, "500m", "election/observe", &name));
     let next = thread::scope(|scope| {
         let waits = scope.spawn(|| ask(url, "election/campaign", &campaign(47, "eg==")));
@@ -88,7 +87,7 @@ fn both_gateways_answer_alike() {
     assert_eq!(ours[2], (504, json!([4, "context deadline exceeded"])));
     if let Some(etcd) = Etcd::start("both_gateways_answer_alike") {
         let mut theirs = transcript(&format!("http://{}", etcd.endpoint));
-        // If its lock notices the deadline before its gateway does, etcd gives the same words another code.
+        // etcd uses a different code if its lock notices the deadline before its gateway does.
         if theirs[2] == (500, json!([2, "context deadline exceeded"])) {
             theirs[2] = ours[2].clone();
         }

@@ -72,7 +72,7 @@ fn flags_are_reported_in_etcds_words() {
 
 #[test]
 fn a_terminal_gets_json_only_under_the_name_etcd() {
-    // This member logs its configuration, and exits because it has nobody to join.
+    // This member logs its configuration, and exits because it has no cluster to join.
     let server = Server::single().without("--log-format").with("--initial-cluster-state=existing");
     for (name, is_json) in [("/usr/bin/etcd", true), ("quorate", false)] {
         let (mut terminal, mut command) = (Terminal::new(), server.command());

@@ -1,49 +1,50 @@
-//! Real members: processes of the built binary, their clients, and a genuine etcd beside them.
+//! Integration tests that run the built binary, its clients and, for comparison, a real etcd.
 //!
-//! One binary, so that the tests, which mostly wait, wait together. `common` is what they share.
+//! They form one test binary, so that their waits overlap. `common` has the shared helpers.
 //!
-//! | files | what they attack |
+//! | Modules | Subject |
 //! |---|---|
-//! | `single`, `cluster`, `handover`, `refusals`, `metrics` | a member, three of them, their starts and ends |
-//! | `greedy`, `memory`, `limits` | clients that take more than their share, of everything and of memory; limits that were set |
-//! | `prometheus`, `profile` | a genuine Prometheus, with dashboards and alerts for etcd; profiles |
+//! | `single`, `cluster`, `handover`, `refusals`, `metrics` | startup, operation and shutdown of one or three members |
+//! | `greedy`, `memory`, `limits` | clients that use too many resources; configured limits |
+//! | `prometheus`, `profile` | a real Prometheus, with etcd's dashboards and alerts; CPU profiles |
 //! | `alerts`, `request_log`, `descriptors` | the packaged alert rules; `--log-requests`; running out of file descriptors |
-//! | `discovery` | members that find each other before there is a cluster |
-//! | `peers` | the port of members, and their connections |
-//! | `membership`, `replacing` | members that are added, promoted, replaced and removed; the same as old guides to etcd tell it |
-//! | `turnover` | a cluster under load, each of whose members is replaced |
-//! | `tls`, `options` | certificates; flags and files that were written for etcd |
+//! | `discovery` | bootstrapping a cluster by discovery |
+//! | `peers` | the peer port and its connections |
+//! | `membership`, `replacing` | adding, promoting, replacing and removing members, also as in old etcd guides |
+//! | `turnover` | replacing every member of a cluster under load |
+//! | `tls`, `options` | certificates; flags and configuration files written for etcd |
 //! | `certificates` | a table of certificate chains, on every TLS endpoint and against etcd |
 //! | `command_lines`, `log_lines` | command lines that Go's parsers accept; etcd's log lines that scripts wait for |
 //! | `sockets`, `protocols` | Unix sockets and source addresses; less common features of HTTP and gRPC |
-//! | `secrets` | key files as people save them; errors that must not reveal a secret |
-//! | `backup`, `restore` | backups, and a genuine etcd that goes on from them; the same the other way |
+//! | `secrets` | key files in various encodings; errors that must not reveal a secret |
+//! | `backup`, `restore` | restoring Quorate's backups in etcd, and the reverse |
 //! | `file_systems`, `migration` | stray files, limited file systems and partial data directories; moving from and to etcd |
 //! | `replay` | the conversion of etcd's WAL, compared with etcd's own recovery |
 //! | `rolling_migration` | `--migrate-from-etcd` |
-//! | `locks`, `locks_over_json` | the services Lock and Election, over gRPC and over HTTP |
-//! | `range_stream` | ranges that are read page by page |
+//! | `locks`, `locks_over_json` | the Lock and Election services, over gRPC and HTTP |
+//! | `range_stream` | streamed ranges |
 //! | `gateway` | JSON over HTTP, as `curl` and browsers send it |
-//! | `v2` | version 2 of the API, beside a genuine etcd and with its old client |
-//! | `proxies`, `proxy_*` | the gateway and the gRPC proxy; its clients that do harm to nobody else |
-//! | `health`, `slow` | what probes ask; what the log says about things that take too long |
-//! | `room` | members without room, and history that goes by itself |
-//! | `users` | who may do what, and how users log in |
-//! | `snapshot`, `lease`, `watch` | one part of the key space each |
-//! | `gateway_against_etcd`, `hashkv_against_etcd`, `users_against_etcd`, `watch_against_etcd` | the answers of a genuine etcd to the same requests |
+//! | `v2` | the v2 API, compared with etcd and used by its old client |
+//! | `proxies`, `proxy_*` | the gateway and the gRPC proxy, including isolation between clients |
+//! | `health`, `slow` | health probes; warnings about slow operations |
+//! | `room` | the storage quota and automatic compaction |
+//! | `users` | authentication and permissions |
+//! | `snapshot`, `lease`, `watch` | snapshots, leases and watches |
+//! | `*_against_etcd` | comparisons with etcd's responses to the same requests |
 //! | `ctl_*`, `etcdctl_*` | `quorate ctl` and `etcdctl`, on both servers |
-//! | `etcd_client_crate*`, `python` | programs that were written for etcd, in Rust (feature `etcd-client`) and in Python |
-//! | `patroni` | two PostgreSQL servers that Patroni keeps, one of which fails |
+//! | `etcd_client_crate*`, `python` | etcd's client libraries for Rust (feature `etcd-client`) and Python |
+//! | `patroni` | a PostgreSQL failover managed by Patroni |
 //!
-//! Some of them need `etcd` and `etcdctl` on the machine, one `prometheus`, and two an etcd 3.5
-//! (`common/etcd.rs`). Without these they print `SKIPPED` and pass, unless `REQUIRE_ETCD=1` is in the
-//! environment: then they fail.
+//! Some tests need `etcd` and `etcdctl`, one needs `prometheus`, and two need etcd 3.5
+//! (`common/etcd.rs`). Without these they print `SKIPPED` and pass, or fail if `REQUIRE_ETCD=1` is
+//! set.
 //!
-//! `GENUINE_ETCD_36` names a directory with an `etcd` of 3.6 or later, for the one test in `discovery` that
-//! needs it. That test runs with `--ignored`. The tests in `replay` also use it if it is set.
+//! `GENUINE_ETCD_36` names a directory with an `etcd` of 3.6 or later, for the one test in
+//! `discovery` that needs it. That test runs with `--ignored`. The tests in `replay` also use it if
+//! it is set.
 //!
-//! `TURNOVER_SECONDS=300` makes `turnover` keep up its load for five minutes instead of 15 s, and
-//! `--nocapture` shows what came of it.
+//! `TURNOVER_SECONDS=300` runs the load in `turnover` for five minutes instead of 15 s, and
+//! `--nocapture` shows the results.
 
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 

@@ -1,5 +1,5 @@
-//! Members that are added, promoted, replaced and removed, as an operator does it: with a command of the
-//! client, and with the settings that it prints.
+//! Adds, promotes, replaces and removes members as an operator would: with `ctl`, and the settings
+//! that it prints.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -14,7 +14,8 @@ use crate::common::cluster::{assert_equal, leader, started};
 use crate::common::etcd::can_run;
 use crate::common::{Client, SOON, Server, ended, http_post_with, quorate, wait};
 
-/// Runs a command of the client against these members. Returns what it printed, which must be no error.
+/// Runs a `ctl` command against the running members, asserts that it succeeds, and returns its
+/// output.
 pub fn ctl(members: &[Server], line: &str) -> String {
     let (code, text) = ended(ctl_command(quorate(), &["ctl"], members, line));
     assert_eq!(code, Some(0), "{line}: {text}");
@@ -29,7 +30,7 @@ fn ctl_command(mut command: Command, first: &[&str], members: &[Server], line: &
     command
 }
 
-/// The value of one of the settings that `member add` prints.
+/// Extracts a setting from the output of `member add`.
 fn setting(printed: &str, name: &str) -> String {
     let line = printed.lines().find_map(|line| line.strip_prefix(&format!("{name}=")));
     line.unwrap_or_else(|| panic!("no {name} in {printed}")).trim_matches('"').to_owned()
@@ -46,18 +47,16 @@ pub fn grow(members: &mut Vec<Server>, name: &str, flags: &str) {
     members.push(added);
 }
 
-/// The id of a member, in hex as commands take it.
+/// Returns a member's ID in hexadecimal.
 pub async fn id_of(member: &Server) -> String {
     let status = member.client().await.status().await.unwrap();
     format!("{:x}", status.header.unwrap().member_id)
 }
 
-/// Waits until every member counts in quorums that is to.
+/// Waits until the leader has applied all committed entries, including membership changes.
 async fn settled(members: &[Server]) {
     let begin = Instant::now();
     loop {
-        // A removal of nobody is refused by what the leader knows. So ask who has voted: all have, when
-        // they all can lead.
         let status = members[leader(members).await].client().await.status().await.unwrap();
         if status.raft_applied_index == status.raft_index {
             return;
@@ -66,8 +65,8 @@ async fn settled(members: &[Server]) {
     }
 }
 
-/// Puts one after the other through any member that takes it, as a client library does: it goes to the
-/// next member if one closes the connection or is not there. Returns how many, and what went wrong.
+/// Puts until stopped, and fails over to the next member on connection errors, as a client library
+/// does. Returns the number of acknowledged puts.
 async fn put_all(
     urls: Arc<std::sync::Mutex<Vec<String>>>,
     key: String,
@@ -86,7 +85,7 @@ async fn put_all(
                 count += 1;
                 since = Instant::now();
             }
-            // Nothing that a client would show its user: the connection has ended, or was refused.
+            // A client library would hide a closed or refused connection from its user.
             Err(status) if status.code() == Code::Unavailable || has_closed(&status) => {
                 assert!(since.elapsed() < SOON, "{key}: {status}");
                 at += 1;
@@ -98,8 +97,8 @@ async fn put_all(
     count
 }
 
-/// Whether the connection was closed, perhaps in good order and just before the call: then this library says
-/// "internal error", where others call again by themselves.
+/// Returns whether the connection was closed, possibly gracefully just before the call. tonic
+/// reports that as an internal error, where other libraries retry.
 fn has_closed(status: &tonic::Status) -> bool {
     let is_over = format!("{status:?}").contains("GoAway(b\"\", NO_ERROR");
     // hyper cancels a request that it had not yet sent when the connection closed.
@@ -176,12 +175,12 @@ async fn a_learner_serves_little_until_it_is_promoted() {
     assert!(code == 503 && page.contains("[-]non_learner failed"), "{page}");
     members.reverse();
     for line in ["put x 1", "lock l -- true"] {
-        ctl(&members, line); // It passes the learner over.
+        ctl(&members, line); // `ctl` skips the learner.
     }
     members.reverse();
     let id = id_of(&members[1]).await;
     let begin = Instant::now();
-    // Only the leader knows how far the learner is.
+    // Only the leader knows the learner's progress, so retry until it has caught up.
     loop {
         let command =
             ctl_command(quorate(), &["ctl"], &members[..1], &format!("member promote {id}"));
@@ -208,7 +207,7 @@ async fn a_learner_serves_little_until_it_is_promoted() {
     }
 }
 
-/// The way that is printed when a member has lost its data.
+/// Follows the advice that a member prints when it has lost its data.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_without_its_data_is_replaced() {
     let mut members = started(&[]);
@@ -225,7 +224,7 @@ async fn a_member_without_its_data_is_replaced() {
     assert_equal(&members).await;
 }
 
-/// Also right after a crash, when the silence of the member that is gone proves nothing yet.
+/// This must hold even right after a crash, before the dead member has timed out.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_is_removed_whom_the_quorum_needs() {
     let mut members = started(&[]);
@@ -242,16 +241,15 @@ async fn nobody_is_removed_whom_the_quorum_needs() {
     ctl(&members, &format!("member remove {}", ids[0]));
 }
 
-/// The line of etcd that start scripts wait for.
+/// etcd's log line, which startup scripts wait for.
 const REMOVED: &str = "the member has been permanently removed from the cluster";
 
-/// Whoever was removed while it was down is told so when it comes back.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_ends_whenever_it_comes_back() {
     let mut members = started(&[]);
     let id = id_of(&members[1]).await;
     members[1].kill();
-    // What is forwarded to a leader that is gone is lost.
+    // Wait for a leader, since a request forwarded to a dead one is lost.
     leader(&members).await;
     ctl(&members, &format!("member remove {id}"));
     wait("the log line", || members[0].log().contains("removed member").then_some(()));
@@ -263,7 +261,7 @@ async fn a_removed_member_ends_whenever_it_comes_back() {
     assert_eq!(list.lines().count(), 2, "{list}");
 }
 
-/// Its key space is still so small that nothing of it is durable but the log.
+/// At this point the new member has persisted only its WAL, and nothing in its backend.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_added_member_comes_back_at_once() {
     let mut members = vec![Server::single()];
@@ -284,7 +282,6 @@ async fn an_added_member_comes_back_at_once() {
     members[0].client().await.put("k", "v").await.unwrap();
 }
 
-/// Who was removed while it ran says so at each later start.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_ends_whenever_it_is_started() {
     let mut members = started(&[]);
@@ -298,7 +295,7 @@ async fn a_removed_member_ends_whenever_it_is_started() {
     assert!(said.contains(&format!("member {id} was removed from its cluster")), "{said}");
 }
 
-/// A machine that nobody has added is told how to do that.
+/// The error explains how to add the member.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_was_not_added_cannot_join() {
     let mut first = Server::single();
@@ -312,7 +309,6 @@ async fn who_was_not_added_cannot_join() {
     assert!(!stranger.data.exists(), "nothing is left behind");
 }
 
-/// The same steps with the genuine client.
 #[tokio::test(flavor = "multi_thread")]
 async fn etcdctl_replaces_a_member() {
     if !can_run("etcdctl_replaces_a_member", &[["etcdctl", "version"]]) {
@@ -341,13 +337,13 @@ async fn etcdctl_replaces_a_member() {
     assert_equal(&members).await;
 }
 
-/// The first entry of its log still names that address for the other one.
+/// The first entry of the Raft log still assigns that address to the removed member.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_moves_to_the_address_of_a_founder_that_was_removed() {
     let mut members = started(&[]);
     let (moving, gone) = (id_of(&members[1]).await, id_of(&members[2]).await);
     ctl(&members[..2], &format!("member remove {gone}"));
-    // It is kept, and with it its port.
+    // Keep the removed `Server` for its peer URL.
     let mut removed = members.remove(2);
     removed.end();
     let url = &removed.peer_url;

@@ -1,7 +1,5 @@
-//! Clients that would fill the member's memory, one kind at a time. It must stay below a bound, live,
-//! and answer others meanwhile. Afterwards it gives the memory back.
-//!
-//! Not here: what clients take beside memory (`greedy.rs`), the limits themselves (`limits.rs`).
+//! Clients that try to exhaust a member's memory, one technique per test. The member must stay
+//! below a bound, keep serving other clients, and release the memory afterwards.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -18,12 +16,12 @@ use quorate_core::api::etcdserverpb::response_op::Response as Told;
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::*;
 
-/// What a member without optimisation may take, in MiB. It begins with 35.
+/// The memory limit for a debug build, which starts at 35 MiB.
 const MOST: u64 = 300;
-/// Nearly the largest value.
+/// Close to the maximum value size.
 const LARGE: usize = 1_500_000;
 
-/// A member under attack, and a client that goes on all the while.
+/// A member under attack, and a well-behaved client that keeps writing.
 struct Trial {
     member: Server,
     client: Client,
@@ -55,7 +53,7 @@ impl Trial {
     }
 }
 
-/// A transaction that has a large value and changes nothing: so only the way there takes memory.
+/// Builds a large transaction that changes nothing, so that only the request path uses memory.
 fn idle_txn() -> TxnRequest {
     let put = PutRequest { key: "k".into(), value: vec![7; LARGE].into(), ..Default::default() };
     let never = compare::TargetUnion::Version(7);
@@ -83,7 +81,7 @@ async fn hundreds_of_large_requests_at_once_take_turns() {
             }
         }
     }
-    // On a slow machine, the last ones have waited too long.
+    // On a slow machine, the last requests time out waiting for admission.
     assert!(refused < 250, "{refused}");
     trial.end();
 }
@@ -187,7 +185,7 @@ async fn large_answers_that_are_never_read_take_little() {
     trial.end();
 }
 
-/// The JSON gateway: half of the answers are not read, half of the requests do not end.
+/// Half of the clients never read their response, and half never finish their request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn json_that_nobody_reads_or_ends_takes_little() {
@@ -208,7 +206,7 @@ async fn json_that_nobody_reads_or_ends_takes_little() {
             _ => ("put", endless.as_str(), 2 * LARGE),
         };
         let head = format!("POST /v3/kv/{path} HTTP/1.1\r\nHost: x\r\nContent-Length: {length}");
-        // An error: the member does not read on for now.
+        // The write may time out, because the member applies backpressure.
         let _ = stream.write_all(format!("{head}\r\n\r\n{text}").as_bytes());
         open.push(stream);
     }
@@ -218,7 +216,7 @@ async fn json_that_nobody_reads_or_ends_takes_little() {
     trial.end();
 }
 
-/// An encoded transaction with so many others inside each other.
+/// Encodes a transaction nested to this depth.
 fn nested(levels: usize) -> Bytes {
     let mut txn: Vec<u8> = Vec::new();
     let within = |tag: u8, inner: &[u8]| {
@@ -227,7 +225,7 @@ fn nested(levels: usize) -> Bytes {
         [&out, inner].concat()
     };
     for _ in 0..levels {
-        txn = within(0x12, &within(0x22, &txn)); // success: an operation: a transaction
+        txn = within(0x12, &within(0x22, &txn)); // `success`, then `request_txn`
     }
     txn.into()
 }
@@ -272,7 +270,7 @@ async fn garbage_on_both_ports_harms_nobody() {
             stream.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
             let mut sent = stream.write_all(beginnings[usize::from(n) % 3]);
             for _ in 0..40 {
-                // Until the member has had enough.
+                // Keep sending until a write fails.
                 sent = sent.and_then(|()| stream.write_all(&[b'a' + n % 20; 50_000]));
             }
             open.push(stream);

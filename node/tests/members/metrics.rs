@@ -1,7 +1,5 @@
-//! Metrics: they have the names, types, labels and buckets of etcd, they say what happened, and
-//! each member counts its own.
-//!
-//! Not here: what Prometheus makes of them (`prometheus.rs`).
+//! Metrics have etcd's names, types, labels and buckets, and each member counts its own events
+//! correctly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +14,7 @@ use quorate_core::api::etcdserverpb::{
     HashKvRequest, LeaseKeepAliveRequest, RangeRequest, StatusRequest,
 };
 
-/// Metrics of etcd that are not here, by how they begin: docs/limitations.md lists them.
+/// The prefixes of etcd metrics that Quorate omits. See `docs/limitations.md`.
 const LEFT_OUT: [&str; 11] = [
     "go_",
     "etcd_server_go_version",
@@ -25,14 +23,13 @@ const LEFT_OUT: [&str; 11] = [
     "etcd_debugging_disk_backend_commit_spill_duration_seconds",
     "etcd_debugging_snap_save_marshalling_duration_seconds",
     "etcd_grpc_proxy_",
-    // Names of etcd 3.4 that 3.6 has no more.
+    // These were removed between etcd 3.4 and 3.6.
     "etcd_debugging_mvcc_delete_total",
     "etcd_debugging_mvcc_put_total",
     "etcd_debugging_mvcc_range_total",
     "etcd_debugging_mvcc_txn_total",
 ];
 
-/// The metrics that are told of.
 const TOLD: [&str; 7] = [
     "etcd_debugging_lease_granted_total",
     "etcd_debugging_lease_renewed_total",
@@ -43,7 +40,7 @@ const TOLD: [&str; 7] = [
     "etcd_mvcc_txn_total",
 ];
 
-/// What a server tells of leases: names and values, sorted, without the help.
+/// Returns a server's lines for `TOLD`, sorted and without the help text.
 fn told(url: &str) -> Vec<String> {
     let (_, page) = http_get(url, "/metrics");
     let about_leases = |line: &&str| TOLD.iter().any(|name| line.contains(name));
@@ -53,7 +50,7 @@ fn told(url: &str) -> Vec<String> {
     lines
 }
 
-/// One number of a member's page.
+/// Returns the value of one metric.
 fn number(server: &Server, name: &str) -> u64 {
     let (_, page) = server.get("/metrics");
     let of = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok();
@@ -66,8 +63,8 @@ async fn renew(client: &Client, id: i64) -> i64 {
     answers.message().await.unwrap().unwrap().ttl
 }
 
-/// Grants of all sizes, one of them twice, renewals, one of them of no lease, a revoke, an end. Two
-/// keys go with the one, and one with the other.
+/// Grants leases with various TTLs, including a duplicate, and renews some, including an unknown
+/// one. Then revokes a lease with two keys, and lets one with a single key expire.
 async fn use_leases(url: &str) {
     let client = Client::connect(url).await;
     for (id, ttl) in [(1, 3), (2, 4), (3, 100), (4, 2_000_000), (5, 9_000_000_000)] {
@@ -120,7 +117,7 @@ async fn leases_are_counted_as_etcd_counts_them() {
     assert_eq!(ours, theirs);
 }
 
-/// Every member applies grants and ends; only the leader renews and finds leases to be over.
+/// Every member applies grants and revocations, but only the leader renews and expires leases.
 #[tokio::test(flavor = "multi_thread")]
 async fn renewals_and_ends_are_counted_by_the_leader() {
     let members = started(&[]);
@@ -150,10 +147,10 @@ async fn renewals_and_ends_are_counted_by_the_leader() {
     }
 }
 
-/// What kind of thing a metric is: its type, the names of its labels, and its buckets.
+/// A metric's type, label names and bucket bounds.
 type Shape = (String, BTreeSet<String>, BTreeSet<String>);
 
-/// All metrics of a page.
+/// Parses the shape of every metric in a scrape.
 fn shapes(page: &str) -> BTreeMap<String, Shape> {
     let mut shapes: BTreeMap<String, Shape> = BTreeMap::new();
     let mut name = "";
@@ -177,7 +174,7 @@ fn shapes(page: &str) -> BTreeMap<String, Shape> {
     shapes
 }
 
-/// A bit of everything that both servers count.
+/// Makes a variety of calls, so that both servers export their metrics.
 async fn use_all(url: &str) -> Client {
     let client = Client::connect(url).await;
     for n in 0..5 {
@@ -195,8 +192,7 @@ async fn use_all(url: &str) -> Client {
     client
 }
 
-/// Every metric of a genuine etcd is here and has the same shape, but for those that would mean
-/// nothing.
+/// Every etcd metric that is not in `LEFT_OUT` exists with the same shape.
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_have_the_shapes_of_etcd() {
     let Some(etcd) = Etcd::start("metrics_have_the_shapes_of_etcd") else { return };
@@ -217,7 +213,7 @@ async fn metrics_have_the_shapes_of_etcd() {
     drop(clients);
 }
 
-/// The lines about calls that are not 0.
+/// Returns the nonzero `grpc_server_*` samples.
 fn calls(url: &str) -> Vec<String> {
     let (_, page) = http_get(url, "/metrics");
     let counted = |line: &&str| line.starts_with("grpc_server_") && !line.ends_with(" 0");
@@ -226,7 +222,7 @@ fn calls(url: &str) -> Vec<String> {
     lines
 }
 
-/// Unary calls that went well, were refused and were not awaited, and both kinds of streams.
+/// Covers successful and failed unary calls, and both keep-alive and watch streams.
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_are_counted_by_method_and_code_as_etcd_does() {
     let mut ours = Server::single();
@@ -235,7 +231,7 @@ async fn calls_are_counted_by_method_and_code_as_etcd_does() {
     let etcd = etcd.map(|etcd| (format!("http://{}", etcd.endpoint), etcd));
     let urls = std::iter::once(&ours.client_url).chain(etcd.iter().map(|(url, _)| url));
     let mut seen = Vec::new();
-    // Whoever starts an etcd asks it for its health, which is a range.
+    // Match the range request of the health check in `Etcd::start`.
     ours.client().await.get("health").await.unwrap();
     for url in urls {
         let client = use_all(url).await;
@@ -264,7 +260,7 @@ async fn calls_are_counted_by_method_and_code_as_etcd_does() {
     }
 }
 
-/// How long calls took costs a look at the clock each, so it is counted only if it was asked for.
+/// Timing each call requires reading the clock, so it is opt-in.
 #[tokio::test]
 async fn extensive_metrics_have_the_times_of_calls() {
     let mut server = Server::single().with("--metrics=extensive");

@@ -1,10 +1,11 @@
 //! Runs every command of the operator guides in [`PAGES`], in order, on one cluster.
 //!
 //! ```text
-//!   ```console     $ command   is run, and must succeed; what it shows is an example
-//!   ```sh          is for the machine as a whole, and is not run
+//!   ```console     $ command   is run, and must succeed; its output is only an example
+//!   ```sh          affects the whole machine, and is not run
 //! ```
-//! Ports and revisions are examples, too. What a reader does between two commands is in [`BEFORE`].
+//! Ports and revisions are substituted. [`BEFORE`] has the steps that a reader performs between
+//! commands.
 
 use std::fs;
 use std::process::Command;
@@ -16,7 +17,7 @@ use crate::common::{ended, quorate};
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
 const PAGES: [&str; 4] = ["operations.md", "membership.md", "backup.md", "migration.md"];
 
-/// What must have happened before the first command that has these words.
+/// Pairs of a substring, and a script to run before the first command that contains it.
 const BEFORE: [(&str, &str); 4] = [
     ("endpoint health", "until quorate ctl endpoint health; do sleep 0.2; done"),
     ("utl snapshot save --data-dir m1", "kill $(jobs -p); wait"),
@@ -31,7 +32,7 @@ const BEFORE: [(&str, &str); 4] = [
     ("ctl compaction --physical 1234", "quorate ctl put k v; quorate ctl put k w"),
 ];
 
-/// The commands of the page, each as one line.
+/// Extracts the commands of a guide, and joins their continuation lines.
 fn commands(page: &str) -> Vec<String> {
     let mut commands: Vec<String> = Vec::new();
     let (mut inside, mut goes_on) = (false, false);
@@ -71,7 +72,7 @@ fn every_command_of_the_page_about_operations_works() {
     }
     assert_eq!(before, [], "the page has no such command any more");
     script = script.replace(" 1234", " 3");
-    // By way of something else, since a free port may contain another one's digits.
+    // Use placeholders first, since a free port may contain another port's digits.
     let ports = [2379, 2380, 2389, 2390, 2399, 2400, 2409, 2410];
     for (n, port) in ports.iter().enumerate() {
         script = script.replace(&port.to_string(), &format!("<{n}>"));

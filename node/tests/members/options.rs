@@ -1,4 +1,4 @@
-//! Flags, variables and files that start an etcd start this server, too.
+//! etcd's flags, environment variables and configuration files work with Quorate.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use crate::common::{Server, ended, quorate};
 
-/// The sample of etcd's documentation, as people fill it in.
+/// The sample file from etcd's documentation, with typical values.
 const SAMPLE: &str = "\
 # This is the configuration file for the etcd server.
 
@@ -72,9 +72,9 @@ fn a_configuration_file_of_etcd_starts_a_member() {
         .replace("@CLIENT@", &server.client_url)
         .replace("@SECOND@", &other.client_url);
     let path = server.data.with_file_name("etcd.conf.yml");
-    // As Windows saves it.
+    // Add a byte-order mark and CRLF line endings, as Windows editors do.
     fs::write(&path, format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap();
-    // The other flags of this helper do not count beside a file, nor do variables.
+    // With a configuration file, all other flags and variables are ignored.
     let mut server = server.with(&format!("--config-file={}", path.display()));
     server.run();
     assert_eq!(server.get("/health").0, 200);
@@ -144,7 +144,7 @@ fn mistyped_names_are_answered_with_the_right_ones() {
     command.arg("--isten-client-urls=http://127.0.0.1:1");
     let (code, text) = ended(command);
     assert!(code == Some(2) && text.contains("did you mean --listen-client-urls?"), "{text}");
-    // No founding member is of this name, so the start ends after its first words.
+    // No initial member has this name, so the process exits after its first log lines.
     let mut command = Server::single().with_instead("--name=stranger").command();
     command.env("ETCD_INITAL_CLUSTER", "a=http://127.0.0.1:1");
     let (code, text) = ended(command);
@@ -166,7 +166,7 @@ fn metrics_have_a_port_of_their_own_if_asked() {
     let mut servers = Server::cluster(2);
     let metrics = servers.remove(1).client_url.clone();
     let mut server = servers.remove(0).with(&format!("--listen-metrics-urls={metrics}"));
-    // One founder: the helper has listed two.
+    // The helper listed two initial members, but only this one runs.
     let alone = format!("--initial-cluster=m0={}", server.peer_url);
     server = server.with(&alone);
     server.run();
@@ -237,7 +237,7 @@ fn only_the_named_web_sites_may_read_the_pages() {
 
 #[test]
 fn what_is_no_terminal_gets_json_as_collectors_for_etcd_expect_it() {
-    // An empty value: the flag is not given.
+    // An empty value unsets the flag.
     let mut server = Server::single().with_instead("--log-format=");
     let file = server.data.with_file_name("server.log");
     server = server.with(&format!("--log-outputs=stderr,{}", file.display()));
@@ -278,7 +278,7 @@ fn log_files_are_rotated_by_the_member_or_by_somebody_else() {
     let mut server = Server::single();
     let file = server.data.with_file_name("server.log");
     let moved = server.data.with_file_name("server.log.1");
-    // As if it had run for long.
+    // Start with a file that has reached the size limit.
     fs::write(&file, "x".repeat(1 << 20)).unwrap();
     server = server.with(&format!("--log-outputs=stderr,{}", file.display()));
     server = server.with("--enable-log-rotation");
@@ -304,11 +304,11 @@ async fn only_requests_for_the_named_hosts_are_served_but_grpc_is_not_asked() {
     let refusal = asked(&server, "Host: evil.example");
     assert!(refusal.starts_with("HTTP/1.0 421"), "{refusal}");
     assert!(refusal.contains("--host-whitelist \"evil.example\""), "{refusal}");
-    // Its requests are for 127.0.0.1.
+    // This client's authority is 127.0.0.1, which is not listed.
     server.client().await.put("key", "value").await.unwrap();
 }
 
-/// The whole answer to a request for `/version` with these headers.
+/// Requests `/version` with these headers, and returns the raw response.
 fn asked(server: &Server, headers: &str) -> String {
     let address = server.client_url.strip_prefix("http://").unwrap();
     let mut stream = TcpStream::connect(address).unwrap();

@@ -1,12 +1,11 @@
-//! Patroni keeps a pair of PostgreSQL servers, and its state in a cluster of three.
+//! Patroni manages two PostgreSQL servers, and stores its state in a three-member cluster.
 //!
 //! ```text
-//! Quorate      m0, m1, m2      its leader ends            two are left
-//! PostgreSQL   one leads       goes on        ends        comes back as a replica
-//!              one follows                                takes over, and has every row
+//! Quorate      m0, m1, m2   leader is killed               two remain
+//! PostgreSQL   primary      keeps running      is killed   returns as a replica
+//!              replica                                     is promoted, with every row
 //! ```
-//! It needs PostgreSQL on the machine. PostgreSQL refuses to run as root, so root runs the pair as
-//! `nobody`.
+//! The test needs PostgreSQL installed. That cannot run as root, so root runs it as `nobody`.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -21,7 +20,7 @@ use crate::common::ports::free_port;
 use crate::common::python::Python;
 use crate::common::{Server, ended, try_http_get, wait_within};
 
-/// How long a step of Patroni may take. The lease of a leader lives for 20 s, its shortest.
+/// The timeout for each Patroni transition. The leader's lease has the minimum TTL of 20 s.
 const STEP: Duration = Duration::from_secs(60);
 
 #[tokio::test]
@@ -48,7 +47,7 @@ async fn patroni_fails_over_and_takes_the_old_leader_back() {
     wait_within(STEP, "Patroni to use another member", || {
         (pair[first].last_seen()? > now).then_some(())
     });
-    assert!(pair[first].is("primary"), "the end of a member is no reason to fail over");
+    assert!(pair[first].is("primary"), "losing a member caused a failover");
 
     wait_within(STEP, "the replica to have the row", || {
         (pair[second].notes()? == "before").then_some(())
@@ -66,7 +65,7 @@ async fn patroni_fails_over_and_takes_the_old_leader_back() {
     assert!(pair[second].is("primary"));
 }
 
-/// The newest of Debian's directories of PostgreSQL's programs.
+/// Returns the `bin` directory of the newest PostgreSQL in Debian's layout.
 fn postgresql() -> PathBuf {
     let releases = fs::read_dir("/usr/lib/postgresql").into_iter().flatten();
     let newest = releases.map(|release| release.unwrap().path()).max();
@@ -77,7 +76,7 @@ fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// A directory for whoever runs the pair.
+/// Creates a directory owned by the user that runs PostgreSQL.
 fn home() -> TempDir {
     let home = tempfile::tempdir().unwrap();
     if is_root() {
@@ -88,10 +87,10 @@ fn home() -> TempDir {
     home
 }
 
-/// A Patroni with its PostgreSQL. Nothing of them is left running.
+/// A Patroni process and its PostgreSQL, which are killed on drop.
 struct Node {
-    /// Holds everything of it, and is named in the command line or is the working directory of each
-    /// of its processes.
+    /// Holds the node's files. It also identifies the node's processes, through their command line
+    /// or working directory.
     directory: PathBuf,
     programs: PathBuf,
     status_url: String,
@@ -155,7 +154,7 @@ postgresql:
         self.directory.join("log")
     }
 
-    /// What Patroni says to load balancers: `primary` or `replica`.
+    /// Returns whether Patroni's health endpoint reports this role, `primary` or `replica`.
     fn is(&self, role: &str) -> bool {
         try_http_get(&self.status_url, &format!("/{role}")).is_ok_and(|page| page.0 == 200)
     }
@@ -165,7 +164,7 @@ postgresql:
         wait_within(STEP, &what, || self.is(role).then_some(()));
     }
 
-    /// The second in which Patroni last had an answer from the cluster.
+    /// Returns the Unix time at which Patroni last reached the cluster.
     fn last_seen(&self) -> Option<u64> {
         let (_, page) = try_http_get(&self.status_url, "/patroni").ok()?;
         serde_json::from_str::<serde_json::Value>(&page).ok()?["dcs_last_seen"].as_u64()
@@ -176,7 +175,7 @@ postgresql:
         (code == Some(0)).then(|| text.trim_end().to_owned())
     }
 
-    /// Writes. A server that was promoted just now may need a moment until it takes that.
+    /// Executes a write, and retries while a newly promoted server is still read-only.
     fn sql(&self, statements: &str) {
         wait_within(STEP, statements, || {
             let (code, text) = ended(self.psql(statements));
@@ -203,7 +202,7 @@ postgresql:
             if left.is_empty() {
                 return;
             }
-            // Some of them end by themselves when the first one has.
+            // Some exit on their own after the first is killed.
             for id in left {
                 let pid = rustix::process::Pid::from_raw(id.parse().unwrap()).unwrap();
                 rustix::process::kill_process(pid, rustix::process::Signal::KILL).ok();
@@ -212,7 +211,7 @@ postgresql:
         }
     }
 
-    /// The ids of the processes that belong to the directory.
+    /// Returns the IDs of this node's processes.
     fn processes(&self) -> Vec<String> {
         let directory = self.directory.to_str().unwrap();
         let is_ours = |process: &Path| {
@@ -239,7 +238,7 @@ impl Drop for Node {
     }
 }
 
-/// A command without the caller's environment, and without root's rights.
+/// Builds a command with a clean environment and without root privileges.
 fn as_user(program: &str) -> Command {
     let mut command = if is_root() {
         let mut command = Command::new("setpriv");

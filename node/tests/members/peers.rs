@@ -1,4 +1,4 @@
-//! The connections between members: who is let in, what ends a stream, and that they come again.
+//! Peer connections: the handshake, invalid messages, and reconnection.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -17,7 +17,7 @@ use quorate_core::api::etcdserverpb::RangeRequest;
 use quorate_core::raft::{Envelope, Message};
 use quorate_core::types::{NodeId, Term};
 
-/// What one member says to another one.
+/// The handshake that opens a peer connection.
 struct Greeting {
     cluster: u64,
     from: u64,
@@ -26,13 +26,13 @@ struct Greeting {
 }
 
 impl Greeting {
-    /// Says it to the port of members as the first release does; returns the connection and the
-    /// answer's head.
+    /// Sends the handshake to a peer URL, as release 0.1.0 does. Returns the connection and the
+    /// response head.
     fn say(&self, url: &str) -> (TcpStream, String) {
         self.say_with(url, "")
     }
 
-    /// The same with more headers.
+    /// Like `say`, with extra headers.
     fn say_with(&self, url: &str, more: &str) -> (TcpStream, String) {
         let address = url.strip_prefix("http://").unwrap();
         let mut stream = TcpStream::connect(address).unwrap();
@@ -55,14 +55,15 @@ impl Greeting {
     }
 }
 
-/// The rest of what comes, until the other side closes.
+/// Reads until the other side closes the connection.
 fn rest(mut stream: TcpStream) -> String {
     let mut rest = Vec::new();
     stream.read_to_end(&mut rest).unwrap();
     String::from_utf8(rest).unwrap()
 }
 
-/// Members that serve, one of which is gone, and what that one says to the first.
+/// Starts three members and kills the last. Also returns a client of the first, and the handshake
+/// that the killed member would send to it.
 async fn without_one() -> (Vec<Server>, Client, Greeting) {
     let mut members = started(&[]);
     let client = members[0].client().await;
@@ -155,17 +156,17 @@ async fn a_stream_ends_where_it_makes_no_sense_and_says_so() {
     assert!(other.contains("wrong sender or recipient"), "{other}");
     assert!(members[0].log().contains("closed a peer stream: wrong sender or recipient"));
 
-    // And one that does make sense is kept, through a pause in the middle of a length.
+    // A valid stream stays open, even if it pauses within a length prefix.
     let (mut stream, _) = greeting.say(&members[0].peer_url);
     stream.write_all(&[framed(greeting.from), vec![0]].concat()).unwrap();
     stream.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
     let silence = stream.read(&mut [0]).unwrap_err();
     assert_eq!(silence.kind(), ErrorKind::WouldBlock, "the stream was ended");
-    // Also when the member greets anew, which may be a greeting that it has given up itself.
+    // A new handshake alone does not replace it, since the peer may have abandoned that attempt.
     let (mut newer, _) = greeting.say(&members[0].peer_url);
     let silence = stream.read(&mut [0]).unwrap_err();
-    assert_eq!(silence.kind(), ErrorKind::WouldBlock, "a greeting alone has ended the stream");
-    // Until it speaks there: then whoever spoke in its name is not heard any more.
+    assert_eq!(silence.kind(), ErrorKind::WouldBlock, "a handshake alone closed the stream");
+    // The first message on the new connection closes the old one.
     newer.write_all(&framed(greeting.from)).unwrap();
     stream.set_read_timeout(Some(SOON)).unwrap();
     let end = stream.read(&mut [0]);
@@ -178,18 +179,18 @@ async fn a_member_is_answered_on_the_connection_that_it_has_made() {
     let (members, _, greeting) = without_one().await;
     let (mut stream, head) = greeting.say_with(&members[0].peer_url, "quorate-versions: 2-3\r\n");
     assert!(head.to_lowercase().contains("quorate-versions: 2-5"), "{head}");
-    // A beat: what this side calls the connection.
+    // Send a heartbeat frame with this side's ID for the connection.
     stream.write_all(&[&0x8000_0008_u32.to_be_bytes()[..], &[7; 8]].concat()).unwrap();
     let mut first = [0; 4];
     stream.read_exact(&mut first).unwrap();
-    // The first release would be told nothing here but why the connection ends.
+    // A 0.1.0 peer receives nothing on its own connection, except the reason for closing it.
     let (mut older, _) = greeting.say(&members[0].peer_url);
     older.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
     let silence = older.read(&mut [0]).unwrap_err();
     assert_eq!(silence.kind(), ErrorKind::WouldBlock);
 }
 
-/// As where a name is published only for members that are ready.
+/// This happens where DNS publishes only ready members.
 #[tokio::test]
 async fn a_member_that_nobody_can_dial_serves_and_the_logs_say_so() {
     let ways = Mutex::new(0);
@@ -218,7 +219,7 @@ async fn connections_that_are_cut_come_again_and_nothing_acknowledged_is_lost() 
     let proxies = Mutex::new(Vec::new());
     let mut members = Server::cluster_by(3, |url| {
         let proxy = Proxy::to(url.strip_prefix("http://").unwrap().to_owned());
-        // By a name, which may have an address at which nobody listens.
+        // Use a host name, which may also resolve to an address without a listener.
         let reached = format!("http://{}", proxy.address.replace("127.0.0.1", "localhost"));
         proxies.lock().unwrap().push(proxy);
         reached
@@ -246,14 +247,14 @@ async fn connections_that_are_cut_come_again_and_nothing_acknowledged_is_lost() 
     whole();
     let logs: String = members.iter().map(Server::log).collect();
     assert!(logs.contains(": connection closed"), "no connection was cut");
-    assert!(!logs.contains("closed a peer stream"), "what came was not what was sent");
+    assert!(!logs.contains("closed a peer stream"), "a peer message was corrupted");
     put_somehow(&clients[0], "the", "end").await;
     for key in acknowledged {
         assert!(clients[0].get(&key).await.unwrap().is_some(), "{key} is lost");
     }
 }
 
-/// A member that is not one: it answers every greeting with these bytes, and hangs up.
+/// Starts a fake peer that responds to every handshake with these bytes, and disconnects.
 fn impostor(url: &str, answer: String) {
     let listener = TcpListener::bind(url.strip_prefix("http://").unwrap()).unwrap();
     std::thread::spawn(move || {
@@ -280,7 +281,7 @@ fn a_member_that_is_not_heard_logs_why() {
     ] {
         let mut members = Server::cluster(2);
         start_all(&mut members);
-        // First nobody is there: that is told, too, and does not hide the rest.
+        // The refused connection is logged first, and must not suppress the next error.
         members[1].kill();
         wait("a refused connection", || members[0].log().contains("refused").then_some(()));
         impostor(&members[1].peer_url, answer);

@@ -1,4 +1,4 @@
-//! A profile is one that `go tool pprof` can open, and has the server's functions in it.
+//! CPU profiles are valid pprof files that contain the server's functions.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -10,7 +10,7 @@ use crate::common::Server;
 
 const PATH: &str = "/debug/pprof/profile?seconds=2";
 
-/// A page whose body may be no text: its status and its body.
+/// Requests a profile, and returns the status and the binary body.
 fn ask(url: &str) -> (String, Vec<u8>) {
     let address = url.strip_prefix("http://").unwrap();
     let mut stream = TcpStream::connect(address).unwrap();

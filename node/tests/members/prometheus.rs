@@ -1,11 +1,8 @@
-//! A genuine Prometheus reads a cluster: what dashboards and alerts for etcd ask for is there, and
-//! the alerts about quota and leader fire when they should, and only then.
+//! A real Prometheus scrapes a cluster. etcd's dashboard and alert queries must return data, and
+//! the quota and leader alerts must fire exactly when they should.
 //!
-//! The dashboard is Grafana's number 3070, the alerts are those of etcd's mixin. Both stand here by
-//! what they look at, with shorter times. The test needs `prometheus` on the machine, as others
-//! need `etcd`.
-//!
-//! Not here: whether the numbers are right (`metrics.rs`).
+//! The queries come from Grafana dashboard 3070 and etcd's mixin, with shorter time ranges. The
+//! test needs `prometheus` installed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,7 +18,7 @@ use crate::common::ports::free_port;
 use crate::common::watch::{Stream, one};
 use crate::common::{Server, http_get, try_http_get, wait};
 
-/// What the panels show. `@` stands for the time of a rate.
+/// The dashboard's queries. `@` stands for the range selector.
 const PANELS: &str = "
 sum(etcd_server_has_leader)
 sum(rate(grpc_server_started_total{grpc_type='unary'}@))
@@ -45,7 +42,7 @@ changes(etcd_server_leader_changes_seen_total[1d])
 sum(rate(etcd_debugging_snap_save_total_duration_seconds_sum@))
 ";
 
-/// The rules: a name, what it looks at, and behind `??` when that is wrong.
+/// The alert rules, as `name: query ?? threshold`.
 const ALERTS: &str = "
 MembersDown: sum without (instance) (up == bool 0) ?? > 0
 MembersUnreached: count without (To) (sum without (instance) (rate(etcd_network_peer_sent_failures_total@))) ?? > 3
@@ -63,10 +60,10 @@ FastGrowth: predict_linear(etcd_mvcc_db_total_size_in_bytes@, 5) ?? > etcd_serve
 Fragmentation: last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes@) / last_over_time(etcd_mvcc_db_total_size_in_bytes@) ?? < 0.5 and etcd_mvcc_db_total_size_in_use_in_bytes > 104857600
 ";
 
-/// Those whose time has come or not, whatever the speed of the machine.
+/// The alerts whose state does not depend on the machine's speed.
 const CERTAIN: [&str; 4] = ["MembersDown", "InsufficientMembers", "NoLeader", "LowSpace"];
 
-/// A running Prometheus, ended with its owner.
+/// A running Prometheus, which is killed on drop.
 struct Prometheus {
     process: Child,
     url: String,
@@ -74,7 +71,7 @@ struct Prometheus {
 }
 
 impl Prometheus {
-    /// Reads these members each second, on a port of its own.
+    /// Starts Prometheus on a free port, scraping these members every second.
     fn start(members: &[Server]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let path = |name: &str| directory.path().join(name);
@@ -103,7 +100,7 @@ impl Prometheus {
         Self { process, url, _directory: directory }
     }
 
-    /// What its API answers, behind `data`.
+    /// Calls the HTTP API, and returns the `data` field.
     fn ask(&self, path: &str) -> Value {
         let (code, body) = http_get(&self.url, path);
         let answer: Value = serde_json::from_str(&body).unwrap();
@@ -111,14 +108,14 @@ impl Prometheus {
         answer["data"].clone()
     }
 
-    /// Whether a query has a result.
+    /// Returns whether a query has any result.
     fn has_data(&self, query: &str) -> bool {
         let encoded: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
         let data = self.ask(&format!("/api/v1/query?query={encoded}"));
         data["result"].as_array().is_some_and(|result| !result.is_empty())
     }
 
-    /// The certain alerts that are firing.
+    /// Returns the alerts in `CERTAIN` that are firing.
     fn firing(&self) -> BTreeSet<String> {
         let alerts = self.ask("/api/v1/alerts");
         let alerts = alerts["alerts"].as_array().unwrap().iter();
@@ -135,12 +132,12 @@ impl Drop for Prometheus {
     }
 }
 
-/// Queries as Prometheus takes them.
+/// Splits `text` into queries, and expands `@`.
 fn queries(text: &str) -> impl Iterator<Item = String> {
     text.lines().filter(|line| !line.is_empty()).map(|line| line.replace('@', "[5s]"))
 }
 
-/// The rules as a file. It is JSON, which YAML contains.
+/// Renders the rule file as JSON, which is valid YAML.
 fn rules() -> String {
     let rule = |line: String| {
         let (name, expression) = line.split_once(": ").unwrap();

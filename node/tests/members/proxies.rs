@@ -1,4 +1,4 @@
-//! The gateway and the gRPC proxy, between clients and members that come and go.
+//! The gateway and the gRPC proxy, including failover between members.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ fn urls(members: &[Server]) -> Vec<&str> {
     members.iter().map(|member| member.client_url.as_str()).collect()
 }
 
-/// Puts until that works: a member may have gone during the call.
+/// Retries a put until it succeeds, since a member may die during the call.
 async fn put(url: &str, key: &str, value: &str) {
     let begin = Instant::now();
     while let Err(why) = Client::connect(url).await.put(key, value).await {
@@ -36,7 +36,7 @@ async fn a_gateway_leads_clients_past_members_that_die() {
     let gateway = Front::start("gateway", &urls(&members), &["--retry-delay=100ms"]);
     for (at, member) in members.iter_mut().enumerate() {
         member.kill();
-        // Each client has a connection of its own, so that somebody meets the dead member.
+        // Each put opens a new connection, so that one is routed to the dead member.
         for n in 0..6 {
             put(&gateway.url(), &format!("k{at}-{n}"), "v").await;
         }
@@ -105,7 +105,7 @@ async fn a_thousand_watches_through_a_proxy_are_few_at_the_member() {
     for n in 0..20 {
         let mut stream = Stream::open_asking(&proxy.url(), false, Some(one("k"))).await.unwrap();
         assert!(stream.next().await.unwrap().created);
-        // The watches of each client begin at another revision.
+        // Each client's watches start at a different revision.
         client.put("other", &n.to_string()).await.unwrap();
         for _ in 1..50 {
             stream.watch(one("k")).await;
@@ -150,7 +150,7 @@ async fn watchers_behind_a_proxy_miss_nothing_when_members_die_and_come_back() {
         member.run();
     }
     put(&proxy.url(), "k-last", "").await;
-    // A put that was repeated may have been carried out twice: the members know.
+    // A retried put may have been applied twice, so take the expected events from a member.
     let is_last = |event: &Event| event.kv.as_ref().unwrap().key == "k-last";
     let mut direct = Stream::open(&members[0].client_url).await;
     direct.watch(from(2, prefix("k"))).await;
@@ -183,7 +183,7 @@ async fn serializable_reads_are_answered_again_and_never_go_back() {
             assert_eq!(answer.header.unwrap().revision, revision);
             assert_eq!(answer.kvs[0].value, n.to_string());
         }
-        // What is elsewhere does not matter, but for the header.
+        // A write to another key changes only the header.
         let revision = client.put("b", "").await.unwrap();
         let answer = client.range(get.clone()).await.unwrap();
         assert_eq!((answer.header.unwrap().revision, answer.kvs[0].version), (revision, n + 1));
@@ -361,7 +361,8 @@ fn pages_come_from_another_member_as_soon_as_one_has_died() {
     }
 }
 
-/// Calls stay with the learner once the other endpoint has failed, which is the voter.
+/// While the voter is down, calls go to the learner. Writes must return to the voter once it
+/// recovers.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_passes_a_learner_by() {
     let mut members = vec![Server::single()];
@@ -377,7 +378,8 @@ async fn a_proxy_passes_a_learner_by() {
     client.put("k", "v").await.unwrap();
 }
 
-/// A put that the learner has refused finds nobody else. That says nothing of a read that waits to dial meanwhile.
+/// A put that the learner rejects has no other member to try. That must not fail a read that is
+/// waiting for a dial.
 #[tokio::test]
 async fn a_call_that_no_member_takes_fails_no_other_call_at_a_proxy() {
     let mut members = vec![Server::single()];
@@ -388,7 +390,7 @@ async fn a_call_that_no_member_takes_fails_no_other_call_at_a_proxy() {
     members[0].kill();
     let reads_and_writes = async |caller: usize| {
         for n in 0..20 {
-            // Another key each time, which the proxy's cache does not have.
+            // Use a new key each time, to bypass the proxy's cache.
             let key = format!("{caller}/{n}").into();
             let local = RangeRequest { key, serializable: true, ..Default::default() };
             client.range(local).await.unwrap();
@@ -404,10 +406,10 @@ async fn a_proxy_passes_a_member_by_that_accepts_connections_and_says_nothing() 
     server.run();
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let frozen_url = format!("http://{}", frozen.local_addr().unwrap());
-    // Each proxy draws the member that it begins with.
+    // Each proxy picks its first member at random.
     for _ in 0..40 {
         let proxy = Front::start("grpc-proxy", &[&frozen_url, &server.client_url], &[]);
-        // None of these calls waits as long as a dial does.
+        // Every call times out before the dial does.
         let (client, begin) = (Client::connect(&proxy.url()).await, Instant::now());
         while timeout(Duration::from_secs(1), client.put("a", "b"))
             .await
@@ -420,5 +422,5 @@ async fn a_proxy_passes_a_member_by_that_accepts_connections_and_says_nothing() 
             return;
         }
     }
-    panic!("no proxy has told of the frozen member");
+    panic!("no proxy logged the frozen member");
 }

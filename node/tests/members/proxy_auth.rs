@@ -10,7 +10,7 @@ use crate::common::{Client, Server, ended, http_post, quorate, wait};
 
 const ADD_ROOT: [&str; 2] = ["user add root:pw", "user grant-role root root"];
 
-/// A member that authenticates users by their certificates.
+/// Starts a member that authenticates users by their certificates.
 fn protected_member() -> (Authority, Server) {
     let ca = Authority::new("ca");
     ca.issue("root", &LOCAL);

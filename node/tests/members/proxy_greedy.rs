@@ -1,7 +1,5 @@
-//! Clients of the gRPC proxy share one connection and one stream to a member: what one of them does stays its own
-//! trouble.
-//!
-//! Not here: the same at a member (`greedy.rs`).
+//! Clients of the gRPC proxy share a connection and streams to a member, but one that misbehaves
+//! must not affect the others.
 
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::{
@@ -14,7 +12,7 @@ use crate::common::raw::Connection;
 use crate::common::watch::{Stream, one};
 use crate::common::{Client, SOON, Server, http_post_with, wait};
 
-/// A member, a proxy, and a client of that which watches `k`.
+/// Starts a member and a proxy, and watches `k` through the proxy.
 async fn watched(flags: &[&str]) -> (Server, Front, Stream) {
     let mut member = Server::single();
     member.run();
@@ -26,7 +24,7 @@ async fn watched(flags: &[&str]) -> (Server, Front, Stream) {
 
 async fn hears(proxy: &Front, stream: &mut Stream) {
     let client = Client::connect(&proxy.url()).await;
-    tokio::time::timeout(SOON, client.put("k", "")).await.expect("an answer").unwrap();
+    tokio::time::timeout(SOON, client.put("k", "")).await.expect("the put timed out").unwrap();
     stream.events(1).await;
 }
 
@@ -65,7 +63,7 @@ async fn a_watch_request_that_cannot_be_read_or_passed_on_ends_its_own_stream() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_so_many_streamed_ranges_are_under_way() {
-    let mut member = Server::cluster(3).remove(0); // It lets them wait.
+    let mut member = Server::cluster(3).remove(0); // Without a quorum, calls block.
     member.start();
     wait("its port", || member.try_get("/livez").ok());
     let proxy = Front::start("grpc-proxy", &[&member.client_url], &[]);
@@ -95,7 +93,7 @@ async fn what_is_no_call_of_grpc_does_not_reach_the_member() {
     assert!(!proxy.log().contains("failing over to another member"), "{}", proxy.log());
 }
 
-/// Together they are more than the room for large requests.
+/// Together, these requests exceed the budget for large requests.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_requests_that_are_not_finished_share_their_room_as_at_a_member() {
     let (_member, proxy, mut witness) = watched(&[]).await;
@@ -110,7 +108,7 @@ async fn large_requests_that_are_not_finished_share_their_room_as_at_a_member() 
     hears(&proxy, &mut witness).await;
 }
 
-/// The prefixes of these events are more than a client may leave unread.
+/// Together, the prefixes of these events exceed a client's limit of unread bytes.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_prefix_of_a_namespace_does_not_count_as_unread() {
     let namespace = format!("--namespace={}", "n".repeat(60_000));

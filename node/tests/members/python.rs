@@ -1,7 +1,6 @@
-//! Python programs that were written for etcd (`tests/clients/`): over mutual TLS as a user, and over the
-//! JSON gateway.
+//! Runs the Python etcd clients in `tests/clients/`, over mTLS and over the JSON gateway.
 //!
-//! What they need comes from PyPI, so these tests run only where they are asked for, with `--ignored`.
+//! They need packages from PyPI, so these tests run only with `--ignored`.
 
 use crate::common::etcd::is_installed;
 use crate::common::python::Python;

@@ -1,6 +1,4 @@
-//! Ranges that are read page by page: the same answer as at once, for clients that take their time.
-//!
-//! Not here: who may read (`users.rs`), and many slow clients at once (`memory.rs`).
+//! `RangeStream` returns the same result as `Range`, in pages, even to a slow client.
 
 use quorate_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_core::api::etcdserverpb::{
@@ -42,7 +40,7 @@ async fn streamed(client: &Client, range: RangeRequest) -> Result<Vec<RangeRespo
     Ok(all)
 }
 
-/// As a client merges them.
+/// Merges pages as a client would.
 fn merged(pages: Vec<RangeResponse>) -> RangeResponse {
     let mut whole = RangeResponse::default();
     for page in pages {
@@ -124,7 +122,7 @@ async fn unsupported_options_are_rejected_with_etcds_messages() {
     }
 }
 
-/// A client that has room for 64 KiB, and has read one page.
+/// Opens a stream with a 64 KiB window, and reads its first page.
 async fn slow_reader(server: &Server) -> (Connection, Stream, RangeResponse) {
     let mut connection = Connection::open(&server.client_url).await;
     let mut stream = connection.stream("KV/RangeStream").await;

@@ -1,5 +1,5 @@
-//! What a member refuses to start with: it names the thing, says what would be right, leaves with
-//! an exit code that scripts can read, and overwrites nothing.
+//! Startup errors: a member names the problem and its remedy, exits with a meaningful code, and
+//! overwrites nothing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,7 +22,7 @@ fn assert_says(answer: &(Option<i32>, String), code: i32, words: &[&str]) {
     }
 }
 
-/// The data, without the lock that every attempt opens.
+/// Hashes the data directory, except for the lock file that every start opens.
 fn data(server: &Server) -> BTreeMap<PathBuf, u64> {
     let mut files = files(&server.data);
     files.retain(|path, _| path.file_name().is_none_or(|name| name != "lock"));
@@ -134,8 +134,8 @@ fn flags_of_another_cluster_lose_against_the_data() {
     child.wait().unwrap();
 }
 
-/// Flips a bit in a place of the log that looks so: in the first one, or in the last. The answer is the
-/// file.
+/// Flips a bit in the first or last occurrence of `pattern` in a WAL file, and returns the file's
+/// path.
 fn flip_a_bit(wal: &Path, pattern: &[u8], last: bool) -> PathBuf {
     for path in files(wal).into_keys() {
         let mut bytes = fs::read(&path).unwrap();
@@ -151,7 +151,7 @@ fn flip_a_bit(wal: &Path, pattern: &[u8], last: bool) -> PathBuf {
     panic!("the log does not hold what was put");
 }
 
-/// What a bit in the newest batch of the log may have said, nobody else can tell.
+/// The newest batch exists only in the WAL, so it cannot be repaired.
 #[tokio::test]
 async fn a_flipped_bit_at_the_end_of_the_log() {
     let mut server = Server::single();
@@ -165,7 +165,7 @@ async fn a_flipped_bit_at_the_end_of_the_log() {
     let before = data(&server);
     let answer = server.refused();
     assert_says(&answer, 1, &[path.file_name().unwrap().to_str().unwrap()]);
-    assert_eq!(before, data(&server), "a damaged log was changed");
+    assert_eq!(before, data(&server), "the corrupted WAL was changed");
 }
 
 #[tokio::test]
@@ -199,5 +199,5 @@ fn a_key_space_without_its_log() {
     fs::remove_dir_all(server.data.join("member/wal")).unwrap();
     let before = data(&server);
     assert_says(&server.refused(), 1, &["member/wal", "no WAL"]);
-    assert_eq!(before, data(&server), "an orphaned key space was changed");
+    assert_eq!(before, data(&server), "the backend was changed");
 }

@@ -10,7 +10,7 @@ use crate::copies::recorded;
 use crate::directories::copy_all;
 use crate::membership::{ctl, grow, id_of};
 
-/// The command in `error` that starts with `start`.
+/// Returns the command in `error` that starts with `start`.
 fn printed<'a>(error: &'a str, start: &str) -> &'a str {
     let at = error.rfind(start).unwrap_or_else(|| panic!("no {start} in {error}"));
     error[at..].split(['`', ',']).next().unwrap()

@@ -1,5 +1,6 @@
-//! Members whose data is damaged: key space and log come back by themselves, a log whose newest promise is
-//! gone is refused with the commands that replace the member, and the last member of a lost cluster goes on alone.
+//! Corrupted members: the backend and WAL are repaired automatically, a WAL with a corrupted tail
+//! is rejected with the commands to replace the member, and `--force-new-cluster` recovers from the
+//! last survivor.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -12,7 +13,7 @@ use crate::common::{Server, http_get, try_http_get, wait};
 use crate::directories::copy_all;
 use crate::membership::{ctl, id_of};
 
-/// Three members whose logs do not begin with the first entry any more.
+/// Starts three members, and writes until all have truncated their Raft logs.
 pub async fn with_short_logs() -> Vec<Server> {
     let members = started(&["--snapshot-count=20", "--snapshot-catchup-entries=5"]);
     let client = members[leader(&members).await].client().await;
@@ -25,12 +26,11 @@ pub async fn with_short_logs() -> Vec<Server> {
     members
 }
 
-/// The last byte of a file that is not zero.
+/// Returns the offset of a file's last nonzero byte.
 fn end(path: &Path) -> usize {
     fs::read(path).unwrap().iter().rposition(|byte| *byte != 0).unwrap()
 }
 
-/// Turns over a bit.
 fn damage(path: &Path, at: usize) {
     let byte = fs::read(path).unwrap()[at];
     let file = File::options().write(true).open(path).unwrap();
@@ -64,12 +64,12 @@ async fn a_lost_key_space_comes_from_another_member() {
     members[2].run();
     assert!(members[2].log().contains("recovered the keyspace"), "{}", members[2].log());
     assert_equal(&members).await;
-    // It has what it has promised, and is needed for a quorum again.
+    // The recovered member can form a quorum again.
     members[0].kill();
     put_somehow(&members[leader(&members).await].client().await, "later", "value").await;
 }
 
-/// The key space is gone as well, so the log cannot be mended from that.
+/// The backend is lost too, so it cannot be used to repair the WAL.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_damaged_log_has_lost_comes_from_the_other_members() {
     let mut members = with_short_logs().await;
@@ -82,8 +82,8 @@ async fn what_a_damaged_log_has_lost_comes_from_the_other_members() {
     members[1].run();
     assert!(members[1].log().contains("repaired the corrupted WAL"), "{}", members[1].log());
     assert_equal(&members).await;
-    assert!(!wal.join("promised.wal").exists(), "it has everything again");
-    // It counts, and may lead.
+    assert!(!wal.join("promised.wal").exists(), "the repair is complete");
+    // The repaired member is a voter again, and may become the leader.
     members[0].kill();
     put_somehow(&members[leader(&members).await].client().await, "later", "value").await;
 }
@@ -122,11 +122,11 @@ async fn the_last_member_goes_on_alone_and_the_cluster_grows_again() {
     assert_eq!(id_of(&last).await, id, "it is the same member");
     let mut members = vec![last];
     assert_eq!(ctl(&members, "member list").lines().count(), 1);
-    // Whoever comes back is told that it does not belong there any more.
+    // A former member that restarts learns that it was removed.
     rest[0].start();
     assert!(rest[0].end().success(), "{}", rest[0].log());
     crate::membership::grow(&mut members, "new", "");
-    // The flag is still there, and must not cut off the new member.
+    // The flag is still set, but must not remove the new member.
     members[0].kill();
     members[0].run();
     assert!(members[0].log().contains("--force-new-cluster was already applied"));
@@ -142,7 +142,7 @@ async fn a_member_that_went_on_alone_takes_no_key_space_from_those_that_it_has_c
     for _ in 0..2 {
         last.run();
         last.kill();
-        fs::remove_file(last.data.join("member/forced")).unwrap(); // It is forced once more.
+        fs::remove_file(last.data.join("member/forced")).unwrap(); // Lets the flag apply again.
     }
     last.run();
     last.kill();
@@ -155,10 +155,10 @@ async fn a_member_that_went_on_alone_takes_no_key_space_from_those_that_it_has_c
         last = last.without("--force-new-cluster");
         assert!(code == Some(1) && said.contains("--force-new-cluster removed"), "{said}");
     }
-    assert!(crate::common::files(&store) == before, "it has changed its key space");
+    assert!(crate::common::files(&store) == before, "the backend changed");
 }
 
-/// Its disk is not mounted, say.
+/// This happens if the data disk is not mounted, for example.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_without_its_data_does_not_go_on_alone() {
     let mut members = started(&[]);
@@ -172,7 +172,7 @@ async fn a_member_without_its_data_does_not_go_on_alone() {
     assert_eq!(ctl(&members, "member list").lines().count(), 3);
 }
 
-/// Its flags still name the others, so it mends its log and waits for them.
+/// Its flags still list its former peers, so it would otherwise wait for them to repair its WAL.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_alone_and_has_lost_entries_can_go_on_without_them() {
     let mut last = started(&[]).remove(0).with("--force-new-cluster");
@@ -189,7 +189,7 @@ async fn a_member_that_is_alone_and_has_lost_entries_can_go_on_without_them() {
     last.kill();
     let newest = files(&last.data.join("member/wal")).pop().unwrap();
     damage(&newest, end(&newest) / 2);
-    // As if the key space had not been written since.
+    // Simulate a backend that has not been written since the copy.
     fs::remove_dir_all(&store).and_then(|()| fs::rename(before, &store)).unwrap();
     fs::remove_file(last.data.join("member/forced")).unwrap();
     last.run();
@@ -207,7 +207,7 @@ async fn forcing_a_member_that_is_alone_has_had_its_effect_too() {
     assert_eq!(ctl(&members, "member list").lines().count(), 2);
 }
 
-/// The stored key space is seconds behind the log, and does not list the second member yet.
+/// The backend lags the WAL by seconds, and does not list the second member yet.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_was_just_added_is_cut_off() {
     let mut members = vec![Server::single()];
@@ -219,8 +219,8 @@ async fn a_member_that_was_just_added_is_cut_off() {
     assert_eq!(ctl(&members, "member list").lines().count(), 1);
 }
 
-/// A member that needs others and finds none says so to whoever asks, and goes on by itself when they are
-/// there.
+/// A member that cannot reach the peers it needs reports that on every endpoint, and recovers
+/// automatically once they are back.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_without_its_key_space_says_what_it_waits_for() {
     let mut members = with_short_logs().await;
@@ -255,7 +255,7 @@ async fn a_member_without_its_key_space_says_what_it_waits_for() {
     wait("it to say whom it does not reach", || {
         asked("/health").1.contains(&format!("{told}: ")).then_some(())
     });
-    // Who knows no other member repeats the call, and is told.
+    // A client with no other endpoint retries, and then gets the reason.
     let first = client.get("k000").await.unwrap_err();
     let second = client.get("k000").await.unwrap_err();
     assert_eq!((first.code(), second.code()), (Code::Unavailable, Code::Unavailable));
@@ -270,7 +270,7 @@ async fn a_member_without_its_key_space_says_what_it_waits_for() {
     assert!(page.lines().any(fetched), "{page}");
 }
 
-/// It runs, and votes. But the only other one is not as far as its own log begins.
+/// The member keeps voting, but its only running peer has not reached the start of its Raft log.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_without_its_key_space_waits_for_one_that_is_far_enough() {
     let mut members = with_short_logs().await;
@@ -307,7 +307,6 @@ async fn a_member_without_its_key_space_waits_for_one_that_is_far_enough() {
     assert_eq!(found.as_deref(), Some("newer"));
 }
 
-/// The same for one that is to join a cluster which it does not reach.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_looks_for_its_cluster_says_so() {
     let mut first = Server::single();

@@ -1,11 +1,8 @@
-//! Members that are replaced, moved and restarted as old guides to etcd tell it, line by line in a shell:
-//! programs called `etcd` and `etcdctl`, and settings that one prints and the other reads from the
-//! environment.
+//! Replaces, moves and restarts members in a shell, exactly as old etcd guides describe: with
+//! binaries called `etcd` and `etcdctl`, and settings passed through the environment.
 //!
-//! These guides type URLs behind the name or the id (`member add NAME URL`). The genuine `etcdctl` of
-//! today refuses that, and says what it wants instead; ours does it.
-//!
-//! Not here: the flags of our own client (`membership.rs`).
+//! These guides put URLs after the name or ID (`member add NAME URL`). The current `etcdctl`
+//! rejects that and suggests a flag, while ours accepts it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,21 +15,21 @@ use crate::common::etcd::is_installed;
 use crate::common::ports::free_port;
 use crate::common::{ended, quorate, wait};
 
-/// The first start of a member.
+/// The command for a member's first start.
 const FOUND: &str = r"etcd --data-dir=${DATA}/data${N}.etcd --name ${THIS_NAME} \
 	--initial-advertise-peer-urls http://${THIS_IP}:${PEER} --listen-peer-urls http://${THIS_IP}:${PEER} \
 	--advertise-client-urls http://${THIS_IP}:${PORT} --listen-client-urls http://${THIS_IP}:${PORT} \
 	--initial-cluster ${CLUSTER} \
 	--initial-cluster-state ${CLUSTER_STATE} --initial-cluster-token ${TOKEN}";
 
-/// The start of one that has failed.
+/// The command to restart a failed member.
 const RESTART: &str = r"etcd --name ${THIS_NAME} \
 --data-dir=${DATA}/data${N}.etcd \
 --listen-peer-urls http://${THIS_IP}:${PEER} \
 --listen-client-urls http://${THIS_IP}:${PORT} \
 --advertise-client-urls http://${THIS_IP}:${PORT}";
 
-/// The start of one that was added, behind the settings which that has printed.
+/// The command to start an added member, after exporting the settings from `member add`.
 const JOIN: &str = r"etcd --data-dir=${DATA}/data${N}.etcd \
 --listen-client-urls http://${THIS_IP}:${PORT} \
 --advertise-client-urls http://${THIS_IP}:${PORT} \
@@ -42,13 +39,13 @@ const JOIN: &str = r"etcd --data-dir=${DATA}/data${N}.etcd \
 /// A machine with a cluster of three, and a shell.
 struct Machine {
     directory: TempDir,
-    /// Of clients and of members.
+    /// Each member's client and peer port.
     ports: [(u16, u16); 3],
     members: BTreeMap<usize, Child>,
 }
 
 impl Machine {
-    /// `etcd` is ours; `etcdctl` is, if `with_client`.
+    /// Links Quorate as `etcd`, and also as `etcdctl` if `with_client` is set.
     fn new(with_client: bool) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let names = if with_client { &["etcd", "etcdctl"][..] } else { &["etcd"] };
@@ -74,7 +71,7 @@ impl Machine {
         let peers = (1..).zip(self.ports);
         let peers = peers.map(|(n, (_, port))| format!("machine-{n}=http://127.0.0.1:{port}"));
         shell.env("CLUSTER", peers.collect::<Vec<_>>().join(","));
-        // The client does not take them twice.
+        // The client rejects endpoints that are set by both a flag and a variable.
         let name = if line.contains("--endpoints") { "ENDPOINTS" } else { "ETCDCTL_ENDPOINTS" };
         shell.env(name, clients);
         shell
@@ -91,7 +88,7 @@ impl Machine {
         self.directory.path().join(format!("log{n}"))
     }
 
-    /// Starts member `n` with a line, behind others that set variables.
+    /// Starts member `n` with `line`, after the shell commands in `before`.
     fn start(&mut self, n: usize, before: &str, line: &str) {
         let (port, peer) = self.ports[n - 1];
         let mut shell = self.shell(&format!("{before}\nexec {line}"));
@@ -102,7 +99,7 @@ impl Machine {
         assert!(self.members.insert(n, process).is_none(), "member {n} runs");
     }
 
-    /// Waits until a member answers.
+    /// Waits until a member is healthy.
     fn wait_healthy(&self, n: usize) {
         let line = format!("etcdctl --endpoints=$THIS_IP:$PORT_{n} endpoint health");
         wait(&line, || (ended(self.shell(&line)).0 == Some(0)).then_some(()));
@@ -114,14 +111,14 @@ impl Machine {
         process.wait().unwrap();
     }
 
-    /// Waits until a member ends by itself. Returns what it has logged, too.
+    /// Waits for a member to exit, and returns its status and log output.
     fn end(&mut self, n: usize) -> (ExitStatus, String) {
         let mut process = self.members.remove(&n).unwrap();
         let status = wait("the end of a member", || process.try_wait().unwrap());
         (status, std::fs::read_to_string(self.log(n)).unwrap())
     }
 
-    /// The id of a member, as the list has it.
+    /// Looks up a member's ID in the member list.
     fn id(&self, name: &str) -> String {
         let list = self.run("etcdctl --endpoints=${ENDPOINTS} member list");
         let line = list.lines().find(|line| line.contains(&format!(" {name},")));
@@ -142,15 +139,15 @@ impl Drop for Machine {
     }
 }
 
-/// A client, and how it wants URLs.
+/// A client, and its syntax for peer URLs.
 struct Client {
     is_ours: bool,
-    /// What stands before them.
+    /// The flag that precedes a peer URL, if any.
     flag: &'static str,
 }
 
-/// A member moves to another port, and one that does not come back is replaced: removed, added, its old
-/// directory deleted, started.
+/// Moves a member to another port, and replaces a dead one: remove it, add it, delete its old
+/// directory, and start it.
 fn follow_the_guide(client: &Client) {
     let mut machine = Machine::new(client.is_ours);
     (1..=3).for_each(|n| machine.start(n, "", FOUND));
@@ -169,7 +166,7 @@ fn follow_the_guide(client: &Client) {
 
     let id = machine.id("machine-2");
     machine.kill(2);
-    // It may have led, and what is sent to a leader that is gone is lost.
+    // Wait for a leader, since a request forwarded to a dead one is lost.
     machine.wait_healthy(1);
     let removed = machine.run(&format!("etcdctl member remove {id}"));
     assert!(removed.contains(&id) && removed.contains("removed from cluster"), "{removed}");
@@ -182,7 +179,7 @@ fn follow_the_guide(client: &Client) {
     let sentence = format!("Added member named machine-2 with ID {added} to cluster\n");
     assert!(printed.starts_with(&sentence) || !client.is_ours, "{printed}");
     let settings = printed.lines().filter(|line| line.starts_with("ETCD_"));
-    // These guides know three of them, and have a flag for the fourth, which etcd prints today.
+    // The guides export three settings, and pass the fourth, which etcdctl now prints, as a flag.
     let settings = settings.filter(|line| client.is_ours || !line.contains("ADVERTISE"));
     let settings: Vec<String> = settings.map(|line| format!("export {line}")).collect();
     assert_eq!(settings.len(), 3, "{printed}");
@@ -196,7 +193,7 @@ fn follow_the_guide(client: &Client) {
     machine.start(2, &settings, JOIN);
     machine.wait_healthy(2);
     let list = machine.run("etcdctl member list");
-    // Ours also warns of ETCDCTL_API, which means nothing any more.
+    // Our client also warns about the obsolete `ETCDCTL_API`.
     assert!(list.matches(", started, ").count() == 3 && !list.contains("unstarted"), "{list}");
     let value =
         "etcdctl --endpoints=$THIS_IP:$PORT_2 get before --print-value-only --consistency=s";

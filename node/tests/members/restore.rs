@@ -1,4 +1,4 @@
-//! Ways back: from a backup, from a stopped member alone, and from the data directory of an etcd.
+//! Disaster recovery from a backup, from a single stopped member, and from an etcd data directory.
 
 use std::fs;
 use std::path::Path;
@@ -8,14 +8,14 @@ use crate::common::cluster::start_all;
 use crate::common::etcd::{Release, is_installed};
 use crate::common::{Server, ended, http_post_with, quorate};
 
-/// Runs `quorate utl`; returns its exit code and what it shows.
+/// Runs `quorate utl` and returns its exit code and output.
 pub fn utl<'a>(line: impl IntoIterator<Item = &'a str>) -> (Option<i32>, String) {
     let mut command = quorate();
     command.arg("utl").args(line);
     ended(command)
 }
 
-/// The same for a command that must succeed.
+/// Runs `quorate utl`, asserts that it succeeds, and returns its output.
 pub fn done<'a>(line: impl IntoIterator<Item = &'a str>) -> String {
     let (code, text) = utl(line);
     assert_eq!(code, Some(0), "{text}");
@@ -26,13 +26,13 @@ pub fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-/// Makes the data directory of a member that was not started yet.
+/// Restores a backup into the data directory of a member that has not started yet.
 pub fn restore(member: &Server, file: &Path, more: &[&str]) -> String {
     let line = ["snapshot", "restore", text(file)].into_iter().chain(member.founding_flags());
     done(line.chain(more.iter().copied()))
 }
 
-/// A cluster of three that goes on from a backup.
+/// Starts a three-member cluster from a backup.
 fn restored(file: &Path, more: &[&str]) -> Vec<Server> {
     let mut members = Server::cluster(3);
     for member in &members {
@@ -136,7 +136,7 @@ fn members_from_different_backups_do_not_meet() {
     assert!(shown(&ctl, &members[1].client_url, "get k --print-value-only").starts_with("one\n"));
 }
 
-/// It begins at the same entry, and would delete the key again.
+/// The old WAL starts at the same index, and replaying it would delete the key again.
 #[test]
 fn the_log_from_before_a_restore_is_not_replayed_over_the_backup() {
     let directory = tempfile::tempdir().unwrap();
@@ -272,7 +272,7 @@ fn an_etcd_moves_over_with_the_commands_that_the_refusal_names() {
     let mut etcd = Server::single().into_etcd();
     etcd.run();
     fill(&etcd.client_url);
-    // A start writes into the log what is no request of the present API.
+    // A restart appends entries to etcd's WAL that are not v3 requests.
     etcd.stop("TERM");
     etcd.run();
     let directory = tempfile::tempdir().unwrap();
@@ -282,7 +282,7 @@ fn an_etcd_moves_over_with_the_commands_that_the_refusal_names() {
     assert!(done(["snapshot", "status", text(&file)]).contains(", 303, "));
     etcd.run();
     let before = content(&etcd.client_url);
-    // What it wrote last is in its log alone.
+    // The last of these writes are only in etcd's WAL.
     for n in 0..200 {
         shown(&["etcdctl"], &etcd.client_url, &format!("put late{} {n}", n % 7));
     }
@@ -296,7 +296,7 @@ fn an_etcd_moves_over_with_the_commands_that_the_refusal_names() {
     let line = refusal.split("quorate utl ").nth(1).unwrap_or_else(|| panic!("{refusal}"));
     let line = line.split(['\n', '\\']).next().unwrap();
     done(line.split(' '));
-    assert_eq!(files(), untouched, "the etcd can still go back");
+    assert_eq!(files(), untouched, "etcd's files must be unchanged");
     let new = format!("--data-dir={}.quorate", etcd.data.display());
     let mut ours = ours.with_instead(&new);
     ours.run();
@@ -307,7 +307,8 @@ fn an_etcd_moves_over_with_the_commands_that_the_refusal_names() {
     assert_eq!(content(&ours.client_url)[2..5], before[2..5], "roles and users");
 }
 
-/// Its database is not written during the test, so the last writes are in its log alone: also those that it has denied.
+/// etcd does not commit its backend during the test, so the last writes are only in its WAL,
+/// including those that it denied.
 #[test]
 fn the_last_writes_of_a_killed_etcd_with_users_come_along() {
     if !is_installed("the_last_writes_of_a_killed_etcd_with_users_come_along") {
@@ -319,7 +320,7 @@ fn the_last_writes_of_a_killed_etcd_with_users_come_along() {
         "user add root:r",
         "user add ann:a",
         "role add own",
-        // Of these, etcd keeps two for one range.
+        // etcd ends up storing two of these permissions for the same range.
         "role grant-permission own read ann --prefix",
         "role grant-permission own read ann",
         "role grant-permission own write ann",
@@ -387,7 +388,8 @@ fn what_is_no_whole_backup_is_refused_and_leaves_nothing() {
     assert_eq!((code, said), (Some(0), done(["snapshot", "status", text(&good), "-w", "json"])));
 }
 
-/// Damaged and cut copies of a backup are refused with the reason, and so is what never was one.
+/// Asserts that corrupted and truncated copies of a backup, and files that are not backups, are
+/// rejected with the right error.
 fn refuses_all_but_the_whole(good: &Path) {
     let bytes = fs::read(good).unwrap();
     let mut damaged = bytes.clone();

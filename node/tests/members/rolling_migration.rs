@@ -162,7 +162,7 @@ async fn history_leases_users_and_alarms_carry_over_once() {
         assert_eq!(events.map(|it| it.kv.unwrap().mod_revision).collect::<Vec<_>>(), [4, 5, 6, 8]);
         drop(watch);
 
-        // The flag stays, and etcd's files do.
+        // The flag is still set and etcd's files remain, but a restart must not migrate again.
         member.kill();
         assert_etcd_is_fenced(&release, &member);
         assert!(unfence(&member).1.contains("has migrated"));

@@ -1,6 +1,7 @@
-//! A member without room, and history that goes by itself: what clients and operators see.
+//! The storage quota, the NOSPACE alarm and automatic compaction, as clients and operators see
+//! them.
 //!
-//! The runbook is that of etcd: compact, defragment, disarm the alarm.
+//! The runbook is etcd's: compact, defragment, disarm the alarm.
 
 use std::time::Duration;
 
@@ -12,17 +13,17 @@ use crate::common::{Server, ended, files, http_get, quorate, wait};
 
 const FULL: &str = "etcdserver: mvcc: database space exceeded";
 
-/// Puts until there is no room. How many that takes is each server's own matter.
+/// Puts values until the quota is exceeded. The number of puts depends on the server.
 fn fill(run: &Session) {
     let value = "x".repeat(1 << 20);
     let is_full = (0..40).any(|n| !run.attempt(&format!("put fill{}", n % 3), &value));
-    assert!(is_full, "there is room without end");
+    assert!(is_full, "the quota was never exceeded");
 }
 
 #[test]
 fn the_runbook_for_a_full_database_works_line_by_line() {
     compare("the_runbook_for_a_full_database_works_line_by_line", |run| {
-        // The answers of 3.4 have no header, so the other formats differ.
+        // etcd 3.4's responses have no header, so the other formats differ.
         for format in ["simple", "table"] {
             run.ctl(&format!("alarm list -w {format}"));
             run.ctl(&format!("alarm disarm -w {format}"));
@@ -88,12 +89,12 @@ async fn one_member_without_room_stops_all_and_a_restart_remembers_it() {
     assert!(code == Some(0) && listed.ends_with(" alarm:NOSPACE \n"), "{listed}");
     assert_eq!(ctl(&["alarm", "disarm"]), (Some(0), listed));
     other.put("k", "v").await.unwrap();
-    // The member that has no room raises its alarm again.
+    // The member that is over its quota raises the alarm again.
     assert_eq!(client.put("k", &value).await.unwrap_err().message(), FULL);
     assert_eq!(other.put("k", "v").await.unwrap_err().message(), FULL);
 }
 
-/// The three commands of old guides, without a pause.
+/// Runs the three commands from older guides back to back.
 #[tokio::test]
 async fn a_full_member_has_room_after_compacting_and_defragmenting() {
     let mut member = Server::single().with("--quota-backend-bytes=16777216");
@@ -151,7 +152,7 @@ async fn history_goes_by_itself_and_its_room_comes_back() {
         std::thread::sleep(Duration::from_millis(50));
         (in_use() < 2 << 20).then_some(())
     });
-    // What was removed last may not have reached the tables yet.
+    // The latest deletions may not have reached the tables yet.
     let total = wait("its room to come back", || {
         let mut command = quorate();
         command.args(["ctl", "--endpoints", &member.client_url, "defrag"]);
@@ -162,7 +163,7 @@ async fn history_goes_by_itself_and_its_room_comes_back() {
         );
         Some(size("etcd_mvcc_db_total_size_in_bytes")).filter(|total| *total < 3 << 20)
     });
-    assert!(total > 1 << 20, "{total} bytes are less than the pair that is kept");
+    assert!(total > 1 << 20, "{total} bytes are less than the live value");
     member.kill();
     let tables = files(&member.data.join("member/store/keyspaces"));
     let on_disk: u64 = tables.keys().map(|path| path.metadata().unwrap().len()).sum();
@@ -172,7 +173,7 @@ async fn history_goes_by_itself_and_its_room_comes_back() {
     assert_eq!(kept.map(|kept| kept.len()), Some(1 << 20));
 }
 
-/// etcd uses the pages of compacted history again, so nobody defragments it for that.
+/// etcd reuses the pages of compacted history, so operators expect compaction alone to be enough.
 #[tokio::test]
 async fn a_member_that_is_only_compacted_takes_more_than_its_quota_and_gives_the_room_back() {
     let mut member = Server::single().with("--quota-backend-bytes=48000000");
@@ -200,7 +201,7 @@ async fn a_member_that_is_only_compacted_takes_more_than_its_quota_and_gives_the
     assert_eq!(kept.map(|kept| kept.len()), Some(1 << 20));
 }
 
-/// Else they would stay in fjall's memory, beside the store's own copy.
+/// Otherwise the rows would stay in fjall's memory, in addition to the store's own copy.
 #[tokio::test]
 async fn a_start_writes_to_a_table_the_many_rows_that_it_finds_in_the_journal() {
     let mut member = Server::single();

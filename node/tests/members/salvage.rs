@@ -22,7 +22,7 @@ pub fn load(member: &Server, count: usize) {
     assert_eq!(code, Some(0), "{output}");
 }
 
-/// Returns a stopped member with the data of `source`, which only its tables have.
+/// Returns a stopped member that has the data of `source` only in its backend tables.
 pub fn in_tables(mut source: Server) -> Server {
     source.stop("TERM");
     let (member, file) = (Server::single().with("--value-cache-bytes=0"), backup_of(&source));
@@ -37,7 +37,7 @@ pub fn backup_of(member: &Server) -> PathBuf {
     member.data.with_file_name("backup")
 }
 
-/// The result of the defragmentation. Its smaller inputs may remain.
+/// Returns the largest table, which defragmentation produced. Its smaller inputs may remain.
 pub fn table_of(member: &Server) -> PathBuf {
     let tables = fs::read_dir(member.data.join("member/store/keyspaces/1/tables")).unwrap();
     tables.map(|table| table.unwrap().path()).max_by_key(|it| it.metadata().unwrap().len()).unwrap()

@@ -1,4 +1,4 @@
-//! A cluster of one, as a client and an operator see it.
+//! A single-member cluster, as clients and operators see it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,7 +41,7 @@ async fn a_long_range_comes_whole_and_from_one_revision() {
     assert!(response.kvs.is_sorted_by(|a, b| a.key < b.key));
 }
 
-/// Writes a thousand keys of a kilobyte, all with this letter, a hundred in one revision.
+/// Writes 1,000 values of 1 kB filled with `letter`, in transactions of 100 keys.
 async fn fill(client: &Client, letter: &str) {
     for part in 0..10 {
         let put = |n: i32| PutRequest {
@@ -76,14 +76,14 @@ async fn a_large_range_is_whole_whatever_is_written_while_it_is_sent() {
     let all = RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() };
     let mut revisions = BTreeSet::new();
     for _ in 0..30 {
-        // Somebody who leaves in the middle leaves the connection as it was.
+        // Canceling a request midway must not affect the connection.
         let _ = timeout(Duration::from_millis(3), client.range(all.clone())).await;
         let response = client.range(all.clone()).await.unwrap();
         let revision = response.header.unwrap().revision;
         assert_eq!((response.kvs.len(), response.count, response.more), (1000, 1000, false));
         assert!(response.kvs.is_sorted_by(|a, b| a.key < b.key));
         assert!(response.kvs.iter().all(|pair| pair.mod_revision <= revision));
-        // What one transaction wrote is there as a whole.
+        // Each transaction is visible atomically.
         for part in response.kvs.chunks(100) {
             let one = |pair: &KeyValue| (pair.mod_revision, pair.version, pair.value.clone());
             assert!(part.iter().all(|pair| one(pair) == one(&part[0])), "{}", part[0].mod_revision);
@@ -179,7 +179,7 @@ async fn the_pages_answer_on_the_port_of_grpc() {
 
 #[tokio::test]
 async fn nothing_acknowledged_is_lost_by_kill_9() {
-    // So few that the log is shortened in between.
+    // Low enough that the Raft log is compacted during the test.
     let mut server = Server::single().with("--snapshot-count=20");
     for life in 0..3 {
         server.run();

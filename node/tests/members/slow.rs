@@ -1,6 +1,4 @@
-//! What the log says about requests that take too long. With a limit of 0, all of them do.
-//!
-//! Not here: how it counts the lines that it leaves out (`node/server/src/diagnostics/slow/mod.rs`).
+//! Log warnings about slow requests. With a threshold of 0, every request is slow.
 
 use std::time::Instant;
 
@@ -32,7 +30,8 @@ async fn a_slow_request_is_logged_with_its_parts_and_without_its_value() {
             "consensus=",
         ],
     ] {
-        // A second has room for 10 lines of a kind, and others may have taken them.
+        // Each kind of warning is limited to 10 lines per second, which other requests may have
+        // used.
         let begin = Instant::now();
         while !server.log().lines().any(|line| parts.iter().all(|part| line.contains(part))) {
             assert!(begin.elapsed() < SOON, "no line with {parts:?}");

@@ -1,5 +1,5 @@
-//! A member that comes back when the others have discarded what it needs: it is refilled while the
-//! load goes on, and however often it is killed meanwhile.
+//! A member that restarts after its peers have compacted their Raft logs catches up from a
+//! snapshot, under load and despite repeated kills.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,26 +9,26 @@ use crate::common::cluster::{assert_equal, leader, started};
 use crate::common::writers::Writers;
 use crate::common::{Client, SOON, Server, wait};
 
-/// Bytes of a value: enough of them make a snapshot of many parts.
+/// Large enough that the snapshot has many chunks.
 const VALUE: usize = 8 << 10;
-/// Between two puts of a writer: a load that goes on, and leaves the processor to other tests.
+/// The delay between a writer's puts, which leaves CPU time for other tests.
 const PAUSE: Duration = Duration::from_millis(10);
-/// How long members wait before they elect a leader by themselves: long for a busy machine, too.
+/// Long enough that a leadership transfer finishes first, even on a busy machine.
 const ELECTION: Duration = Duration::from_secs(4);
-/// What a member says of a snapshot that has replaced its store, in memory and on disk.
+/// The log messages for a snapshot that has replaced the store in memory, and on disk.
 const INSTALLED: &str = "installed a snapshot";
 const STORED: &str = "stored a snapshot";
-/// Pairs before the member goes.
+/// The number of keys written before the member is killed.
 const PAIRS: usize = 1500;
 
-/// Whether there is a file of this ending among the received snapshots.
+/// Whether the snapshot directory contains a file with this suffix.
 fn has_file(member: &Server, ending: &str) -> bool {
     let files = fs::read_dir(member.data.join("member/snap")).unwrap();
     files.flatten().any(|file| file.file_name().to_string_lossy().ends_with(ending))
 }
 
-/// Waits until the two others have discarded all that the third, which is down, may have got. They
-/// sync their stores every 3 s, and discard what they need no more.
+/// Waits until the first two members have compacted every entry that the third, which is down,
+/// could have received. They checkpoint every 3 s, and then compact their Raft logs.
 async fn leave_behind(members: &[Server]) {
     for member in &members[..2] {
         let reached = member.client().await.status().await.unwrap().raft_index;
@@ -36,21 +36,21 @@ async fn leave_behind(members: &[Server]) {
     }
 }
 
-/// The newest index that is not in the log any more, by what the member says; 0 if it is silent.
+/// Returns the last compacted Raft index that the member has logged, or 0 if there is none.
 pub fn discarded(member: &Server) -> u64 {
     let log = member.log();
     let through = log.rsplit_once("compacted the Raft log through=");
     through.map_or(0, |(_, rest)| rest.split('@').next().unwrap().parse().unwrap())
 }
 
-/// Starts a member and kills it when it has come so far.
+/// Starts a member, and kills it as soon as `reached` returns true.
 fn kill_at(member: &mut Server, moment: &str, reached: fn(&Server) -> bool) {
     member.start();
     wait(moment, || reached(member).then_some(()));
     member.kill();
 }
 
-/// What a member says of the state that it is getting.
+/// Polls `Status` until it reports the progress of an incoming snapshot, and returns that message.
 async fn progress(client: Client) -> String {
     let begin = Instant::now();
     loop {
@@ -60,7 +60,7 @@ async fn progress(client: Client) -> String {
         {
             return told;
         }
-        assert!(begin.elapsed() < SOON, "it says nothing");
+        assert!(begin.elapsed() < SOON, "no snapshot progress was reported");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
@@ -72,7 +72,7 @@ async fn a_member_behind_the_log_is_refilled_under_load_and_under_kills() {
         "--snapshot-catchup-entries=10",
         "--value-cache-bytes=1000000",
     ]);
-    // A follower goes: the load would wait for an election otherwise.
+    // Pick a follower to kill, so that the writers do not wait for an election.
     let last = (leader(&members).await + 1) % 3;
     members.swap(last, 2);
     let client = members[0].client().await;
@@ -91,7 +91,7 @@ async fn a_member_behind_the_log_is_refilled_under_load_and_under_kills() {
     kill_at(&mut members[2], "a part of a snapshot", |member| has_file(member, ".tmp"));
     kill_at(&mut members[2], "another part", |member| has_file(member, ".tmp"));
     kill_at(&mut members[2], "a whole snapshot", |member| has_file(member, ".snap"));
-    // At its next start it installs what it has got. Only then does it need another one.
+    // On restart it installs the snapshot that it has received. Make it need another one.
     leave_behind(&members).await;
     let replaced = |member: &Server| member.log().contains(INSTALLED);
     kill_at(&mut members[2], "the store to be replaced", replaced);
@@ -121,13 +121,13 @@ async fn a_member_behind_the_log_is_refilled_under_load_and_under_kills() {
     assert!(counted(&members[2], "etcd_snap_db_save_total_duration_seconds_count"));
     assert!(!counted(&members[2], "etcd_server_snapshot_apply_in_progress_total"));
 
-    // What it was refilled with outlives it.
+    // The installed snapshot survives a restart.
     members[2].kill();
     members[2].run();
     assert_equal(&members).await;
 }
 
-/// A member that is told to stop does not leave the others without a leader.
+/// A graceful shutdown does not leave the cluster without a leader.
 #[tokio::test]
 async fn a_leader_that_stops_hands_over_first() {
     let mut members = started(&[&format!("--election-timeout={}", ELECTION.as_millis())]);

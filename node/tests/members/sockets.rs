@@ -4,7 +4,7 @@ use crate::common::cluster::start_all;
 use crate::common::tls::{Authority, QUORATE};
 use crate::common::{Server, wait};
 
-/// Three members whose URLs are all sockets in the directory of `authority`.
+/// Returns three members whose URLs are all Unix sockets in the CA's directory.
 fn on_sockets(scheme: &str, authority: &Authority, flags: &[String]) -> Vec<Server> {
     let url = |port: usize| format!("{scheme}://{}", authority.path(&format!("localhost:{port}")));
     let cluster = format!("--initial-cluster=m0={},m1={},m2={}", url(0), url(1), url(2));

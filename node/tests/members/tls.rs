@@ -1,5 +1,4 @@
-//! TLS between clients and members, and between members: with certificates that are checked, that
-//! are renewed, and that members make for themselves.
+//! Client and peer TLS: certificate verification, certificate rotation and auto-TLS.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -59,7 +58,7 @@ fn members_and_clients_check_each_other() {
     ] {
         wait(why, || servers[server].log().contains(why).then_some(()));
     }
-    // A member that comes back finds the others, whoever dials.
+    // A restarted member reconnects to its peers, whichever side dials.
     servers[2].kill();
     servers[2].run();
     let get = authority.ctl(&QUORATE, &urls[2], Some("client"), "get key");
@@ -110,7 +109,7 @@ fn certificates_that_are_marked_as_an_authoritys_are_accepted_and_revoked_ones_a
     assert!(servers[0].log().contains("remote certificate was revoked"), "{}", servers[0].log());
 }
 
-/// Who resumes a session shows no certificate, so that could have expired.
+/// A client that resumes a session presents no certificate, so an expired one would go unnoticed.
 #[test]
 fn a_client_shows_its_certificate_for_each_connection() {
     let authority = Authority::new("authority");
@@ -164,7 +163,7 @@ fn a_renewed_certificate_counts_without_a_restart() {
     let healthy =
         |authority: &Authority| authority.ctl(&QUORATE, &url, None, "get key").0 == Some(0);
     assert!(healthy(&old) && !healthy(&new));
-    // The certificate without its key is not used.
+    // The new certificate is not used until its key is in place.
     fs::copy(new.path("member.crt"), old.path("member.crt")).unwrap();
     wait("the bad files to be named", || {
         assert!(healthy(&old));
@@ -212,7 +211,7 @@ fn a_start_names_what_is_wrong_with_its_certificates() {
         let server = members(1, &[&certificate, &key, "--peer-auto-tls"]).remove(0);
         let (code, text) = server.refused();
         assert!(code == Some(1) && text.contains(words), "{words}: {text}");
-        assert!(!server.data.exists(), "a refused start leaves nothing behind");
+        assert!(!server.data.exists(), "a failed start must create no files");
     }
     let (code, text) = members(1, &["--peer-auto-tls"]).remove(0).refused();
     assert!(code == Some(1) && text.contains("--cert-file and --key-file"), "{text}");

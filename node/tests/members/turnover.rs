@@ -1,13 +1,11 @@
-//! Every member of a cluster is replaced once while clients read and write all the time.
+//! Replaces every member of a cluster once, under continuous reads and writes.
 //!
 //! ```text
 //!   m0 m1 m2 | m1 m2 n0 | m2 n0 n1 | n0 n1 n2      the clients follow the list of members
 //!   -------------------------------------------> TURNOVER_SECONDS
 //! ```
-//! A request may fail only in a way that client libraries hide from their users: they ask the next
-//! member. No member may take more memory the longer this goes on, and in the end all hold the same.
-//!
-//! Not here: one member that grows to three and shrinks again (`membership.rs`).
+//! A request may fail only with an error that client libraries retry transparently on the next
+//! member. Memory use must stay bounded, and all members must end up with the same data.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -24,31 +22,30 @@ use crate::common::cluster::{assert_equal, leader, started};
 use crate::common::{Client, SOON, Server};
 use crate::membership::{ctl, grow, id_of};
 
-/// How long the clients work, if `TURNOVER_SECONDS` does not say it.
+/// The test's duration, unless `TURNOVER_SECONDS` is set.
 const SECONDS: u64 = 15;
 const CLIENTS: usize = 8;
-/// Each client writes so many keys, over and over.
+/// The number of keys that each client cycles through.
 const KEYS: u64 = 500;
-/// What a member without optimisation may take, in MiB, however long it runs.
+/// The memory limit for a member in a debug build, regardless of the test's duration.
 const MOST: u64 = 300;
-/// Between two compactions, each up to where the one before began.
+/// The time between compactions. Each compacts up to the revision seen in the previous round.
 const COMPACTION: Duration = Duration::from_secs(3);
 
-/// What all clients share.
+/// State shared by all clients.
 struct Load {
-    /// Where the members serve that are neither new nor about to go.
+    /// The client URLs of the members that are neither joining nor about to be removed.
     urls: Mutex<Vec<String>>,
     stop: AtomicBool,
     done: Mutex<Done>,
 }
 
-/// What became of the requests.
 #[derive(Default)]
 struct Done {
     answered: u64,
-    /// Those that another member was asked again, by what was the matter.
+    /// The number of retries, by error.
     repeated: BTreeMap<String, u64>,
-    /// The longest time from the first attempt to the answer.
+    /// The highest latency, including retries.
     slowest: Duration,
 }
 
@@ -66,11 +63,11 @@ impl Load {
     }
 }
 
-/// Whether etcd's library in Go repeats a request by itself: a read whenever the member is not available; a
-/// write only if it was not processed for certain.
+/// Whether etcd's Go client retries automatically: a read on any `Unavailable`, but a write only if
+/// it was certainly not processed.
 fn is_hidden(status: &Status, is_read: bool) -> bool {
-    // The third was never sent: the connection had closed. The fourth is told only of streams behind the last one that
-    // the member has taken (RFC 9113 §6.8).
+    // `Canceled` means that the connection closed before the request was sent. `GoAway` is reported
+    // only for streams after the last one that the member accepted (RFC 9113 §6.8).
     let is_unprocessed = [
         "tcp connect error",
         "REFUSED_STREAM",
@@ -81,7 +78,7 @@ fn is_hidden(status: &Status, is_read: bool) -> bool {
     is_unprocessed || (status.code() == Code::Unavailable && is_read)
 }
 
-/// One client: three writes, then a read that must see the last one.
+/// Runs one client, which repeats three writes and a read that must see the last of them.
 async fn work(load: Arc<Load>, number: usize) {
     let mut at = number;
     let mut client = load.connect(at).await;
@@ -119,7 +116,7 @@ fn value_of(n: u64) -> String {
     format!("{n:0>256}")
 }
 
-/// Gives up history, as Kubernetes does it: else every member would need more memory by the minute.
+/// Compacts periodically, as Kubernetes does. Otherwise memory use would grow with the history.
 async fn compact(load: Arc<Load>) {
     let mut until = 0;
     while !load.stop.load(Ordering::Relaxed) {
@@ -127,7 +124,7 @@ async fn compact(load: Arc<Load>) {
         if let Ok(status) = client.status().await {
             if until > 0 {
                 let ask = CompactionRequest { revision: until, physical: false };
-                // Whoever replaces a member may have come first.
+                // This may fail if the member is being replaced.
                 let _ = client.kv.clone().compact(ask).await;
             }
             until = status.header.unwrap().revision;
@@ -136,7 +133,7 @@ async fn compact(load: Arc<Load>) {
     }
 }
 
-/// One number for all that a member holds, and up to which revision.
+/// Returns the member's keyspace hash, hash revision and compact revision.
 async fn hash(member: &Server) -> (u32, i64, i64) {
     let mut maintenance = member.client().await.maintenance;
     let hash = maintenance.hash_kv(HashKvRequest { revision: 0 }).await.unwrap().into_inner();
@@ -161,7 +158,7 @@ async fn every_member_is_replaced_under_load() {
     tasks.push(tokio::spawn(compact(Arc::clone(&load))));
     let mut peaks = Vec::new();
     for left in (1..=3).rev() {
-        // As much time before each replacement as behind the last one.
+        // Spread the replacements evenly over the remaining time.
         sleep(end.saturating_duration_since(Instant::now()) / (left + 1)).await;
         grow(&mut members, &format!("n{}", 3 - left), "");
         load.follow(&members[1..]);

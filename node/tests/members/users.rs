@@ -1,8 +1,5 @@
-//! Users and roles on a real server: every call by every kind of caller, log-ins on all members, and
-//! what the log must not show.
-//!
-//! Not here: the rules themselves (`core/tests/suite/store/users.rs`), and the answers of a genuine etcd
-//! to the same changes (`users_against_etcd.rs`).
+//! Users and roles on a real server: the permissions of every RPC for each kind of caller, tokens
+//! across members, and secrets in the log output.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -23,7 +20,7 @@ use tonic_prost::ProstCodec;
 use crate::common::cluster::{leader, started};
 use crate::common::{SOON, Server, wait};
 
-/// The lease of `x`, a key that ann may not touch.
+/// The lease attached to `x`, a key that ann may not access.
 const LEASE: i64 = 7;
 
 /// A connection, and the token that goes with each request.
@@ -43,7 +40,7 @@ impl Caller {
         Self { token: Some(token.to_owned()), ..self.clone() }
     }
 
-    /// Logs in, and goes on with the token.
+    /// Authenticates, and returns a caller that uses the new token.
     pub async fn log_in(&self, name: &str, password: &str) -> Result<Self, Status> {
         let (name, password) = (name.to_owned(), password.to_owned());
         let told: AuthenticateResponse =
@@ -60,7 +57,7 @@ impl Caller {
         request
     }
 
-    /// A call of a service, by name.
+    /// Makes a unary call to a method such as `KV/Put`.
     pub async fn ask<A, B>(&self, call: &str, message: A) -> Result<B, Status>
     where
         A: Message + Default + 'static,
@@ -73,6 +70,7 @@ impl Caller {
         Ok(client.unary(self.request(message), path, codec).await?.into_inner())
     }
 
+    /// Makes a unary call and discards the response.
     async fn tell<A: Message + Default + 'static>(
         &self,
         call: &str,
@@ -81,7 +79,7 @@ impl Caller {
         self.ask::<A, ()>(call, message).await
     }
 
-    /// The first answer on a stream.
+    /// Opens a stream and returns its first response.
     async fn first<A, B>(&self, call: &str, message: A) -> Result<B, Status>
     where
         A: Message + Default + 'static,
@@ -113,13 +111,13 @@ impl Caller {
         }
     }
 
-    /// Makes a call that does no harm. Those about keys touch `key`.
+    /// Calls `method` with harmless arguments. Methods that take a key use `key`.
     async fn try_call(&self, method: Method, path: &str, key: &str) -> Result<(), Status> {
         let call = path.strip_prefix("/etcdserverpb.").unwrap();
         let bytes = || key.to_owned().into();
         let (name, role) = (|| "nobody".to_owned(), || "nothing".to_owned());
         match method {
-            Method::V2Keys => unreachable!("it is no call of gRPC"),
+            Method::V2Keys => unreachable!("not a gRPC method"),
             Method::Range => {
                 self.tell(call, RangeRequest { key: bytes(), ..Default::default() }).await
             }
@@ -223,7 +221,8 @@ impl Caller {
     }
 }
 
-/// Makes root, and ann, who may do everything with `a`; then users are checked.
+/// Creates the users root and ann, gives ann full access to the prefix `a`, and enables
+/// authentication.
 pub async fn set_up(caller: &Caller) {
     let user = |name: &str| AuthUserAddRequest {
         name: name.to_owned(),
@@ -246,7 +245,7 @@ pub async fn set_up(caller: &Caller) {
     caller.tell("Auth/AuthEnable", AuthEnableRequest {}).await.unwrap();
 }
 
-/// How a call ended, as far as rights are concerned.
+/// The outcome of a call's authentication and permission checks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Verdict {
     Permitted,
@@ -258,7 +257,7 @@ enum Verdict {
 fn verdict(told: &Result<(), Status>) -> Verdict {
     let Err(status) = told else { return Verdict::Permitted };
     match (status.code(), status.message()) {
-        // The empty name in UserAdd has the same text.
+        // `UserAdd` with an empty name fails with the same message.
         (Code::InvalidArgument, "etcdserver: user name is empty") => Verdict::Unnamed,
         (Code::Unauthenticated, "etcdserver: invalid auth token") => Verdict::BadToken,
         (Code::PermissionDenied, "etcdserver: permission denied") => Verdict::Denied,
@@ -266,7 +265,7 @@ fn verdict(told: &Result<(), Status>) -> Verdict {
     }
 }
 
-/// Those of version 2 of the API have tests of their own.
+/// Returns all methods except the v2 API, which has its own tests.
 fn calls_of_grpc() -> impl Iterator<Item = (Method, &'static str, Right)> {
     METHODS.into_iter().filter(|(method, ..)| *method != Method::V2Keys)
 }
@@ -301,9 +300,9 @@ async fn each_call_is_checked_for_each_kind_of_caller() {
         let offered = !told.as_ref().is_err_and(|status| status.code() == Code::Unimplemented);
         assert!(offered, "{method:?}: {told:?}");
         let is_permitted = verdict(&told) == Verdict::Permitted || method == Method::UserAdd;
-        assert!(is_permitted, "nobody is checked yet: {method:?}: {told:?}");
+        assert!(is_permitted, "auth is still disabled: {method:?}: {told:?}");
     }
-    // The walk has ended the lease.
+    // The loop above revoked the lease.
     let put = PutRequest { key: "x".into(), lease: LEASE, ..Default::default() };
     nobody.tell("Lease/LeaseGrant", LeaseGrantRequest { id: LEASE, ttl: 600 }).await.unwrap();
     nobody.tell("KV/Put", put).await.unwrap();
@@ -333,7 +332,7 @@ async fn each_call_is_checked_for_each_kind_of_caller() {
         }
         for key in ["a", "x"] {
             let told = ann.try_call(method, path, key).await;
-            // All leases count for the list, also that of x.
+            // Listing leases requires access to all of them, including the lease of `x`.
             let foreign = key == "x" || method == Method::LeaseLeases;
             let wanted = match right {
                 Right::Nothing | Right::Name => Verdict::Permitted,
@@ -343,14 +342,14 @@ async fn each_call_is_checked_for_each_kind_of_caller() {
             assert_eq!(verdict(&told), wanted, "{method:?} of ann for {key}: {told:?}");
         }
         if !matches!(method, Method::AuthDisable | Method::UserAdd) {
-            // Another key: a put of x would take it from its lease.
+            // Use another key, because a put of `x` would detach it from its lease.
             let told = root.try_call(method, path, "y").await;
             assert_eq!(verdict(&told), Verdict::Permitted, "{method:?} of root: {told:?}");
         }
     }
     root.tell("Auth/AuthDisable", AuthDisableRequest {}).await.unwrap();
     let told = bad.try_call(Method::Range, "/etcdserverpb.KV/Range", "x").await;
-    assert!(told.is_ok(), "tokens do not matter while nobody is checked: {told:?}");
+    assert!(told.is_ok(), "tokens do not matter while auth is disabled: {told:?}");
     let again = nobody.log_in("ann", "ann's").await.err().unwrap();
     assert_eq!(again.message(), "etcdserver: authentication is not enabled");
     let log = server.log();
@@ -377,7 +376,7 @@ async fn a_log_in_counts_at_once_on_every_member_and_rights_outlive_a_restart() 
             assert_eq!(denied.code(), Code::PermissionDenied);
         }
     }
-    // A follower misses changes of rights, and gets them by a snapshot.
+    // A follower misses a permission change, and receives it in a snapshot.
     let absent = (leader + 1) % 3;
     members[absent].kill();
     let root = callers[leader].log_in("root", "root's").await.unwrap();
@@ -503,7 +502,7 @@ async fn who_guesses_passwords_waits_and_others_do_not() {
     // The pauses after five wrong passwords add up to more than three seconds.
     let ann = nobody.log_in("ann", "ann's").await;
     assert!(ann.is_ok());
-    assert!(guesses.iter().filter(|guess| !guess.is_finished()).count() >= 4, "they wait");
+    assert!(guesses.iter().filter(|guess| !guess.is_finished()).count() >= 4, "not throttled");
     let failed = guesses.into_iter().next().unwrap().await.unwrap();
     let text = "etcdserver: authentication failed, invalid user ID or password";
     assert_eq!((failed.code(), failed.message()), (Code::InvalidArgument, text));

@@ -1,9 +1,14 @@
-//! Users and roles beside a genuine etcd: the same calls get the same answers, and the same errors.
+//! Differential test of users and roles: Quorate and etcd must return the same responses and
+//! errors.
 //!
-//! Debian's etcd is 3.4. Where that differs from 3.6, whose behaviour Quorate has, there is no step:
-//! 3.4 has no `AuthStatus`; lets anybody list members, grant leases and compact; takes permissions
-//! for empty ranges, and ends when a role is given none at all; shows no permissions of `root`; and
-//! refuses old tokens even while users are not checked.
+//! Debian ships etcd 3.4, while Quorate follows 3.6, so the steps avoid their differences. etcd
+//! 3.4:
+//!
+//! - has no `AuthStatus`;
+//! - lets any client list members, grant leases and compact;
+//! - accepts permissions for empty ranges, and crashes on a grant without a permission;
+//! - reports no permissions for `root`;
+//! - rejects old tokens even while authentication is disabled.
 
 use quorate_core::api::authpb::Permission;
 use quorate_core::api::authpb::UserAddOptions;
@@ -14,18 +19,17 @@ use crate::common::Server;
 use crate::common::etcd::Etcd;
 use crate::users::Caller;
 
-/// Whose token goes with a step.
+/// Selects the token that a step sends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Who {
     Nobody,
     Root,
     Ann,
     Bob,
-    /// A token that nobody was given.
+    /// A token that was never issued.
     Liar,
 }
 
-/// What a step does.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     LogIn(&'static str, &'static str),
@@ -43,7 +47,7 @@ enum Step {
     DeleteRole(&'static str),
     Role(&'static str),
     Roles,
-    /// Kinds: 0 reads, 1 writes, 2 does both.
+    /// Grants a permission: role, type (0 = read, 1 = write, 2 = both), key and range end.
     Allow(&'static str, i32, &'static str, &'static str),
     Forbid(&'static str, &'static str, &'static str),
     Get(&'static str, &'static str),
@@ -90,7 +94,7 @@ const STEPS: &[(Who, Step)] = &[
     (Nobody, DeleteUser("root")), (Nobody, Enable), (Nobody, Users),
 ];
 
-/// One server, and who has logged in there.
+/// One of the two servers, with a caller for each user.
 struct Side {
     nobody: Caller,
     root: Caller,
@@ -103,7 +107,7 @@ impl Side {
         Self { root: nobody.clone(), ann: nobody.clone(), nobody }
     }
 
-    /// Takes a step. Returns what the answer shows, without what differs in any two runs.
+    /// Runs a step, and summarizes the response without the fields that vary between runs.
     async fn take(&mut self, who: Who, step: Step) -> String {
         let caller = match who {
             Nobody | Bob => self.nobody.clone(),
@@ -139,7 +143,7 @@ impl Caller {
         let text = str::to_owned;
         let bytes = |text: &'static str| text.into();
         Ok(match step {
-            LogIn(..) => unreachable!("it gives a token"),
+            LogIn(..) => unreachable!("handled by the caller"),
             Enable => shown(
                 self.ask::<_, AuthEnableResponse>("Auth/AuthEnable", AuthEnableRequest {}).await?,
             ),
@@ -254,7 +258,7 @@ impl Caller {
     }
 }
 
-/// The revision in the header of a change.
+/// Summarizes a response by the revision in its header.
 fn shown(told: impl std::fmt::Debug) -> String {
     let told = format!("{told:?}");
     let revision = told.split("revision: ").nth(1).and_then(|rest| rest.split(',').next());

@@ -1,5 +1,5 @@
-//! Version 2 of the API: the answers of a genuine etcd, requests that wait, etcd's old client, and who may use
-//! it. `discovery` has founding members that find each other there.
+//! The v2 API: comparison with etcd, watches, the v2 `etcdctl`, and access control. The `discovery`
+//! module tests bootstrapping through it.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -30,7 +30,7 @@ fn running(flags: &[&str]) -> Server {
     server
 }
 
-/// Draws requests.
+/// Generates random v2 requests.
 struct Draw {
     random: Random,
     index: u64,
@@ -47,7 +47,7 @@ impl Draw {
         (0..depth).map(|_| format!("/{}", names[self.below(names.len())])).collect()
     }
 
-    /// Some of these parameters.
+    /// Returns a query string with a random subset of the parameters.
     fn query(&mut self, all: &[&str]) -> String {
         let index = format!("prevIndex={}", self.index.saturating_sub(self.random.below(3)));
         let mut given = vec!["x=1".to_owned()];
@@ -92,7 +92,7 @@ impl Draw {
     }
 }
 
-/// An answer without moments.
+/// Masks the time-dependent fields of a response.
 fn plain(value: Value) -> Value {
     match value {
         Value::Object(fields) => fields
@@ -113,7 +113,7 @@ fn random_requests_get_the_answers_of_a_genuine_etcd() {
     let ours = running(&[]);
     let mut theirs = Server::single().with(V2).into_program(&release.server);
     theirs.start();
-    // It counts its own version as a change of such a key.
+    // etcd stores the cluster version in a v2 key, so setting it advances the index.
     let is_decided = |text: String| text.contains("etcdcluster") && !text.contains("not_decided");
     wait("etcd", || is_decided(theirs.try_get("/version").ok()?.1).then_some(()));
     let begin = |server: &Server| {
@@ -141,10 +141,10 @@ fn random_requests_get_the_answers_of_a_genuine_etcd() {
             }
         }
     }
-    assert!((REQUESTS / 3..REQUESTS).contains(&good), "{good} of them were good");
+    assert!((REQUESTS / 3..REQUESTS).contains(&good), "{good} requests succeeded");
 }
 
-/// Opens a request that waits, and returns its head when it is there.
+/// Starts a long-polling request. Returns the stream and the response headers.
 fn waiting(server: &Server, path: &str) -> (TcpStream, String) {
     let address = server.client_url.strip_prefix("http://").unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
@@ -180,7 +180,7 @@ async fn a_change_on_any_member_reaches_who_waits_and_keys_end_by_themselves() {
     assert!(rest(ended).contains("\"action\":\"expire\""));
     wait("the end on another member", || (ask(other, "GET /v2/keys/a/c").0 == 404).then_some(()));
     assert_equal(&members).await;
-    // A stop ends what waits.
+    // Shutdown closes open watches.
     let mut members = members;
     let lines = thread::spawn(move || rest(all));
     for member in &mut members {
@@ -253,7 +253,7 @@ fn only_root_uses_it_while_users_are_checked() {
     }
 }
 
-/// Paths and names are the keys of rows, of which fjall takes none beyond 64 KiB.
+/// Paths and names become backend keys, which fjall limits to 64 KiB.
 #[test]
 fn the_longest_paths_and_names_are_stored_and_longer_ones_refused() {
     let mut server = running(&["--bcrypt-cost=4"]);

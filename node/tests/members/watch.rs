@@ -1,5 +1,5 @@
-//! Watches of a real server: live and from the past, slow and many, on followers, across a restart,
-//! without a leader and at the end.
+//! Watches on a real server: live and historical events, slow and numerous watchers, followers,
+//! restarts, loss of the leader, and shutdown.
 
 use std::time::{Duration, Instant};
 
@@ -57,7 +57,7 @@ async fn a_stream_holds_watchers_of_every_kind() {
     assert!(page.contains("\netcd_debugging_mvcc_events_total 11\n"), "{page}");
 }
 
-/// Everybody is told everything, on every stream, while the writers go on.
+/// Every watcher on every stream receives every event.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_watchers_of_one_key_are_told_alike() {
     const STREAMS: usize = 10;
@@ -89,7 +89,7 @@ async fn many_watchers_of_one_key_are_told_alike() {
     }
 }
 
-/// A client that does not read holds back nobody, costs bounded memory, and misses nothing.
+/// A client that stops reading delays no other client, uses bounded memory, and misses no event.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_reader_is_left_behind_and_catches_up() {
     const PUTS: usize = 300;
@@ -147,8 +147,8 @@ async fn the_end_of_the_server_is_the_end_of_its_streams() {
     assert_eq!((end.code(), end.message()), (Code::Unavailable, "etcdserver: server stopped"));
 }
 
-/// Every member tells the same, whoever was asked to write; and without a quorum it stays silent,
-/// but for those who want to know (NL-2).
+/// All members deliver the same events, whichever member received the write. When the quorum is
+/// lost, only streams that require a leader fail (NL-2).
 #[tokio::test(flavor = "multi_thread")]
 async fn every_member_tells_the_same_and_some_are_told_of_a_lost_leader() {
     let mut members = started(&[]);
@@ -175,7 +175,7 @@ async fn every_member_tells_the_same_and_some_are_told_of_a_lost_leader() {
     assert_eq!((end.code(), end.message()), (Code::Unavailable, "etcdserver: no leader"));
     let refused = Stream::open_with(&members[2].client_url, true).await.err().unwrap();
     assert_eq!((refused.code(), refused.message()), (Code::Unavailable, "etcdserver: no leader"));
-    // The other stream goes on, and hears of the next write.
+    // The ordinary stream stays open, and receives the next write.
     members[0].start();
     members[0].wait_ready();
     let writer = members[0].client().await;

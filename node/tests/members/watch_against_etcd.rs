@@ -1,9 +1,9 @@
-//! Watches beside a genuine etcd: the same requests get the same messages, one by one.
+//! Differential test of watches: Quorate and etcd must send the same messages.
 //!
-//! The ids of cluster and member and the term are left out of the comparison, and so is the order
-//! in which watchers of one stream are told of one change: nobody promises it. Debian's etcd is
-//! 3.4; what later versions changed (WA-16: no progress before all is told; negative starts) is not
-//! asked here.
+//! The comparison ignores the cluster ID, member ID and term, and the unspecified order in which
+//! the watchers of one stream receive an event. Debian ships etcd 3.4, so later changes are not
+//! tested: negative start revisions, and withholding progress until all events are delivered
+//! (WA-16).
 
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
@@ -23,7 +23,7 @@ struct Party {
     stream: Stream,
 }
 
-/// What is asked, and how many messages must come of it.
+/// A request that is sent to both servers.
 enum Step {
     Put(&'static str, &'static str),
     Delete(&'static str),
@@ -42,7 +42,8 @@ impl Party {
         Self { client: Client::connect(url).await, stream }
     }
 
-    /// Takes a step and waits for so many messages; header and order as they can be compared.
+    /// Runs a step and waits for `messages` responses. Normalizes their headers and order for
+    /// comparison.
     async fn take(&mut self, step: &Step, messages: usize) -> Vec<WatchResponse> {
         match step {
             Step::Put(key, value) => drop(self.client.put(key, value).await.unwrap()),
@@ -83,7 +84,8 @@ impl Party {
     }
 }
 
-/// Revisions 2 to 9 happen first; then watchers come and go.
+/// Returns the steps, each with the number of responses to expect. The first steps build up a
+/// history, and the rest create and cancel watchers.
 fn course() -> Vec<(Step, usize)> {
     use Step::{Cancel, Compact, Delete, Progress, Put, Together, Watch};
     let previous = |request| WatchCreateRequest { prev_kv: true, ..request };
@@ -115,7 +117,7 @@ fn course() -> Vec<(Step, usize)> {
         (Compact(6), 0),
         (Watch(from(5, one("k3"))), 2),
         (Watch(previous(from(6, prefix("k")))), 2),
-        // One that begins in two revisions.
+        // A watcher that starts two revisions in the future.
         (Watch(filtered(vec![1], from(14, one("f")))), 1),
         (Put("f", "early"), 0),
         (Put("f", "in time"), 1),
@@ -140,7 +142,7 @@ async fn watchers_behind_a_proxy_are_told_the_same_as_by_a_member() {
     compare(&proxy.url(), &direct.client_url).await;
 }
 
-/// Takes the same steps at both.
+/// Runs the same steps against both endpoints, and compares the responses.
 async fn compare(ours: &str, theirs: &str) {
     let (mut ours, mut theirs) = (Party::at(ours).await, Party::at(theirs).await);
     for (at, (step, messages)) in course().iter().enumerate() {

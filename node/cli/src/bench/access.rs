@@ -1,4 +1,4 @@
-//! How the load generator connects: over TLS or not, as a user or as nobody.
+//! TLS and authentication for the load generator.
 
 use std::sync::Arc;
 
@@ -12,23 +12,24 @@ use tokio::net::TcpStream;
 
 use super::wire::{Connection, frame};
 
-/// What each connection begins with, and each request has.
+/// The TLS client for connections, and the auth token for requests.
 #[derive(Clone, Default)]
 pub struct Access {
     tls: Option<SharedClient>,
-    /// The token of a user.
+    /// The auth token, if a user has authenticated.
     pub token: Option<HeaderValue>,
 }
 
 impl Access {
-    /// Over TLS, if that is wanted. The certificate of the server is not checked: it costs the same.
+    /// Enables TLS if `tls` is set. The server's certificate is not verified, which does not affect
+    /// the measurement.
     pub fn new(tls: bool) -> Result<Self, String> {
         let options = || Options { accepts_any_server: true, ..Options::default() };
         let tls = tls.then(|| Client::new(options(), b"h2").map(Arc::new)).transpose()?;
         Ok(Self { tls, token: None })
     }
 
-    /// Logs in as `name:password`.
+    /// Authenticates as `name:password`.
     pub async fn log_in(mut self, authority: &str, user: &str) -> Result<Self, String> {
         let (name, password) = user.split_once(':').ok_or("--user: expected name:password")?;
         let (name, password) = (name.to_owned(), password.to_owned());
@@ -41,12 +42,12 @@ impl Access {
         Ok(self)
     }
 
-    /// Whether connections are encrypted.
+    /// Returns whether connections use TLS.
     pub fn is_encrypted(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// Begins TLS on a new connection, if that is wanted.
+    /// Performs the TLS handshake, if TLS is enabled.
     pub async fn begin(&self, socket: TcpStream, authority: &str) -> Result<Stream, String> {
         let Some(tls) = &self.tls else { return Ok(Stream::Tcp(socket)) };
         let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);

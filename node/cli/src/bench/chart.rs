@@ -1,35 +1,35 @@
-//! Small charts side by side, with logarithmic axes, as SVG.
+//! Draws a grid of small log-log charts as SVG.
 //!
 //! ```text
-//!   unit | panel  panel  panel     a row has one scale for its values, a panel one for its items;
-//!   unit | panel  panel            a cost that does not grow is a level line
+//!   unit | panel  panel  panel     a row shares its y-axis, and each panel has its own x-axis;
+//!   unit | panel  panel            a constant cost is a horizontal line
 //! ```
-//! The colours can be read on light and on dark pages, and there is no background: a drawing in a
-//! page does not always know which of them it stands on.
+//! The background is transparent and the colors suit both light and dark themes, because an
+//! embedded image cannot always detect the theme.
 
 use std::fmt::Write as _;
 
 /// Panels with the same unit.
 pub struct Row<'a> {
-    /// What the values are.
+    /// The y-axis label.
     pub unit: &'a str,
     /// From left to right.
     pub panels: Vec<Panel<'a>>,
 }
 
-/// Lines over the same items.
+/// One chart, whose lines share an x-axis.
 pub struct Panel<'a> {
-    /// What is counted along the axis.
+    /// The x-axis label.
     pub of: &'a str,
-    /// At most as many as there are colours.
+    /// At most one line per entry of `COLOURS`.
     pub series: Vec<Series<'a>>,
 }
 
 /// A line.
 pub struct Series<'a> {
-    /// Its name, in its colour.
+    /// The label in the legend.
     pub name: &'a str,
-    /// Items and value, all above 0, in ascending order.
+    /// Positive `(x, y)` pairs, sorted by `x`.
     pub points: Vec<(f64, f64)>,
 }
 
@@ -37,12 +37,12 @@ const COLOURS: [&str; 3] = ["#2f81f7", "#d4720b", "#8a63d2"];
 const GREY: &str = "#768390";
 const LEFT: f64 = 60.0;
 const PANEL: (f64, f64) = (180.0, 110.0);
-/// Between panels, and above them for the names of their lines.
+/// The space between panels, and above them for the legend.
 const GAP: (f64, f64) = (36.0, 24.0);
 /// Below a panel, for its axis.
 const AXIS: f64 = 36.0;
 
-/// Whole decades, from and to.
+/// A logarithmic axis, as the exponents of its first and last power of ten.
 #[derive(Clone, Copy)]
 struct Decades(i32, i32);
 
@@ -55,7 +55,7 @@ impl Decades {
         Self(from, (most.log10().ceil() as i32).max(from + 1))
     }
 
-    /// Where a value is, from 0 to 1.
+    /// Returns a value's position on the axis, from 0 to 1.
     fn place(self, value: f64) -> f64 {
         (value.log10() - f64::from(self.0)) / f64::from(self.1 - self.0)
     }
@@ -65,7 +65,7 @@ impl Decades {
     }
 }
 
-/// The whole drawing.
+/// Returns the SVG document.
 pub fn draw(rows: &[Row<'_>]) -> String {
     let columns = rows.iter().map(|row| row.panels.len()).max().unwrap_or(0) as f64;
     let width = LEFT + columns * (PANEL.0 + GAP.0);
@@ -139,7 +139,7 @@ fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, content: &str) {
         writeln!(svg, "<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\">{content}</text>");
 }
 
-/// A power of ten as people write it; any other number in full.
+/// Formats large powers of ten with an exponent, such as 10⁴, and other numbers in full.
 pub fn decimal(number: f64) -> String {
     const RAISED: [char; 10] = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
     let power = number.log10().round();

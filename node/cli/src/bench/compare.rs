@@ -1,5 +1,5 @@
-//! The tables of `scripts/bench.sh`: its JSON lines in, Markdown out. Each figure is the median
-//! over the runs of one store under one load.
+//! Converts the JSON lines of `scripts/bench.sh` to Markdown tables. Each value is the median over
+//! the runs of one store and workload.
 //!
 //! ```text
 //! {"kind":"load","store":"etcd","members":3,"run":{"load":"put","clients":64,...}}
@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 const OURS: &str = "quorate";
 const THEIRS: &str = "etcd";
-/// The server without a store (`echo.rs`): what gRPC alone costs.
+/// The server without a store (`echo.rs`), which measures the cost of gRPC alone.
 const FLOOR: &str = "echo";
 
 #[derive(Deserialize)]
@@ -30,15 +30,15 @@ struct Line {
 #[derive(Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 enum Kind {
-    /// A load, and what it cost.
+    /// The throughput, latency and cost of a workload.
     Load { run: Run },
-    /// What a filled store holds in memory.
+    /// The memory usage of a filled store.
     Memory { run: Run },
-    /// From the start of a killed member to its first answer.
+    /// The time from restarting a killed member to its first response.
     Restart { seconds: f64 },
     /// A backup of a filled store.
     Backup { seconds: f64 },
-    /// The throughput that is left while a member is caught up, and how long that took.
+    /// The relative throughput while a member catches up, and how long that takes.
     CatchUp { share: f64, share_of_three: f64, seconds: f64 },
     /// A measurement whose title includes its unit.
     Figure { title: String, value: f64 },
@@ -63,19 +63,19 @@ struct Server {
 /// A row of the comparison: members, load, clients.
 type Row<'a> = (u32, &'a str, u32);
 
-/// A line of a load.
+/// The result of one workload run.
 struct Load<'a> {
     store: &'a str,
     members: u32,
     run: &'a Run,
 }
 
-/// A figure of a load.
+/// Extracts a measurement from a run.
 type Figure = fn(&Run) -> f64;
-/// A figure of a line that is no load, if the line has it.
+/// Extracts a measurement from a line of another kind than `Load`.
 type Other = fn(&Kind) -> Option<f64>;
 
-/// The tables for the lines of a file.
+/// Renders the tables for the contents of a results file.
 pub fn tables(lines: &str) -> Result<String, String> {
     let mut all = Vec::new();
     for (number, line) in lines.lines().enumerate() {
@@ -181,7 +181,7 @@ fn write_figures(text: &mut String, lines: &[Line]) -> fmt::Result {
     Ok(())
 }
 
-/// The lines of those stores, by row, in the order of members, load and clients.
+/// Groups the selected stores' results into rows, sorted by members, workload and clients.
 fn rows<'a>(
     lines: &'a [Load<'a>],
     is_wanted: impl Fn(&str) -> bool,
@@ -238,7 +238,7 @@ fn caught_up(kind: &Kind) -> Option<f64> {
     if let Kind::CatchUp { seconds, .. } = kind { Some(*seconds) } else { None }
 }
 
-/// A figure of all runs of one store.
+/// Returns a measurement from every run of one store.
 fn of(lines: &[&Load<'_>], store: &str, figure: Figure) -> Vec<f64> {
     lines.iter().filter(|line| line.store == store).map(|line| figure(line.run)).collect()
 }
@@ -252,7 +252,7 @@ fn versus(of: impl Fn(&str) -> Vec<f64>) -> String {
     format!("{} / {}{ratio}", shown(ours), shown(theirs))
 }
 
-/// The middle one, or the mean of the two that are.
+/// Returns the median, or `None` if there are no values.
 pub fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     let middle = values.len() / 2;
@@ -263,7 +263,7 @@ pub fn median(mut values: Vec<f64>) -> Option<f64> {
     }
 }
 
-/// With three digits, if it has no more before the point.
+/// Formats a value with three digits, or more if its integer part needs them.
 pub fn shown(value: Option<f64>) -> String {
     match value {
         None => "-".to_owned(),

@@ -1,7 +1,8 @@
-//! A gRPC server that answers puts and reads with a fixed answer and stores nothing.
+//! A gRPC server that returns fixed responses to puts and reads, and stores nothing.
 //!
-//! It uses the libraries of the real server in their usual way, with a task for each request. So a load
-//! against it shows what HTTP/2 and protobuf cost without `node/common/src/net/executor.rs` and `wire.rs`.
+//! It uses the real server's libraries in their default way, with a task per request. It therefore
+//! measures the cost of HTTP/2 and protobuf without `node/common/src/net/executor.rs` and
+//! `wire.rs`.
 
 use std::net::SocketAddr;
 
@@ -17,7 +18,7 @@ struct Echo {
     value: Bytes,
 }
 
-/// Serves until the process ends.
+/// Serves until the process exits.
 pub async fn serve(listen: SocketAddr, value_size: usize) -> Result<(), String> {
     let echo = Echo { value: vec![b'v'; value_size].into() };
     println!("echo server on {listen}, values of {value_size} bytes");

@@ -1,14 +1,12 @@
-//! How costs grow with what a server holds: the JSON lines of `scripts/growth.sh` in, a table and
-//! a chart out.
+//! Shows how costs scale with the number of stored objects. Converts the JSON lines of
+//! `scripts/growth.sh` to a table and a chart.
 //!
 //! ```text
 //! {"of":"leases","count":1000,"base_kib":20480,"run":{"load":"put",...}}
 //! ```
-//! A line is one load beside so many items; of several equal ones, the median counts. `base_kib` is
-//! the memory of the server before it had the items. What it had just before the load, less that,
-//! is shared out among them.
-//!
-//! Not here: how the chart is drawn (`chart.rs`).
+//! Each line is one workload run with `count` objects present. Repeated runs are reduced to their
+//! median. The memory per object is the growth from `base_kib`, measured before the objects were
+//! created, to just before the run, divided by `count`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -18,7 +16,7 @@ use serde::Deserialize;
 use super::chart::{self, Panel, Row, Series};
 use super::compare::{median, shown};
 
-/// Below this, in KiB, the memory of the items cannot be told from that of anything else.
+/// Memory growth below this is indistinguishable from noise.
 const LEAST: f64 = 1024.0;
 
 #[derive(Deserialize)]
@@ -41,15 +39,15 @@ struct Server {
     before_kib: f64,
 }
 
-/// One figure by the number of items.
+/// One measurement as a function of the object count.
 struct Curve {
     of: String,
     name: String,
-    /// All that was measured.
+    /// All samples for each count.
     values: BTreeMap<u64, Vec<f64>>,
 }
 
-/// The table in Markdown, and the chart in SVG, for the lines of a file.
+/// Renders the Markdown table and the SVG chart for the contents of a results file.
 pub fn table_and_chart(lines: &str) -> Result<(String, String), String> {
     let mut all = Vec::new();
     for (number, line) in lines.lines().enumerate() {
@@ -73,13 +71,13 @@ impl Line {
 }
 
 impl Curve {
-    /// In ascending order of the counts.
+    /// Returns the median for each count, in ascending order of counts.
     fn points(&self) -> impl Iterator<Item = (u64, f64)> {
         self.values.iter().filter_map(|(count, values)| Some((*count, median(values.clone())?)))
     }
 }
 
-/// The figures that `figure` names in these lines; curves in the order in which they begin.
+/// Groups the values that `figure` extracts into curves, in order of first appearance.
 fn curves(lines: &[Line], figure: impl Fn(&Line) -> Option<(String, f64)>) -> Vec<Curve> {
     let mut curves: Vec<Curve> = Vec::new();
     for line in lines {
@@ -94,7 +92,7 @@ fn curves(lines: &[Line], figure: impl Fn(&Line) -> Option<(String, f64)>) -> Ve
     curves
 }
 
-/// A panel for each kind of item.
+/// Builds one panel per kind of object.
 fn panels(curves: &[Curve]) -> Vec<Panel<'_>> {
     let mut panels: Vec<Panel<'_>> = Vec::new();
     for curve in curves {
@@ -108,7 +106,7 @@ fn panels(curves: &[Curve]) -> Vec<Panel<'_>> {
     panels
 }
 
-/// A column for each count, a row for each curve.
+/// Renders a table with a column per count and a row per curve.
 fn table(costs: &[Curve], memory: &[Curve]) -> String {
     let both = || costs.iter().chain(memory);
     let counts: BTreeSet<u64> = both().flat_map(|curve| curve.values.keys().copied()).collect();

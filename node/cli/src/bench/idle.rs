@@ -1,13 +1,13 @@
-//! Connections that stay open beside a load and do nothing.
+//! Idle connections that stay open during a workload.
 //!
-//! Each has made one call. So the server has accepted it, and keeps whatever it keeps for a client
-//! that may come back.
+//! Each makes one call first, so that the server has accepted it and allocated its per-client
+//! state.
 
 use super::access::Access;
 use super::request::{Keys, Kind, Requests};
 use super::wire::Connection;
 
-/// Opens so many, to the endpoints in turn. Dropping them closes them.
+/// Opens `count` connections, round-robin across the endpoints. Dropping them closes them.
 pub async fn open(
     endpoints: &[String],
     access: &Access,

@@ -1,6 +1,4 @@
-//! A load of keep-alives: every client grants a lease, and renews it over a stream of its own.
-//!
-//! Not here: a load of grants, which are calls like any other (`load.rs`).
+//! The keep-alive workload: each client grants a lease, and renews it over its own stream.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,22 +18,22 @@ use super::wire::{Connection, Failure, Incoming, Outgoing, frame};
 const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
-/// A load of keep-alives, as the command line describes it.
+/// The parameters of the keep-alive workload.
 #[derive(Clone, Debug)]
 pub struct KeepAliveLoad {
-    /// Hosts with ports.
+    /// The servers, as `host:port`.
     pub endpoints: Vec<String>,
-    /// How to connect to them.
+    /// TLS and authentication.
     pub access: Access,
-    /// Leases, each with a client of its own.
+    /// The number of clients, each with one lease.
     pub clients: usize,
     /// How many connections they share.
     pub conns: usize,
     /// The TTL of the leases, in seconds.
     pub ttl: i64,
-    /// Renewals in all.
+    /// The total number of renewals.
     pub total: u64,
-    /// How fast they come.
+    /// The target rate.
     pub rate: Rate,
 }
 
@@ -73,7 +71,7 @@ impl KeepAliveLoad {
         Ok(Leases(leases))
     }
 
-    /// Renews the leases until there were `total` renewals.
+    /// Runs `total` renewals.
     pub async fn run(self, leases: Leases, show: Progress) -> Result<Outcome, String> {
         let start = Instant::now();
         let (drawn, done) = (AtomicU64::new(0), AtomicU64::new(0));

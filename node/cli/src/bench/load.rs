@@ -1,4 +1,4 @@
-//! A load of calls: each client sends its next request when the last one is answered.
+//! A workload of unary calls: each client sends its next request after the previous response.
 //!
 //! ```text
 //! client 0 --.                 .--> endpoint a
@@ -6,10 +6,8 @@
 //! client 2 --'     conn 1 -----'--> endpoint b
 //! ```
 //!
-//! Clients share connections, which go to the endpoints in turn. All clients take the numbers of
-//! their requests from one counter, so that a slow client does not hold up the end of the run.
-//!
-//! Not here: when a request is due (`pace.rs`).
+//! Clients share connections, which are assigned to endpoints round-robin. All clients take their
+//! request numbers from one counter, so that a slow client does not delay the end of the run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,32 +22,32 @@ use super::pace::{self, Rate};
 use super::request::{Keys, Kind, Requests};
 use super::wire::{Connection, Failure};
 
-/// A load of calls, as the command line describes it.
+/// The parameters of a unary workload.
 #[derive(Clone, Debug)]
 pub struct CallLoad {
     /// The kind of request.
     pub kind: Kind,
     /// The keys in the requests.
     pub keys: Keys,
-    /// Hosts with ports.
+    /// The servers, as `host:port`.
     pub endpoints: Vec<String>,
-    /// How to connect to them.
+    /// TLS and authentication.
     pub access: Access,
-    /// How many requests are under way at a time.
+    /// The number of concurrent requests.
     pub clients: usize,
     /// How many connections they share.
     pub conns: usize,
-    /// How many requests in all.
+    /// The total number of requests.
     pub total: u64,
-    /// How fast they come.
+    /// The target rate.
     pub rate: Rate,
 }
 
 /// The results of one or all clients.
 pub struct Tally {
-    /// Of the requests that were answered, in microseconds.
+    /// The latencies of completed requests, in microseconds.
     pub latencies: Histogram<u64>,
-    /// Requests that failed, by the text of the failure.
+    /// The number of failures per error message.
     pub errors: BTreeMap<String, u64>,
     /// Reads that found no key.
     pub absent: u64,
@@ -57,16 +55,16 @@ pub struct Tally {
 
 /// A run with its duration.
 pub struct Outcome {
-    /// Over all clients.
+    /// The combined results of all clients.
     pub tally: Tally,
-    /// From the first request to the last answer.
+    /// The time from the first request to the last response.
     pub elapsed: Duration,
 }
 
-/// Shows how many answers have come.
+/// A callback that displays the number of completed requests.
 pub type Progress = Box<dyn Fn(u64) + Send>;
 
-/// If no client gets an answer for so long, the run fails.
+/// The run fails if no client gets a response for this long.
 pub const STALL: Duration = Duration::from_secs(30);
 /// How often progress is checked and shown.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -88,7 +86,7 @@ impl CallLoad {
         Ok(connections)
     }
 
-    /// Runs the load to its end.
+    /// Runs the workload to completion.
     pub async fn run(
         self,
         connections: Vec<Connection>,
@@ -122,8 +120,7 @@ impl CallLoad {
 }
 
 impl RunState {
-    /// Fails if no answer has come for too long. Takes and returns the last count, and since when
-    /// it is the same.
+    /// Fails if the run has stalled. Takes and returns the last count and the time that it changed.
     fn check_progress(&self, (count, since): (u64, Instant)) -> Result<(u64, Instant), String> {
         let done = self.done.load(Ordering::Relaxed);
         if done != count {
@@ -137,7 +134,7 @@ impl RunState {
 }
 
 impl Tally {
-    /// No results yet.
+    /// Creates an empty tally.
     pub fn new() -> Self {
         let latencies = Histogram::new(3).expect("3 digits is a valid precision");
         Self { latencies, errors: BTreeMap::new(), absent: 0 }
@@ -152,7 +149,7 @@ impl Tally {
         self.absent += other.absent;
     }
 
-    /// Counts an answer.
+    /// Records the latency of a response.
     pub fn answered(&mut self, latency: Duration) {
         self.latencies += u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
     }

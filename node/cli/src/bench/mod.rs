@@ -1,11 +1,10 @@
-//! `quorate bench`: puts a load on any etcd-compatible store and reports what it cost.
+//! `quorate bench`: generates load on any etcd-compatible store, and reports throughput, latency
+//! and resource usage.
 //!
-//! Reading order: `request` (the requests), `wire` (a connection), `access` (TLS and users),
-//! `load` (clients that make calls), `watch` (watchers), `keepalive` (leases), `process`
-//! (CPU and memory), `report` (the output), `echo` (a server without a store, for comparison),
-//! `compare` (tables of several runs), `growth` and `chart` (how costs grow).
-//!
-//! Not here: members to start and stop (`scripts/bench.sh`, `scripts/growth.sh`).
+//! Reading order: `request` (the requests), `wire` (a connection), `access` (TLS and
+//! authentication), `load` (unary calls), `watch` (watchers), `keepalive` (leases), `process` (CPU
+//! and memory), `report` (the output), `echo` (a baseline server without a store), `compare`
+//! (tables of several runs), `growth` and `chart` (scaling).
 
 mod access;
 mod chart;
@@ -185,7 +184,7 @@ enum Consistency {
     S,
 }
 
-/// The command line, for what describes it elsewhere.
+/// Returns the definition of the command line.
 pub fn command() -> clap::Command {
     Cli::command()
 }
@@ -197,7 +196,7 @@ pub fn run(args: &[OsString]) -> ExitCode {
     let cli = match Cli::try_parse_from(std::iter::once(program).chain(args)) {
         Ok(cli) => cli,
         Err(refusal) => {
-            // Help goes to stdout with code 0, complaints to stderr with code 2.
+            // Help goes to stdout with code 0, and errors to stderr with code 2.
             let code = refusal.exit_code();
             return match refusal.print() {
                 Ok(()) => ExitCode::from(u8::try_from(code).unwrap_or(1)),
@@ -215,14 +214,14 @@ pub fn run(args: &[OsString]) -> ExitCode {
     }
 }
 
-/// What `make` makes of the lines of a file.
+/// Reads and parses a file. Errors include its path.
 fn of_lines<T>(path: &Path, make: impl Fn(&str) -> Result<T, String>) -> Result<T, String> {
     let named = |why| format!("{}: {why}", path.display());
     let lines = fs::read_to_string(path).map_err(|why| named(why.to_string()))?;
     make(&lines).map_err(named)
 }
 
-/// Writes to stdout. It is no error if that is closed.
+/// Writes to stdout, ignoring errors.
 fn write_stdout(text: &str) {
     let _ = stdout().write_all(text.as_bytes());
 }
@@ -283,7 +282,7 @@ impl Command {
 }
 
 impl LoadArgs {
-    /// Checks the arguments, and opens the connections that are to be there beside the load.
+    /// Validates the arguments, and opens the idle connections.
     async fn prepare(&self) -> Result<Vec<Connection>, String> {
         self.check()?;
         if self.idle_conns == 0 {
@@ -309,7 +308,7 @@ impl LoadArgs {
         Ok(())
     }
 
-    /// Logs in, if a user is named.
+    /// Sets up TLS, and authenticates if `--user` is set.
     async fn access(&self) -> Result<Access, String> {
         let access = Access::new(self.tls)?;
         match &self.user {
@@ -335,7 +334,7 @@ impl LoadArgs {
         (self.rate > 0).then_some(self.rate)
     }
 
-    /// Watchers and writers have as many connections each.
+    /// Builds the watch workload. Watchers and writers each get `--conns` connections.
     async fn watch_load(
         &self,
         value_size: usize,
@@ -374,7 +373,7 @@ impl LoadArgs {
     }
 }
 
-/// Takes `host:port` out of an endpoint.
+/// Extracts `host:port` from an endpoint.
 fn authority(endpoint: &str) -> Result<String, String> {
     if endpoint.starts_with("https://") {
         return Err("for TLS, use --tls with host:port".to_owned());
@@ -440,7 +439,7 @@ async fn measure_keep_alives(load: &LoadArgs, ttl: i64) -> Result<Summary, Strin
     measure_run(title, &load.pid, plan.run(leases, progress)).await
 }
 
-/// Runs a load and measures what it costs.
+/// Runs a workload, and measures the resource usage of client and server.
 async fn measure_run(
     title: Title,
     pids: &[u32],
@@ -450,13 +449,13 @@ async fn measure_run(
     let before = (Usage::of(&own)?, Usage::of(pids)?);
     let outcome = run.await?;
     let client = Span { before: before.0, after: Usage::of(&own)? };
-    // If the server has died under the load, the rest of the result still counts.
+    // If the server died under load, the rest of the result is still valid.
     let after = Usage::of(pids).inspect_err(|why| to_stderr!("quorate bench: {why}")).ok();
     let server = after.map(|after| Span { before: before.1, after });
     Ok(Summary::new(title, &outcome, &client, server.filter(|_| !pids.is_empty()).as_ref()))
 }
 
-/// A bar on a terminal, nothing anywhere else.
+/// Shows a progress bar if stderr is a terminal.
 fn progress(total: u64) -> Progress {
     if !stderr().is_terminal() {
         return Box::new(|_| ());
@@ -464,7 +463,7 @@ fn progress(total: u64) -> Progress {
     let style = ProgressStyle::with_template("{bar:40} {pos}/{len} {rate} {eta} left")
         .expect("the template is fixed")
         .with_key("rate", |state: &ProgressState, text: &mut dyn std::fmt::Write| {
-            // An error could only be shown in this very bar.
+            // There is nowhere to report an error.
             let _ = write!(text, "{:.0}/s", state.per_sec());
         });
     let bar = ProgressBar::new(total).with_style(style);
@@ -476,7 +475,7 @@ fn progress(total: u64) -> Progress {
     })
 }
 
-/// An error with all its causes: the text of the first is often too general.
+/// Formats an error with all its causes, since the outermost is often too vague.
 fn with_causes(error: &(dyn Error + 'static)) -> String {
     chain(error).map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }

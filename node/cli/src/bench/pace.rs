@@ -1,15 +1,15 @@
-//! When each request of a load is due.
+//! Schedules the requests of a rate-limited workload.
 //!
-//! With a rate, request n is due at start + n / rate. If a slow answer has held up a client, the latency
-//! of its next request counts from the time at which that was due: the server has caused the delay
-//! (Tene, "coordinated omission").
+//! Request `n` is due at `start + n / rate`. If a slow response delays a client, the latency of its
+//! next request is measured from the due time, since the server caused the delay (Tene,
+//! "coordinated omission").
 
 use std::time::{Duration, Instant};
 
-/// Requests per second. `None`: as fast as the answers come.
+/// Requests per second. `None` means unlimited.
 pub type Rate = Option<u64>;
 
-/// Waits until request `ticket` is due; returns the time from which its latency counts.
+/// Waits until request `ticket` is due, and returns the start time for its latency.
 pub async fn due(start: Instant, rate: Rate, ticket: u64) -> Instant {
     let Some(rate) = rate else { return Instant::now() };
     let due = start + Duration::from_secs_f64(ticket as f64 / rate as f64);

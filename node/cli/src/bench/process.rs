@@ -1,22 +1,22 @@
-//! What a process has used, as the kernel counts it in `/proc`.
+//! Reads the resource usage of processes from `/proc`.
 
 use std::time::Duration;
 
 use quorate_common::platform::procfs::{self, cpu, number_behind};
 
-/// CPU time and memory of some processes together.
+/// The combined CPU time and memory of a set of processes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Usage {
     /// User and system time since they started.
     pub cpu: Duration,
     /// Resident memory, in KiB.
     pub rss: u64,
-    /// The most that was ever resident, in KiB.
+    /// Peak resident memory, in KiB.
     pub peak: u64,
 }
 
 impl Usage {
-    /// The sum over these processes.
+    /// Sums the usage of these processes.
     pub fn of(pids: &[u32]) -> Result<Self, String> {
         let mut sum = Self::default();
         for pid in pids {
@@ -26,7 +26,7 @@ impl Usage {
             let cpu =
                 cpu(&stat).ok_or_else(|| format!("--pid {pid}: cannot parse the stat file"))?;
             sum.cpu += cpu;
-            // A process that has ended but was not waited for has no memory lines.
+            // A zombie process has no memory lines.
             sum.rss += number_behind(&status, "VmRSS:").unwrap_or(0);
             sum.peak += number_behind(&status, "VmHWM:").unwrap_or(0);
         }

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::load::Outcome;
 use super::process::Usage;
 
-/// What was run.
+/// The parameters of a run.
 #[derive(Clone, Serialize)]
 pub struct Title {
     /// The name of the load.
@@ -21,17 +21,17 @@ pub struct Title {
     pub clients: u64,
     /// How many connections they share.
     pub conns: usize,
-    /// Bytes of a key.
+    /// The key size in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_size: Option<usize>,
-    /// Bytes of a value.
+    /// The value size in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub val_size: Option<usize>,
-    /// Operations asked for.
+    /// The planned number of operations.
     pub requests: u64,
 }
 
-/// The figures of one run.
+/// The results of one run.
 #[derive(Serialize)]
 pub struct Summary {
     #[serde(flatten)]
@@ -57,7 +57,7 @@ pub struct Summary {
 struct Server {
     cpu_us_per_op: f64,
     cores_busy: f64,
-    /// Before the first request: with whatever was there to begin with.
+    /// Resident memory before the first request.
     before_kib: u64,
     rss_kib: u64,
     peak_kib: u64,
@@ -67,7 +67,7 @@ struct Server {
 pub struct Span {
     /// At the first request.
     pub before: Usage,
-    /// After the last answer.
+    /// After the last response.
     pub after: Usage,
 }
 
@@ -78,7 +78,7 @@ impl Span {
 }
 
 impl Summary {
-    /// Puts the figures of a run together. `server` only if its processes are known.
+    /// Computes the results of a run. `server` is `None` if its processes are unknown.
     pub fn new(title: Title, outcome: &Outcome, client: &Span, server: Option<&Span>) -> Self {
         let latencies = &outcome.tally.latencies;
         let answered = latencies.len();
@@ -108,17 +108,17 @@ impl Summary {
         }
     }
 
-    /// Gives the load another name.
+    /// Overrides the workload's name.
     pub fn rename(&mut self, load: &str) {
         load.clone_into(&mut self.title.load);
     }
 
-    /// Whether every request was answered.
+    /// Returns whether every request succeeded.
     pub fn is_clean(&self) -> bool {
         self.errors.is_empty() && self.answered == self.title.requests
     }
 
-    /// One line of JSON.
+    /// Formats the results as one line of JSON.
     pub fn json(&self) -> String {
         serde_json::to_string(self).expect("numbers and texts always have a JSON form")
     }
@@ -176,7 +176,7 @@ impl fmt::Display for Micros {
     }
 }
 
-/// A histogram of the latencies: a row for each doubling.
+/// Draws a latency histogram with a row per power of two.
 fn chart(latencies: &Histogram<u64>) -> String {
     const WIDTH: u64 = 40;
     let mut rows = Vec::new();

@@ -1,8 +1,7 @@
-//! The requests of a load. They are frames made from one template, in which only the bytes of the
-//! key and the value are replaced.
+//! Generates a workload's requests, by patching the key and value into an encoded template.
 //!
-//! Keys are numbers below the size of the key space, in decimal, padded to the key size. Values
-//! are slices of one random block at changing places, so that no store can compress them.
+//! Keys are zero-padded decimal numbers below the size of the keyspace. Values are slices of a
+//! random block at varying offsets, so that stores cannot compress them.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -15,7 +14,7 @@ use quorate_core::api::etcdserverpb::{
 
 use super::wire::{PREFIX, frame};
 
-/// At how many different places in the random block a value may start.
+/// The number of offsets in the random block at which a value may start.
 const SPREAD: usize = 4096;
 
 /// The method under load and its options.
@@ -28,14 +27,14 @@ pub enum Kind {
     },
     /// Reads of one key each.
     Range {
-        /// Answered by the member asked, without consensus.
+        /// Whether the member serves the read locally, without consensus.
         serializable: bool,
     },
     /// Reads of every key at once.
     Everything,
     /// Transactions that compare one key and put some.
     Txn {
-        /// Bytes of a value.
+        /// The value size in bytes.
         value_size: usize,
         /// How many puts.
         puts: usize,
@@ -47,14 +46,14 @@ pub enum Kind {
     },
 }
 
-/// Which key is next.
+/// How keys are chosen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Keys {
-    /// Bytes of a key.
+    /// The key size in bytes.
     pub size: usize,
     /// How many different keys there are.
     pub space: u64,
-    /// In their order instead of at random.
+    /// Whether keys are sequential instead of random.
     pub sequential: bool,
 }
 
@@ -69,7 +68,7 @@ pub struct Requests {
 }
 
 impl Kind {
-    /// The gRPC method.
+    /// Returns the path of the gRPC method.
     pub fn path(self) -> &'static str {
         match self {
             Self::Put { .. } => "/etcdserverpb.KV/Put",
@@ -79,8 +78,8 @@ impl Kind {
         }
     }
 
-    /// How much of an answer [`Kind::found`] needs. The memory for a whole key space would cost more than to
-    /// serve it.
+    /// Returns how many response bytes [`Kind::found`] needs. Buffering the whole keyspace would
+    /// cost more than serving it.
     pub fn needed_bytes(self) -> usize {
         match self {
             Self::Everything => 1 << 10,
@@ -90,21 +89,21 @@ impl Kind {
         }
     }
 
-    /// Whether the answer holds what was asked for. `None`: it cannot be decoded.
+    /// Returns whether the response has the expected result, or `None` if it cannot be decoded.
     pub fn found(self, answer: Bytes) -> Option<bool> {
         match self {
             Self::Put { .. } => PutResponse::decode(answer).ok().map(|_| true),
             Self::Range { .. } => {
                 RangeResponse::decode(answer).ok().map(|answer| !answer.kvs.is_empty())
             }
-            // To decode all of it would cost more than to serve it.
+            // Decoding it would cost more than serving it.
             Self::Everything => Some(answer.len() > PREFIX),
             Self::Txn { .. } => TxnResponse::decode(answer).ok().map(|answer| answer.succeeded),
             Self::Grant { .. } => LeaseGrantResponse::decode(answer).ok().map(|it| it.id != 0),
         }
     }
 
-    /// The name in reports.
+    /// Returns the name used in reports.
     pub fn name(self) -> &'static str {
         match self {
             Self::Put { .. } => "put",
@@ -116,7 +115,7 @@ impl Kind {
         }
     }
 
-    /// Bytes of each value that is written.
+    /// Returns the size of each written value.
     pub fn value_size(self) -> Option<usize> {
         match self {
             Self::Put { value_size } | Self::Txn { value_size, .. } => Some(value_size),
@@ -124,7 +123,7 @@ impl Kind {
         }
     }
 
-    /// Prefix and message, with a key of zeros and a value of zero bytes.
+    /// Encodes a framed request with a placeholder key and value.
     fn template(self, key_size: usize) -> Bytes {
         let key = Bytes::from(vec![b'0'; key_size]);
         match self {
@@ -139,16 +138,16 @@ impl Kind {
                 let zero = Bytes::from_static(&[0]);
                 frame(&RangeRequest { key: zero.clone(), range_end: zero, ..Default::default() })
             }
-            // These are made anew for each request.
+            // These are encoded per request.
             Self::Txn { .. } | Self::Grant { .. } => Bytes::new(),
         }
     }
 }
 
 impl Requests {
-    /// The requests of the client with this number. Equal numbers draw equal keys.
+    /// Creates a generator, seeded with the client's number.
     pub fn new(kind: Kind, keys: Keys, client: u64) -> Self {
-        // Not the number itself: sequences that begin near each other soon become the same.
+        // Hash the seed, since sequences that start close together soon overlap.
         let mut random = Random(Random(client).next());
         let block = kind.value_size().unwrap_or(0) + SPREAD;
         let values = (0..block).map(|_| random.next() as u8).collect();
@@ -156,7 +155,7 @@ impl Requests {
         Self { kind, keys, template, values, buffer: BytesMut::new(), random }
     }
 
-    /// The frame of the request with this number.
+    /// Returns the encoded frame of request `ticket`.
     pub fn frame(&mut self, ticket: u64) -> Bytes {
         match self.kind {
             Kind::Put { .. } | Kind::Range { .. } => self.patched(ticket),
@@ -166,10 +165,10 @@ impl Requests {
         }
     }
 
-    /// A transaction whose comparison holds for every key, whether it exists or not: so all stores
-    /// do the same work.
+    /// Builds a transaction whose comparison succeeds whether or not the key exists, so that all
+    /// stores do the same work.
     fn txn(&mut self, ticket: u64, value_size: usize, puts: usize) -> TxnRequest {
-        // In their order, each transaction goes on where the one before it has ended.
+        // With sequential keys, each transaction continues after the previous one.
         let next = ticket.wrapping_mul(puts as u64);
         let choice = if self.keys.sequential { next } else { self.random.next() };
         let key = |n: u64| {
@@ -191,7 +190,7 @@ impl Requests {
         TxnRequest { compare: vec![compare], success: success.collect(), failure: Vec::new() }
     }
 
-    /// The template with other bytes in the places of the key and of the value.
+    /// Copies the template, and overwrites its key and value.
     fn patched(&mut self, ticket: u64) -> Bytes {
         let choice = if self.keys.sequential { ticket } else { self.random.next() };
         // Reuses the memory of the previous frame, once that has been sent and dropped.
@@ -208,16 +207,16 @@ impl Requests {
     }
 }
 
-/// Writes a number at the end of a field that is full of zeros.
+/// Writes `number` into `field`, padded with leading zeros.
 pub fn write_decimal(field: &mut [u8], mut number: u64) {
     for digit in field.iter_mut().rev() {
         *digit = b'0' + (number % 10) as u8;
         number /= 10;
     }
-    assert_eq!(number, 0, "the arguments see to it that every key fits");
+    assert_eq!(number, 0, "the key size was validated");
 }
 
-/// SplitMix64: keys and values need no more than this, and nothing is cheaper.
+/// SplitMix64, which is cheap and sufficient for keys and values.
 struct Random(u64);
 
 impl Random {

@@ -1,12 +1,12 @@
-//! A load of watchers: some clients put, and the watchers get the events.
+//! The watch workload: writers put keys, and watchers receive the events.
 //!
 //! ```text
 //!   writers --puts--> store --events--> streams, each with its share of the watchers
 //!    value = the time of the put, padded        latency = now - that time
 //! ```
-//! An operation is an event that has reached a watcher. The run ends with the last of them, so its
-//! throughput is that of the events and not of the puts. Messages are scanned and not decoded: a
-//! thousand watchers on the same machine must not cost more than the server.
+//! An operation is one event delivered to one watcher, so throughput measures events, not puts.
+//! Responses are scanned instead of decoded, so that a thousand watchers on the same machine use
+//! less CPU than the server.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,36 +29,35 @@ use super::wire::{Connection, Failure, Incoming, Outgoing, frame};
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const PUT: &str = "/etcdserverpb.KV/Put";
-/// A value begins with the time of its put, in microseconds since the run began, in so many decimal
-/// digits.
+/// Each value starts with the time of its put, in microseconds since the start of the run.
 const STAMP: usize = 12;
 /// Field numbers on the way from a `WatchResponse` to the value of an event.
 const EVENTS: u64 = 11;
 const EVENT_KV: u64 = 2;
 const KV_VALUE: u64 = 5;
 
-/// A load of watchers, as the command line describes it.
+/// The parameters of the watch workload.
 #[derive(Clone, Debug)]
 pub struct WatchLoad {
-    /// Hosts with ports.
+    /// The servers, as `host:port`.
     pub endpoints: Vec<String>,
-    /// How to connect to them.
+    /// TLS and authentication.
     pub access: Access,
     /// Connections of the watchers; the writers have as many of their own.
     pub conns: usize,
-    /// How many watchers there are. Watcher n watches key n, modulo the key space.
+    /// The number of watchers. Watcher n watches key n, modulo the keyspace.
     pub watchers: u64,
     /// Streams that they share.
     pub streams: u64,
-    /// Puts under way at a time.
+    /// The number of concurrent puts.
     pub writers: u64,
-    /// Puts in all; key n is written by put n, modulo the key space.
+    /// The total number of puts. Put n writes key n, modulo the keyspace.
     pub puts: u64,
-    /// The keys, always in their order.
+    /// The keys, which are always used sequentially.
     pub keys: Keys,
-    /// Bytes of a value.
+    /// The value size in bytes.
     pub value_size: usize,
-    /// How fast the puts come.
+    /// The target rate of puts.
     pub rate: Rate,
 }
 
@@ -79,7 +78,7 @@ struct RunState {
 }
 
 impl WatchLoad {
-    /// How many events there will be.
+    /// Returns the expected number of events.
     pub fn events(&self) -> u64 {
         let space = self.keys.space;
         let watchers = |key: u64| self.watchers / space + u64::from(key < self.watchers % space);
@@ -123,7 +122,7 @@ impl WatchLoad {
         Ok(Connected { incoming, outgoing })
     }
 
-    /// Runs the load to the last event.
+    /// Runs the workload until the last event is delivered.
     pub async fn run(self, watchers: Watchers, show: Progress) -> Result<Outcome, String> {
         let mut writers = Vec::new();
         for authority in self.endpoints.iter().cycle().take(self.conns) {
@@ -154,7 +153,7 @@ impl WatchLoad {
 }
 
 impl RunState {
-    /// Waits for all tasks. Those of the watchers end after the last event.
+    /// Waits for all tasks. The watchers' tasks exit after the last event.
     async fn follow(&self, tasks: &mut JoinSet<Tally>, show: &Progress) -> Result<Tally, String> {
         let mut tally = Tally::new();
         let mut seen = (0, Instant::now());
@@ -183,7 +182,7 @@ async fn write(run: Arc<RunState>, mut connection: Connection) -> Tally {
     let (plan, all, mut tally) = (&run.plan, run.plan.events(), Tally::new());
     loop {
         let ticket = run.drawn.fetch_add(1, Ordering::Relaxed);
-        // Nobody watches the keys of the last ones, if there are more keys than watchers.
+        // With more keys than watchers, the last puts may produce no events.
         if ticket >= plan.puts || run.delivered.load(Ordering::Relaxed) >= all {
             return tally;
         }
@@ -202,7 +201,7 @@ async fn listen(run: Arc<RunState>, mut stream: Connected) -> Tally {
     let (all, mut tally) = (run.plan.events(), Tally::new());
     let mut delivered = run.delivered.load(Ordering::Relaxed);
     while delivered < all {
-        // Not for ever: the last event may come on another stream.
+        // Use a timeout, because the last event may arrive on another stream.
         let message = match tokio::time::timeout(PROGRESS_INTERVAL, stream.incoming.next()).await {
             Ok(Ok(message)) => message,
             Ok(Err(failure)) => {
@@ -226,7 +225,7 @@ async fn listen(run: Arc<RunState>, mut stream: Connected) -> Tally {
     tally
 }
 
-/// The times of the puts whose events are in a message.
+/// Returns the put timestamps of the events in a message.
 fn stamps(message: &[u8]) -> Vec<u64> {
     let events = Fields(message).filter(|(field, _)| *field == EVENTS);
     events.filter_map(|(_, event)| stamp(event)).collect()

@@ -1,11 +1,9 @@
-//! A connection to a store that takes as little CPU as possible.
+//! A minimal gRPC client that uses as little CPU as possible.
 //!
-//! The load generator runs on the same cores as the server, so its own work lowers the figures. So
-//! it speaks gRPC directly over HTTP/2: a request is a head that is cloned, and a frame that was
-//! encoded beforehand. A general client would build both anew, and pass them to another task.
-//!
-//! Not here: TLS and users (`access.rs`), retries, reconnecting. A connection that breaks stays
-//! broken.
+//! The load generator shares cores with the server, so its own work distorts the results. This
+//! client uses HTTP/2 directly, with cloned headers and pre-encoded frames. A general client would
+//! rebuild both for each request, and pass them to another task. This one neither retries nor
+//! reconnects.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -24,13 +22,13 @@ use super::access::Access;
 pub const PREFIX: usize = 5;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// So large that flow control never delays an answer.
+/// Large enough that flow control never delays a response.
 const WINDOW: u32 = 16 << 20;
 
-/// Why a call has no answer.
+/// The error of a call.
 #[derive(Debug)]
 pub enum Failure {
-    /// The server answered with a status of its own.
+    /// The call failed, but the connection is still usable.
     Refused(String),
     /// The connection is broken.
     Broken(String),
@@ -66,12 +64,12 @@ impl Connection {
         Ok(Self { requests, head })
     }
 
-    /// Sends one frame (prefix and message) and waits for the message that answers it.
+    /// Sends one framed message, and waits for the response.
     pub fn call(&mut self, frame: Bytes) -> impl Future<Output = Result<Bytes, Failure>> {
         self.call_keeping(frame, usize::MAX)
     }
 
-    /// The same. What comes after `bytes` of the answer were received is counted and dropped.
+    /// Like `call`, but discards the rest of the response once `bytes` have been received.
     pub async fn call_keeping(&mut self, frame: Bytes, bytes: usize) -> Result<Bytes, Failure> {
         poll_fn(|cx| self.requests.poll_ready(cx)).await?;
         let (answer, mut body) = self.requests.send_request(self.head.clone(), false)?;
@@ -89,7 +87,7 @@ impl Connection {
         }
         match body.trailers().await? {
             Some(trailers) => accepted(&trailers)?,
-            // An answer without a body has its status among the headers.
+            // A response without a body has its status in the headers.
             None => accepted(&head.headers)?,
         }
         unwrapped(message.take(), received)
@@ -111,7 +109,7 @@ pub struct Outgoing {
 /// The receiving half of a stream.
 pub struct Incoming {
     state: Reading,
-    /// The beginning of a message.
+    /// Received bytes that have not been returned yet.
     waiting: BytesMut,
 }
 
@@ -128,7 +126,7 @@ impl Outgoing {
 }
 
 impl Incoming {
-    /// The next message. The end of the stream is an error: no load expects it.
+    /// Returns the next message. The end of the stream is an error, since no workload expects it.
     pub async fn next(&mut self) -> Result<Bytes, Failure> {
         loop {
             if let Some(message) = self.whole() {
@@ -155,7 +153,7 @@ impl Incoming {
         }
     }
 
-    /// Takes a message out if all of it is there.
+    /// Takes a complete message from the buffer, if there is one.
     fn whole(&mut self) -> Option<Bytes> {
         let length = self.waiting.get(1..PREFIX)?;
         let length = u32::from_be_bytes(length.try_into().ok()?) as usize;
@@ -167,7 +165,7 @@ impl Incoming {
     }
 }
 
-/// The parts of a message as they come. One that comes whole is not copied.
+/// Collects the chunks of a message. A single chunk is not copied.
 #[derive(Default)]
 struct Chunks {
     first: Bytes,
@@ -191,7 +189,7 @@ impl Chunks {
     }
 }
 
-/// A message with its gRPC prefix.
+/// Encodes a message with its gRPC prefix.
 pub fn frame(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
     let mut frame = BytesMut::with_capacity(PREFIX + length);
@@ -262,7 +260,7 @@ fn plain(mut encoded: &[u8]) -> String {
     String::from_utf8_lossy(&plain).into_owned()
 }
 
-/// Takes the prefix off what was kept of so many bytes.
+/// Validates and removes the gRPC prefix. `received` includes any discarded bytes.
 fn unwrapped(mut message: Bytes, received: usize) -> Result<Bytes, Failure> {
     if message.len() < PREFIX {
         return Err(Failure::Refused("the response has no message".to_owned()));

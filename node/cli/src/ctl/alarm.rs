@@ -1,4 +1,5 @@
-//! `alarm list`, `alarm disarm` and `defrag`: what an operator does when a member has no room.
+//! `alarm list`, `alarm disarm` and `defrag`: the commands for recovering from an exceeded storage
+//! quota.
 
 use std::io::Write;
 use std::time::Instant;
@@ -29,7 +30,7 @@ pub async fn list(
 
 /// `alarm disarm`
 ///
-/// Disarms all that are raised, and prints them in one answer, which has no header.
+/// Disarms all active alarms, and prints them as one response without a header.
 pub async fn disarm(
     args: &[Vec<u8>],
     settings: &Settings,
@@ -47,7 +48,7 @@ pub async fn disarm(
 }
 
 async fn ask(client: &Client, request: AlarmRequest) -> Result<AlarmResponse, Failure> {
-    // To disarm an alarm twice changes nothing.
+    // Disarming an alarm is idempotent.
     let answer = client.call(Repeat::Harmless, |channel| async move {
         MaintenanceClient::new(channel).alarm(request).await
     });

@@ -1,6 +1,4 @@
-//! `auth enable`, `disable`, `status`: whether the cluster asks its clients who they are.
-//!
-//! Not here: the users (`user.rs`), how this client logs in (`node/client/src/credentials.rs`).
+//! `auth enable`, `auth disable` and `auth status`.
 
 use std::io::Write;
 
@@ -16,15 +14,15 @@ use super::print::Printer;
 use super::settings::Settings;
 use super::user::texts;
 
-/// The refusal to enable authentication before anybody could disable it.
+/// The error for enabling authentication when no user could disable it again.
 const NO_ROOT_ROLE: &str = "etcdserver: root user does not have root role";
 
-/// The name of the user who may do everything, and of the role that says so.
+/// The name of the superuser and of its role.
 const ROOT: &str = "root";
 
 /// `auth enable`
 ///
-/// The user root must exist. If it lacks the role root, it gets it.
+/// The root user must exist. It is granted the root role if it lacks it.
 pub async fn enable(
     args: &[Vec<u8>],
     settings: &Settings,

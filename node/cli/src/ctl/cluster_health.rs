@@ -1,10 +1,9 @@
-//! `cluster-health`, as the client of etcd's second API had it: old guides and scripts call it.
+//! `cluster-health` from etcdctl v2, which old guides and scripts still call.
 //!
 //! ```text
 //!   member 8211f1d0f64f3269 is healthy: got healthy result from http://127.0.0.1:2379
 //!   cluster is healthy | degraded | unavailable
 //! ```
-//! Not here: what is healthy (`endpoint.rs`).
 
 use std::io::Write;
 
@@ -20,7 +19,7 @@ pub async fn cluster_health(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    // Without a quorum, too, somebody knows the members.
+    // A serializable member list works even without a quorum.
     let members = member::ask(settings, false).await?.members;
     let mut healthy = 0;
     for member in &members {

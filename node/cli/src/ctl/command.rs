@@ -1,7 +1,4 @@
-//! The table of the commands. A new one needs a row in [`COMMANDS`] and an arm in `execute`
-//! (`mod.rs`).
-//!
-//! Not here: how a command line is matched with it (`find.rs`).
+//! The command table. A new command needs a row in [`COMMANDS`] and an arm in `execute` (`mod.rs`).
 
 use super::flags::Flag;
 use super::{
@@ -11,19 +8,19 @@ use super::{
 
 /// One command.
 pub struct Command {
-    /// The words that call it.
+    /// The command's name, such as `["lease", "grant"]`.
     pub words: &'static [&'static str],
-    /// The arguments after them, as its help shows them.
+    /// The synopsis of its arguments, for the help.
     pub arguments: &'static str,
-    /// What it does, in one line.
+    /// A one-line description.
     pub summary: &'static str,
-    /// Its own flags.
+    /// The flags that it accepts besides the global ones.
     pub flags: &'static [Flag],
-    /// What it does.
+    /// Selects the handler in `execute`.
     pub action: Action,
 }
 
-/// What a command does.
+/// Identifies a command's handler.
 #[derive(Clone, Copy)]
 pub enum Action {
     AlarmDisarm,
@@ -82,7 +79,7 @@ pub enum Action {
     Watch,
 }
 
-/// All of them, in the order of their words.
+/// All commands, sorted by name.
 pub static COMMANDS: [Command; 54] = [
     Command {
         words: &["alarm", "disarm"],

@@ -1,4 +1,4 @@
-//! `compaction`: gives up the history before a revision.
+//! `compaction`: discards the history before a revision.
 
 use quorate_client::client::{Client, Repeat};
 use quorate_client::failure::{Exit, Failure};
@@ -30,6 +30,6 @@ pub async fn compaction(
     Client::new(settings)?
         .call(Repeat::Never, |channel| async move { KvClient::new(channel).compact(request).await })
         .await?;
-    // The one answer that looks the same in every format.
+    // This output is the same in every format.
     printer.line(&format!("compacted revision {revision}"))
 }

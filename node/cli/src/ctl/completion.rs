@@ -1,8 +1,8 @@
-//! `completion`: scripts with which shells complete the words and flags of this program.
+//! `completion`: generates shell completion scripts.
 //!
-//! `clap_complete` writes them, from a description that is made of the same tables by which
-//! arguments are parsed. Called as `etcdctl`, the program is described by that name; else as
-//! `quorate`, with the server's flags, the tools for backups and the load generator.
+//! `clap_complete` writes them, from the same tables that drive argument parsing. When invoked as
+//! `etcdctl`, the script covers only that command. Otherwise it covers `quorate`, including the
+//! server's flags, `utl` and `bench`.
 
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ValueHint};
@@ -16,7 +16,7 @@ use super::{usage, write_stdout};
 use crate::invocation::called;
 use crate::{bench, utl};
 
-/// The shells, as the argument names them.
+/// The supported shells.
 const SHELLS: [(&str, Shell); 4] = [
     ("bash", Shell::Bash),
     ("zsh", Shell::Zsh),
@@ -24,7 +24,7 @@ const SHELLS: [(&str, Shell); 4] = [
     ("powershell", Shell::PowerShell),
 ];
 
-/// The values of flags that take only some.
+/// The possible values of enumerated flags.
 const VALUES: [(&str, &[&str]); 5] = [
     ("consistency", &["l", "s"]),
     ("load", &["s", "m", "l", "xl"]),
@@ -65,7 +65,7 @@ fn shell(args: &[Vec<u8>]) -> Result<Shell, String> {
         .ok_or_else(|| format!("invalid argument \"{name}\" for \"etcdctl completion\""))
 }
 
-/// This client, with its commands and groups of them.
+/// Describes `ctl` and its subcommands to clap.
 fn client(name: &'static str) -> clap::Command {
     let groups = COMMANDS.chunk_by(|a, b| a.words[0] == b.words[0]);
     let words = groups.map(|group| match group {
@@ -105,7 +105,7 @@ fn argument(flag: &'static Flag) -> Arg {
     if let Some((_, values)) = VALUES.iter().find(|(name, _)| *name == flag.name) {
         return argument.value_parser(PossibleValuesParser::new(values.iter()));
     }
-    // The names of certificates and keys, of a second cluster too, end so.
+    // This also matches the certificate and key flags of `make-mirror`.
     let is_file = ["cert", "key"].iter().any(|end| flag.name.ends_with(end));
     argument.value_hint(if is_file { ValueHint::FilePath } else { ValueHint::Other })
 }

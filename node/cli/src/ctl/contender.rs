@@ -1,18 +1,17 @@
-//! Who is first under a name: what `lock` and `elect` have in common.
+//! The queue of contenders that both `lock` and `elect` use.
 //!
 //! ```text
 //!   name/694d8a12b   created at revision 4   is first: it holds the lock, or leads
 //!   name/694d8a155   created at revision 6   waits until the one above is deleted
 //!   name/694d8a19c   created at revision 9   waits until the one above is deleted
 //! ```
-//! Each contender has one key, named after its lease. If its process dies, the lease ends, and the
-//! key with it. The client library of etcd has the same keys and the same order, so programs that
-//! use it contend with these commands.
+//! Each contender has one key, named after its lease. If its process dies, the lease expires and
+//! the key is deleted. etcd's client library uses the same keys and order, so its locks and
+//! elections interoperate with these commands.
 //!
 //! Invariants:
-//! - C1. A contender is first only when no key under the name was created before its own.
-//! - C2. A contender that has left cannot come back by a late request: its lease is revoked, and a
-//!   put with that lease fails.
+//! - A contender is first only when no older key exists under the name.
+//! - A delayed request cannot revive a contender that has left, because its lease is revoked.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -38,13 +37,12 @@ use super::{keep_alive, kv, watch};
 /// The error of a command that was interrupted while it waited.
 pub const CANCELED: &str = "context canceled";
 
-/// The refusal for a lease that has ended.
 const NO_LEASE: &str = "etcdserver: requested lease not found";
 
-/// How long to try to revoke a lease that counts as gone.
+/// The timeout for revoking a lease that is presumed expired.
 const LAST_TRY: Duration = Duration::from_millis(500);
 
-/// Somebody who wants to be first under a name.
+/// A client that competes for a lock or for leadership.
 pub struct Contender<'a> {
     client: &'a Client,
     lease: i64,
@@ -56,7 +54,7 @@ pub struct Contender<'a> {
     pub key: Bytes,
 }
 
-/// The key that was created first under a name.
+/// Builds the request for the oldest key under `prefix`.
 pub fn oldest(prefix: &[u8]) -> RangeRequest {
     by_creation(prefix, SortOrder::Ascend, 0)
 }
@@ -74,16 +72,16 @@ fn by_creation(prefix: &[u8], order: SortOrder, newest: i64) -> RangeRequest {
     }
 }
 
-/// The beginning of all keys under a name.
+/// Returns the key prefix of a lock or election.
 pub fn prefix(name: &[u8]) -> Vec<u8> {
     [name, b"/"].concat()
 }
 
 impl<'a> Contender<'a> {
-    /// Gets a lease. The key is not there yet.
+    /// Grants the contender's lease, without creating its key.
     pub async fn new(client: &'a Client, name: &[u8], ttl: i64) -> Result<Self, Failure> {
         let request = LeaseGrantRequest { ttl, id: 0 };
-        // A lease that was granted twice ends by itself.
+        // Retrying is safe, because a duplicate lease just expires.
         let granted = client.call(Repeat::Harmless, |channel| async move {
             LeaseClient::new(channel).lease_grant(request).await
         });
@@ -94,15 +92,15 @@ impl<'a> Contender<'a> {
         Ok(Self { client, lease: granted.id, ttl, has_expired: Cell::new(false), prefix, key })
     }
 
-    /// Keeps the lease alive. Returns when it is gone.
+    /// Keeps the lease alive, and returns once it is lost.
     pub async fn expired(&self) {
-        // The only error would be one of the callback.
+        // Only the callback can cause an error.
         let _ = keep_alive::until_gone(self.client, self.lease, Some(self.ttl), |_| Ok(())).await;
         self.has_expired.set(true);
     }
 
-    /// Creates the key and waits until it is first. Returns the revision at which that was seen;
-    /// `None` if somebody has deleted the key meanwhile.
+    /// Creates the key, and waits until it is the oldest. Returns the revision at which that was
+    /// observed, or `None` if the key has been deleted.
     pub async fn wait_first(&self, value: &[u8]) -> Result<Option<i64>, Failure> {
         let answer = self.create(value).await?;
         let seen = revision(answer.header);
@@ -123,13 +121,14 @@ impl<'a> Contender<'a> {
             .await
     }
 
-    /// Ends the lease, and the key with it. If no member can be reached, it ends by itself.
+    /// Revokes the lease, which deletes the key. If no member is reachable, the lease expires
+    /// instead.
     pub async fn leave(&self) -> Result<(), Failure> {
         let request = LeaseRevokeRequest { id: self.lease };
         let revoked = self.client.call(Repeat::Harmless, |channel| async move {
             LeaseClient::new(channel).lease_revoke(request).await
         });
-        // That this process runs is all that tells others that it is still first.
+        // Exit quickly after expiry: scripts assume that a running process is still first.
         let patience = if self.has_expired.get() { LAST_TRY } else { self.ttl };
         match tokio::time::timeout(patience, revoked).await {
             Ok(Err(failure)) if failure.text != NO_LEASE => Err(failure),
@@ -137,7 +136,7 @@ impl<'a> Contender<'a> {
         }
     }
 
-    /// Creates the key, unless that is done, and reads which one is the oldest.
+    /// Creates the key if it does not exist, and reads the oldest key.
     async fn create(&self, value: &[u8]) -> Result<TxnResponse, Failure> {
         let operation = |request| RequestOp { request: Some(request) };
         let oldest = operation(Request::RequestRange(oldest(&self.prefix)));
@@ -167,7 +166,7 @@ impl<'a> Contender<'a> {
         answer.await
     }
 
-    /// The key that was created last before this one, and the revision at which it was read.
+    /// Returns the newest key older than `created`, and the revision of that read.
     async fn predecessor(&self, created: i64) -> Result<Option<(Bytes, i64)>, Failure> {
         let request = by_creation(&self.prefix, SortOrder::Descend, created - 1);
         let answer = kv::range(self.client, request).await?;
@@ -181,7 +180,7 @@ impl<'a> Contender<'a> {
         loop {
             let answer = watchers.next().await.answer;
             let is_deleted = answer.events.iter().any(|event| event.r#type() == EventType::Delete);
-            // After a compaction the caller has to look again.
+            // After a compaction, the caller must read again.
             if is_deleted || answer.compact_revision != 0 {
                 return Ok(());
             }
@@ -192,7 +191,7 @@ impl<'a> Contender<'a> {
     }
 }
 
-/// The create revision of the pair in this part of an answer.
+/// Returns the create revision of the first key in a range response.
 fn first_created(part: Option<&ResponseOp>) -> Option<i64> {
     match part?.response.as_ref()? {
         Response::ResponseRange(range) => range.kvs.first().map(|pair| pair.create_revision),

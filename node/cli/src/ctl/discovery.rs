@@ -1,9 +1,7 @@
-//! `--discovery-srv`: the endpoints are in the SRV records of a domain.
+//! Discovers endpoints from DNS SRV records (`--discovery-srv`).
 //!
-//! **Departure**: if `--insecure-discovery=false` leaves none of them, etcdctl goes on with those of
-//! `--endpoints`, which is this machine if nobody has said otherwise.
-//!
-//! Not here: the questions to DNS (`node/client/src/dns.rs`).
+//! Difference from etcd: if `--insecure-discovery=false` excludes all of them, etcdctl falls back
+//! to `--endpoints`, which defaults to localhost. Quorate fails.
 
 use quorate_client::dns::{Domain, Record, Whom, server_of};
 use quorate_client::failure::{Exit, Failure};
@@ -12,7 +10,7 @@ use quorate_common::to_stderr;
 use super::flags::Flags;
 use super::settings::Settings;
 
-/// The domain that the flags name, if they do.
+/// Returns the discovery domain, if one is set.
 pub fn domain(flags: &Flags) -> Result<Option<Domain>, Failure> {
     let wrong = |why| Failure::new(Exit::Arguments, why);
     let [name, suffix, server] =
@@ -24,7 +22,7 @@ pub fn domain(flags: &Flags) -> Result<Option<Domain>, Failure> {
     Domain::new(name, suffix, server).map(Some).map_err(wrong)
 }
 
-/// Puts the endpoints into the settings that their domain names.
+/// Replaces the endpoints in `settings` with discovered ones, if a domain is set.
 pub async fn find_endpoints(settings: &mut Settings, flags: &Flags) -> Result<(), Failure> {
     let Some(domain) = domain(flags)? else { return Ok(()) };
     let failed = |why| Failure::new(Exit::Error, format!("--discovery-srv: {why}"));

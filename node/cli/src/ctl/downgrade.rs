@@ -1,4 +1,4 @@
-//! `downgrade validate`, `enable` and `cancel`: lets a cluster go back to the version before its own.
+//! `downgrade validate`, `enable` and `cancel`: downgrades a cluster to the previous minor version.
 
 use std::io::Write;
 
@@ -19,7 +19,7 @@ pub async fn downgrade(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let version = match action {
-        // As etcdctl, it ignores arguments.
+        // Arguments are ignored, as in etcdctl.
         DowngradeAction::Cancel => String::new(),
         DowngradeAction::Validate | DowngradeAction::Enable => target(args)?,
     };

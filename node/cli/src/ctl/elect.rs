@@ -1,10 +1,9 @@
-//! `elect`: stands for an election and leads until a signal comes, or tells who leads.
+//! `elect`: campaigns in an election and leads until interrupted, or observes the leader.
 //!
 //! ```text
 //!   elect NAME PROPOSAL   waits until it leads, shows its proposal, resigns after a signal
 //!   elect NAME --listen   shows the proposal of each leader, and each change of it
 //! ```
-//! Not here: who is first, and so leads (`contender.rs`).
 
 use std::io::Write;
 use std::pin::pin;
@@ -87,7 +86,7 @@ async fn lead(
     }
 }
 
-/// Shows one leader after the other. Only an error ends it.
+/// Prints each leader in turn. Returns only on error.
 async fn listen(
     client: &Client,
     prefix: &[u8],
@@ -95,7 +94,7 @@ async fn listen(
 ) -> Result<(), Failure> {
     loop {
         let mut leader = kv::range(client, contender::oldest(prefix)).await?;
-        // Clients of etcd are not told how many candidates there are.
+        // etcd's client does not report the number of candidates.
         (leader.count, leader.more) = (0, false);
         if leader.kvs.is_empty() {
             leader = first_candidate(client, prefix, revision(leader.header) + 1).await?;
@@ -115,7 +114,7 @@ async fn listen(
     }
 }
 
-/// Waits for somebody to lead.
+/// Waits for the first candidate, which becomes the leader.
 async fn first_candidate(
     client: &Client,
     prefix: &[u8],
@@ -148,7 +147,7 @@ async fn next(watchers: &mut Watchers) -> Result<WatchResponse, Failure> {
     Ok(answer)
 }
 
-/// A change of a pair in the form of a read.
+/// Presents a watch event's key-value as a range response.
 fn shown(answer: &WatchResponse, pair: &KeyValue) -> RangeResponse {
     RangeResponse { header: answer.header, kvs: vec![pair.clone()], ..RangeResponse::default() }
 }

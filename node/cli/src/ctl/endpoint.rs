@@ -1,4 +1,4 @@
-//! `endpoint status`, `endpoint health`, `endpoint hashkv`: they ask each member by itself.
+//! `endpoint status`, `endpoint health` and `endpoint hashkv`, which query each member separately.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -21,7 +21,6 @@ use super::print::Printer;
 use super::settings::Settings;
 use crate::output::Format;
 
-/// The flag of all three.
 const CLUSTER: Flag = Flag::switch("cluster", "query all cluster members instead of --endpoints");
 
 /// The flags of `endpoint status` and `endpoint health`.
@@ -35,29 +34,29 @@ pub static HASH_KV: [Flag; 2] =
 const PROBE: &str = "health";
 const DENIED: &str = "etcdserver: permission denied";
 
-/// What one endpoint answered.
+/// The status of one endpoint.
 pub struct EndpointStatus {
-    /// As the user wrote it.
+    /// The endpoint, as the user wrote it.
     pub endpoint: String,
-    /// Its answer.
+    /// The endpoint's response.
     pub status: StatusResponse,
 }
 
-/// Whether one endpoint can serve.
+/// The result of one health check.
 pub struct EndpointHealth {
-    /// As the user wrote it.
+    /// The endpoint, as the user wrote it.
     pub endpoint: String,
-    /// The time until it answered or was given up.
+    /// The duration of the check.
     pub took: Duration,
-    /// Why it cannot serve.
+    /// The error, if the endpoint is unhealthy.
     pub error: Option<String>,
 }
 
-/// The hash of all pairs on one endpoint.
+/// The hash of the key-value history on one endpoint.
 pub struct EndpointHash {
-    /// As the user wrote it.
+    /// The endpoint, as the user wrote it.
     pub endpoint: String,
-    /// Its answer.
+    /// The endpoint's response.
     pub hash: HashKvResponse,
 }
 
@@ -90,7 +89,7 @@ pub async fn health(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let endpoints = endpoints(flags, settings).await?;
-    // All at the same time: each one that does not answer takes until the timeout.
+    // Check concurrently, since each unresponsive endpoint takes the full timeout.
     let mut asked = JoinSet::new();
     for (place, endpoint) in endpoints.into_iter().enumerate() {
         let settings = settings.clone();
@@ -135,7 +134,7 @@ pub async fn hash_kv(
     failed
 }
 
-/// Logs in at any endpoint: a refusal ends the command, instead of being told for each of them.
+/// Authenticates up front, so that bad credentials fail the command once, not once per endpoint.
 async fn log_in(settings: &Settings) -> Result<(), Failure> {
     if settings.login.is_some() {
         log_in_at(&settings.endpoints, settings).await?;
@@ -149,7 +148,7 @@ async fn log_in_at(endpoints: &[String], settings: &Settings) -> Result<Client, 
     Ok(client)
 }
 
-/// The endpoints that a command is for.
+/// Returns the configured endpoints, or all members' client URLs with `--cluster`.
 pub async fn endpoints(flags: &Flags, settings: &Settings) -> Result<Vec<String>, Failure> {
     if !flags.bool("cluster") {
         return Ok(settings.endpoints.clone());
@@ -176,7 +175,7 @@ async fn hash_of(
         .await
 }
 
-/// Asks one endpoint for its status.
+/// Fetches the status of one endpoint.
 pub async fn status_of(endpoint: &str, settings: &Settings) -> Result<StatusResponse, Failure> {
     Client::to(&[endpoint.to_owned()], settings)?
         .call(Repeat::Harmless, |channel| async move {
@@ -185,12 +184,12 @@ pub async fn status_of(endpoint: &str, settings: &Settings) -> Result<StatusResp
         .await
 }
 
-/// Asks one endpoint whether it can serve.
+/// Checks the health of one endpoint.
 pub async fn health_of(endpoint: String, settings: &Settings) -> EndpointHealth {
     let mut start = Instant::now();
     let error = match log_in_at(std::slice::from_ref(&endpoint), settings).await {
         Ok(client) => {
-            // Without the login, which takes much longer than the rest.
+            // Exclude authentication, which takes much longer than the check.
             start = Instant::now();
             check_health(&client).await.err()
         }
@@ -209,7 +208,7 @@ async fn check_health(client: &Client) -> Result<(), String> {
         .await;
     match read {
         Ok(_) => {}
-        // This refusal went through the quorum, too.
+        // A permission error also shows that there is a quorum.
         Err(failure) if failure.text == DENIED => {}
         Err(failure) => return Err(failure.text),
     }

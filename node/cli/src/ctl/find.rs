@@ -1,10 +1,7 @@
-//! Finds the command that a command line names.
+//! Resolves a command line to a command.
 //!
-//! A word may be shortened as long as only one command begins with it, or one of [`PREFERRED`].
-//! Flags may precede the words of the command; whether the argument after a flag is its value depends
-//! on the flag.
-//!
-//! Not here: which commands there are (`command.rs`).
+//! A name may be abbreviated if the prefix is unique or matches one of [`PREFERRED`]. Flags may
+//! precede the command, and their type determines whether they consume the next argument.
 
 use std::ffi::OsString;
 
@@ -13,28 +10,27 @@ use super::endpoint;
 use super::flags::{Flag, Flags};
 use super::settings::GLOBAL;
 
-/// Of several commands with the same beginning, that one is meant: `e` is `endpoint`, not `elect`.
-/// So a short form in a script goes on to mean the same when there are more commands.
+/// These commands win an ambiguous abbreviation: `e` is `endpoint`, not `elect`. This keeps
+/// abbreviations in scripts stable as commands are added.
 const PREFERRED: [&str; 5] = ["compaction", "del", "endpoint", "lease", "user"];
 
-/// What the words of a command line name.
+/// The result of resolving a command line.
 pub enum Found {
-    /// One of them.
+    /// A complete command.
     Command(&'static Command),
-    /// The first word of several commands (`lease`), without a second one that is known; `None`: no
-    /// word at all.
+    /// A command group such as `lease`, without a known subcommand. `None` is the top level.
     Group(Option<&'static str>),
     /// An unknown word.
     Unknown(String),
 }
 
-/// The flags that may stand before the words of the command.
+/// Returns the flags that may precede the command.
 pub fn before_command() -> Vec<&'static Flag> {
     GLOBAL.iter().chain(&endpoint::FLAGS).collect()
 }
 
-/// Takes the words of the command out of the arguments. Flags may precede them. An unknown flag
-/// counts as one that takes the next argument as its value.
+/// Returns the command and the remaining arguments. An unknown flag is assumed to take the next
+/// argument as its value.
 pub fn find(args: &[OsString]) -> (Found, Vec<OsString>) {
     let before = Flags::new(before_command());
     let mut rest = args.to_vec();
@@ -63,8 +59,7 @@ pub fn find(args: &[OsString]) -> (Found, Vec<OsString>) {
     (Found::Group(group), rest)
 }
 
-/// Finds the command or group with this name, or else the only one whose name begins with it. After
-/// the word of a group, only the commands of that group count.
+/// Resolves a name or its abbreviation, within `group` if there is one.
 fn named(group: Option<&'static str>, text: &str) -> Found {
     let depth = usize::from(group.is_some());
     let mut candidates: Vec<&'static Command> = COMMANDS
@@ -86,18 +81,18 @@ fn named(group: Option<&'static str>, text: &str) -> Found {
             Found::Group(Some(command.words[0]))
         }
         ([_], Some(command)) => Found::Command(command),
-        // After the word of a group, an unknown one shows the help of the group.
+        // An unknown subcommand shows the group's help.
         _ if group.is_some() => Found::Group(group),
         _ => Found::Unknown(text.to_owned()),
     }
 }
 
-/// The first word of a command that is at most two letters away.
+/// Suggests a top-level command within an edit distance of two.
 pub fn near(word: &str) -> Option<&'static str> {
     COMMANDS.iter().map(|command| command.words[0]).find(|name| distance(word, name) <= 2)
 }
 
-/// The number of letters to add, drop or change (Levenshtein).
+/// Returns the Levenshtein distance.
 fn distance(from: &str, to: &str) -> usize {
     let mut row: Vec<usize> = (0..=to.chars().count()).collect();
     for (i, a) in from.chars().enumerate() {

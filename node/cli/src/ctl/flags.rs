@@ -1,10 +1,8 @@
-//! Flags as etcdctl takes them: before or after the words of the command, as `--name value` or
-//! `--name=value`, until `--`. A bool takes a value only in the form `--name=value`.
+//! Parses flags as etcdctl does: before or after the command, as `--name value` or `--name=value`,
+//! until `--`. A boolean takes a value only as `--name=value`.
 //!
-//! A flag is declared once, in a table. Its value is checked when it is read from the command line,
-//! and kept as it was given. Defaults are not kept, so it is known whether a value was given.
-//!
-//! Not here: which flags there are (`settings.rs`, `mod.rs`).
+//! Flags are declared in tables. Values are validated during parsing and stored verbatim. Defaults
+//! are not stored, so a command can tell whether a flag was set.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -15,11 +13,11 @@ use quorate_common::go;
 
 /// One flag.
 pub struct Flag {
-    /// Without the dashes.
+    /// The name, without dashes.
     pub name: &'static str,
     /// Its short form: `-w` for `--write-out`.
     pub short: Option<char>,
-    /// What it takes.
+    /// The type of its value.
     pub kind: Kind,
     /// Its value, as text, when it is not given.
     pub default: &'static str,
@@ -27,22 +25,22 @@ pub struct Flag {
     pub help: &'static str,
 }
 
-/// What a flag takes.
+/// The type of a flag's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     /// true or false.
     Bool,
-    /// A whole number.
+    /// A signed integer.
     Int,
-    /// The same without a sign.
+    /// An unsigned integer.
     Unsigned,
-    /// A span of time with its unit.
+    /// A Go duration, such as `5s`.
     Duration,
     /// Any text.
     Text,
     /// Any bytes: a key, or a part of one.
     Bytes,
-    /// Texts separated by commas. If the flag is given again, they are added.
+    /// A comma-separated list. Repeating the flag appends to it.
     List,
 }
 
@@ -53,17 +51,17 @@ pub struct Flags {
     before_dashes: Option<usize>,
 }
 
-/// Why the arguments are not taken.
+/// Why parsing stopped.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Refused {
     /// `-h` or `--help`.
     Help,
-    /// Something is wrong with them.
+    /// The arguments are invalid.
     Bad(String),
 }
 
 impl Flag {
-    /// A flag without a letter.
+    /// Declares a flag without a short form.
     pub const fn new(
         name: &'static str,
         kind: Kind,
@@ -73,12 +71,12 @@ impl Flag {
         Self { name, short: None, kind, default, help }
     }
 
-    /// A bool that is false by default.
+    /// Declares a boolean that defaults to false.
     pub const fn switch(name: &'static str, help: &'static str) -> Self {
         Self::new(name, Kind::Bool, "false", help)
     }
 
-    /// The same flag with a letter.
+    /// Adds a short form.
     pub const fn short(mut self, letter: char) -> Self {
         self.short = Some(letter);
         self
@@ -101,12 +99,12 @@ impl Flag {
 }
 
 impl Flags {
-    /// Nothing given yet.
+    /// Creates a parser for these flags.
     pub fn new(known: Vec<&'static Flag>) -> Self {
         Self { known, given: BTreeMap::new(), before_dashes: None }
     }
 
-    /// Takes the flags out of the arguments; hands back the others.
+    /// Parses the flags, and returns the positional arguments.
     pub fn parse(&mut self, args: &[OsString]) -> Result<Vec<Vec<u8>>, Refused> {
         let mut others = Vec::new();
         let mut args = args.iter().map(|arg| arg.as_bytes());
@@ -127,12 +125,12 @@ impl Flags {
         Ok(others)
     }
 
-    /// How many of the other arguments came before `--`, if it was there.
+    /// Returns the number of positional arguments before `--`, if that was present.
     pub const fn before_dashes(&self) -> Option<usize> {
         self.before_dashes
     }
 
-    /// Whether this argument, found before the command is known, uses up the next one too.
+    /// Returns whether a flag before the command consumes the next argument.
     pub fn takes_next(&self, arg: &str) -> bool {
         if arg.contains('=') || arg == "--help" || arg == "-h" {
             return false;
@@ -149,44 +147,44 @@ impl Flags {
         alone && flag.is_none_or(|flag| flag.kind != Kind::Bool)
     }
 
-    /// Sets a flag from somewhere else than the command line.
+    /// Sets a flag from another source, such as the environment.
     pub fn set(&mut self, name: &str, value: &[u8]) -> Result<(), String> {
         let flag = self.flag(name);
         self.store(flag, value)
     }
 
-    /// Whether it was given.
+    /// Returns whether the flag was set explicitly.
     pub fn is_given(&self, name: &str) -> bool {
         self.given.contains_key(self.flag(name).name)
     }
 
-    /// The value of a text.
+    /// Returns a flag's value as text.
     pub fn text(&self, name: &str) -> &str {
         str::from_utf8(self.bytes(name)).expect("checked when it was set")
     }
 
-    /// The value as it was given.
+    /// Returns a flag's raw value, or its default.
     pub fn bytes(&self, name: &str) -> &[u8] {
         let flag = self.flag(name);
         self.given.get(flag.name).map_or(flag.default.as_bytes(), Vec::as_slice)
     }
 
-    /// The value of a switch.
+    /// Returns the value of a boolean flag.
     pub fn bool(&self, name: &str) -> bool {
         go::parse_bool(self.text(name)).expect("checked when it was set")
     }
 
-    /// The value of a number.
+    /// Returns the value of an integer flag.
     pub fn int(&self, name: &str) -> i64 {
         go::parse_int(self.text(name)).expect("checked when it was set")
     }
 
-    /// The value of a span of time.
+    /// Returns the value of a duration flag.
     pub fn duration(&self, name: &str) -> Duration {
         go::parse_duration(self.text(name)).expect("checked when it was set")
     }
 
-    /// The values of a list, without blanks and quotes around them.
+    /// Returns the items of a list flag, without surrounding whitespace and quotes.
     pub fn list(&self, name: &str) -> Vec<String> {
         let parts = self.text(name).split(',').map(|part| part.trim().trim_matches('"'));
         parts.filter(|part| !part.is_empty()).map(str::to_owned).collect()
@@ -200,7 +198,7 @@ impl Flags {
         let mut parts = long.splitn(2, |byte| *byte == b'=');
         let (name, value) = (parts.next().map(text).unwrap_or_default(), parts.next());
         if name.is_empty() || name.starts_with('-') {
-            // Without the value of a flag such as `---password=secret`.
+            // Omit the value, as it may be secret: `---password=secret`.
             let shown = if name.is_empty() { text(long) } else { name };
             return Err(Refused::Bad(format!("bad flag syntax: --{shown}")));
         }
@@ -212,7 +210,8 @@ impl Flags {
         self.store_or_refuse(flag, value)
     }
 
-    /// `-w json`, `-w=json` or `-wjson`. Switches may precede it in the same argument: `-dwjson`.
+    /// Parses `-w json`, `-w=json` or `-wjson`. Booleans may precede it in the same argument:
+    /// `-dwjson`.
     fn take_letters<'a>(
         &mut self,
         letters: &str,
@@ -223,7 +222,7 @@ impl Flags {
             left = &left[letter.len_utf8()..];
             let Some(flag) = self.known.iter().copied().find(|flag| flag.short == Some(letter))
             else {
-                // Without the value of a flag such as `-password=secret` or `-uroot:secret`.
+                // Omit the value, as it may be secret: `-password=secret` or `-uroot:secret`.
                 let letters = letters.split(['=', ':']).next().unwrap_or_default();
                 let text = || format!("unknown shorthand flag: '{letter}' in -{letters}");
                 return Err(unknown(letter == 'h', text));
@@ -281,7 +280,8 @@ fn unknown(asks_for_help: bool, text: impl FnOnce() -> String) -> Refused {
     if asks_for_help { Refused::Help } else { Refused::Bad(text()) }
 }
 
-/// A refused value and a blank behind it. One that is refused because it is no text is left out: it may be a password.
+/// Quotes a rejected value, followed by a space. A value that is not UTF-8 is omitted, because it
+/// may be a password.
 pub fn quoted(value: &[u8]) -> String {
     str::from_utf8(value).map_or(String::new(), |_| go::quote(value) + " ")
 }

@@ -1,17 +1,17 @@
-//! `lease keep-alive`: renews a lease until it is gone, or once.
+//! `lease keep-alive`: renews a lease once, or until it is lost.
 //!
 //! ```text
 //!              a third of the TTL later
 //!            +--------------------------+
 //!            v                          |
-//!   open --> ask --> TTL > 0: printed --+
+//!   open --> send --> TTL > 0: print ---+
 //!    ^        |
-//!    |        +----> TTL 0, refused, or no answer within the TTL: gone
+//!    |        +----> TTL 0, rejected, or no response within the TTL: lost
 //!    +-- broken, or silent for a quarter of the TTL while there are other endpoints
 //! ```
 //!
-//! Invariant: K1. Only an answer shows that a lease lives. If none comes within the TTL of the last
-//! answer, the lease counts as gone, even if the server still has it.
+//! Only a response proves that a lease is alive. If none arrives within the last reported TTL, the
+//! lease is considered lost, even if the server still has it.
 
 use std::io::Write;
 use std::time::Duration;
@@ -67,8 +67,11 @@ async fn renew_once(
     printer.lease_keep_alive(&answer)
 }
 
-/// Renews a lease again and again, and shows each answer. Ends without an error when it is gone.
-/// `granted` is its TTL if it was granted just now. Else there is no time limit for the first answer.
+/// Renews a lease periodically, and passes each response to `show`. Returns `Ok` once the lease is
+/// lost.
+///
+/// `granted` is the TTL of a lease that was just granted. Without it, the first response has no
+/// deadline.
 pub async fn until_gone(
     client: &Client,
     id: i64,
@@ -93,7 +96,7 @@ pub async fn until_gone(
     }
 }
 
-/// The answer with its TTL as a duration; none if the lease is gone.
+/// Pairs a response with its TTL. Returns `None` if the lease no longer exists.
 fn with_ttl(answer: LeaseKeepAliveResponse) -> Option<(LeaseKeepAliveResponse, Duration)> {
     let seconds = u64::try_from(answer.ttl).ok().filter(|seconds| *seconds > 0)?;
     Some((answer, Duration::from_secs(seconds)))
@@ -103,12 +106,13 @@ fn with_ttl(answer: LeaseKeepAliveResponse) -> Option<(LeaseKeepAliveResponse, D
 struct Renewer<'a> {
     client: &'a Client,
     id: i64,
-    /// The index of the endpoint that is asked next.
+    /// The index of the endpoint to try next.
     place: usize,
     stream: Option<Stream>,
-    /// How long an endpoint may be silent, if there are others. Pings find a dead machine too late for a short TTL.
+    /// How long to wait for a response, if there are other endpoints. Pings detect a dead machine
+    /// too late for a short TTL.
     patience: Option<Duration>,
-    /// Whether the token was refused since the last answer.
+    /// Whether the token was rejected since the last response.
     is_refused: bool,
 }
 
@@ -123,19 +127,19 @@ impl<'a> Renewer<'a> {
         Self { client, id, place, stream: None, patience, is_refused: false }
     }
 
-    /// The lease has this TTL from now on. Returns when that is over.
+    /// Adapts the failover timeout to a fresh TTL, and returns the lease's deadline.
     fn lives_for(&mut self, ttl: Duration) -> Option<Instant> {
         self.patience = self.patience.map(|_| ttl / 4);
         Instant::now().checked_add(ttl)
     }
 
-    /// Returns the answer of the first endpoint that gives one, or an error that is not transient.
+    /// Renews the lease, failing over until it gets a response or a permanent error.
     async fn renew(&mut self) -> Result<LeaseKeepAliveResponse, Status> {
         let mut silences = 0;
         loop {
             let attempt = match self.patience {
                 Some(patience) => {
-                    // After each round they get more time: all may be slow.
+                    // Increase the timeout after each round, since all endpoints may be slow.
                     let rounds = u32::try_from(silences / self.client.endpoints()).unwrap_or(0);
                     let limit = patience.saturating_mul(rounds + 1);
                     let attempt = tokio::time::timeout(limit, self.attempt()).await;
@@ -156,7 +160,7 @@ impl<'a> Renewer<'a> {
                     self.stream = None;
                 }
                 Err(status) if !self.client.is_transient(&status) => return Err(status),
-                // The connection broke or is silent, or the server has ended the stream.
+                // The connection broke or timed out, or the server closed the stream.
                 Ok(None) | Err(_) => {
                     self.stream = None;
                     self.place += 1;
@@ -169,7 +173,7 @@ impl<'a> Renewer<'a> {
     async fn attempt(&mut self) -> Result<Option<LeaseKeepAliveResponse>, Status> {
         let request = LeaseKeepAliveRequest { id: self.id };
         let mut stream = match self.stream.take() {
-            // If the stream is closed, the error comes with the answer, below.
+            // If the stream is closed, the read below reports the error.
             Some(stream) => {
                 let _ = stream.requests.send(request);
                 stream
@@ -181,8 +185,8 @@ impl<'a> Renewer<'a> {
         Ok(answer)
     }
 
-    /// Opens a stream together with its first request: some servers do not answer at all before
-    /// one.
+    /// Opens a stream with its first request queued, because some servers send nothing until they
+    /// get one.
     async fn open(&mut self, first: LeaseKeepAliveRequest) -> Result<Stream, Status> {
         let Connected { channel, place } = self.client.connect(self.place).await?;
         self.place = place;

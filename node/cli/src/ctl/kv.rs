@@ -1,4 +1,4 @@
-//! `put`, `get`, `del`: from arguments to requests, with etcdctl's checks in its order.
+//! `put`, `get` and `del`. Arguments are validated in the same order as in etcdctl.
 
 use std::io::{Read, Write};
 use std::time::Duration;
@@ -105,8 +105,8 @@ pub async fn get(
     printer.get(&answer, value_only)
 }
 
-/// `get --stream`: the simple format shows each page as it comes, all others need the whole answer.
-/// The timeout is for each page.
+/// Runs `get --stream`. The simple format prints each chunk as it arrives, and the others need the
+/// complete response. The timeout applies per chunk.
 async fn get_in_pages(
     flags: &Flags,
     request: &RangeRequest,
@@ -130,7 +130,7 @@ async fn get_in_pages(
             printer.get(&page, value_only)?;
             continue;
         }
-        // The last page has all fields but the pairs.
+        // Only the last chunk has the fields other than `kvs`.
         let mut kvs = answer.kvs;
         kvs.extend(page.kvs);
         answer = RangeResponse { kvs, ..page };
@@ -138,7 +138,7 @@ async fn get_in_pages(
     if settings.format == Format::Simple { Ok(()) } else { printer.get(&answer, value_only) }
 }
 
-/// Whether only values are to be shown. Refuses what the format cannot show.
+/// Returns `--print-value-only`, and rejects flags that the output format does not support.
 fn prints_values_only(flags: &Flags, settings: &Settings) -> Result<bool, Failure> {
     if flags.bool("count-only") && settings.format != Format::Fields {
         return Err(bad("--count-only is only for `--write-out=fields`"));
@@ -283,8 +283,8 @@ pub fn is_serializable(flags: &Flags) -> Result<bool, Failure> {
     }
 }
 
-/// Key and range end as the API has them. An empty key is refused, so a range of all keys begins at
-/// the zero byte.
+/// Returns the key and range end for a request. The server rejects an empty key, so the range of
+/// all keys starts at the zero byte.
 fn key_range(flags: &Flags, args: &[Vec<u8>]) -> Result<(Bytes, Bytes), Failure> {
     let open = flags.bool("prefix") || flags.bool("from-key");
     let (key, end) = match args {
@@ -303,13 +303,13 @@ fn key_range(flags: &Flags, args: &[Vec<u8>]) -> Result<(Bytes, Bytes), Failure>
     Ok((Bytes::copy_from_slice(key), end.into()))
 }
 
-/// Key and range end of all keys that begin with this.
+/// Returns the key and range end that match all keys with this prefix.
 pub fn prefix(key: &[u8]) -> (Bytes, Bytes) {
     let first = if key.is_empty() { ZERO } else { key };
     (Bytes::copy_from_slice(first), behind_prefix(key).into())
 }
 
-/// The first key after all that begin with `prefix`.
+/// Returns the first key after all keys with `prefix`.
 fn behind_prefix(prefix: &[u8]) -> Vec<u8> {
     match prefix.iter().rposition(|byte| *byte < 0xff) {
         Some(last) => {

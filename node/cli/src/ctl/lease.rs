@@ -1,6 +1,4 @@
-//! `lease grant`, `revoke`, `timetolive`, `list`.
-//!
-//! Not here: how a lease is kept alive (`keep_alive.rs`).
+//! `lease grant`, `revoke`, `timetolive` and `list`.
 
 use std::io::Write;
 
@@ -97,14 +95,15 @@ pub async fn list(settings: &Settings, printer: &mut Printer<impl Write>) -> Res
     printer.lease_list(&answer)
 }
 
-/// The id in the only argument.
+/// Parses the only argument as a lease ID.
 pub fn id(args: &[Vec<u8>], missing: &str) -> Result<i64, Failure> {
     let [id] = args else { return Err(bad(missing)) };
     go::parse_hex(&String::from_utf8_lossy(id))
         .map_err(|why| bad(&format!("bad lease ID arg ({why}), expecting ID in Hex")))
 }
 
-/// For these commands etcdctl has the exit code of a lost connection, whatever has failed.
+/// Sets the exit code to that of a connection error, which etcdctl uses for any failure of these
+/// commands.
 pub fn unreachable_cluster(failure: Failure) -> Failure {
     Failure { exit: Exit::Connection, ..failure }
 }

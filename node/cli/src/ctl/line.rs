@@ -1,15 +1,13 @@
-//! Lines that are typed to a running command (`txn`, `watch --interactive`), cut into words.
+//! Splits the input lines of `txn` and `watch --interactive` into words.
 //!
 //! ```text
 //! put key "a \"b\"\n" 'c d'     ->   put | key | a "b"<newline> | c d
 //! ```
 //!
-//! A word in double quotes has Go's escape sequences, one in single quotes has none. A quote counts
-//! only at the beginning of a word; one that is never closed is dropped.
+//! Double quotes support Go's escape sequences, and single quotes support none. A quote is special
+//! only at the start of a word. An unclosed quote is dropped.
 //!
-//! **Departure**: etcdctl cuts words in single quotes at a wrong place.
-//!
-//! Not here: what the words mean.
+//! Difference from etcd: etcdctl splits single-quoted words at the wrong position.
 
 use std::io::BufRead;
 
@@ -17,7 +15,7 @@ use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
 use quorate_common::text_file::BYTE_ORDER_MARK;
 
-/// Reads one line, without its newline. Text without one counts as the end of the input.
+/// Reads one line, without its newline. An unterminated line is treated as EOF.
 pub fn read(input: &mut impl BufRead) -> Result<Vec<u8>, String> {
     let mut line = Vec::new();
     input.read_until(b'\n', &mut line).map_err(|why| why.to_string())?;
@@ -30,7 +28,7 @@ pub fn read(input: &mut impl BufRead) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Cuts a line into words.
+/// Splits a line into words.
 pub fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
     let mut words = Vec::new();
     let mut rest = line;
@@ -64,7 +62,7 @@ pub fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
     Ok(words)
 }
 
-/// The place of the first double quote that is not escaped.
+/// Returns the index of the first unescaped double quote.
 fn closing_double(text: &[u8]) -> Option<usize> {
     let mut place = 0;
     loop {

@@ -1,14 +1,13 @@
-//! `lock`: holds a lock until a signal comes, or while a program runs.
+//! `lock`: holds a lock until interrupted, or while a command runs.
 //!
 //! ```text
 //!   lease --> key --> first? --yes--> runs the program, or shows the key and waits --> key deleted
 //!                       |no
 //!                       +--> waits until the older keys are gone
 //! ```
-//! SIGINT and SIGTERM give the lock back. While a program runs they are left to it: a lock that
-//! ends before the work that it guards would exclude nobody. Ctrl-C reaches the program by itself.
-//!
-//! Not here: who is first (`contender.rs`).
+//! SIGINT and SIGTERM release the lock, except while a command runs: releasing it before the
+//! guarded work finishes would break mutual exclusion. The terminal delivers Ctrl-C to the command
+//! directly.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -32,10 +31,10 @@ use super::settings::Settings;
 pub static FLAGS: [Flag; 1] =
     [Flag::new("ttl", Kind::Int, "10", "seconds until the lock expires if its holder fails")];
 
-/// The error when the lease has ended.
+/// The error for an expired lease.
 const EXPIRED: &str = "session expired";
 
-/// The TTL in the place of one that is none.
+/// Used if `--ttl` is not positive.
 const DEFAULT_TTL: i64 = 60;
 
 /// `lock <name> [<program> args...]`
@@ -65,7 +64,8 @@ fn ttl(flags: &Flags) -> i64 {
     DEFAULT_TTL
 }
 
-/// Waits for the lock, and then for the end of what it is for.
+/// Acquires the lock, and holds it until the command exits or, without one, until a signal or
+/// expiry.
 async fn hold(
     contender: &Contender<'_>,
     program: &[Vec<u8>],
@@ -96,7 +96,7 @@ async fn hold(
     }
 }
 
-/// Waits for the lock. Returns the revision at which it was free, and the key as it is then.
+/// Waits for the lock. Returns the revision at which it was acquired, and the lock's key.
 async fn win(contender: &Contender<'_>) -> Result<(i64, RangeResponse), Failure> {
     let revision = contender.wait_first(b"").await?;
     let revision = revision.ok_or_else(|| failed("mutex: session is expired"))?;
@@ -122,7 +122,7 @@ fn command(name: &[u8], args: &[Vec<u8>], contender: &Contender<'_>, revision: i
     command
 }
 
-/// The end of the program is that of this one.
+/// Propagates the command's exit code.
 fn failure(Failed { code, why }: Failed) -> Failure {
     Failure::new(code.map_or(Exit::Error, Exit::Program), why)
 }

@@ -1,7 +1,7 @@
-//! `member ..` and `move-leader`: who belongs to the cluster, and who leads it.
+//! The `member` commands and `move-leader`.
 //!
-//! **Departure**: peer URLs may also stand behind the name or the id, as in the old client. `member add`
-//! then says what it said there.
+//! Difference from etcd: peer URLs may also follow the name or ID, as in etcdctl v2. `member add`
+//! then prints the v2 output.
 
 use std::io::Write;
 
@@ -46,7 +46,7 @@ pub async fn add(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let (name, peer_ur_ls) = named(flags, args, "member name not provided")?;
-    // The server would not say which one it is.
+    // The server's error would not name the invalid URL.
     let is_url = |url: &&String| {
         ["http://", "https://", "unix:", "unixs:"].iter().any(|scheme| url.starts_with(scheme))
     };
@@ -115,7 +115,7 @@ pub async fn promote(
     printer.member_changed("promoted in", id, answer.header.as_ref(), &answer)
 }
 
-/// The name or id, and the peer URLs: from the flag, or from the arguments behind it.
+/// Returns the name or ID, and the peer URLs from `--peer-urls` or the second argument.
 fn named(flags: &Flags, args: &[Vec<u8>], missing: &str) -> Result<(String, Vec<String>), Failure> {
     let Some((first, others)) = args.split_first() else { return Err(bad(missing)) };
     let mut urls = flags.list("peer-urls");
@@ -152,7 +152,7 @@ pub async fn list(
     printer.member_list(&answer)
 }
 
-/// Asks the cluster for its members.
+/// Fetches the member list.
 pub async fn ask(settings: &Settings, linearizable: bool) -> Result<MemberListResponse, Failure> {
     Client::new(settings)?
         .call(Repeat::of_read(!linearizable), |channel| async move {
@@ -163,7 +163,7 @@ pub async fn ask(settings: &Settings, linearizable: bool) -> Result<MemberListRe
 
 /// `move-leader <id>`
 ///
-/// Only the leader can do it, so it must be among the endpoints.
+/// Only the leader accepts this request, so it must be among the endpoints.
 pub async fn move_leader(
     args: &[Vec<u8>],
     settings: &Settings,

@@ -7,13 +7,14 @@
 //! ```
 //!
 //! Invariants:
-//! - M1. Changes are written in their order, each when the one before it was answered.
-//! - M2. A write that may have been done is done again: it puts and deletes the same as before. So
-//!   connections to both clusters can break without an effect on the copy, unless the first attempt takes effect late (CO-6).
+//! - Changes are written in order, each after the previous one is acknowledged.
+//! - A write with an unknown outcome is retried, which is idempotent. Broken connections therefore
+//!   do not affect the copy, unless the first attempt takes effect late (CO-6).
 //!
-//! If the source compacts changes that were not copied yet, the mirror ends and says so.
+//! The mirror exits with an error if the source compacts changes that it has not copied yet.
 //!
-//! **Departure**: with `--rev`, etcdctl forgets that `--prefix` is also that of the copies.
+//! Difference from etcd: with `--rev`, etcdctl does not default the destination prefix to
+//! `--prefix`.
 
 use std::cell::Cell;
 use std::io::Write;
@@ -63,9 +64,9 @@ pub static FLAGS: [Flag; 11] = [
 const TOLD_EVERY: Duration = Duration::from_secs(30);
 /// How many keys are read at once.
 const PAGE: i64 = 1000;
-/// The most puts in one transaction that every member takes, unless it was told otherwise.
+/// The default limit of a member for the operations in a transaction.
 const PUTS: usize = 128;
-/// How many bytes of keys and values are put in one transaction, if it has more than one of them.
+/// The size limit for the keys and values of a transaction with more than one put.
 const MOST_BYTES: usize = 1 << 20;
 
 /// `make-mirror <destination>`
@@ -87,7 +88,7 @@ pub async fn make_mirror(
         (false, []) => prefix,
         (false, other) => other,
     };
-    // The destination first: if both passwords are missing, they are asked for in this order.
+    // If both passwords are missing, prompt for the destination's first.
     let destination = settings.of_destination(flags, endpoint)?;
     let destination = Client::with_given_timeout(&destination)?;
     let source = Client::with_given_timeout(settings)?;
@@ -119,10 +120,10 @@ async fn tell(copied: &Cell<u64>, printer: &mut Printer<impl Write>) -> Result<(
 
 struct Mirror<'a> {
     source: Client,
-    /// The beginning of the keys.
+    /// The prefix of the mirrored keys.
     prefix: &'a [u8],
     destination: Destination,
-    /// What the copies have in the place of that.
+    /// Replaces `prefix` at the destination.
     copies: &'a [u8],
     most_operations: usize,
     /// How many puts and deletes were copied.
@@ -130,7 +131,7 @@ struct Mirror<'a> {
 }
 
 impl Mirror<'_> {
-    /// Copies until an error comes.
+    /// Mirrors until an error occurs.
     async fn run(&mut self, revision: i64) -> Result<(), Failure> {
         self.source.log_in().await?;
         self.destination.client.log_in().await?;
@@ -209,20 +210,20 @@ impl Mirror<'_> {
         })
     }
 
-    /// Without the lease, which the destination does not have.
+    /// Builds a put without the lease, which does not exist at the destination.
     fn put(&self, pair: &KeyValue) -> RequestOp {
         let (key, value) = (self.key(pair), pair.value.clone());
         let request = PutRequest { key, value, ..PutRequest::default() };
         RequestOp { request: Some(Request::RequestPut(request)) }
     }
 
-    /// The key of the copy.
+    /// Returns the destination key.
     fn key(&self, pair: &KeyValue) -> Bytes {
         [self.copies, &pair.key[self.prefix.len()..]].concat().into()
     }
 }
 
-/// How many of these pairs are put together: at least one.
+/// Returns how many of the leading key-values fit in one transaction, and at least one.
 fn together(pairs: &[KeyValue], most: usize) -> usize {
     let mut bytes = 0;
     let fit = pairs.iter().take_while(|pair| {
@@ -236,7 +237,7 @@ fn revision_of(event: &Event) -> Option<i64> {
     event.kv.as_ref().map(|pair| pair.mod_revision)
 }
 
-/// Where the copies go: over one connection, as long as that lasts.
+/// The destination cluster. Writes reuse one connection until it fails.
 struct Destination {
     client: Client,
     channel: Option<UserChannel>,
@@ -261,7 +262,7 @@ impl Destination {
                 Err(status) if !is_refused && self.client.drop_refused_token(status.message()) => {
                     is_refused = true;
                 }
-                // The deadline is that of a member that has had no leader.
+                // A member reports an exceeded deadline if it had no leader.
                 Err(status)
                     if self.client.is_transient(&status)
                         || status.code() == tonic::Code::DeadlineExceeded =>

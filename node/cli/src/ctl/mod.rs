@@ -1,5 +1,5 @@
-//! `quorate ctl`: the command-line client, with the flags, outputs and exit codes of etcdctl 3.6,
-//! so that it can replace it, also under that name.
+//! `quorate ctl`: a drop-in replacement for etcdctl 3.6, with the same flags, output and exit
+//! codes. It can also be installed under that name.
 //!
 //! Start with `flags` (argument parsing), `settings` (the global flags), `command` (the command
 //! table) and `print` (the output formats). Most other modules implement one command each.
@@ -70,7 +70,7 @@ pub fn run(args: &[OsString]) -> ExitCode {
     }
 }
 
-/// Prints the help of a group of commands, or of the program, if it is called without a command.
+/// Prints the help for a command group, or the top-level help if `word` is `None`.
 fn explain(word: Option<&'static str>, args: &[OsString]) -> Result<(), Failure> {
     let mut flags = Flags::new(find::before_command());
     let parsed = flags.parse(args);
@@ -81,7 +81,7 @@ fn explain(word: Option<&'static str>, args: &[OsString]) -> Result<(), Failure>
     }
 }
 
-/// Writes to stdout. It is no error if that is closed.
+/// Writes to stdout, ignoring errors.
 fn write_stdout(text: &str) {
     let _ = std::io::stdout().write_all(text.as_bytes());
 }

@@ -1,6 +1,4 @@
-//! Programs that a command runs, and how Go tells their ends.
-//!
-//! Not here: what is in their environment (`watch.rs`, `lock.rs`).
+//! Runs child processes, and describes their failures as Go does.
 
 use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
@@ -10,16 +8,16 @@ use std::process::{Command, ExitStatus};
 
 use quorate_common::go;
 
-/// Why a program has not succeeded.
+/// The failure of a child process.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Failed {
-    /// Its exit code, if it has run; 255 after a signal.
+    /// The exit code, or 255 after a signal. `None` if the process did not start.
     pub code: Option<u8>,
-    /// As Go words it.
+    /// The message, in Go's wording.
     pub why: String,
 }
 
-/// Runs a program to its end; connections are served meanwhile.
+/// Runs a command to completion, without blocking the runtime.
 pub async fn run(mut command: Command) -> Result<(), Failed> {
     let name = command.get_program().to_owned();
     let status = tokio::task::spawn_blocking(move || command.status()).await;
@@ -43,7 +41,7 @@ fn ended(status: ExitStatus) -> Failed {
     Failed { code: Some(u8::MAX), why: format!("signal: {name}{core}") }
 }
 
-/// The signals that end programs, by their numbers on every Unix.
+/// Returns Go's name for a fatal signal whose number is the same on every Unix.
 fn signal_name(signal: i32) -> Option<&'static str> {
     Some(match signal {
         1 => "hangup",

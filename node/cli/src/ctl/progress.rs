@@ -1,10 +1,10 @@
-//! Progress on a terminal.
+//! Progress bars.
 
 use std::io::{IsTerminal, stderr};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// A bar on stderr, which only a terminal shows.
+/// Creates a progress bar on stderr, which is hidden unless that is a terminal.
 pub fn bar(length: u64, template: &str) -> ProgressBar {
     if !stderr().is_terminal() {
         return ProgressBar::hidden();

@@ -1,9 +1,7 @@
-//! `role ...`: what the users with a role may read and write.
+//! The `role` commands.
 //!
-//! A permission is for a key or a range. A range is revoked as it was granted: no part of it, and
-//! nothing beyond it.
-//!
-//! Not here: who has a role (`user.rs`).
+//! A permission covers a key or a range. It can be revoked only with exactly the range that was
+//! granted.
 
 use std::io::Write;
 
@@ -74,7 +72,7 @@ pub async fn get(
     printer.role_get(&request.role, &answer)
 }
 
-/// Asks the cluster for the permissions of a role.
+/// Fetches a role's permissions.
 pub async fn ask(
     client: &Client,
     request: &AuthRoleGetRequest,
@@ -164,7 +162,7 @@ pub async fn revoke_permission(
     printer.changed(&line, answer.header.as_ref())
 }
 
-/// A range as it is shown.
+/// Formats a key range.
 pub fn range(key: &[u8], end: &[u8]) -> Vec<u8> {
     match end {
         kv::ZERO => [b"[", key, b", <open ended>"].concat(),
@@ -177,7 +175,8 @@ fn permission_type(text: &str) -> Result<Type, Failure> {
         .ok_or_else(|| bad(&format!("invalid permission type: {text}")))
 }
 
-/// Key and range end as the API has them. After an empty key, etcdctl ignores the end.
+/// Returns the key and range end for a request. As in etcdctl, the end is ignored if the key is
+/// empty.
 fn key_range(flags: &Flags, key: &[u8], end: Option<&Vec<u8>>) -> Result<(Bytes, Bytes), Failure> {
     let (prefix, from_key) = (flags.bool("prefix"), flags.bool("from-key"));
     let end = end.filter(|_| !key.is_empty());

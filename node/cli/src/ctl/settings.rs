@@ -1,7 +1,7 @@
 //! The settings of all commands: the global flags, which can also be set in the environment.
 //!
-//! **Departure**: etcdctl ignores an invalid value in the environment; here it is an error.
-//! Otherwise a mistyped timeout would silently be the default.
+//! Difference from etcd: an invalid value in the environment is an error. etcdctl ignores it, so a
+//! mistyped timeout silently becomes the default.
 
 use std::ffi::OsString;
 use std::ops::Deref;
@@ -69,9 +69,9 @@ const OTHER_VARIABLES: [&str; 2] = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_EN
 pub struct Settings {
     /// How to connect.
     pub client: ClientSettings,
-    /// Of the output.
+    /// The output format.
     pub format: Format,
-    /// Bytes and ids in hex.
+    /// Whether to print bytes and IDs in hexadecimal.
     pub hex: bool,
 }
 
@@ -84,7 +84,7 @@ impl Deref for Settings {
 }
 
 impl Settings {
-    /// From the flags and, where they are not given, the variables.
+    /// Reads the settings from the flags and the `ETCDCTL_*` environment variables.
     pub fn new(
         flags: &mut Flags,
         variables: impl Iterator<Item = (OsString, OsString)>,
@@ -116,7 +116,7 @@ impl Settings {
         Ok(Self { client, format, hex: flags.bool("hex") })
     }
 
-    /// The settings for a second cluster, whose flags begin with `--dest-`.
+    /// Returns the settings for the destination of `make-mirror`, from the `--dest-` flags.
     pub fn of_destination(&self, flags: &Flags, endpoint: String) -> Result<Self, Failure> {
         let (tls, is_secure) = transport(flags, "dest-")?;
         let login = Login::new(flags.text("dest-user"), flags.text("dest-password"));
@@ -132,7 +132,7 @@ impl Settings {
     }
 }
 
-/// The value of a flag as it may be read by everybody: without the password.
+/// Returns a flag's value with any password removed.
 fn shown<'a>(flag: &Flag, value: &'a str) -> &'a str {
     match flag.name {
         "password" if !value.is_empty() => "(hidden)",
@@ -141,8 +141,8 @@ fn shown<'a>(flag: &Flag, value: &'a str) -> &'a str {
     }
 }
 
-/// The certificates, from flags with this beginning, and whether endpoints without a scheme use
-/// them.
+/// Returns the TLS options from the flags with this prefix, and whether endpoints without a scheme
+/// use TLS.
 fn transport(flags: &Flags, beginning: &str) -> Result<(Options, bool), Failure> {
     let text = |name| flags.text(&format!("{beginning}{name}"));
     let file = |name| Some(text(name)).filter(|path| !path.is_empty()).map(PathBuf::from);
@@ -175,7 +175,7 @@ fn take_variables(
         };
         let Some(flag) = GLOBAL.iter().find(|flag| variable(flag.name) == name) else {
             if !OTHER_VARIABLES.contains(&name) {
-                // Without its value: it may be a password whose variable is misspelt.
+                // Omit the value, which may be a password under a misspelled name.
                 log_variable("warn", "unrecognized environment variable", name);
             }
             continue;
@@ -199,7 +199,7 @@ fn take_variables(
     Ok(())
 }
 
-/// The same about a variable.
+/// Logs a message about an environment variable, in etcdctl's format.
 fn log_variable(level: &str, text: &str, variable: &str) {
     let variable = serde_json::Value::from(variable);
     to_stderr!("{{\"level\":\"{level}\",\"msg\":\"{text}\",\"environment-variable\":{variable}}}");

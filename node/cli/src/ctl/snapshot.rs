@@ -1,10 +1,10 @@
-//! `snapshot save`: a backup of the whole cluster in a file.
+//! `snapshot save`: downloads a backup of the cluster's data to a file.
 //!
 //! ```text
-//!   pieces --> FILE.part --whole, and its checksum right--> synced --> FILE
+//!   chunks --> FILE.part --checksum verified--> fsync --> FILE
 //! ```
-//! So a file of that name is never half a backup. Most of it is on the disk when the last piece comes:
-//! a thread syncs what is there while more comes.
+//! The final name therefore never refers to a partial backup. A background thread syncs during the
+//! download, so that little remains at the end.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -47,7 +47,8 @@ pub async fn save(
     let mut draft = Draft::create(Path::new(&path))?;
     let version = tokio::select! {
         version = receive(&client, settings, &mut draft) => version?,
-        // The codes that a shell shows for these signals. But the draft is removed.
+        // Exit normally, so that the partial file is removed, but with the signal's usual exit
+        // code.
         Ok(signal) = wait_for_signal() => {
             return Err(Failure::silent(if signal == "SIGINT" { Exit::CtrlC } else { Exit::Terminated }));
         }
@@ -57,7 +58,7 @@ pub async fn save(
     printer.line(&format!("Server version {version}"))
 }
 
-/// Writes the pieces to the file. Returns the version that the server tells.
+/// Downloads the backup and verifies its checksum. Returns the server's version.
 async fn receive(
     client: &Client,
     settings: &Settings,
@@ -71,7 +72,7 @@ async fn receive(
     let (mut sum, mut version, mut last) = (Context::new(&SHA256), String::new(), Bytes::new());
     let ended = |status| Failure::new(Exit::Interrupted, error_text(&status));
     while let Some(piece) = pieces.message().await.map_err(ended)? {
-        // The last piece is the checksum of those before it.
+        // The last chunk is the checksum of the preceding ones.
         sum.update(&last);
         last = piece.blob;
         draft.write(&last)?;
@@ -89,7 +90,8 @@ async fn receive(
     Ok(version)
 }
 
-/// Connects to the only endpoint. If that fails, the error names it: it may be one that nobody gave.
+/// Connects to the only endpoint. The error names it, since it may be a default that the user did
+/// not choose.
 async fn connect(client: &Client, endpoints: &[String]) -> Result<UserChannel, Failure> {
     let why = match client.in_time(client.connect(0)).await {
         Ok(Ok(connected)) => return Ok(connected.channel),
@@ -123,7 +125,7 @@ pub static RESTORE: [Flag; 10] = [
     Flag::new("initial-memory-map-size", Kind::Int, "0", "ignored; for etcd compatibility"),
 ];
 
-/// `snapshot status` and `snapshot restore`: the same as with etcdutl, which has them since etcd 3.5.
+/// Delegates `snapshot status` and `snapshot restore` to `utl`. etcd 3.5 moved them to etcdutl.
 pub fn on_file(
     word: &str,
     flags: &Flags,

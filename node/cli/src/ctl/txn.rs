@@ -1,4 +1,4 @@
-//! `txn`: several requests at once, which depend on comparisons.
+//! `txn`: runs a conditional transaction.
 //!
 //! ```text
 //! compares:                 mod("a") > "0"        all must hold
@@ -9,14 +9,12 @@
 //!                           <empty line>
 //! ```
 //!
-//! The three lists come from stdin, a terminal or not; only `--interactive` shows the titles.
+//! The three lists are read from stdin. Only `--interactive` prints the prompts.
 //!
-//! **Departure**: etcdctl crashes on a comparison of leases and on an operator that it does not
-//! know. Here a lease is compared, in hexadecimal as it is written everywhere, and the operator is
-//! refused. A delete of a range does not wait two seconds, as `del` does, to let the user interrupt
-//! it: nothing is sent before the last empty line.
-//!
-//! Not here: how lines are cut into words (`line.rs`); the requests (`kv.rs`).
+//! Difference from etcd: etcdctl crashes on a lease comparison or an unknown operator. Here lease
+//! IDs are compared, in hexadecimal as everywhere else, and an unknown operator is an error. A
+//! range delete also skips the two-second delay of `del`, since nothing is sent before the last
+//! empty line.
 
 use std::ffi::OsString;
 use std::io::{BufRead, Write};
@@ -50,7 +48,7 @@ pub async fn txn(
         return Err(Failure::new(Exit::Arguments, "txn command does not accept argument"));
     }
     let client = Client::with_given_timeout(settings)?;
-    // Before somebody types all the lines for nothing.
+    // Authenticate first, so that the user does not type a transaction in vain.
     client.log_in().await?;
     let prompts = flags.bool("interactive");
     let request = read(&mut std::io::stdin().lock(), |title| match prompts {
@@ -74,7 +72,7 @@ fn is_read(operation: &RequestOp) -> bool {
     matches!(operation.request, Some(Request::RequestRange(_)))
 }
 
-/// Reads the three lists, and shows the title of each before it.
+/// Reads the three lists, and calls `title` with the prompt before each.
 fn read(
     input: &mut impl BufRead,
     mut title: impl FnMut(&str) -> Result<(), Failure>,
@@ -102,7 +100,7 @@ fn read_list<Item>(
     }
 }
 
-/// The parts of `mod("a") > "0"` as far as they could be read.
+/// The parts of a comparison such as `mod("a") > "0"` that have been parsed so far.
 #[derive(Default)]
 struct Parts {
     key: Vec<u8>,
@@ -173,7 +171,7 @@ fn read_parts(text: &[u8], parts: &mut Parts) -> Option<()> {
     Some(())
 }
 
-/// The commands whose lines are requests, with their flags.
+/// The commands allowed in a transaction, with their flags.
 static OPERATIONS: [(&str, &[Flag]); 3] = [("del", &kv::DEL), ("get", &kv::GET), ("put", &kv::PUT)];
 
 fn operation(line: &[u8]) -> Result<RequestOp, Failure> {
@@ -191,7 +189,7 @@ fn operation(line: &[u8]) -> Result<RequestOp, Failure> {
     let args: Vec<OsString> = args.iter().cloned().map(OsString::from_vec).collect();
     let args = flags.parse(&args).map_err(|_| bad("request"))?;
     let request = match *name {
-        // The command `put` reads a missing value from stdin. Here that holds the next lines.
+        // A missing value cannot come from stdin, which holds the rest of the transaction.
         "put" => Request::RequestPut(kv::put_request(&flags, &args, || None)?),
         "del" => Request::RequestDeleteRange(kv::del_request(&flags, &args)?),
         _ => Request::RequestRange(kv::get_request(&flags, &args)?),

@@ -1,4 +1,4 @@
-//! The help texts, made from the tables by which the arguments are parsed.
+//! Generates the help text from the command and flag tables.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use super::flags::{Flag, Kind};
 use super::settings::GLOBAL;
 use crate::invocation::called;
 
-/// The help of one command.
+/// Returns the help for one command.
 pub fn of_command(command: &Command) -> String {
     let name = command.words.join(" ");
     let mut page = format!("NAME:\n\t{name} - {}\n\n", command.summary);
@@ -21,7 +21,7 @@ pub fn of_command(command: &Command) -> String {
     page
 }
 
-/// The help of a word that several commands begin with (`lease`), or of the whole program.
+/// Returns the help for a command group such as `lease`, or the top-level help.
 pub fn of_group(word: Option<&str>, commands: &[Command]) -> String {
     let (api, program) = (api_version(), program());
     let mut page = match word {

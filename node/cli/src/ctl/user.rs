@@ -1,8 +1,4 @@
-//! `user ...`: the users of a cluster, their passwords and roles.
-//!
-//! As with etcdctl, these commands have no time limit unless the user gives one.
-//!
-//! Not here: how a password is read (`node/client/src/password.rs`), what a role allows (`role.rs`).
+//! The `user` commands. As in etcdctl, they have no timeout unless one is set explicitly.
 
 use std::io::Write;
 
@@ -21,7 +17,7 @@ use super::print::Printer;
 use super::role;
 use super::settings::Settings;
 
-/// Of `user add` and `user passwd`.
+/// Shared by `user add` and `user passwd`.
 const INTERACTIVE: Flag = Flag::new(
     "interactive",
     Kind::Bool,
@@ -96,7 +92,7 @@ pub async fn get(
     if !flags.bool("detail") {
         return printer.user_get(&name, &answer);
     }
-    // These lines are the same in every format, and only the roles have that of the flag.
+    // Only the roles follow `--write-out`. The lines around them are the same in every format.
     printer.line(&format!("User: {name}"))?;
     for role in answer.roles {
         printer.line("")?;
@@ -179,7 +175,8 @@ pub async fn revoke_role(
     printer.changed(line.as_bytes(), answer.header.as_ref())
 }
 
-/// The arguments as texts, if there are as many as expected: the API has names as texts.
+/// Converts exactly `COUNT` arguments to strings. Any other number fails with the message
+/// `missing`.
 pub fn texts<const COUNT: usize>(
     args: &[Vec<u8>],
     missing: &str,
@@ -188,13 +185,13 @@ pub fn texts<const COUNT: usize>(
     texts?.try_into().map_err(|_| bad(missing))
 }
 
-/// An argument as a text.
+/// Converts an argument to a string.
 pub fn text(arg: &[u8]) -> Result<String, Failure> {
     String::from_utf8(arg.to_vec()).map_err(|_| bad("a name is not valid UTF-8"))
 }
 
-/// The password comes with the name, from a flag, or from `ask`. Unless it is in the name, a colon is
-/// part of that.
+/// Builds the request for a new user. The password comes from a flag, from `name:password`, or from
+/// a prompt. If a flag decides it, a colon is part of the name.
 fn add_request(
     flags: &Flags,
     argument: &str,

@@ -1,13 +1,11 @@
-//! `watch`: shows changes as they happen, and runs a program for each.
+//! `watch`: prints changes as they happen, and optionally runs a command for each.
 //!
 //! ```text
 //! watch key [end] [-- program args]         one watcher, until the server ends it
 //! watch -i   <  "watch key ...", "progress" any number of them, until there are no more lines
 //! ```
 //!
-//! The key may come from the environment instead.
-//!
-//! Not here: how watchers survive a broken connection (`node/client/src/watchers.rs`).
+//! The key may also come from `ETCDCTL_WATCH_KEY`.
 
 use std::ffi::{OsStr, OsString};
 use std::io::Write;
@@ -37,7 +35,7 @@ pub static FLAGS: [Flag; 5] = [
     Flag::new("rev", Kind::Int, "0", "revision to start watching from"),
 ];
 
-/// The errors for the two reasons to cancel a watch that the server does not send as text.
+/// Messages for the two cancellation reasons that the server does not send as text.
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 
@@ -85,7 +83,7 @@ impl Variables {
     }
 }
 
-/// The keys to be watched, and the program to be run for each event.
+/// The keys to watch, and the command to run for each event.
 struct Arguments {
     keys: Vec<Vec<u8>>,
     program: Vec<OsString>,
@@ -114,8 +112,8 @@ impl Arguments {
         Ok(Self { keys, program })
     }
 
-    /// The request, or what is wrong with the keys. As with etcdctl, the end of the range is
-    /// ignored if more words follow it.
+    /// Builds the watch request. As in etcdctl, the range end is ignored if more arguments follow
+    /// it.
     fn request(&self, flags: &Flags) -> Result<WatchCreateRequest, &'static str> {
         let prefix = flags.bool("prefix");
         let (key, range_end) = match self.keys.as_slice() {
@@ -136,11 +134,11 @@ impl Arguments {
     }
 }
 
-/// The watchers of one command, and what is done with their messages.
+/// The watchers of one invocation, and the handling of their responses.
 struct Session<'a, W> {
     variables: Variables,
     watchers: Watchers,
-    /// The program of each watcher; empty if there is none.
+    /// The command of each watcher, or an empty list.
     programs: Vec<Vec<OsString>>,
     printer: &'a mut Printer<W>,
 }
@@ -163,14 +161,15 @@ impl<W: Write> Session<'_, W> {
                         let text = format!("error reading watch request line: {why}");
                         return Err(Failure::new(Exit::Input, text));
                     }
-                    None => unreachable!("what comes last is an error, and ends the run"),
+                    None => unreachable!("the reader sends an error before it exits"),
                 },
                 news = self.watchers.next() => drop(self.show(news).await?),
             }
         }
     }
 
-    /// An unknown command is reported and ignored. Invalid arguments end the program.
+    /// Executes an interactive line. An unknown command is reported and ignored, but invalid
+    /// arguments are fatal.
     fn execute(&mut self, line: &[u8]) -> Result<(), Failure> {
         let shown = String::from_utf8_lossy(line);
         let words = line::words(line)?;
@@ -207,7 +206,8 @@ impl<W: Write> Session<'_, W> {
         Ok(arguments.request(&flags).map(|request| self.start(request, arguments.program)))
     }
 
-    /// Prints a message and runs the program. Returns whether the watcher has ended.
+    /// Prints a response, and runs the command for each event. Returns whether the watcher was
+    /// canceled.
     async fn show(&mut self, news: News) -> Result<bool, Failure> {
         let News { watcher, answer } = news;
         if answer.canceled {
@@ -226,7 +226,7 @@ impl<W: Write> Session<'_, W> {
     }
 }
 
-/// Why the server has canceled a watch.
+/// Returns the reason that a watch was canceled.
 pub fn reason(answer: &WatchResponse) -> &str {
     if answer.compact_revision != 0 {
         COMPACTED
@@ -251,7 +251,7 @@ fn command(name: &OsStr, args: &[OsString], revision: i64, event: &Event) -> Com
     command
 }
 
-/// Runs a program to its end. An error ends the command.
+/// Runs a command to completion. Its failure stops the watch.
 async fn run(command: Command, words: &[OsString]) -> Result<(), Failure> {
     let Err(program::Failed { why, .. }) = program::run(command).await else { return Ok(()) };
     let words: Vec<_> = words.iter().map(|word| go::quote(word.as_bytes())).collect();
@@ -259,7 +259,7 @@ async fn run(command: Command, words: &[OsString]) -> Result<(), Failure> {
     Err(Failure::silent(Exit::Error))
 }
 
-/// The lines of stdin as they are typed. The last item is the reason why there are no more.
+/// Streams the lines of stdin. The last item is always an error, such as EOF.
 fn typed_lines() -> Receiver<Result<Vec<u8>, String>> {
     let (lines, typed) = channel(1);
     // A read from a terminal cannot be cancelled, so it has a thread of its own that is not joined.

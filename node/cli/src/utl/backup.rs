@@ -1,4 +1,4 @@
-//! The file of a backup: a database, and behind it its SHA-256.
+//! A backup file: a database followed by its SHA-256 checksum.
 
 use std::fs::File;
 use std::io;
@@ -12,12 +12,11 @@ use quorate_core::store::ReadAt;
 
 use super::failed;
 
-/// A database has whole pages, so a checksum behind it shows in the length of the file.
+/// A database's size is a multiple of this, so the file size reveals whether a checksum follows.
 const UNIT: u64 = 512;
-/// Bytes that are hashed at once.
 const PIECE: usize = 1 << 20;
 
-/// An open file.
+/// An open backup file.
 #[derive(Debug)]
 pub struct BackupFile {
     file: File,
@@ -25,7 +24,7 @@ pub struct BackupFile {
 }
 
 impl BackupFile {
-    /// Opens it.
+    /// Opens a backup, which must be a regular file.
     pub fn open(path: &Path) -> Result<Self, Failure> {
         let wrong = |why: &dyn std::fmt::Display| failed(format!("open {}: {why}", path.display()));
         let file = File::open(path).map_err(|error| wrong(&error))?;
@@ -35,18 +34,18 @@ impl BackupFile {
         Self::new(file).map_err(|error| wrong(&error))
     }
 
-    /// Reads an open file.
+    /// Wraps an open file.
     pub fn new(file: File) -> io::Result<Self> {
         let size = file.metadata()?.len();
         Ok(Self { file, size })
     }
 
-    /// Compares the database with its checksum, if it has one.
+    /// Verifies the checksum, if the file has one.
     pub fn check_if_sealed(&self) -> Result<(), Failure> {
         if self.size % UNIT == SHA256_OUTPUT_LEN as u64 { self.check() } else { Ok(()) }
     }
 
-    /// Compares the database with its checksum.
+    /// Verifies the checksum, and fails if there is none.
     pub fn check(&self) -> Result<(), Failure> {
         let Some(end) = self.size.checked_sub(SHA256_OUTPUT_LEN as u64).filter(|it| it % UNIT == 0)
         else {

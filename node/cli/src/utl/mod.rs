@@ -1,14 +1,15 @@
-//! `quorate utl`: works on files of stopped members and on backups, never over the network. It has
-//! the commands, outputs and exit codes of etcdutl, so that it can replace it, also under that name.
+//! `quorate utl`: offline tools for backups and the data directories of stopped members. It is a
+//! drop-in replacement for etcdutl, and can also be installed under that name.
 //!
 //! ```text
-//!   flags.rs     the command line           backup.rs   the file of a backup, and its checksum
-//!   restore.rs  a data directory from it   offline.rs  the state of a stopped member
-//!   print.rs    the output formats         migration_steps.rs  the commands to migrate a stopped etcd
-//!   ownership.rs  the owner of the files that root creates
+//!   flags.rs             the command line
+//!   backup.rs            reads a backup file and verifies its checksum
+//!   restore.rs           creates a data directory from a backup
+//!   offline.rs           commands for a stopped member
+//!   print.rs             the output formats
+//!   migration_steps.rs   the commands to migrate a stopped etcd
+//!   ownership.rs         the owner of the files that root creates
 //! ```
-//!
-//! Not here: what is in a backup (core's `store/backup`).
 
 mod backup;
 mod flags;
@@ -32,7 +33,6 @@ use self::backup::BackupFile;
 use self::flags::{Command, Line, Snapshot};
 use crate::invocation::{called, finish};
 
-/// Records that are hashed in one step.
 const STEP: usize = 100_000;
 
 /// Runs `quorate utl` with the arguments after those two words.
@@ -42,19 +42,19 @@ pub fn run(args: &[OsString]) -> ExitCode {
     match Line::try_parse_from(std::iter::once(program).chain(args)) {
         Ok(line) => finish(perform(line)),
         Err(error) => {
-            // It is no error if stdout is closed.
+            // Ignore a closed stdout.
             let _ = error.print();
             ExitCode::from(if error.use_stderr() { Exit::Error.code() } else { 0 })
         }
     }
 }
 
-/// Its commands and flags, for scripts that complete them.
+/// Returns the definition of the command line, for shell completion.
 pub fn command() -> clap::Command {
     Line::command()
 }
 
-/// Carries out a command line that was checked already, by the client.
+/// Runs a command that `ctl` delegates.
 pub fn carry_out(line: impl IntoIterator<Item = OsString>) -> Result<(), Failure> {
     let program = OsString::from(called("etcdctl", "quorate ctl"));
     let line = Line::try_parse_from([program].into_iter().chain(line));

@@ -1,5 +1,4 @@
-//! What can be done with a member that does not run, alone and without a quorum: one of ours, or of an
-//! etcd.
+//! Commands that work on the data directory of a stopped Quorate or etcd member, without a quorum.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -25,12 +24,12 @@ use super::migration_steps::steps;
 use super::ownership::write_as_owner_of;
 use crate::partial_file::Draft;
 
-/// Bytes of records that are written at once.
+/// The bytes of records written per step.
 const STEP: usize = 2 << 20;
 /// The exit code of a salvage that saved an incomplete backup. etcdctl uses the lower ones.
 const INCOMPLETE: Exit = Exit::Program(7);
 
-/// `snapshot save --data-dir`: a backup of all that the member has.
+/// `snapshot save --data-dir`: saves a backup from the member's backend and WAL.
 pub fn save(data: &Path, wal: Option<&Path>, path: &Path) -> Result<(), Failure> {
     let (last, store) = read(data, wal).map_err(failed)?;
     save_store(&store, path)?;
@@ -38,7 +37,8 @@ pub fn save(data: &Path, wal: Option<&Path>, path: &Path) -> Result<(), Failure>
     Ok(())
 }
 
-/// Not the revision: a partitioned leader has a high one, from writes that were never acknowledged.
+/// Prints the last term and index, for comparing members. The revision would mislead: a partitioned
+/// leader has a high one, from unacknowledged writes.
 fn print_log_end(last: LogId) {
     to_stderr!("The log ends in term {}, at index {}", last.term.0, last.index.0);
 }
@@ -67,7 +67,8 @@ fn read(data: &Path, wal: Option<&Path>) -> Result<(LogId, Store), String> {
     Ok((store.applied(), store))
 }
 
-/// The same with `--without-log`: all but its last seconds.
+/// `snapshot save --without-log`: saves only the backend, which lacks the last few seconds of
+/// writes.
 pub fn save_without_log(data: &Path, path: &Path) -> Result<(), Failure> {
     if etcd::is_here(data).map_err(failed)? {
         return Err(failed(
@@ -145,7 +146,7 @@ fn save_store(store: &Store, path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// `migrate`: the data directory of an etcd without other members becomes one of ours.
+/// `migrate`: converts the data directory of a single-member etcd cluster.
 pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Result<(), Failure> {
     if !etcd::is_here(data).map_err(failed)? {
         return Err(failed(format!(
@@ -183,7 +184,8 @@ pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Re
     Ok(())
 }
 
-/// The same keys at the beginning of a new cluster: by way of a backup in the new data directory.
+/// Builds the initial store of a new cluster, by restoring a temporary backup in the new data
+/// directory.
 fn begin_anew(store: &Store, members: Vec<Member>, data: &Path) -> Result<Store, Failure> {
     let unfinished = data.join(DRAFT);
     let made = make_directory(&unfinished);
@@ -205,7 +207,7 @@ fn write(store: &Store, draft: &mut Draft) -> Result<(), Failure> {
                 sum.update(&bytes);
                 draft.write(&bytes)?;
             }
-            BackupStep::Replaced => unreachable!("nobody else has this store"),
+            BackupStep::Replaced => unreachable!("an offline store is never replaced"),
             BackupStep::Done => return draft.write(sum.finish().as_ref()),
         }
     }

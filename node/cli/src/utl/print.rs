@@ -1,4 +1,4 @@
-//! What `quorate utl` prints, in the formats of etcdutl.
+//! The output of `quorate utl`, in etcdutl's formats.
 
 use std::io::Write;
 
@@ -8,12 +8,12 @@ use quorate_core::store::{KvHash, Summary};
 
 use crate::output::{Format, framed};
 
-/// The format of this name.
+/// Parses `--write-out`.
 pub fn format(name: &str) -> Result<Format, Failure> {
     Format::named(name).ok_or_else(|| Failure::new(Exit::Feature, "unsupported output format"))
 }
 
-/// What is in a backup.
+/// Prints the summary of a backup.
 pub fn status(summary: &Summary, format: Format) -> Result<(), Failure> {
     let Summary { hash, revision, keys, size, version } = summary;
     let (hex, readable) = (format!("{hash:x}"), go::size(*size));
@@ -37,7 +37,7 @@ pub fn status(summary: &Summary, format: Format) -> Result<(), Failure> {
     write(text.as_bytes())
 }
 
-/// The hash of all keys and their history.
+/// Prints the hash of the key-value history.
 pub fn hash(hash: &KvHash, format: Format) -> Result<(), Failure> {
     let KvHash { hash, revision, compacted, .. } = hash;
     let cells = [hash.to_string(), revision.to_string(), compacted.to_string()];

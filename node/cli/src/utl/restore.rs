@@ -1,6 +1,6 @@
-//! `snapshot restore`: the data directory of one member of a new cluster, from a backup.
+//! `snapshot restore`: creates one member's data directory for a new cluster, from a backup.
 //!
-//! It runs once for each member, with the same file and the same members, and that member's name.
+//! Run it once per member, with the same file and `--initial-cluster`, and that member's name.
 
 use std::path::PathBuf;
 
@@ -37,7 +37,7 @@ pub fn restore(flags: Restore) -> Result<(), Failure> {
     let target = Target { data, wal: flags.wal_dir };
     target.check().map_err(failed)?;
     let wrong = |why| failed(format!("{}: {why}", file.display()));
-    // First: that a file is no database at all says more than that it has no checksum.
+    // Open it first, because "not a database" is a more useful error than a missing checksum.
     let database = Database::open(BackupFile::open(&file)?).map_err(wrong)?;
     if !flags.skip_hash_check {
         BackupFile::open(&file)?.check()?;

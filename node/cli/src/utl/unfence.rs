@@ -9,7 +9,7 @@ use quorate_server::internal::{FORCE_WARNING, Unfenced, unfence_with};
 use super::failed;
 use super::ownership::write_as_owner_of;
 
-/// Lifts the fence, and reports what that costs.
+/// Lifts the fence, and warns if writes may be lost.
 pub fn run(data: &Path, wal: Option<&Path>, force: bool) -> Result<(), Failure> {
     write_as_owner_of(&data.join("member/store"));
     match unfence_with(data, wal, force).map_err(failed)? {

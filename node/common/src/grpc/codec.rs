@@ -1,7 +1,7 @@
-//! Encodes and decodes the messages of the gRPC services, with buffers of the right size.
+//! A protobuf codec with small initial buffers.
 //!
-//! tonic's own codec takes a buffer of 8 KiB for each request and each response. Nearly all of them
-//! are much smaller, and with hundreds at a time such buffers only fill the processor's caches.
+//! tonic's codec allocates 8 KiB for every request and response. Most messages are much smaller,
+//! and with hundreds in flight such buffers pollute the CPU caches.
 
 use std::marker::PhantomData;
 
@@ -10,12 +10,12 @@ use prost::Message;
 use tonic::Status;
 use tonic::codec::{BufferSettings, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-/// The first buffer of a request, in bytes. It grows with the message.
+/// Initial size of a request buffer, which grows as needed.
 const RECEIVE: usize = 512;
-/// The first buffer of a response: room for the frame's head. The rest is reserved when its size is
-/// known.
+/// Initial size of a response buffer, enough for the frame header. The rest is reserved once the
+/// message size is known.
 const SEND: usize = 8;
-/// Bytes of a stream of responses that are gathered before they are sent.
+/// Number of bytes of streamed responses to batch before sending.
 const GATHER: usize = 32 * 1024;
 
 /// The codec of all services; `build.rs` puts it into the generated code.

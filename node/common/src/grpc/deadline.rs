@@ -18,10 +18,10 @@ use tonic::codegen::BoxFuture;
 
 use super::protocol::status_code;
 
-/// How long the client of a call waits.
+/// The header that carries the client's timeout.
 pub static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
-/// The timeout of a call, unless the header is missing or malformed.
+/// Returns the call's timeout, or `None` if the header is missing or malformed.
 pub fn timeout(headers: &HeaderMap) -> Option<Duration> {
     read_timeout(headers.get(&TIMEOUT)?.as_bytes()).map(Duration::from_millis)
 }
@@ -42,7 +42,7 @@ pub fn read_timeout(text: &[u8]) -> Option<u64> {
     u64::try_from(time.as_millis()).ok()
 }
 
-/// The status of a call whose deadline has passed.
+/// Returns the status for a call whose deadline has passed.
 pub fn exceeded() -> Status {
     Status::deadline_exceeded("context deadline exceeded")
 }

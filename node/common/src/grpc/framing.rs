@@ -1,24 +1,24 @@
-//! Where messages begin in the body of a gRPC call.
+//! Finds message boundaries in a gRPC body.
 //!
 //! ```text
-//!   flag, length | message | flag, length | mess..      in pieces of any size
+//!   flag, length | message | flag, length | mess..      in chunks of any size
 //! ```
 
-/// What gRPC puts before a message: a flag and the length.
+/// Size of the gRPC message prefix: a compression flag and the length.
 pub const PREFIX: usize = 5;
 
-/// The message that is passing by.
+/// Tracks message boundaries as the chunks of a body arrive.
 #[derive(Default)]
 pub struct Messages {
     prefix: [u8; PREFIX],
-    /// How much of it has come, with the prefix.
+    /// Bytes received of the current message, including the prefix.
     size: usize,
-    /// How many have begun.
+    /// Number of messages whose prefix has been received.
     pub count: u64,
 }
 
 impl Messages {
-    /// More bytes have come. Returns the length of the last message that begins in them.
+    /// Consumes a chunk. Returns the length of the last message whose prefix ends in it, if any.
     #[inline]
     pub fn add(&mut self, mut bytes: &[u8]) -> Option<usize> {
         let mut begun = None;
@@ -41,13 +41,13 @@ impl Messages {
         begun
     }
 
-    /// Whether nothing of the last message is missing.
+    /// Returns whether the current message is complete.
     #[inline]
     pub fn is_whole(&self) -> bool {
         self.size >= PREFIX && self.size == PREFIX + self.length()
     }
 
-    /// Bytes of the present message, without the prefix.
+    /// Returns the length of the current message, excluding the prefix.
     #[inline]
     pub fn length(&self) -> usize {
         let [_, length @ ..] = self.prefix;

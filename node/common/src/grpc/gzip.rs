@@ -19,7 +19,8 @@ use super::framing::PREFIX;
 use super::protocol::status;
 use super::request_body::{Share, after};
 
-/// The plain messages of `body`, each with its prefix and at most `limit` bytes long.
+/// Returns the decompressed messages of `body`, each with its prefix and at most `limit` bytes
+/// long.
 pub fn messages(
     body: Incoming,
     limit: usize,

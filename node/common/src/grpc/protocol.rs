@@ -5,16 +5,16 @@ use quorate_core::api::{Code, Failure};
 use tonic::metadata::MetadataMap;
 use tonic::{Code as GrpcCode, Status};
 
-/// The refusal of a member that knows no leader.
+/// The error message of a member that has no leader.
 pub const NO_LEADER: &str = "etcdserver: no leader";
 
-/// A failure as gRPC sends it.
+/// Converts a failure to a gRPC status.
 pub fn status(failure: impl Into<Failure>) -> Status {
     let (code, text) = failure.into().status();
     Status::new(grpc(code), text)
 }
 
-/// Whether a client wants to be refused while there is no leader.
+/// Returns whether the client set `hasleader`, which makes requests fail while there is no leader.
 pub fn asks_for_leader(metadata: &MetadataMap) -> bool {
     metadata.get("hasleader").is_some_and(|value| value == "true")
 }
@@ -37,29 +37,30 @@ pub const fn grpc(code: Code) -> GrpcCode {
     }
 }
 
-/// The header or trailer with the code of a call.
+/// The header or trailer that carries a call's status code.
 pub const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
-/// The code of a call; none if the headers do not say it.
+/// Returns the gRPC status code in `headers`, if any.
 pub fn status_code(headers: &HeaderMap) -> Option<usize> {
     headers.get(GRPC_STATUS)?.to_str().ok()?.parse().ok()
 }
 
-/// The calls whose clients send a stream of messages.
+/// The client-streaming methods.
 pub const STREAMS: [&str; 2] = ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"];
 
-/// The calls that wait for other clients, so long that they must give the room of large requests back by themselves.
+/// Methods that block on other clients. They may wait so long that their handlers must release
+/// their share of the large-request budget themselves.
 pub const WAITING: [&str; 3] =
     ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign", "/v3electionpb.Election/Observe"];
 
-/// Whether a request is a call of gRPC.
+/// Returns whether a request has a gRPC content type.
 pub fn is_grpc(headers: &HeaderMap) -> bool {
     let kind = headers.get(http::header::CONTENT_TYPE);
     kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Corrects the status of a message over the limit of gRPC: `OutOfRange` with the library used
-/// here, `ResourceExhausted` with etcd's. Returns which it is.
+/// Rewrites tonic's `OutOfRange` status for an oversized message to `ResourceExhausted`, as in
+/// etcd. Other `OutOfRange` errors are unchanged. Returns the resulting code.
 pub fn correct_too_large(headers: &mut HeaderMap, limit: usize) -> GrpcCode {
     const GRPC_MESSAGE: &str = "grpc-message";
     let message = headers.get(GRPC_MESSAGE).and_then(|text| text.to_str().ok());

@@ -1,13 +1,13 @@
-//! The body of a client's request: a large message is read when there is room for it.
+//! A client's request body, with admission control: a large message is read only once memory is
+//! reserved for it.
 //!
 //! ```text
-//!   flag, length | message | flag, length | mess..      gRPC frames, in pieces of any size
-//!                          |   the length decides whether the body goes on
+//!   flag, length | message | flag, length | mess..      gRPC frames, in chunks of any size
+//!                          |   the length decides whether reading continues
 //! ```
-//! The message of a call counts until it is answered, one of a stream until the next one is wanted. The text
-//! of the JSON gateway takes room by itself, and becomes such frames (`node/server/src/http/gateway/requests.rs`).
-//!
-//! Not here: how much room there is, and for how long to wait (core's `Receiving`).
+//! A unary request holds its reservation until the response, and a streamed message until the next
+//! one is polled. The JSON gateway makes its own reservations, and converts its input to gRPC
+//! frames.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -32,11 +32,11 @@ use crate::metrics::values::Counter;
 
 static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
-/// The large requests of all clients.
+/// The memory budget shared by the large requests of all clients.
 #[derive(Clone)]
 pub struct AllReceived(Arc<Mutex<Receiving>>);
 
-/// What a request takes of their room. It is free again when the last copy is dropped.
+/// One request's reservation in the budget. Dropping the last clone releases it.
 #[derive(Clone)]
 pub struct Share(Arc<Taken>);
 
@@ -49,9 +49,9 @@ struct Taken {
 pub enum Source {
     /// A client that speaks gRPC.
     Grpc(Incoming),
-    /// One that compresses its messages with gzip.
+    /// A gRPC client that compresses its messages with gzip.
     Gzip(BoxStream<'static, Result<Bytes, Status>>),
-    /// One that speaks JSON.
+    /// A client of the JSON gateway.
     Json(Box<dyn Transcoded>),
 }
 
@@ -68,24 +68,25 @@ pub trait Transcoded: Send {
 pub struct Received {
     body: Source,
     messages: Messages,
-    /// Whether there may be more than one.
+    /// Whether the method accepts more than one message.
     takes_stream: bool,
-    /// Where they are counted, if they are.
+    /// The metric for received messages.
     counter: Option<Arc<Counter>>,
     share: Share,
-    /// The largest message that is decoded. Larger ones take no room.
+    /// The maximum message size. Larger messages are not decoded, so they reserve no memory.
     limit: usize,
-    /// A piece that was looked at, and is still to be handed out.
+    /// A chunk that `only_message` read but did not consume.
     seen: Option<Bytes>,
-    /// A piece whose message waits for room.
+    /// A chunk whose message is waiting for admission.
     held: Option<(Bytes, Waiting)>,
-    /// When the present message must be whole, if it is large; and the request, unless it is a stream.
+    /// The deadline for receiving the current large message. For a unary call it also covers the
+    /// end of the request.
     due: Option<Pin<Box<Sleep>>>,
 }
 
 struct Waiting {
     pause: Pin<Box<Sleep>>,
-    /// How long it will have waited after that.
+    /// The total wait once `pause` has elapsed.
     time: Ticks,
 }
 
@@ -96,9 +97,11 @@ impl Default for AllReceived {
 }
 
 impl AllReceived {
-    /// Has a body wait for room. The share is to be kept until the request is answered. Messages of
-    /// more than `limit` bytes will be refused by the decoder. All are counted, if there is a
-    /// `counter`. If `headers` announce gzip, the body is decompressed and that header is removed.
+    /// Wraps `body` in admission control. The caller must keep the returned share until it
+    /// responds.
+    ///
+    /// The decoder rejects messages larger than `limit` bytes. `counter` counts every message. If
+    /// `headers` announce gzip, the body is decompressed and that header is removed.
     pub fn receive(
         &self,
         headers: &mut HeaderMap,
@@ -133,7 +136,7 @@ impl AllReceived {
         (received, share)
     }
 
-    /// The share of a request that is read in another way. It takes no room yet.
+    /// Returns an empty reservation, for a request that is read without `receive`.
     pub fn share(&self) -> Share {
         Share(Arc::new(Taken { ticket: Mutex::default(), all: self.clone() }))
     }
@@ -144,12 +147,13 @@ impl AllReceived {
 }
 
 impl Share {
-    /// Gives its room back.
+    /// Releases the reserved memory.
     pub fn leave(&self) {
         self.0.leave();
     }
 
-    /// Waits for room for a message, in the place of the one before.
+    /// Releases the previous reservation, and waits until `bytes` are reserved for the next
+    /// message.
     pub async fn enter(&self, bytes: usize) -> Result<(), Status> {
         let mut waited = Ticks(0);
         loop {
@@ -166,7 +170,8 @@ impl Share {
 }
 
 impl Taken {
-    /// Asks for room for a message: at first in the place of the one before, and again when it has `waited`.
+    /// Tries to reserve `bytes`. The first attempt (`waited` is zero) releases the previous
+    /// reservation.
     fn enter(&self, bytes: usize, waited: Ticks) -> Room {
         if waited == Ticks(0) {
             self.leave();
@@ -205,8 +210,10 @@ impl Drop for Taken {
 }
 
 impl Received {
-    /// Waits for the only message of a request and for its end. None if it comes in several pieces, compressed
-    /// or too large: then all of it can still be read.
+    /// Reads the single message of a request, and waits for the end of the body.
+    ///
+    /// Returns `None`, consuming nothing, if the message spans several chunks, is compressed or is
+    /// too large.
     pub async fn only_message(&mut self) -> Result<Option<Bytes>, Status> {
         let Some(piece) = self.frame().await else { return Ok(None) };
         let Ok(mut bytes) = piece?.into_data() else { return Ok(None) };
@@ -228,7 +235,8 @@ impl Received {
         poll_fn(|context| Pin::new(&mut *self).poll_frame(context)).await
     }
 
-    /// Hands a piece out if there is room for the message that begins in it.
+    /// Returns the chunk if the message that starts in it is admitted, or holds it back for a
+    /// retry.
     fn admit(
         &mut self,
         bytes: Bytes,
@@ -254,14 +262,15 @@ impl Received {
 }
 
 impl Received {
-    /// More bytes have come. Returns the length of the last message that begins in them.
+    /// Tracks the message boundaries in a new chunk. Returns the length of the last message that
+    /// starts in it, if that needs admission.
     fn note(&mut self, bytes: &[u8]) -> Result<Option<usize>, Status> {
         let before = self.messages.count;
         let begun = self.messages.add(bytes);
         if let Some(counter) = &self.counter {
             counter.add(self.messages.count - before);
         }
-        // It would take the room of the first one, which is still in memory.
+        // A second message would replace the reservation of the first, which is still in memory.
         if self.messages.count > 1 && !self.takes_stream {
             return Err(second_message());
         }
@@ -273,12 +282,12 @@ impl Received {
         matches!(self.body, Source::Grpc(_))
     }
 
-    /// Whether it is a stream, all of whose messages were handed out whole.
+    /// Returns whether this is a stream with no partly delivered message.
     fn is_between_messages(&self) -> bool {
         self.takes_stream && self.messages.is_whole() && self.held.is_none()
     }
 
-    /// Waits until the present message should have come whole; for ever, if it has, or is small.
+    /// Polls the current message's deadline. Stays pending if the message is complete or small.
     fn poll_due(&mut self, context: &mut Context<'_>) -> Poll<Status> {
         let has_come = self.is_between_messages();
         match &mut self.due {
@@ -310,7 +319,7 @@ pub(super) fn second_message() -> Status {
     Status::internal("this method accepts one message, but received a second")
 }
 
-/// Ends when so much time has passed.
+/// Returns a timer that fires after `time`.
 pub fn after(time: Ticks) -> Pin<Box<Sleep>> {
     Box::pin(sleep(TICK * u32::try_from(time.0).unwrap_or(u32::MAX)))
 }

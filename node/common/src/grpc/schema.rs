@@ -1,7 +1,5 @@
-//! What the JSON gateway knows of messages and methods: tables that `build.rs` writes from the `.proto`
-//! files.
-//!
-//! Not here: under which paths there are methods (`node/server/src/http/gateway/paths.rs`).
+//! Message and method descriptors for the JSON gateway. `build.rs` generates the tables from the
+//! `.proto` files.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -10,86 +8,86 @@ include!(concat!(env!("OUT_DIR"), "/schema.rs"));
 /// A method of a gRPC service.
 #[derive(Debug)]
 pub struct Method {
-    /// With that of its service: `/etcdserverpb.KV/Put`.
+    /// The full path, such as `/etcdserverpb.KV/Put`.
     pub path: &'static str,
-    /// What it takes.
+    /// The request type.
     pub request: &'static Message,
-    /// What it answers.
+    /// The response type.
     pub response: &'static Message,
-    /// Whether it takes several messages.
+    /// Whether the client streams requests.
     pub takes_stream: bool,
-    /// Whether it answers with several.
+    /// Whether the server streams responses.
     pub is_stream: bool,
 }
 
-/// A message.
+/// A protobuf message type.
 #[derive(Debug)]
 pub struct Message {
-    /// In the order of their numbers.
+    /// The fields, sorted by number.
     pub fields: &'static [Field],
 }
 
 /// A field of a message.
 #[derive(Debug)]
 pub struct Field {
-    /// Which it is in the encoded message.
+    /// The protobuf field number.
     pub number: u32,
-    /// As the `.proto` file has it: `range_end`. Answers have this one.
+    /// The name in the `.proto` file, such as `range_end`. Responses use this spelling.
     pub name: &'static str,
-    /// The other spelling: `rangeEnd`.
+    /// The camel-case name, such as `rangeEnd`.
     pub json_name: &'static str,
-    /// What it holds.
+    /// The field's type.
     pub kind: Kind,
-    /// Whether it holds several.
+    /// Whether the field is `repeated`.
     pub is_list: bool,
-    /// The group of fields of which a message has one at most.
+    /// The `oneof` that contains the field.
     pub choice: Option<&'static str>,
 }
 
-/// What a field holds.
+/// The type of a field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// Yes or no.
+    /// A boolean.
     Bool,
-    /// A number.
+    /// A signed 32-bit integer.
     #[allow(dead_code, reason = "no field of the API is one today")]
     Int32,
-    /// A number.
+    /// A signed 64-bit integer.
     Int64,
-    /// A number.
+    /// An unsigned 32-bit integer.
     Uint32,
-    /// A number.
+    /// An unsigned 64-bit integer.
     Uint64,
-    /// Text.
+    /// A UTF-8 string.
     String,
     /// Bytes, in base64.
     Bytes,
-    /// One of these names, each with its number.
+    /// An enum, with the names and numbers of its values.
     Enum(&'static [(&'static str, i32)]),
-    /// A message, by its place.
+    /// A nested message, as an index for `Message::at`.
     Message(usize),
 }
 
 impl Method {
-    /// The method with this path.
+    /// Looks up a method by path.
     pub fn at(path: &str) -> Option<&'static Self> {
         METHODS.iter().find(|method| method.path == path)
     }
 }
 
 impl Message {
-    /// The message at this place.
+    /// Returns the message type at this index of the generated table.
     pub fn at(place: usize) -> &'static Self {
         &MESSAGES[place]
     }
 
-    /// The field of this number.
+    /// Looks up a field by number.
     pub fn field(&self, number: u32) -> Option<&'static Field> {
         self.fields.iter().find(|field| field.number == number)
     }
 }
 
-/// All methods, for the test of their paths.
+/// Returns all methods, so that a test can check their paths.
 pub fn methods() -> impl Iterator<Item = &'static Method> {
     METHODS.iter()
 }

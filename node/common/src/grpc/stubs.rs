@@ -1,25 +1,25 @@
-//! The generated gRPC services. The messages of etcd's are in `quorate_core::api`.
+//! The generated gRPC services. etcd's message types are in `quorate_core::api`.
 
-/// The etcd v3 services: clients of them, and what a server must implement.
+/// Clients and server traits for the etcd v3 services.
 #[allow(missing_docs, unused_qualifications, clippy::all, clippy::pedantic)]
 pub mod etcdserverpb {
     include!(concat!(env!("OUT_DIR"), "/etcdserverpb.rs"));
     include!(concat!(env!("OUT_DIR"), "/server/etcdserverpb.rs"));
 }
 
-/// The service of locks.
+/// The Lock service.
 #[allow(missing_docs, unused_qualifications, clippy::all, clippy::pedantic)]
 pub mod v3lockpb {
     include!(concat!(env!("OUT_DIR"), "/server/v3lockpb.rs"));
 }
 
-/// The service of elections.
+/// The Election service.
 #[allow(missing_docs, unused_qualifications, clippy::all, clippy::pedantic)]
 pub mod v3electionpb {
     include!(concat!(env!("OUT_DIR"), "/server/v3electionpb.rs"));
 }
 
-/// The service that tells whether a server serves, with its messages.
+/// The gRPC health checking service and its messages.
 #[allow(missing_docs, unused_qualifications, clippy::all, clippy::pedantic)]
 pub mod health {
     include!(concat!(env!("OUT_DIR"), "/grpc.health.v1.rs"));

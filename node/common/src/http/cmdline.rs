@@ -18,7 +18,7 @@ pub fn cmdline() -> Response<Body> {
     with_type(StatusCode::OK, TEXT, arguments().join("\0"))
 }
 
-/// The program and its arguments, with secrets masked.
+/// Returns the command line, with secrets masked.
 pub fn arguments() -> Vec<String> {
     masked(std::env::args_os().map(|word| word.to_string_lossy().into_owned()))
 }

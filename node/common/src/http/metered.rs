@@ -1,13 +1,13 @@
-//! The connection below a websocket: a large message takes room while it comes, and must come in time.
+//! Admission control for the connection under a WebSocket: a large message must reserve memory, and
+//! arrive before a deadline.
 //!
 //! ```text
-//!   bytes since the last whole message:  few --> read on
-//!                                        many --> wait for room --> read on, until the time is over
+//!   bytes since the last complete message:  few --> read
+//!                                           many --> reserve memory --> read until the deadline
 //! ```
-//! The library hands a message out when it is whole, and does not tell before how long it will be. So each large one
-//! takes the room of the largest. Without room, or without time, the connection fails.
-//!
-//! Not here: how much room there is (core's `Receiving`), and what a whole text takes (`node/server/src/http/gateway/requests.rs`).
+//! The WebSocket library does not reveal a message's length until it is complete, so every large
+//! message reserves the maximum size. The connection fails if the reservation is rejected or the
+//! deadline passes.
 
 use std::io;
 use std::pin::Pin;
@@ -21,42 +21,43 @@ use tonic::Status;
 
 use crate::grpc::request_body::{Share, after};
 
-/// A connection whose reader is told where messages end.
+/// A connection that meters incoming bytes. The caller reports where messages end.
 pub struct Metered<S> {
     stream: S,
     share: Share,
-    /// The bytes of the largest message.
+    /// The maximum message size in bytes.
     limit: usize,
-    /// Those of the present one so far.
+    /// The bytes read so far of the current message.
     read: usize,
-    /// Its wait for room, and when it must be whole, if it is large.
+    /// The pending reservation for a large message.
     entering: Option<BoxFuture<'static, Result<(), Status>>>,
     due: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> Metered<S> {
-    /// Messages of up to `limit` bytes will come.
+    /// Wraps a connection that carries messages of up to `limit` bytes.
     pub fn new(stream: S, share: Share, limit: usize) -> Self {
         Self { stream, share, limit, read: 0, entering: None, due: None }
     }
 
-    /// Whether the present message has taken room.
+    /// Returns whether the current message is large enough to have reserved memory.
     pub fn has_room(&self) -> bool {
         self.due.is_some()
     }
 
-    /// A message is whole, and needs no room any more.
+    /// Marks the end of a message, and releases its reservation.
     pub fn end_message(&mut self) {
         (self.read, self.entering, self.due) = (0, None, None);
         self.share.leave();
     }
 
-    /// So many bytes were no part of a message.
+    /// Discounts bytes that do not belong to a message, such as pings.
     pub fn pass_over(&mut self, bytes: usize) {
         self.read = self.read.saturating_sub(bytes);
     }
 
-    /// Asked when writing, too: a client that does not read must not keep its room by that.
+    /// Fails after the deadline. Writes check it too, so that a client cannot hold its reservation
+    /// by not reading.
     fn check_time(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let is_late = self.due.as_mut().is_some_and(|due| due.as_mut().poll(context).is_ready());
         if is_late { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }

@@ -1,13 +1,11 @@
-//! Profiles of the processor's time, in the format that `go tool pprof` opens.
+//! CPU profiles in the format of `go tool pprof`.
 //!
 //! ```text
-//!   begin --> a signal for each 10 ms of processor time: notes the stack of the thread that runs
-//!   end   --> stacks --names of functions--> protobuf --> gzip
+//!   start --> a signal every 10 ms of CPU time records the stack of the running thread
+//!   stop  --> stacks --symbolize--> protobuf --> gzip
 //! ```
-//! Nothing of it runs, and no signal is expected, before the first profile is asked for. The stacks
-//! are found without locks and without memory being taken, so a signal may interrupt anything.
-//!
-//! Not here: who may ask (`node/server/src/http/mod.rs`).
+//! The profiler is inactive until the first request. Stack unwinding neither locks nor allocates,
+//! so the signal may interrupt any code.
 
 use std::io::Write;
 use std::time::Duration;
@@ -24,14 +22,14 @@ use tonic::body::Body;
 
 use super::response::{TEXT, text, values, with_type};
 
-/// Samples in a second of processor time, as Go has it.
+/// Samples per second of CPU time, as in Go.
 const FREQUENCY: i32 = 100;
 
-/// Held while a profile is made: the process has one timer for them.
+/// Held while profiling, because the process has only one profiling timer.
 static PROFILER: Mutex<()> = Mutex::const_new(());
 
-/// Makes a profile of the whole process for so long. An error is for whoever asked. It ends early
-/// if he does not wait for it.
+/// Profiles the whole process for the given duration. Errors are messages for the client. Dropping
+/// the future stops the profiler.
 pub async fn take(time: Duration) -> Result<Vec<u8>, String> {
     let Ok(_only) = PROFILER.try_lock() else {
         return Err("cpu profiling already in use".to_owned());
@@ -42,17 +40,18 @@ pub async fn take(time: Duration) -> Result<Vec<u8>, String> {
     in_background(move || encode(&running.0)).await
 }
 
-/// A profile that is being made.
+/// A running profiler.
 struct Running(ProfilerGuard<'static>);
 
 impl Drop for Running {
-    /// The names of functions take 200 MB, and would stay.
+    /// Frees the symbol cache, which would otherwise keep 200 MB.
     fn drop(&mut self) {
         backtrace::clear_symbol_cache();
     }
 }
 
-/// Both ends read the program's own file, which takes a while.
+/// Runs `work` on a blocking thread. Both starting and finishing a profile read the binary, which
+/// is slow.
 async fn in_background<T: Send + 'static, E: ToString + Send + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, String> {
@@ -73,11 +72,10 @@ const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 /// The path of the CPU profile endpoint.
 pub const PROFILE: &str = "/debug/pprof/profile";
 
-/// The most seconds that a profile may take.
 const LONGEST_PROFILE: u64 = 300;
 
-/// A profile of so many `seconds`: 30, if it is not said. The status and the text of a failure are
-/// those of Go.
+/// Serves a profile that lasts for the query's `seconds` (default 30). A profiler failure has the
+/// same status and text as in Go.
 pub async fn profile(query: &str) -> Response<Body> {
     let seconds = values(query, "seconds").next().and_then(|text| text.parse().ok());
     let seconds = seconds.filter(|seconds| *seconds > 0).unwrap_or(30);

@@ -9,20 +9,21 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body_util::Full;
 use tonic::body::Body;
 
-/// The type of most pages.
+/// The content type of most endpoints.
 pub const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
-/// The type of `/version`.
+/// The content type of `/version`.
 pub const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// The type of `/metrics`.
+/// The content type of `/metrics`.
 pub const METRICS: HeaderValue =
     HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8; escaping=underscores");
 
 /// The body of a response with status 404.
 pub const NOT_FOUND: &str = "404 page not found\n";
 
-/// The values of a query parameter. They are not decoded, since no valid one is encoded.
+/// Returns the values of a query parameter. They are not percent-decoded, since no valid value
+/// needs encoding.
 pub fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
     query.split('&').filter_map(move |pair| {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -30,19 +31,19 @@ pub fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str
     })
 }
 
-/// A response of plain text.
+/// Builds a plain text response.
 pub fn text(status: StatusCode, body: &'static str) -> Response<Body> {
     with_type(status, TEXT, body)
 }
 
-/// A response of any type, which web sites may read.
+/// Builds a response with the given content type and CORS headers.
 pub fn with_type(status: StatusCode, kind: HeaderValue, body: impl Into<Bytes>) -> Response<Body> {
     let mut response = json(status, Body::new(Full::new(body.into())));
     response.headers_mut().insert(CONTENT_TYPE, kind);
     response
 }
 
-/// A response of JSON, which may come in pieces.
+/// Builds a JSON response, whose body may be streamed.
 pub fn json(status: StatusCode, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
@@ -51,7 +52,7 @@ pub fn json(status: StatusCode, body: Body) -> Response<Body> {
     response
 }
 
-/// Lets scripts on any web page read the responses, as etcd does unless `--cors` names some.
+/// Allows all origins, as etcd does unless `--cors` restricts them.
 fn allow_browsers(headers: &mut HeaderMap) {
     let methods = HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE");
     headers.insert(ACCESS_CONTROL_ALLOW_METHODS, methods);
@@ -60,7 +61,7 @@ fn allow_browsers(headers: &mut HeaderMap) {
     headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, allowed);
 }
 
-/// The answer of a member that cannot help yet.
+/// Builds the 503 response of a member that is not ready.
 pub fn unavailable(reason: String) -> Response<Body> {
     with_type(StatusCode::SERVICE_UNAVAILABLE, TEXT, reason + "\n")
 }

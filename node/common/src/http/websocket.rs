@@ -1,17 +1,15 @@
-//! The gateway over a websocket, for scripts in browsers: they cannot write into a request that is
-//! answered already, as a watcher must who wants to end one of his watches.
+//! The JSON gateway over a WebSocket. Browsers cannot write to a request body once the response has
+//! started, which a client must do to cancel a watch.
 //!
 //! ```text
 //!   message  {"create_request":{..}}  -->  text of the request's body
 //!   message  {"result":{..}}          <--  a line of the response
 //! ```
-//! The token comes in the header `Sec-WebSocket-Protocol: Bearer, TOKEN`, the only one that a script can
-//! set. When the client closes the socket, its call ends.
+//! The token is sent as `Sec-WebSocket-Protocol: Bearer, TOKEN`, the only header that a script can
+//! set. Closing the socket cancels the call.
 //!
-//! Nothing waits in memory for a client that does not read: a long line goes in fragments, and neither the next one of
-//! them is made nor the next ping read until that has left.
-//!
-//! Not here: what is in the messages (`node/server/src/http/gateway/requests.rs`, `node/server/src/http/gateway/responses.rs`), room for large ones (`metered.rs`).
+//! A client that does not read causes no buffering: long lines are sent in fragments, and the next
+//! fragment or ping is processed only after the previous write completes.
 
 use bytes::Bytes;
 use futures_util::SinkExt;
@@ -40,23 +38,22 @@ use super::metered::Metered;
 use crate::grpc::request_body::Share;
 
 const BEARER: &str = "Bearer";
-/// Bytes of a line from which on they are sent,
+/// The size at which an incomplete line is sent as a fragment.
 const FRAGMENT: usize = 64 << 10;
-/// and how many are read at a time.
 const READ: usize = 16 << 10;
-/// What a ping or a pong of a client has besides its content.
+/// The header size of a client's ping or pong frame.
 const HEAD: usize = 6;
 
 type Socket = WebSocketStream<Metered<TokioIo<Upgraded>>>;
 
-/// Whether a client wants one.
+/// Returns whether the request is a WebSocket upgrade.
 pub fn is_wanted(headers: &HeaderMap) -> bool {
     let upgrade = headers.get(UPGRADE).and_then(|value| value.to_str().ok());
     upgrade.is_some_and(|value| value.eq_ignore_ascii_case("websocket"))
         && headers.contains_key(SEC_WEBSOCKET_KEY)
 }
 
-/// The token of a script, as others send it.
+/// Copies the token from `Sec-WebSocket-Protocol` to the `authorization` metadata.
 pub fn read_token(headers: &HeaderMap, metadata: &mut HeaderMap) {
     let protocol = headers.get(SEC_WEBSOCKET_PROTOCOL).and_then(|value| value.to_str().ok());
     let token =
@@ -66,7 +63,8 @@ pub fn read_token(headers: &HeaderMap, metadata: &mut HeaderMap) {
     }
 }
 
-/// Opens a websocket of messages up to `limit` bytes, and has `call` answer what comes.
+/// Accepts the upgrade, and passes incoming messages of up to `limit` bytes to `call` as its
+/// request body.
 pub fn open<F>(
     mut request: Request<Incoming>,
     (share, limit): (Share, usize),
@@ -96,7 +94,7 @@ where
         let (stream, limits) =
             (Metered::new(TokioIo::new(stream), share, limit), limits.read_buffer_size(READ));
         let socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(limits));
-        // An error: the client has gone.
+        // An error means that the client disconnected.
         let _ = serve(socket.await, call).await;
     });
     response
@@ -110,9 +108,9 @@ where
     let call = call(Body::new(StreamBody::new(ReceiverStream::new(incoming))));
     let mut call = std::pin::pin!(call);
     let (mut response, mut line) = (None::<Body>, Line::default());
-    // What the client has said last, until the call takes it.
+    // The client's latest message, until the call accepts it.
     let mut said = None::<Bytes>;
-    // A large message keeps its room until the call has taken it.
+    // A large message keeps its reservation until the call has consumed it.
     let mut is_held = false;
     loop {
         tokio::select! {
@@ -126,7 +124,7 @@ where
             }
             room = requests.reserve(), if said.is_some() || is_held => match (said.take(), room) {
                 (Some(text), Ok(room)) => room.send(Ok(Frame::data(text))),
-                // An error: the call does not want any more, and goes on.
+                // An error means that the call has stopped reading, but is still running.
                 (None, _) | (_, Err(_)) => {
                     is_held = false;
                     socket.get_mut().end_message();
@@ -155,26 +153,26 @@ where
     socket.close(None).await
 }
 
-/// The next part of the response; none, while there is none yet.
+/// Returns the next frame of the response, or `None` if the response has not started.
 async fn next(response: &mut Option<Body>) -> Option<Option<Result<Frame<Bytes>, Status>>> {
     Some(response.as_mut()?.frame().await)
 }
 
-/// The line of the response that is the next message.
+/// The response line that is being sent as one message.
 #[derive(Default)]
 struct Line {
-    /// What is not sent yet.
+    /// The unsent bytes.
     text: Vec<u8>,
-    /// Whether something is.
+    /// Whether a fragment has been sent.
     is_begun: bool,
 }
 
 impl Line {
-    /// Takes more of it, which may end it.
+    /// Appends a chunk, and sends the buffer if the line is complete or long.
     async fn add(&mut self, piece: &[u8], socket: &mut Socket) -> Result<(), Error> {
         self.text.extend_from_slice(piece);
         let is_whole = self.text.pop_if(|last| *last == b'\n').is_some();
-        // Not in the middle of a letter.
+        // Do not split a UTF-8 character.
         let is_long = self.text.len() >= FRAGMENT && self.text.last().is_some_and(u8::is_ascii);
         if is_whole || is_long { self.send(is_whole, socket).await } else { Ok(()) }
     }

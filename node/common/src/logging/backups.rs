@@ -1,12 +1,10 @@
-//! The full files of a log: their names, which of them are kept, and their compression.
+//! Naming, retention and compression of rotated log files.
 //!
 //! ```text
 //!   server.log  -->  server-2026-01-02T03-04-05.678.log  -->  server-2026-01-02T03-04-05.678.log.gz
-//!                    the name that etcd gives it              by a thread, so that no line waits
+//!                    named as in etcd                         compressed in the background
 //! ```
-//! A compressed file counts once the plain one is gone: before that, it may be half written.
-//!
-//! Not here: when a file is full (`file.rs`).
+//! A compressed file may be incomplete as long as the uncompressed one exists.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -20,25 +18,24 @@ use time::{OffsetDateTime, UtcOffset};
 
 use super::clock;
 
-/// What compressed files have behind their names.
 const COMPRESSED: &str = ".gz";
 
-/// Which full files are kept, and how.
+/// The retention policy for rotated log files.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Kept {
-    /// For how long; none: for ever.
+    /// The maximum age. `None` means unlimited.
     pub age: Option<Duration>,
-    /// How many; none: all.
+    /// The maximum number of files. `None` means unlimited.
     pub number: Option<usize>,
-    /// Whether their names have the local time, and not UTC.
+    /// Whether file names use local time instead of UTC.
     pub is_local: bool,
-    /// Whether they are compressed.
+    /// Whether the files are compressed with gzip.
     pub is_compressed: bool,
 }
 
-/// The full files of one log.
+/// The rotated files of one log output.
 pub struct Backups {
-    /// The log.
+    /// The active log file.
     path: PathBuf,
     kept: Kept,
     /// Held by the thread that compresses.
@@ -46,12 +43,12 @@ pub struct Backups {
 }
 
 impl Backups {
-    /// Those of the log at this path.
+    /// Manages the backups of the log file at `path`.
     pub fn new(path: &Path, kept: Kept) -> Self {
         Self { path: path.to_owned(), kept, turn: Arc::default() }
     }
 
-    /// What the log is called when it is full.
+    /// Returns the path for a file that is rotated now.
     pub fn next(&self) -> PathBuf {
         let now = OffsetDateTime::now_utc();
         let offset = if self.kept.is_local { UtcOffset::local_offset_at(now).ok() } else { None };
@@ -60,8 +57,8 @@ impl Backups {
         self.path.with_file_name(format!("{before}{time}{after}"))
     }
 
-    /// Removes the files that need not be kept, and has the others compressed, if they shall be.
-    /// Where that fails, a file stays as it is.
+    /// Deletes expired files, and starts compressing the rest if configured. A failure leaves the
+    /// file unchanged.
     pub fn tidy(&self) {
         let mut files = self.list();
         let is_old = |path: &Path| {
@@ -85,12 +82,12 @@ impl Backups {
                 let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
                 files.iter().for_each(|path| drop(compress(path)));
             };
-            // An error: the next full file is the next occasion.
+            // On failure, the next rotation retries.
             let _ = thread::Builder::new().name("log-files".to_owned()).spawn(compress);
         }
     }
 
-    /// The full files, the newest first. One that is being compressed counts once.
+    /// Lists the rotated files, newest first. A file that is being compressed appears once.
     fn list(&self) -> Vec<PathBuf> {
         let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty());
         let Ok(entries) = fs::read_dir(folder.unwrap_or(Path::new("."))) else { return Vec::new() };
@@ -102,7 +99,7 @@ impl Backups {
         };
         let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
         let mut names: Vec<_> = names.filter_map(|name| Some((time(&name)?, name))).collect();
-        // Of two with one time, the plain one comes first.
+        // For equal timestamps, the uncompressed file sorts first.
         names.sort_unstable_by(|(a, one), (b, other)| b.cmp(a).then(one.cmp(other)));
         names.dedup_by(|(a, _), (b, _)| a == b);
         names.into_iter().map(|(_, name)| self.path.with_file_name(name)).collect()
@@ -136,14 +133,14 @@ fn is_compressed(path: &Path) -> bool {
     path.as_os_str().as_encoded_bytes().ends_with(COMPRESSED.as_bytes())
 }
 
-/// What stands before and after the time in the names of full files.
+/// Returns the text before and after the timestamp in a rotated file's name.
 fn affixes(path: &Path) -> (String, String) {
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     let end = path.extension().map(|end| format!(".{}", end.to_string_lossy()));
     (format!("{stem}-"), end.unwrap_or_default())
 }
 
-/// Whether it has the form 2026-01-02T03-04-05.678.
+/// Returns whether `text` has the form 2026-01-02T03-04-05.678.
 fn is_clock(text: &str) -> bool {
     let form = b"0000-00-00T00-00-00.000";
     let fits = |(byte, form): (u8, &u8)| match form {
@@ -193,7 +190,7 @@ mod tests {
         assert_eq!(fs::read_to_string(&path).unwrap(), "last\n");
         let names = names(folder.path());
         assert_eq!(names.len(), 3, "{names:?}");
-        assert!(names.contains(&"q-other.log".to_owned()), "it is no full file: {names:?}");
+        assert!(names.contains(&"q-other.log".to_owned()), "deleted an unrelated file: {names:?}");
         let backup = names.iter().find(|name| name.len() == "q-2020-01-01T00-00-00.000.log".len());
         let text = fs::read_to_string(folder.path().join(backup.unwrap())).unwrap();
         assert_eq!(text, "a line that is too long\n");

@@ -3,15 +3,16 @@
 //! ```text
 //!   https://ann:secret@discovery.example/token   -->   https://***@discovery.example/token
 //! ```
-//! URLs come from flags, from other members and from clients, and stand in the errors of libraries. So whole lines are
-//! looked at, on their way out. The user is hidden, too: some services take a token in its place.
+//! URLs come from flags, peers and clients, and appear in library errors, so each complete line is
+//! scanned as it is written. The user name is redacted too, because some services accept a token in
+//! its place.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
 
 use tracing_subscriber::fmt::MakeWriter;
 
-/// A writer of lines, or what makes one, that hides credentials. Each write is a whole line.
+/// Wraps a writer or a `MakeWriter` to redact credentials. Each write must be a complete line.
 pub struct Hiding<W>(pub W);
 
 impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for Hiding<M> {
@@ -71,7 +72,7 @@ fn without_userinfo(text: &str) -> Cow<'_, str> {
     let mut shown = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let end = part.find(['/', '"', ' ', '\n']).unwrap_or(part.len());
-        // A unix socket's name may begin with the sign.
+        // A Unix socket's name may start with `@`.
         let host = part[..end].rfind('@').filter(|host| *host > 0);
         shown.push_str(if host.is_some() { "://***" } else { "://" });
         shown.push_str(&part[host.unwrap_or(0)..]);

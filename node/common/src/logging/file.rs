@@ -1,13 +1,8 @@
-//! A file of the log, which may be rotated by this process or by somebody else.
+//! A log file that this process or an external tool may rotate.
 //!
-//! ```text
-//!   before each line:  is the path another file, or none?        open it anew       (logrotate)
-//!                      would the file become too large?          rename it, open a new one
-//!   server.log  -->  server-2026-01-02T03-04-05.678.log          the name that etcd gives it
-//! ```
-//! So nobody has to tell the process that its file was moved away.
-//!
-//! Not here: the flags (`node/server/src/config/logging.rs`), what becomes of full files (`backups.rs`).
+//! The path is checked before each line, so logrotate does not need to signal the process:
+//! - If the file was moved or deleted, the path is reopened.
+//! - If the line would exceed the size limit, the file is renamed and a new one is opened.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Write};
@@ -16,32 +11,32 @@ use std::path::{Path, PathBuf};
 
 use super::backups::{Backups, Kept};
 
-/// When a file is full, and what becomes of the full ones.
+/// The settings for log rotation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rotation {
-    /// The most bytes in a file.
+    /// The maximum file size in bytes.
     pub bytes: u64,
-    /// Which of the full ones are kept, and how.
+    /// The retention policy for rotated files.
     pub kept: Kept,
 }
 
-/// A full file and those before it.
+/// The size limit and the backups of a rotating file.
 struct Rotated {
     bytes: u64,
     backups: Backups,
 }
 
-/// A file that takes whole lines.
+/// A log file. Each write must be a complete line.
 pub struct LogFile {
     path: PathBuf,
     file: File,
-    /// Device and number of the file that is open.
+    /// The device and inode number of the open file.
     identity: (u64, u64),
     rotation: Option<Rotated>,
 }
 
 impl LogFile {
-    /// Opens the file, or makes it.
+    /// Opens or creates the file.
     pub fn open(path: &Path, rotation: Option<Rotation>) -> io::Result<Self> {
         let (file, identity) = open(path)?;
         let rotation = rotation
@@ -50,12 +45,12 @@ impl LogFile {
         Ok(Self { path: path.to_owned(), file, identity, rotation })
     }
 
-    /// The file that is open.
+    /// Returns the open file.
     pub fn file(&self) -> &File {
         &self.file
     }
 
-    /// Makes sure that `more` bytes go to the file at the path, and have room there.
+    /// Reopens or rotates the file if necessary, before a write of this length.
     fn prepare(&mut self, more: usize) -> io::Result<()> {
         let present = fs::metadata(&self.path).ok();
         let Some(present) = present.filter(|data| identity(data) == self.identity) else {
@@ -87,9 +82,9 @@ fn open(path: &Path) -> io::Result<(File, (u64, u64))> {
 }
 
 impl Write for LogFile {
-    /// Takes a whole line, or fails.
+    /// Writes the entire line, or fails.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        // An error: the log goes on in the file that is open.
+        // On failure, keep writing to the open file.
         let _ = self.prepare(line.len());
         self.file.write_all(line)?;
         Ok(line.len())

@@ -1,10 +1,9 @@
-//! A line of the log for machines, in the form of etcd's.
+//! JSON log lines in etcd's format.
 //!
 //! ```text
 //!   {"level":"info","ts":"2026-01-02T03:04:05.678Z","caller":"diagnostics/status.rs:69",
 //!    "msg":"found a leader","leader":"8e9e05c52164694d","term":"2"}       (in one line)
 //! ```
-//! Not here: where the lines go (`mod.rs`).
 
 use std::fmt;
 
@@ -52,11 +51,11 @@ where
     }
 }
 
-/// What is in an event.
+/// The fields of an event.
 #[derive(Default)]
 struct Fields {
     message: String,
-    /// Where it is from, if a library told it in the way of the `log` crate.
+    /// The source location, for events from the `log` crate.
     file: Option<String>,
     line: Option<u64>,
     others: Vec<(&'static str, Value)>,
@@ -109,7 +108,7 @@ fn name(level: Level) -> &'static str {
     }
 }
 
-/// The file and its folder.
+/// Returns the last two components of `path`.
 fn short(path: &str) -> &str {
     path.rmatch_indices('/').nth(1).map_or(path, |(at, _)| &path[at + 1..])
 }
@@ -136,7 +135,7 @@ mod tests {
         }
     }
 
-    /// What `work` logs.
+    /// Returns the log output of `work`.
     fn logged(work: impl FnOnce()) -> String {
         let lines = Lines::default();
         let writer = lines.clone();

@@ -1,11 +1,11 @@
-//! The log: as text for people or as JSON for machines, to stderr unless the flags say otherwise.
+//! Log output, as text or JSON. It goes to stderr by default.
 //!
 //! ```text
 //!   event --filter--> stderr, a terminal     2026-01-02T03:04:05.678901Z  INFO found a leader ..
 //!                \--> server.log             {"level":"info","ts":"2026-01-02T03:04:05.678Z", ..
 //! ```
-//! Not here: what is logged at which level. As a rule: `info` once per event of the member's life,
-//! `warn` for what somebody should look at, `debug` for every input and output of consensus.
+//! Use `info` for events in the member's life cycle, `warn` for anything that needs an operator's
+//! attention, and `debug` for every input and output of consensus.
 
 mod backups;
 mod credentials;
@@ -35,32 +35,32 @@ use self::credentials::Hiding;
 use self::file::LogFile;
 use crate::to_stderr;
 
-/// What the log is to be.
+/// The logging configuration.
 #[derive(Clone, Debug)]
 pub struct LogConfig {
-    /// What it leaves out.
+    /// The most verbose level that is logged.
     pub level: LevelFilter,
-    /// How it looks; if that is not said, text on a terminal and JSON elsewhere.
+    /// The format. The default is text on a terminal and JSON elsewhere.
     pub format: Option<Format>,
-    /// Where it goes.
+    /// The destinations.
     pub outputs: Vec<Output>,
-    /// When its files are full; none: never.
+    /// How files are rotated. `None` disables rotation.
     pub rotation: Option<Rotation>,
 }
 
 /// The format of a line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
-    /// One line of words per event.
+    /// One line of text per event.
     Text,
     /// One JSON object per event.
     Json,
 }
 
-/// Where a log goes.
+/// A destination for log output.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Output {
-    /// From there, systemd takes it into its journal.
+    /// Standard error, which systemd forwards to its journal.
     Stderr,
     /// Standard output.
     Stdout,
@@ -74,7 +74,7 @@ const QUIET: [&str; 6] = ["fjall", "lsm_tree", "h2", "hyper", "hyper_util", "ton
 /// The target of the request log. A flag enables its `info` lines, which ignore the log level.
 pub const REQUESTS: &str = "quorate::requests";
 
-/// Whether the log goes to a terminal as stderr, and nowhere else.
+/// Whether stderr is a terminal and the only log output.
 static IS_ON_TERMINAL: AtomicBool = AtomicBool::new(false);
 
 /// Starts logging. A second call changes nothing.
@@ -95,7 +95,7 @@ pub fn start(config: &LogConfig) -> Result<(), String> {
             Format::Json => lines.event_format(JsonLines).boxed(),
         });
     }
-    // An error: there is a subscriber already.
+    // This fails only if a subscriber is already installed.
     let _ = tracing_subscriber::registry().with(layers).with(filter).try_init();
     Ok(())
 }
@@ -106,7 +106,7 @@ fn is_called_etcd() -> bool {
 }
 
 impl Output {
-    /// What writes there, and whether a person reads it at once.
+    /// Returns a writer for this output, and whether it is a terminal.
     fn open(&self, rotation: Option<&Rotation>) -> Result<(BoxMakeWriter, bool), String> {
         Ok(match self {
             Self::Stderr => (BoxMakeWriter::new(io::stderr), io::stderr().is_terminal()),
@@ -122,7 +122,8 @@ impl Output {
     }
 }
 
-/// A time in milliseconds, with `mark` between hours, minutes and seconds.
+/// Formats a timestamp to the millisecond, with the given separator between hours, minutes and
+/// seconds.
 pub fn clock(time: OffsetDateTime, mark: char) -> String {
     let (year, month, day) = time.to_calendar_date();
     let (hour, minute, second, milli) = time.to_hms_milli();
@@ -132,7 +133,8 @@ pub fn clock(time: OffsetDateTime, mark: char) -> String {
     )
 }
 
-/// Says why this process ends: on stderr, and in the log if a person does not read both at once.
+/// Reports why the process is exiting, on stderr and in the log. Skips the log if it goes to the
+/// same terminal.
 pub fn say_why(what: impl fmt::Display) {
     if !IS_ON_TERMINAL.load(Ordering::Relaxed) {
         tracing::error!("{what}");

@@ -1,6 +1,7 @@
-//! Lines for stderr. If that is full or closed, `eprintln!` panics, and a warning would stop a command.
+//! A replacement for `eprintln!`, which panics if stderr is full or closed. A warning must not
+//! abort a command.
 
-/// Writes a line to stderr, if that can be written. Credentials and private keys are hidden.
+/// Writes a line to stderr, ignoring errors. Credentials and private keys are redacted.
 #[macro_export]
 macro_rules! to_stderr {
     ($($line:tt)*) => {{

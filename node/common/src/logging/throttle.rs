@@ -1,31 +1,31 @@
-//! Limits the lines of the log about refusals, which anybody can cause.
+//! Rate limiting for log lines about rejections, which any client can trigger.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// So many refusals are logged in a second, and then only counted.
+/// Further rejections in the same second are only counted.
 const LINES: u32 = 10;
 
-/// The lines about one kind of refusal.
+/// A rate limiter for one kind of log line.
 #[derive(Debug, Default)]
 pub struct Throttle(Mutex<Second>);
 
 #[derive(Debug, Default)]
 struct Second {
-    /// When the present second began.
+    /// The start of the current one-second window.
     since: Option<Instant>,
-    /// How many lines were written in it.
+    /// The lines logged in this window.
     lines: u32,
-    /// How many were refused since the last line.
+    /// The rejections since the last logged line.
     silent: u64,
 }
 
-/// How many more were refused since the last line, as the end of the next one.
+/// The number of suppressed rejections, displayed as a suffix of the next line.
 pub struct Others(u64);
 
 impl Throttle {
-    /// Counts a refusal; none if it is not to be logged.
+    /// Records a rejection. Returns `None` if it should not be logged.
     pub fn line(&self) -> Option<Others> {
         let mut second = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if second.since.is_none_or(|since| since.elapsed() >= Duration::from_secs(1)) {

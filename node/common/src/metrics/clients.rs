@@ -1,17 +1,15 @@
-//! Metrics of the connections of clients, and of Prometheus itself.
-//!
-//! Not here: the calls of clients (`node/server/src/metrics/calls.rs`).
+//! Metrics for client connections and Prometheus scrapes.
 
 use super::exposition::{MetricType, Page, label};
 use super::values::{Counter, Gauge};
 use crate::metric_group;
 
-/// How often this page was read. It cannot fail.
+/// The number of scrapes. A scrape cannot fail.
 #[derive(Debug, Default)]
 pub struct Scrapes(pub Counter);
 
 impl Scrapes {
-    /// Shows them by status, as etcd does.
+    /// Adds the counts by HTTP status, as etcd reports them.
     pub fn show(&self, page: &mut Page) {
         let name = "promhttp_metric_handler_requests_total";
         page.head(
@@ -26,7 +24,7 @@ impl Scrapes {
 }
 
 metric_group! {
-    /// What went over the connections of clients.
+    /// Metrics for client connections.
     pub struct Clients {
         /// Bytes received from clients.
         received: Counter = "etcd_network_client_grpc_received_bytes_total",

@@ -19,7 +19,7 @@ pub fn label(name: &str, value: impl std::fmt::Display) -> LabelPair {
 
 /// A sample value. Prometheus stores all of them as floats.
 pub trait Number {
-    /// The nearest float.
+    /// Converts to the nearest float.
     fn to_f64(self) -> f64;
 }
 
@@ -44,12 +44,12 @@ pub struct Page {
 }
 
 impl Page {
-    /// An empty response with this capacity.
+    /// Creates an empty response with this capacity.
     pub fn with_capacity(bytes: usize) -> Self {
         Self { text: String::with_capacity(bytes), ..Self::default() }
     }
 
-    /// The encoded response.
+    /// Returns the encoded response.
     pub fn into_text(mut self) -> String {
         self.flush();
         self.text

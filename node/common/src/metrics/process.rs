@@ -1,4 +1,4 @@
-//! Figures of this process from `/proc`. On systems without it, they are omitted.
+//! Process metrics from `/proc`. They are omitted on systems without it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,29 +9,29 @@ use crate::platform::procfs::{self, HERTZ, cpu, field, number_behind};
 /// The number of allocations, if the binary's allocator counts them.
 pub static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
 
-/// The figures of one moment.
+/// A snapshot of the process's resource usage.
 #[derive(Debug, Default)]
 pub struct Process {
-    /// CPU time of all threads, in the kernel and outside.
+    /// User and system CPU time of all threads.
     pub cpu: Duration,
     /// Resident memory in bytes.
     pub resident: u64,
     /// Virtual memory in bytes.
     pub virtual_memory: u64,
-    /// Limit of virtual memory; none: there is none.
+    /// The virtual memory limit. `None` means unlimited.
     pub max_virtual_memory: Option<u64>,
     /// Open files.
     pub open_files: u64,
     /// Limit of open files.
     pub max_files: u64,
-    /// When it was started, in seconds of Unix time.
+    /// The start time, in seconds since the Unix epoch.
     pub start_seconds: u64,
     /// Bytes that the network namespace of the process has received and sent.
     pub network: [u64; 2],
 }
 
 impl Process {
-    /// Reads them.
+    /// Reads the current values.
     pub fn read() -> Self {
         let stat = procfs::read("self/stat").unwrap_or_default();
         let status = procfs::read("self/status").unwrap_or_default();
@@ -48,7 +48,7 @@ impl Process {
         }
     }
 
-    /// Adds them to the page.
+    /// Adds the metrics to a scrape.
     pub fn show(&self, page: &mut Page) {
         if !procfs::EXISTS {
             return;
@@ -85,7 +85,7 @@ impl Process {
     }
 }
 
-/// How often the kernel has given the process a page of memory; none without `/proc`.
+/// Returns the number of minor page faults, or `None` without `/proc`.
 pub fn page_faults() -> Option<u64> {
     field(&procfs::read("self/stat").ok()?, 10)
 }
@@ -94,7 +94,7 @@ fn labelled(text: &str, label: &str) -> u64 {
     number_behind(text, label).unwrap_or(0)
 }
 
-/// The columns `InOctets` and `OutOctets` of a table whose rows are heads and values in turn.
+/// Reads `InOctets` and `OutOctets` from `netstat`, where rows of names and values alternate.
 fn network() -> [u64; 2] {
     let table = procfs::read("self/net/netstat").unwrap_or_default();
     let mut rows = table.lines().filter_map(|line| line.strip_prefix("IpExt:"));

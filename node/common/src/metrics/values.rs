@@ -1,4 +1,4 @@
-//! The kinds of metrics, and how a group of them is declared.
+//! Counters, gauges, labels, and the macro that declares a group of metrics.
 //!
 //! ```text
 //!   metric_group! {
@@ -9,26 +9,24 @@
 //!       }
 //!   }
 //! ```
-//! So a metric stands in one place, with all that is said of it. Whoever does something counts it:
-//! `metrics.disk.log_syncs.observe(time)` is a relaxed atomic addition or two. All other work is
-//! done when the page is read.
-//!
-//! Not here: buckets (`node/server/src/metrics/histogram.rs`).
+//! A metric's name, type and help text are declared together. Recording, as in
+//! `metrics.disk.log_syncs.observe(time)`, costs one or two relaxed atomic additions. All other
+//! work happens during a scrape.
 
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::exposition::{Labels, MetricType, Page, label};
 
-/// Something that is counted, and shown under one name.
+/// A value that is exported under one metric name.
 pub trait Metric {
-    /// Its type, in the words of Prometheus.
+    /// The Prometheus metric type.
     const KIND: MetricType;
 
-    /// Whether nothing was counted.
+    /// Returns whether nothing has been recorded.
     fn is_untouched(&self) -> bool;
 
-    /// Adds its lines to the page.
+    /// Adds the samples to a scrape.
     fn show(&self, labels: Labels, page: &mut Page);
 }
 
@@ -36,7 +34,7 @@ pub trait Metric {
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
-/// A number that only grows, and that etcd calls a gauge all the same.
+/// A counter that is exported as a gauge, to match etcd.
 #[derive(Debug, Default)]
 pub struct Total(Counter);
 
@@ -45,13 +43,13 @@ pub struct Total(Counter);
 pub struct Gauge(AtomicU64);
 
 impl Counter {
-    /// Counts `n`.
+    /// Adds `n`.
     #[inline]
     pub fn add(&self, n: u64) {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
 
-    /// How much was counted.
+    /// Returns the current value.
     #[inline]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
@@ -59,7 +57,7 @@ impl Counter {
 }
 
 impl Total {
-    /// Counts `n`.
+    /// Adds `n`.
     #[inline]
     pub fn add(&self, n: u64) {
         self.0.add(n);
@@ -73,19 +71,19 @@ impl Gauge {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
 
-    /// Takes `n` away, which was added before.
+    /// Subtracts `n`, which must have been added before.
     #[inline]
     pub fn sub(&self, n: u64) {
         self.0.fetch_sub(n, Ordering::Relaxed);
     }
 
-    /// Replaces it.
+    /// Sets the value.
     #[inline]
     pub fn set(&self, n: u64) {
         self.0.store(n, Ordering::Relaxed);
     }
 
-    /// The present number.
+    /// Returns the current value.
     #[inline]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
@@ -130,17 +128,17 @@ impl Metric for Gauge {
 
 /// The values of a label, or of several that always come together.
 pub trait Label: Copy {
-    /// How many there are.
+    /// The number of distinct values.
     const COUNT: usize;
 
-    /// The place of this one.
+    /// Returns this value's index, which is less than `COUNT`.
     fn place(self) -> usize;
 
-    /// The labels at a place, such as `success="true"`.
+    /// Returns the labels for an index, such as `success="true"`.
     fn labels(place: usize) -> Labels;
 }
 
-/// A metric for each value of a label. As in etcd, each is shown from its first event on.
+/// One metric per label value. As in etcd, each is exported only after its first event.
 #[derive(Debug)]
 pub struct By<L, M>(Box<[M]>, PhantomData<L>);
 
@@ -151,7 +149,7 @@ impl<L: Label, M: Default> Default for By<L, M> {
 }
 
 impl<L: Label, M> By<L, M> {
-    /// The metric of one value.
+    /// Returns the metric for `label`.
     pub fn of(&self, label: L) -> &M {
         &self.0[label.place()]
     }
@@ -171,7 +169,7 @@ impl<L: Label, M: Metric> Metric for By<L, M> {
     }
 }
 
-/// Whether something has worked.
+/// The `success` label.
 impl Label for bool {
     const COUNT: usize = 2;
 
@@ -184,7 +182,7 @@ impl Label for bool {
     }
 }
 
-/// Declares a group of metrics; see the head of this file.
+/// Declares a group of metrics. The module documentation has an example.
 #[macro_export]
 macro_rules! metric_group {
     ($(#[doc = $about:literal])* pub struct $group:ident {
@@ -197,7 +195,7 @@ macro_rules! metric_group {
         }
 
         impl $group {
-            /// Shows these metrics, for each of several groups with its labels.
+            /// Adds several labeled instances of this group to a scrape.
             pub fn show_each(groups: &[($crate::metrics::exposition::Labels, &Self)], page: &mut $crate::metrics::exposition::Page) {
                 $(
                     let each = groups.iter().map(|(labels, group)| (labels.clone(), &group.$field));
@@ -205,7 +203,7 @@ macro_rules! metric_group {
                 )*
             }
 
-            /// Shows these metrics, of the only group.
+            /// Adds this group to a scrape, without labels.
             #[allow(dead_code, reason = "some groups come with labels")]
             pub fn show(&self, page: &mut $crate::metrics::exposition::Page) {
                 Self::show_each(&[(Vec::new(), self)], page);

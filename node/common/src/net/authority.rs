@@ -1,25 +1,21 @@
-//! Replaces the `:authority` of HTTP/2 requests if it is no host, so that they are not refused.
+//! Overwrites an invalid `:authority` in HTTP/2 requests, so that they are not rejected.
 //!
-//! Some clients of etcd send something else there: etcdctl before 3.5 sends a URL with some of its
-//! commands, the Go client 3.5.0 `#initially=[..]` with all its endpoints. etcd ignores the value.
-//! The HTTP/2 library used here refuses such a request before any handler sees it, and has no
-//! option for that. So the value is overwritten before the library reads it.
+//! Some etcd clients do not send a host there: etcdctl before 3.5 sends a URL for some commands,
+//! and the Go client 3.5.0 sends `#initially=[..]` with all its endpoints. etcd ignores the value,
+//! but our HTTP/2 library always rejects such a request before a handler sees it.
 //!
 //! ```text
 //!   preface | SETTINGS .. | HEADERS  [..] 41 90 9d 29 ae e3 0c ..     literal, Huffman: "http://.."
 //!                                    [..] 41 10 78 78 78 78 78 ..     literal, plain:   "xxxxx.."
 //! ```
-//! A client sends its authority as a literal once. Both ends keep it in a table (HPACK), and later
-//! requests refer to that. If the first value is a host, nothing behind the first request is looked
-//! at. If not, all requests are, because the client sends the literal again when other headers have
-//! pushed it out of the table. The number of bytes never changes. Anything that does not look as
-//! above (HTTP/1, another order, a request in several frames) passes unchanged.
+//! A client sends its authority as a literal once, and later requests refer to the HPACK table. If
+//! the first value is a valid host, filtering stops. Otherwise every request is inspected, because
+//! the client resends the literal after it is evicted from the table. Anything unexpected (HTTP/1,
+//! another order, headers in several frames) passes unchanged.
 //!
 //! Invariants:
-//! - O1. All bytes pass, in order; only those of such values are changed.
-//! - O2. Less than `LARGEST` bytes are held back.
-//!
-//! Not here: the socket (`wire.rs`).
+//! - All bytes pass in order, and only those of an invalid authority change.
+//! - Fewer than `LARGEST` bytes are held back.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -29,9 +25,9 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, ReadBuf};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// The head of a frame: length, kind, flags and stream.
+/// A frame header contains the length, type, flags and stream ID.
 const FRAME_HEAD: usize = 9;
-/// The largest header frame: none may be larger unless the settings say so.
+/// HTTP/2's default limit for the size of a frame.
 const LARGEST: usize = FRAME_HEAD + (1 << 14);
 const KIND_HEADERS: u8 = 1;
 /// The flags of a frame with a whole header block, without padding and priority.
@@ -39,20 +35,19 @@ const PLAIN_FLAGS: u8 = 0x4;
 const SHAPE_FLAGS: u8 = 0x4 | 0x8 | 0x20;
 /// The index of `:authority` in the static table of HPACK.
 const AUTHORITY: usize = 1;
-/// The first bit of a string: it is in Huffman code.
+/// The bit that marks a Huffman-coded string.
 const HUFFMAN: u8 = 0x80;
-/// Bytes that are read at once.
 const READ: usize = 8 << 10;
 
-/// Filters the bytes that come on a connection.
+/// Filters the incoming bytes of a connection.
 #[derive(Debug, Default)]
 pub struct AuthorityFilter {
-    /// Bytes that have come and must still be looked at.
+    /// Bytes that have not been inspected yet.
     held: Vec<u8>,
     /// Bytes that may be read.
     ready: Vec<u8>,
     stage: Stage,
-    /// Whether an authority was found that is no host.
+    /// Whether an invalid authority was found.
     found_any: bool,
     is_http2: bool,
 }
@@ -63,7 +58,7 @@ enum Stage {
     /// The preface, if this is HTTP/2.
     #[default]
     Preface,
-    /// So many bytes that pass unseen, and then the head of a frame.
+    /// This many bytes to pass through, followed by a frame header.
     Frame(usize),
     /// Everything passes.
     Over,
@@ -92,18 +87,18 @@ impl AuthorityFilter {
         Poll::Ready(Ok(()))
     }
 
-    /// Whether the connection has begun as one of HTTP/2 does.
+    /// Returns whether the connection started with the HTTP/2 preface.
     pub fn is_http2(&self) -> bool {
         self.is_http2
     }
 
-    /// The bytes that were read from the socket and not handed out.
+    /// Returns the bytes that were read from the socket but not yet consumed.
     pub fn into_rest(mut self) -> Vec<u8> {
         self.ready.append(&mut self.held);
         self.ready
     }
 
-    /// Adds bytes that have come; none, if the stream has ended.
+    /// Processes incoming bytes. An empty slice marks the end of the stream.
     fn push(&mut self, bytes: &[u8]) {
         self.held.extend_from_slice(bytes);
         if bytes.is_empty() {
@@ -134,7 +129,7 @@ impl AuthorityFilter {
         }
     }
 
-    /// Handles the next frame, whose head has come. False if it needs more of its bytes.
+    /// Handles the next frame, whose header is buffered. Returns false if more bytes are needed.
     fn take_frame(&mut self) -> bool {
         let end = FRAME_HEAD + length(&self.held);
         if self.held[3] != KIND_HEADERS {
@@ -165,9 +160,11 @@ fn length(frame: &[u8]) -> usize {
     frame[..3].iter().fold(0, |length, byte| length << 8 | usize::from(*byte))
 }
 
-/// Overwrites the authority in a header block (RFC 7541, section 6) unless it is a host; returns
-/// whether it is. None if there is no literal authority, or the block is malformed, which the
-/// library will find out.
+/// Overwrites the authority in a header block (RFC 7541, section 6) unless it is a valid host, and
+/// returns whether it was valid.
+///
+/// Returns `None` if there is no literal authority, or if the block is malformed, which the HTTP/2
+/// library reports.
 fn overwrite_unless_host(block: &mut [u8]) -> Option<bool> {
     let mut at = 0;
     while let Some(first) = block.get(at) {
@@ -202,14 +199,14 @@ fn overwrite_unless_host(block: &mut [u8]) -> Option<bool> {
     None
 }
 
-/// Whether the library accepts it: a name or an IPv4 address, with or without a port.
+/// Returns whether `text` is a host name or an IPv4 address, with an optional port.
 fn is_host(text: &[u8]) -> bool {
     let is_fine = |byte: &u8| byte.is_ascii_alphanumeric() || b".-_:".contains(byte);
     text.iter().all(is_fine) && text.iter().filter(|byte| **byte == b':').count() <= 1
 }
 
-/// The same for Huffman code (RFC 7541, appendix B). The characters of a host have five to seven
-/// bits there, but for two. Those and all others count as no host.
+/// Like `is_host`, for a Huffman-coded string (RFC 7541, appendix B). All host characters except
+/// two have codes of five to seven bits. Any longer code is treated as invalid.
 fn is_huffman_host(text: &[u8]) -> bool {
     let (mut bytes, mut bits, mut count, mut colons) = (text.iter(), 0_u32, 0, 0);
     loop {
@@ -238,14 +235,15 @@ fn is_huffman_host(text: &[u8]) -> bool {
     }
 }
 
-/// Where the string at `at` begins and ends.
+/// Returns the start and end of the string at `at`.
 fn text(block: &[u8], at: usize) -> Option<(usize, usize)> {
     let (length, start) = integer(block, at, 7)?;
     let end = start.checked_add(length).filter(|end| *end <= block.len())?;
     Some((start, end))
 }
 
-/// A number with its first `bits` bits at `at`, and where it ends (RFC 7541, section 5.1).
+/// Decodes the integer at `at` with a prefix of `bits` bits, and returns it with its end offset
+/// (RFC 7541, section 5.1).
 fn integer(block: &[u8], at: usize, bits: u32) -> Option<(usize, usize)> {
     let most = (1 << bits) - 1;
     let mut number = usize::from(*block.get(at)?) & most;

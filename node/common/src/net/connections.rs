@@ -1,6 +1,5 @@
-//! Bounds the open connections of a port. Each holds a slot for as long as its socket is open.
-//!
-//! Not here: how many there may be, which ones are refused or closed (core's `Connections`).
+//! Limits the open connections of a port. Each holds a slot until its socket closes. The policy is
+//! in the core's `Connections`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,19 +11,19 @@ use tokio::time::interval;
 
 use crate::clock::TICK;
 
-/// How often core is told the time, in ticks. It may want connections closed then.
+/// The interval between checks for handshake timeouts, in ticks.
 const TIME_STEP: u32 = 50;
 
 /// The connections of a port.
 pub struct Connections {
-    /// Whose they are, for the log: clients or members.
+    /// Names the kind of connection in log lines.
     of: &'static str,
     state: Mutex<State>,
 }
 
 struct State {
     open: limits::Connections,
-    /// The task that serves each of them.
+    /// The task that serves each connection.
     tasks: BTreeMap<u64, AbortHandle>,
     /// The tasks that were aborted. Each still has its socket until the runtime has dropped it.
     closing: Vec<AbortHandle>,
@@ -37,14 +36,14 @@ pub struct Slot {
 }
 
 impl Connections {
-    /// No connections yet. `of` is their name in the log.
+    /// Creates an empty set of connections, with the name to use in log lines.
     pub fn new(of: &'static str, open: limits::Connections) -> Arc<Self> {
         let state = Mutex::new(State { open, tasks: BTreeMap::new(), closing: Vec::new() });
         Arc::new(Self { of, state })
     }
 
-    /// Takes a slot for a new connection, if there is room. A silent connection may be closed for
-    /// it.
+    /// Acquires a slot for a new connection, or returns `None` at the limit. May evict a connection
+    /// that has sent no handshake.
     pub fn enter(self: &Arc<Self>) -> Option<Slot> {
         let mut state = self.lock();
         match state.open.enter() {
@@ -73,20 +72,20 @@ impl Connections {
         }
     }
 
-    /// Begins to serve a connection. Under the lock, so that its task cannot end before it is
-    /// noted.
+    /// Spawns a connection's task. Holds the lock, so that the task cannot finish before it is
+    /// registered.
     pub fn serve(&self, number: u64, begin: impl FnOnce() -> AbortHandle) {
         let mut state = self.lock();
         let task = begin();
         state.tasks.insert(number, task);
     }
 
-    /// Keeps a connection from being closed for its silence.
+    /// Exempts a connection from being closed for a missing handshake.
     pub fn stay(&self, number: u64) {
         self.lock().open.stay(number);
     }
 
-    /// Closes connections on which no member greets in time, for as long as the runtime runs.
+    /// Closes connections whose peer handshake has timed out. Runs forever.
     pub async fn close_silent(self: Arc<Self>) {
         let mut clock = interval(TICK * TIME_STEP);
         loop {
@@ -126,8 +125,8 @@ impl State {
     }
 }
 
-/// Not to be called with the lock held: a task that is aborted releases its slot, which takes the
-/// lock.
+/// Aborts the tasks. The caller must not hold the lock, because an aborted task takes it to release
+/// its slot.
 fn close(silent: Vec<AbortHandle>) {
     for task in silent {
         tracing::debug!("closing a peer connection that sent no handshake");
@@ -136,7 +135,7 @@ fn close(silent: Vec<AbortHandle>) {
 }
 
 impl Slot {
-    /// The connection's number.
+    /// Returns the connection's number.
     pub fn number(&self) -> u64 {
         self.number
     }

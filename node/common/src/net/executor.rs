@@ -4,18 +4,18 @@
 //!   requests that were woken --> connection: their responses, new requests --> these requests --+
 //!   again, if there is more  <-- connection: one write <-- connection: their responses <--------+
 //! ```
-//! HTTP/2 makes a future of each request. As tasks of their own they would wake other threads, take the
-//! connection's lock from each other, and have their responses written one by one. Here one system call reads
-//! the requests that have come, and one writes all responses that are ready.
+//! The HTTP/2 library creates a future per request. As separate tasks, they would wake other
+//! threads, contend for the connection's lock, and write their responses one by one. Here one
+//! system call reads all pending requests, and one writes all ready responses. A *turn* is one poll
+//! of the connection's task.
 //!
-//! A connection takes a second processor only when it needs one. A request with much work to do becomes a task
-//! of its own ([`leave_connection`]). New requests in a turn that has lasted `SLICE` get one for a while. Those that
-//! go on, as streams do, return: in a task of its own, a keep-alive takes twice the system calls.
+//! A connection uses a second CPU only when needed. An expensive request moves to its own task
+//! ([`leave_connection`]). Once a turn has lasted `SLICE`, new requests are offloaded to temporary
+//! tasks. Long-lived ones such as streams move back, because a keep-alive costs twice the system
+//! calls in a separate task.
 //!
-//! Invariants:
-//! - No request is polled in a turn that has lasted `SLICE`: the connection reads and writes, and other tasks run.
-//!
-//! Not here: the socket, which gathers what is written (`wire.rs`).
+//! Invariant: no request is polled in a turn that has lasted `SLICE`, so that the connection's I/O
+//! and other tasks make progress.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -32,50 +32,50 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::task::AtomicWaker;
 use tokio::task::unconstrained;
 
-/// How long a turn may last.
+/// The time budget of a turn.
 const SLICE: Duration = Duration::from_millis(1);
-/// How often it may go through the picture.
+/// The maximum number of passes per turn through the loop in the module's diagram.
 const PASSES: usize = 4;
-/// How often requests that wake each other are polled before the connection is.
+/// How many times requests that wake each other are polled before the connection runs.
 const ROUNDS: usize = 8;
-/// How often a request is polled in the task that a long turn has given it. Small calls are done by then.
+/// How many times an offloaded request is polled before it moves back. Small calls finish sooner.
 const POLLS_AWAY: usize = 16;
 
-/// Bits of [`Signals`]: the connection was woken, a request was, the task is in a turn.
+/// Bits of [`Signals`]: the connection was woken, a request was woken, a turn is in progress.
 const CONNECTION: u8 = 1;
 const REQUESTS: u8 = 2;
 const IN_TURN: u8 = 4;
 
 thread_local! {
     static POLLED: Cell<Polled> = const { Cell::new(Polled::Other) };
-    /// When the present turn has lasted long enough.
+    /// The deadline of the current turn.
     static TURN_ENDS: Cell<Option<Instant>> = const { Cell::new(None) };
-    /// What was spawned in the present poll.
+    /// The requests spawned during the current poll.
     static SPAWNED: RefCell<Vec<Request>> = const { RefCell::new(Vec::new()) };
 }
 
 /// What a thread is polling.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Polled {
-    /// Nothing that [`run`] knows.
+    /// A future that [`run`] does not manage.
     Other,
     Connection(Writes),
     /// A request in the task of its connection.
     Request,
-    /// A request in the task that a long turn has given it.
+    /// A request in a temporary task.
     Away,
-    /// Either of these, which goes on in a task of its own.
+    /// A request that moves to its own task after this poll.
     Leaving,
 }
 
-/// What becomes of the bytes that a connection writes.
+/// Whether a connection may defer its writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Writes {
-    /// They may be gathered, and none were.
+    /// Writes may be deferred, and none has been.
     MayWait,
-    /// Some were, and the connection is to be polled for them.
+    /// Writes were deferred, so the connection must be polled again.
     Waiting,
-    /// They wait for other responses no longer.
+    /// Writes must be flushed now.
     Due,
 }
 
@@ -89,7 +89,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for InConne
     }
 }
 
-/// Runs a connection, and the requests that it spawns. Those that still wait when it ends are dropped.
+/// Runs a connection and the requests that it spawns. Pending requests are dropped when it closes.
 pub fn run<T>(connection: impl Future<Output = T>) -> impl Future<Output = T> {
     run_in_slices(connection, SLICE)
 }
@@ -100,7 +100,7 @@ async fn run_in_slices<T>(connection: impl Future<Output = T>, slice: Duration) 
     poll_fn(|context| task.turn(connection.as_mut(), context)).await
 }
 
-/// Runs a future in the task of the present connection; where there is none, in a task of its own.
+/// Runs a future in the current connection's task, or in a new task outside a connection.
 pub fn spawn(future: impl Future<Output = ()> + Send + 'static) {
     match POLLED.get() {
         Polled::Other => drop(tokio::spawn(future)),
@@ -111,13 +111,13 @@ pub fn spawn(future: impl Future<Output = ()> + Send + 'static) {
     }
 }
 
-/// Lets other tasks run. A request goes on in a task of its own afterwards.
+/// Yields, and moves the current request to its own task.
 pub async fn leave_connection() {
     leave_at_next_wait();
     tokio::task::yield_now().await;
 }
 
-/// The present request goes on in a task of its own, if this poll does not end it.
+/// Moves the current request to its own task, unless it completes in this poll.
 pub fn leave_at_next_wait() {
     match POLLED.get() {
         Polled::Request | Polled::Away => POLLED.set(Polled::Leaving),
@@ -125,7 +125,7 @@ pub fn leave_at_next_wait() {
     }
 }
 
-/// Lets the other requests of the present connection run first, if they can run now.
+/// Yields to the current connection's other ready requests.
 pub async fn after_other_requests() {
     let mut has_yielded = POLLED.get() != Polled::Request;
     poll_fn(|context| {
@@ -138,8 +138,8 @@ pub async fn after_other_requests() {
     .await;
 }
 
-/// Whether the bytes that the present connection has gathered may wait for more. If so, it is polled again in
-/// this turn, and then they may not.
+/// Returns whether the current connection may delay flushing its buffer. If so, it is polled again
+/// in this turn, and must flush then.
 #[inline]
 pub fn defer_write() -> bool {
     let may = matches!(POLLED.get(), Polled::Connection(Writes::MayWait | Writes::Waiting));
@@ -152,7 +152,7 @@ pub fn defer_write() -> bool {
 type Work = BoxFuture<'static, ()>;
 
 struct Request {
-    /// None when it has ended or left.
+    /// `None` once the request has completed or moved to its own task.
     future: Option<Work>,
     has_begun: bool,
 }
@@ -174,7 +174,7 @@ impl Future for Request {
     }
 }
 
-/// Polls a request, and takes it out of its place if it ends or leaves.
+/// Polls a request, and sets it to `None` if it completes or moves to its own task.
 fn poll_request(what: Polled, request: &mut Option<Work>, context: &mut Context<'_>) {
     let Some(future) = request else { return };
     match polling(what, || future.as_mut().poll(context)) {
@@ -185,8 +185,9 @@ fn poll_request(what: Polled, request: &mut Option<Work>, context: &mut Context<
     }
 }
 
-/// Runs a request in a task of its own until it ends, leaves, spawns something, or has been polled `POLLS_AWAY`
-/// times. The result stays in its place, and hands the connection what is left to do then.
+/// Runs a request in a temporary task until it completes, leaves, spawns a future, or has been
+/// polled `POLLS_AWAY` times. Returns a placeholder that hands the remaining work back to the
+/// connection.
 fn send_away(future: Work) -> Work {
     let (mut future, mut polls) = (Some(future), 0);
     let away = tokio::spawn(poll_fn(move |context| {
@@ -200,7 +201,7 @@ fn send_away(future: Work) -> Work {
         Poll::Ready(left)
     }));
     Box::pin(async {
-        // An error: the runtime is shutting down.
+        // This fails only if the runtime is shutting down.
         let left = away.await.unwrap_or_default();
         SPAWNED.with_borrow_mut(|spawned| spawned.extend(left));
     })
@@ -210,15 +211,15 @@ fn is_turn_over() -> bool {
     TURN_ENDS.get().is_some_and(|end| end <= Instant::now())
 }
 
-/// Returns also what the poll has noted.
+/// Runs `poll` with `POLLED` set, and returns its result with the final value of `POLLED`.
 fn polling<T>(what: Polled, poll: impl FnOnce() -> T) -> (T, Polled) {
     let before = POLLED.replace(what);
     let result = poll();
     (result, POLLED.replace(before))
 }
 
-/// What was woken. The task itself is only woken between its turns: in a turn, tokio would wake another thread
-/// for it.
+/// Records wakeups. The task itself is woken only between turns, because during one, tokio would
+/// wake another thread to run it.
 struct Signals {
     bits: AtomicU8,
     task: AtomicWaker,
@@ -253,7 +254,7 @@ impl Wake for Signal {
     }
 }
 
-/// What the task of a connection has beside the connection.
+/// The state of a connection's task, apart from the connection itself.
 struct Task {
     requests: FuturesUnordered<Request>,
     signals: Arc<Signals>,
@@ -281,7 +282,7 @@ impl Task {
         TURN_ENDS.set(Some(Instant::now() + self.slice));
         for _ in 0..PASSES {
             if let ControlFlow::Break(output) = self.pass(connection.as_mut()) {
-                // A client may send a request and leave at once.
+                // A client may send a request and disconnect immediately.
                 self.poll_requests();
                 return Poll::Ready(output);
             }
@@ -296,7 +297,7 @@ impl Task {
         Poll::Pending
     }
 
-    /// Goes once through the picture. It breaks when the connection has ended.
+    /// Makes one pass through the loop in the module's diagram. Breaks when the connection closes.
     fn pass<F: Future>(&mut self, mut connection: Pin<&mut F>) -> ControlFlow<F::Output> {
         let mut writes = Writes::MayWait;
         for _ in 0..2 {
@@ -323,13 +324,14 @@ impl Task {
             (Poll::Ready(output), _) => ControlFlow::Break(output),
             (Poll::Pending, Polled::Connection(writes)) => ControlFlow::Continue(writes),
             (Poll::Pending, Polled::Other | Polled::Request | Polled::Away | Polled::Leaving) => {
-                unreachable!("a connection was polled, and {after:?} is noted")
+                unreachable!("a connection was polled, but the state is {after:?}")
             }
         }
     }
 
-    /// Tokio's budget of a task is not for all these together: the later ones would be polled in vain. One
-    /// poll is bounded by what the request's stream has received, or may send.
+    /// Polls the woken requests, outside tokio's cooperative budget: if they shared it, the later
+    /// ones could not progress. Each poll is bounded by what the request's stream has received or
+    /// may send.
     fn poll_requests(&mut self) {
         for _ in 0..ROUNDS {
             if !self.signals.take(REQUESTS) {

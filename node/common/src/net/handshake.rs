@@ -1,9 +1,7 @@
-//! The first bytes of a connection: they must be those of TLS where the URL says `https`, and must
-//! not be where it says `http`.
+//! Checks that a connection starts with TLS if its listen URL is `https`, and without TLS if it is
+//! `http`.
 //!
-//! Who mixes the two up is told so: a browser or curl in its own protocol, everybody in the log.
-//!
-//! Not here: how TLS begins (`tls/server.rs`), HTTP (`listener.rs`).
+//! Mismatches are logged. A plain HTTP client on a TLS port also gets an HTTP error.
 
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
@@ -17,15 +15,14 @@ use crate::logging::throttle::Throttle;
 use crate::stream::Stream;
 use crate::tls::server::SharedServer;
 
-/// How long TLS may take to begin.
 const TIME: Duration = Duration::from_secs(10);
-/// The first byte of TLS: a record with a handshake.
+/// The first byte of a TLS connection.
 const TLS: u8 = 0x16;
 
 const ANSWER: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\n\
                         Client sent an HTTP request to an HTTPS server.\n";
 
-/// Begins the connections of a port.
+/// Detects and negotiates TLS for the connections of a port.
 pub struct Handshake {
     /// `client` or `peer`, for the log.
     endpoint: &'static str,
@@ -34,7 +31,7 @@ pub struct Handshake {
     log: Throttle,
 }
 
-/// What the URLs of a port ask for.
+/// The protocols that a port's URLs allow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Accepts {
     /// No TLS.
@@ -46,29 +43,27 @@ pub enum Accepts {
 }
 
 impl Accepts {
-    /// What two URLs of one port ask for.
+    /// Combines the protocols of two URLs that share a port.
     pub fn and(self, other: Self) -> Self {
         if self == other { self } else { Self::Both }
     }
 }
 
-/// Why a connection does not come about.
 enum Refused {
-    /// It was closed before anything came: so check those who only want to see whether the port is
-    /// open.
+    /// The client closed the connection without sending anything, as TCP health checks do.
     Closed,
-    /// What is wrong with it.
+    /// The handshake failed for this reason.
     Wrong(String),
 }
 
 impl Handshake {
-    /// For a port whose URLs ask for this.
+    /// Creates the handshake for a port that accepts the given protocols.
     pub fn new(endpoint: &'static str, accepts: Accepts, tls: Option<SharedServer>) -> Self {
         Self { endpoint, accepts, tls, log: Throttle::default() }
     }
 
-    /// Waits for the first bytes, and begins TLS if the URL says so. None: the connection is closed,
-    /// and the log says why.
+    /// Waits for the first byte, and performs the TLS handshake if needed. On failure, closes the
+    /// connection and returns `None`. Rejections are logged.
     pub async fn begin(&self, stream: Stream) -> Option<Stream> {
         let from = stream.tcp().and_then(|stream| stream.peer_addr().ok());
         match self.try_begin(stream).await {
@@ -121,7 +116,7 @@ impl Handshake {
     }
 }
 
-/// The first byte, which stays to be read.
+/// Peeks at the first byte.
 async fn first_byte(stream: &Stream) -> Result<u8, Refused> {
     let mut first = [MaybeUninit::new(0)];
     let mut peek = |socket: SockRef<'_>| socket.peek(&mut first);
@@ -137,9 +132,9 @@ async fn first_byte(stream: &Stream) -> Result<u8, Refused> {
     }
 }
 
-/// Answers a plain request, as servers in Go do. What cannot be written is not.
+/// Responds to a plain HTTP request as Go servers do, ignoring errors.
 async fn answer(mut stream: Stream) {
-    // Unread bytes would make the system take the answer back when the connection is closed.
+    // Closing a socket with unread data resets the connection, which can discard the response.
     if stream.read(&mut vec![0; 4096]).await.is_ok() {
         let _ = stream.write_all(ANSWER).await;
     }

@@ -1,14 +1,11 @@
-//! The host names by which browsers and scripts may call this server (`--host-whitelist`).
+//! Validates the `Host` header against `--host-whitelist`.
 //!
 //! ```text
 //!   a page of evil.example  --DNS says: 127.0.0.1-->  this server, as Host: evil.example
 //! ```
-//! A web site can make its own name lead to this machine and so have a browser read what only this
-//! machine may read (DNS rebinding). The name that the browser sends gives it away. As in etcd, only
-//! HTTP/1 over connections without TLS is checked: a certificate proves the name, and no browser
-//! speaks gRPC.
-//!
-//! Not here: web sites whose scripts may read the pages (`node/server/src/http/mod.rs`, `--cors`).
+//! In a DNS rebinding attack, a web site resolves its own name to this machine, so that a browser
+//! reads local data for it. The `Host` header reveals this. As in etcd, only HTTP/1 without TLS is
+//! checked: with TLS the certificate proves the name, and browsers do not use gRPC.
 
 use std::sync::Arc;
 
@@ -20,12 +17,12 @@ use tonic::body::Body;
 
 use crate::logging::throttle::Throttle;
 
-/// The names that are accepted; if there are none, all.
+/// The accepted host names. An empty list accepts all.
 #[derive(Clone, Default, Debug)]
 pub struct Hosts(Arc<[String]>, Arc<Throttle>);
 
 impl Hosts {
-    /// Accepts these names; `*`: all.
+    /// Accepts these names, or all if one is `*`.
     pub fn new(names: Vec<String>) -> Self {
         let names = names.into_iter().map(|name| name.trim().to_owned());
         let names: Vec<String> = names.filter(|name| !name.is_empty()).collect();
@@ -36,8 +33,8 @@ impl Hosts {
         }
     }
 
-    /// The response to a request for another host, in etcd's words. Boxed, since there is hardly
-    /// ever one.
+    /// Returns etcd's error response if the request's host is not accepted. It is boxed because it
+    /// is rare.
     pub fn refusal<B>(&self, request: &Request<B>) -> Option<Box<Response<Body>>> {
         if self.0.is_empty() || request.version() == Version::HTTP_2 {
             return None;
@@ -48,7 +45,7 @@ impl Hosts {
         if self.0.iter().any(|name| name == host) {
             return None;
         }
-        // No name in DNS is longer.
+        // The maximum length of a DNS name.
         let host = &host[..host.floor_char_boundary(255)];
         if let Some(others) = self.1.line() {
             tracing::warn!(

@@ -1,12 +1,10 @@
-//! Listens: one socket for each URL, with both HTTP/2 and HTTP/1 on it.
+//! Listens on one socket per URL, and serves both HTTP/2 and HTTP/1 on it.
 //!
 //! ```text
 //!   accept --> handshake.rs --> wire.rs --> HTTP/2 or HTTP/1 --> path --> gRPC service
 //!              TLS, or not                  by the first bytes          |--> node/server/src/http/mod.rs
 //!                                                                       \--> node/server/src/peer/
 //! ```
-//! Not here: the responses (`node/server/src/transport/mod.rs`), the task of a connection (`executor.rs`),
-//! how many connections there may be (`connections.rs`).
 
 use std::convert::Infallible;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -43,42 +41,44 @@ use crate::url::{Place, Url};
 const BACKLOG: u32 = 1024;
 /// Bytes that a client may send on a stream before the server has read them.
 const STREAM_WINDOW: u32 = REQUEST_WINDOW as u32;
-/// The same for a whole connection. The HTTP/2 library counts each unread frame as 256 bytes, and
-/// closes the connection with all its streams when they come to half of this window. It is so large
-/// that a single stream cannot cause that, even if its window is full of the smallest gRPC
-/// messages, which have 5 bytes. Nor can large requests that wait for room use it up (receiving V3).
+/// The flow control window of a connection.
+///
+/// The HTTP/2 library charges 256 bytes per unread frame, and closes the connection when they total
+/// half of this window. The window is large enough that one stream cannot trigger that, even with
+/// 5-byte gRPC messages, and that large requests waiting for admission cannot exhaust it.
 const CONNECTION_WINDOW: u32 = 256 << 20;
 const _: () = assert!(CONNECTION_WINDOW as usize > UNREAD_BYTES + RECEIVING_BYTES);
 const _: () = assert!(CONNECTION_WINDOW / 2 >= STREAM_WINDOW / 5 * 256);
-/// Requests that a client may cancel at once before the library takes it for an attack and closes
-/// the connection. Clients of etcd cancel many at once when a context ends.
+/// How many requests a client may cancel at once before the HTTP/2 library assumes an attack and
+/// closes the connection. etcd clients cancel many when a context is canceled.
 const CANCELLED: usize = 65_536;
-/// The same for frames of streams that are over, in all the life of a connection. Clients cannot help these: they
-/// are under way when a request is refused before its end. But each takes memory until its client reads the answer.
+/// The limit for frames on closed streams, over a connection's lifetime. Clients cannot avoid them,
+/// since they are in flight when a request is rejected early. But each uses memory until the client
+/// reads the reset.
 const LATE_FRAMES: usize = 65_536;
 /// The maximum size of a request's headers and gRPC metadata: as much as its body may buffer.
 const HEADER_BYTES: u32 = STREAM_WINDOW;
-/// The keep-alive interval of TCP, as etcd has it.
+/// The TCP keep-alive interval, as in etcd.
 pub const KEEPALIVE: Duration = Duration::from_secs(30);
 
 /// Handles the requests on a port.
 pub trait Handler: Clone + Send + Sync + 'static {
-    /// The response to come. It should be small, for it is moved several times.
+    /// The response future. It should be small, because it is moved several times.
     type Future: Future<Output = Result<Response<Body>, Infallible>> + Send;
     /// Handles one request of this client.
     fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future;
 }
 
-/// How a port serves.
+/// The settings of a port.
 #[derive(Clone)]
 pub struct Settings {
-    /// Where the bytes of clients are counted.
+    /// The metrics for client traffic.
     pub metrics: Option<Arc<Clients>>,
-    /// For the URLs that ask for it.
+    /// The TLS configuration for secure URLs.
     pub tls: Option<SharedServer>,
-    /// What a connection may do.
+    /// The limits per connection.
     pub http2: Http2,
-    /// The hosts that a request without TLS may be for.
+    /// The accepted `Host` values for requests without TLS.
     pub hosts: Hosts,
 }
 
@@ -87,18 +87,19 @@ pub struct Settings {
 pub struct Http2 {
     /// How many requests and streams may be open.
     pub streams: u32,
-    /// The time until a silent client is pinged; none: it never is.
+    /// The idle time before a keep-alive ping. `None` disables pings.
     pub ping: Option<Duration>,
-    /// How long it has to answer.
+    /// The timeout for the acknowledgment of a ping.
     pub patience: Duration,
 }
 
-/// In the extensions of a response: HTTP/2 says instead that the request was not processed. Libraries of
-/// gRPC then ask another server, whatever the request was.
+/// A response extension that resets the stream with `REFUSED_STREAM`. gRPC clients then retry on
+/// another server, whatever the request was.
 #[derive(Clone, Copy, Debug)]
 struct Unprocessed;
 
-/// What makes HTTP/2 say so.
+/// Returns a response that is sent as `REFUSED_STREAM`, which tells the client that it can safely
+/// retry.
 pub fn unprocessed() -> Response<Body> {
     let mut response = Response::new(Body::empty());
     response.extensions_mut().insert(Unprocessed);
@@ -128,7 +129,7 @@ enum Socket {
 }
 
 impl Port {
-    /// Binds the addresses of all URLs. An error names `flag`, from which the URLs are.
+    /// Binds all URLs. Errors name `flag` as their source.
     pub fn bind(urls: &[Url], flag: &str) -> Result<Self, String> {
         let mut listeners: Vec<Listener> = Vec::with_capacity(urls.len());
         for url in urls {
@@ -145,7 +146,7 @@ impl Port {
             let socket = socket.map_err(|error| explain(url, &place, flag, &error))?;
             listeners.push(Listener { place, socket: Arc::new(socket), accepts });
         }
-        // An error: the machine has no IPv6, or another URL has that port there.
+        // Errors are ignored: the machine has no IPv6, or another URL has already bound the port.
         let twins: Vec<Listener> = listeners.iter().filter_map(|it| it.twin().ok()?).collect();
         listeners.extend(twins);
         Ok(Self { endpoint: "client", listeners })
@@ -165,18 +166,19 @@ impl Port {
         Self { endpoint: "peer", ..self }
     }
 
-    /// The bound TCP addresses, in the order of their URLs.
+    /// Returns the bound TCP addresses, in the order of their URLs.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.listeners.iter().filter_map(Listener::address).collect()
     }
 
-    /// The port that was bound for `url`.
+    /// Returns the port that was bound for `url`.
     pub fn port_of(&self, url: &Url) -> Option<u16> {
         let place = url.listen_place().ok()?;
         Some(self.listeners.iter().find(|listener| listener.place == place)?.address()?.port())
     }
 
-    /// Accepts connections until `stop` becomes true. Then they have `patience` to finish.
+    /// Accepts connections until `stop` becomes true, then gives open ones a grace period to
+    /// finish.
     pub async fn serve(
         self,
         handler: impl Handler,
@@ -205,7 +207,7 @@ impl Listener {
         }
     }
 
-    /// `0.0.0.0` stands for the addresses of IPv6 as well, as in etcd. This listens at those.
+    /// Binds `[::]` on the same port if this listens on `0.0.0.0`, which includes IPv6 in etcd.
     fn twin(&self) -> io::Result<Option<Self>> {
         let Some(SocketAddr::V4(address)) = self.address() else { return Ok(None) };
         if !address.ip().is_unspecified() {
@@ -229,7 +231,7 @@ fn listen(socket: TcpSocket, address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// Takes the place of a socket that a process has left there, unless that still listens.
+/// Binds a Unix socket, replacing a stale socket file.
 fn bind_file(path: &Path) -> io::Result<UnixListener> {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|data| data.file_type().is_socket());
     if is_socket && is_deserted(path)? {
@@ -238,7 +240,8 @@ fn bind_file(path: &Path) -> io::Result<UnixListener> {
     UnixListener::bind(path)
 }
 
-/// Whether it is certain that nobody takes connections there. One who is too busy, or whom this user may not ask, does.
+/// Returns whether the socket certainly has no listener. A full backlog or a permission error does
+/// not prove that.
 fn is_deserted(path: &Path) -> io::Result<bool> {
     let socket = socket2::Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
@@ -363,9 +366,10 @@ async fn connection(
 
 fn builder(limits: Http2) -> auto::Builder<InConnection> {
     let mut builder = auto::Builder::new(InConnection);
-    // For scripts that search the headers for the usual spelling.
+    // Some scripts match header names case-sensitively.
     builder.http1().title_case_headers(true);
-    // It would also end idle connections, and lose the request of a client that polls at that very interval.
+    // This timeout would also close idle connections, and could drop the request of a client that
+    // polls at the same interval.
     builder.http1().header_read_timeout(None);
     builder
         .http2()
@@ -399,7 +403,7 @@ mod tests {
         bind_file(&left).unwrap();
     }
 
-    /// The thread gets a network of its own, so that nobody else can reach these ports.
+    /// Runs in its own network namespace, so that the ports are not exposed.
     #[tokio::test]
     #[cfg(target_os = "linux")]
     async fn all_addresses_of_ipv4_are_those_of_ipv6_too() {

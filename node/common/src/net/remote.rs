@@ -9,27 +9,27 @@ use http::Extensions;
 use crate::stream::Stream;
 use crate::tls::names::common_name;
 
-/// Where the calls of a client's version count.
+/// The index of a client version in the per-version metrics.
 #[derive(Clone, Copy, Debug)]
 pub struct VersionPlace(pub usize);
 
-/// Whom a connection is from.
+/// The client of a connection.
 #[derive(Debug)]
 pub struct Remote {
-    /// Where it comes from; none if that is this machine's file system.
+    /// The client's address, or `None` for a Unix socket.
     pub address: Option<SocketAddr>,
-    /// The name in the client's certificate, which was checked.
+    /// The common name of the client's verified certificate.
     pub certificate: Option<Arc<str>>,
-    /// The number of the connection among those of its port.
+    /// The connection's number, unique per port.
     pub number: u64,
     /// When it connected.
     pub since: Instant,
-    /// Which version the client is of, for the metrics: its first call says so.
+    /// The client's version for metrics, taken from its first call.
     pub version: OnceLock<VersionPlace>,
 }
 
 impl Remote {
-    /// Whom it is from, as the connection with this number.
+    /// Describes the client of `stream`, which is connection `number`.
     pub fn new(stream: &Stream, number: u64) -> Remote {
         let address = stream.tcp().and_then(|stream| stream.peer_addr().ok());
         let certificate = match stream {
@@ -43,12 +43,12 @@ impl Remote {
         Remote { address, certificate: certificate.map(Arc::from), number, since, version }
     }
 
-    /// Where the client of a request is.
+    /// Returns the client's IP address from a request's extensions.
     pub fn ip_in(extensions: &Extensions) -> Option<IpAddr> {
         extensions.get::<Arc<Self>>().and_then(|remote| remote.address).map(|from| from.ip())
     }
 
-    /// The same, as if its client had shown no certificate.
+    /// Returns a copy without the certificate.
     pub fn without_certificate(&self) -> Arc<Self> {
         let Self { address, number, since, .. } = *self;
         Arc::new(Self { address, certificate: None, number, since, version: OnceLock::new() })

@@ -14,13 +14,12 @@ use crate::stream::Stream;
 use crate::tls::client::{Client, SharedClient};
 use crate::url::Url;
 
-/// How long an attempt to connect may take, for each address of a member.
+/// The timeout for each of a host's addresses.
 const CONNECT: Duration = Duration::from_secs(1);
 
-/// How long TLS may take to begin.
 const HANDSHAKE: Duration = Duration::from_secs(2);
 
-/// The keep-alive interval of TCP. A connection without an answer is closed after as long again.
+/// The TCP keep-alive interval. An unresponsive connection is closed after a second interval.
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// How a member connects to its peers.
@@ -74,7 +73,7 @@ impl Dialer {
     }
 }
 
-/// Connects to a URL, and begins TLS if it asks for that.
+/// Connects to a URL, with TLS if its scheme requires it.
 pub async fn open(url: &Url, tls: Option<&Client>) -> Result<Stream, String> {
     Ok(open_from(None, url, tls).await?)
 }
@@ -99,7 +98,7 @@ async fn open_from(
     Ok(secured.map_err(|_| format!("TLS handshake timed out after {HANDSHAKE:?}"))??)
 }
 
-/// Tries the addresses of a URL one after the other. Looking them up may take as long as it does.
+/// Tries each of the host's addresses in turn. The DNS lookup has no timeout.
 async fn connect_tcp(source: Option<IpAddr>, url: &Url) -> Result<TcpStream, DialError> {
     let addresses = lookup_host(url.address()).await.map_err(|error| error.to_string())?;
     let mut failure = None;
@@ -130,7 +129,7 @@ async fn connect_from(source: Option<IpAddr>, target: SocketAddr) -> io::Result<
     socket.connect(target).await
 }
 
-/// Has the system send small messages at once, and close a connection whose other end has gone.
+/// Disables Nagle's algorithm, and enables keep-alives and a timeout to detect a dead peer.
 pub fn configure(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
@@ -140,12 +139,12 @@ pub fn configure(stream: &TcpStream) -> io::Result<()> {
     platform::set_tcp_user_timeout(&socket, 2 * KEEPALIVE)
 }
 
-/// The innermost cause of an error: only that says what has happened to a connection.
+/// Describes a connection error by its root cause, which is the only informative part.
 pub fn describe(error: &(dyn std::error::Error + 'static)) -> String {
     let innermost = innermost(error);
     let cause = innermost.downcast_ref::<io::Error>().map(io::Error::kind);
     match cause {
-        // TLS says at length that no farewell has come.
+        // The TLS error for a missing `close_notify` is verbose.
         Some(io::ErrorKind::UnexpectedEof) => "connection closed".to_owned(),
         Some(_) | None => innermost.to_string(),
     }

@@ -1,21 +1,19 @@
 //! The socket of an accepted connection, which sends several responses with one system call.
 //!
 //! ```text
-//!   HTTP/2 --write, flush, write, flush ..--> gathered --at the end of the task's turn, or when full--> socket
+//!   HTTP/2 --write, flush, write, flush ..--> buffer --end of the turn, or full--> socket
 //! ```
-//! The library flushes behind each frame of more than 256 bytes, and a system call costs more than a small
-//! request. What HTTP/1 writes is not gathered: it has one response at a time, and may give the socket away.
+//! The HTTP/2 library flushes after every frame over 256 bytes, and a system call costs more than a
+//! small request. HTTP/1 is not buffered: it has one response at a time, and may upgrade the
+//! connection.
 //!
-//! The gRPC client of Go sends a ping behind nearly each response, to size its windows. Acknowledged at once, these would
-//! double the system calls that send. So while pings come often, an acknowledgement waits for the next response, as those of
-//! TCP do.
+//! Go's gRPC client sends a ping after almost every response, to size its windows. Acknowledging
+//! each immediately would double the number of writes. So while pings are frequent, an
+//! acknowledgment waits for the next response, like TCP's delayed ACK.
 //!
 //! Invariants:
-//! - Whichever call the library makes next, it sends what was gathered, or has the connection polled again.
-//! - Less than `FULL` bytes and one write of the library are gathered. An idle connection has no buffer.
-//!
-//! Not here: when a turn ends (`executor.rs`); TLS, which lies below (`stream.rs`); the filter for malformed
-//! hosts in requests (`authority.rs`).
+//! - The library's next call, whichever it is, either sends the buffer or schedules another poll.
+//! - The buffer holds less than `FULL` bytes plus one write. An idle connection has no buffer.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -34,14 +32,14 @@ use super::half_close::{HalfClose, Responses};
 use crate::metrics::clients::Clients;
 use crate::stream::Stream;
 
-/// So many bytes are sent before more are gathered.
+/// A buffer of this size is sent before it accepts more.
 const FULL: usize = 48 << 10;
-/// The room with which a buffer begins.
 const FIRST: usize = 4 << 10;
 
-/// The head of a frame that acknowledges a ping. Eight bytes follow.
+/// The header of a ping acknowledgment. Eight bytes follow.
 const PING_ACK: &[u8] = &[0, 0, 8, 6, 1, 0, 0, 0, 0];
-/// Such a frame waits at most so long, and only if there was another one within that time.
+/// The maximum delay of a ping acknowledgment. It is delayed only if the previous one was this
+/// recent.
 const ACK_DELAY: Duration = Duration::from_millis(40);
 
 /// The socket of a client or another member.
@@ -52,7 +50,7 @@ pub struct Wire {
     gathered: BytesMut,
     delayed_ack: DelayedAck,
     half_close: HalfClose,
-    /// Released when the socket is closed, or when another member has greeted on it.
+    /// Released when the socket closes, or when a peer completes its handshake.
     _slot: Slot,
 }
 
@@ -64,17 +62,17 @@ impl Wire {
         Self { stream, filter, metrics, gathered, delayed_ack, half_close, _slot: slot }
     }
 
-    /// Where to register the responses that are sent even if the client half-closes the socket.
+    /// Returns the registry of responses that are sent even if the client half-closes the socket.
     pub(super) fn responses(&self) -> Responses {
         self.half_close.responses.clone()
     }
 
-    /// The socket, and the bytes that were read from it and not handed out.
+    /// Returns the socket, and any bytes that were read but not consumed.
     pub fn into_stream(self) -> (Stream, Vec<u8>) {
         (self.stream, self.filter.into_rest())
     }
 
-    /// Sends all that was gathered.
+    /// Sends the whole write buffer.
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.gathered.is_empty() {
             match ready!(Pin::new(&mut self.stream).poll_write(context, &self.gathered))? {
@@ -98,14 +96,15 @@ fn is_ping_ack(bytes: &[u8]) -> bool {
 /// Decides whether the acknowledgement of a ping waits.
 #[derive(Default)]
 struct DelayedAck {
-    /// When one was last sent alone.
+    /// When an acknowledgment was last sent without a response.
     last: Option<Instant>,
-    /// It serves all that wait until it ends: a timer for each would cost what is saved.
+    /// Shared by all acknowledgments until it fires. A timer for each would cancel out the savings.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl DelayedAck {
-    /// If it does, the connection is polled again within `ACK_DELAY`.
+    /// Returns whether to delay the acknowledgment. If so, the connection is polled again within
+    /// `ACK_DELAY`.
     fn waits(&mut self, context: &mut Context<'_>) -> bool {
         if self.timer.is_none() && self.last.is_some_and(|last| last.elapsed() < ACK_DELAY) {
             self.timer = Some(Box::pin(sleep(ACK_DELAY)));
@@ -125,7 +124,7 @@ impl AsyncRead for Wire {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if !self.gathered.is_empty() {
-            // A full socket does not keep from reading.
+            // A full send buffer must not block reading.
             let _: Poll<()> = self.as_mut().poll_flush(context)?;
         }
         let before = buffer.filled().len();

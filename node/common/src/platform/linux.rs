@@ -21,12 +21,12 @@ pub fn set_tcp_user_timeout(socket: &Socket, timeout: Duration) -> io::Result<()
     socket.set_tcp_user_timeout(Some(timeout))
 }
 
-/// The address of a Unix socket in the abstract namespace.
+/// Returns the address of a Unix socket in the abstract namespace.
 pub fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
 }
 
-/// Whether transparent huge pages are disabled for this process.
+/// Returns whether transparent huge pages are disabled for this process.
 pub fn huge_pages_are_disabled() -> bool {
     thread::transparent_huge_pages_are_disabled() == Ok(true)
 }
@@ -44,7 +44,7 @@ pub fn create_files_as(user: u32, group: u32) -> io::Result<()> {
     Ok(thread::set_capabilities(None, retained)?)
 }
 
-/// The highest soft limit of open files that the process may set.
+/// Returns the highest soft limit of open files that the process may set.
 pub fn max_open_files(limit: Rlimit) -> Option<u64> {
     limit.maximum
 }

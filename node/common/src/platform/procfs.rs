@@ -1,26 +1,25 @@
-//! Reads the texts in which `/proc` tells of a process: see proc(5).
-//!
-//! Not here: which process it is, and what is made of a figure that is missing.
+//! Parses process information from `/proc`. See proc(5).
 
 use std::time::Duration;
 use std::{fs, io};
 
-/// The unit of times: USER_HZ, which is 100 on every Linux that exists.
+/// Clock ticks per second (`USER_HZ`), which is 100 on Linux.
 pub const HERTZ: u64 = 100;
 
-/// The number at this place of `stat`, counted from 1.
+/// Returns a numeric field of `stat`, counting from 1.
 pub fn field(stat: &str, place: usize) -> Option<u64> {
-    // The second field is the program's name in brackets, which may itself hold blanks and brackets.
+    // The second field is the command name in parentheses, which may itself contain spaces and
+    // parentheses.
     let (_, fields) = stat.rsplit_once(')')?;
     fields.split_whitespace().nth(place.checked_sub(3)?)?.parse().ok()
 }
 
-/// The CPU time of all threads by `stat`, in the kernel and outside.
+/// Returns the user and system CPU time of all threads from `stat`.
 pub fn cpu(stat: &str) -> Option<Duration> {
     Some(Duration::from_millis((field(stat, 14)? + field(stat, 15)?) * 1000 / HERTZ))
 }
 
-/// The first number of the line that begins with `label`.
+/// Returns the first number on the line that starts with `label`.
 pub fn number_behind(text: &str, label: &str) -> Option<u64> {
     let rest = text.lines().find_map(|line| line.strip_prefix(label))?;
     rest.split_whitespace().next()?.parse().ok()
@@ -34,7 +33,7 @@ pub fn read(path: &str) -> io::Result<String> {
     fs::read_to_string(format!("/proc/{path}"))
 }
 
-/// The number of files that this process has open.
+/// Returns the number of files that this process has open.
 pub fn open_files() -> io::Result<u64> {
     Ok(fs::read_dir("/proc/self/fd")?.count() as u64)
 }

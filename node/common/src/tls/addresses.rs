@@ -1,13 +1,11 @@
-//! Whether a member's certificate fits the address that it connects from.
+//! Verifies a peer certificate's subject alternative names (SANs) against its source address.
 //!
-//! One without any name always does. Otherwise the address must be in it, or be that of a host in it. A lookup may take
-//! longer than the other member waits for its answer. So it goes on when that one has gone, and what it has found counts
-//! for the next attempts.
+//! A certificate without SANs always matches. Otherwise it must contain the address, or a host name
+//! that resolves to it. A DNS lookup may outlast the peer's timeout, so it continues after the peer
+//! disconnects, and a match is cached for the next attempt.
 //!
-//! **Departure**: etcd looks up which name an address has, and holds that against names with a
-//! wildcard. Here such a certificate fits every address.
-//!
-//! Not here: whether the certificate can be trusted, which is checked before (`trust.rs`).
+//! Difference from etcd: a wildcard name matches every address. etcd compares it with the result of
+//! a reverse lookup.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -20,15 +18,14 @@ use tokio::net::lookup_host;
 
 use super::names::Names;
 
-/// How long an address counts as that of a host.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
-/// The addresses that hosts were found to have, and when.
+/// A cache of matching host names and addresses, with the time of each lookup.
 #[derive(Clone, Default)]
 pub struct Addresses(Arc<Mutex<BTreeMap<(String, IpAddr), Instant>>>);
 
 impl Addresses {
-    /// Refuses a certificate with these names from this address.
+    /// Returns an error unless one of `names` matches `address`.
     pub async fn check(&self, names: &Names, address: IpAddr) -> Result<(), String> {
         if self.fits(names, address.to_canonical(), look_up).await {
             return Ok(());

@@ -18,7 +18,7 @@ pub struct Code(pub c_int);
 const INTERNAL: Code = Code(sys::X509_V_ERR_UNSPECIFIED);
 
 impl Code {
-    /// AWS-LC's description, such as "permitted subtree violation".
+    /// Returns AWS-LC's description, such as "permitted subtree violation".
     pub fn text(self) -> String {
         // SAFETY: the function returns a static C string for any code.
         let text = unsafe { CStr::from_ptr(sys::X509_verify_cert_error_string(self.0.into())) };

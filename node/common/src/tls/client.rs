@@ -1,4 +1,4 @@
-//! The TLS of connections that this program makes: to other members, or to a cluster.
+//! TLS for outgoing connections, from a member to its peers or from a client to a cluster.
 
 use std::sync::Arc;
 
@@ -12,20 +12,19 @@ use super::reload::Reloaded;
 use super::{Options, explain, files, names, trust};
 use crate::stream::Stream;
 
-/// Begins TLS on connections that were made.
+/// Performs the client side of TLS handshakes.
 pub struct Client {
     config: Reloaded<ClientConfig>,
 }
 
 impl Client {
-    /// Reads the files that the options name. `protocol` is offered to the server, if it is not
-    /// empty.
+    /// Loads the configured files. `protocol` is offered by ALPN unless it is empty.
     pub fn new(options: Options, protocol: &'static [u8]) -> Result<Self, String> {
         let files = options.files();
         Ok(Self { config: Reloaded::new(files, move || configure(&options, protocol))? })
     }
 
-    /// Begins TLS with `host`.
+    /// Performs the TLS handshake with `host`.
     pub async fn connect(&self, stream: Stream, host: &str) -> Result<Stream, String> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| format!("\"{host}\" is not a valid TLS server name"))?;
@@ -67,7 +66,7 @@ fn configure(options: &Options, protocol: &[u8]) -> Result<ClientConfig, String>
             builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
         }
     };
-    // A resumed session shows no certificate, and would outlive it.
+    // A resumed session skips certificate verification, so it could outlive the certificate.
     config.resumption = Resumption::disabled();
     if !protocol.is_empty() {
         config.alpn_protocols = vec![protocol.to_vec()];
@@ -75,5 +74,5 @@ fn configure(options: &Options, protocol: &[u8]) -> Result<ClientConfig, String>
     Ok(config)
 }
 
-/// The TLS of outgoing connections that several parts share.
+/// A shared TLS client.
 pub type SharedClient = Arc<Client>;

@@ -1,4 +1,4 @@
-//! Says in words why a TLS connection did not come about.
+//! Readable messages for TLS errors.
 
 use std::io;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ pub fn rejection(reason: impl Into<String>) -> CertificateError {
     CertificateError::Other(OtherError(Arc::new(io::Error::other(reason.into()))))
 }
 
-/// The reason for a failed handshake.
+/// Describes a failed handshake.
 pub fn explain(error: &io::Error) -> String {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match inner {
@@ -22,7 +22,7 @@ pub fn explain(error: &io::Error) -> String {
     }
 }
 
-/// The same for an open connection; none if TLS has nothing to do with the error.
+/// Describes an error on an established connection. Returns `None` unless it is a TLS error.
 pub fn refusal(error: &io::Error) -> Option<String> {
     error.get_ref()?.downcast_ref::<Error>().map(of_tls)
 }
@@ -40,7 +40,6 @@ fn of_tls(error: &Error) -> String {
     }
 }
 
-/// The reason why a certificate is refused.
 fn of_certificate(why: &CertificateError) -> String {
     match why {
         CertificateError::UnknownIssuer => {
@@ -73,7 +72,8 @@ fn of_certificate(why: &CertificateError) -> String {
     }
 }
 
-/// What the other side says about us. It begins with Go's text, which scripts search for.
+/// Describes an alert from the remote host. The message starts with Go's text, which scripts search
+/// for.
 fn of_alert(alert: AlertDescription) -> String {
     const NOTHING_IN_COMMON: &str = "supports none of our TLS versions or cipher suites";
     let (name, why) = match alert {

@@ -17,10 +17,10 @@ use super::signatures::KEY_TYPES;
 use super::{Pair, der};
 use crate::text_file;
 
-/// The first byte of what is in DER.
+/// The first byte of a DER file: the SEQUENCE tag.
 const DER: u8 = 0x30;
 
-/// The certificates in a file, in order; at least one.
+/// Reads the certificates in a file, in order. Fails if there is none.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let bytes = read(path)?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
@@ -49,7 +49,7 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String>
     }
 }
 
-/// The public key in a file, alone or in a certificate, in DER.
+/// Reads a public key or a certificate, and returns the key in DER.
 pub fn public_key(path: &Path) -> Result<Vec<u8>, String> {
     let bytes = read(path)?;
     let found = match SubjectPublicKeyInfoDer::from_pem_slice(&bytes) {
@@ -67,7 +67,7 @@ pub fn public_key(path: &Path) -> Result<Vec<u8>, String> {
     })
 }
 
-/// The private key in a file.
+/// Reads a private key.
 pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     let bytes = read(path)?;
     let shown = path.display();
@@ -96,7 +96,7 @@ pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     }
 }
 
-/// The certificates that the lists in a file revoke.
+/// Reads a CRL file, and returns the revoked certificates.
 pub fn revoked(path: &Path) -> Result<BTreeSet<Issue>, String> {
     let mut revoked = BTreeSet::new();
     for list in &revocation_lists(path)? {
@@ -108,7 +108,7 @@ pub fn revoked(path: &Path) -> Result<BTreeSet<Issue>, String> {
     Ok(revoked)
 }
 
-/// The issuers of the lists in a file that are not among these authorities, by name.
+/// Returns the names of the CRL issuers in `path` that are not among the CAs in `trusted`.
 pub fn strange_revokers(path: &Path, trusted: &Path) -> Result<Vec<String>, String> {
     let authorities = certificates(trusted)?;
     let subjects = authorities.iter().filter_map(|authority| {
@@ -133,7 +133,7 @@ fn parsed_list<'a>(path: &Path, list: &'a [u8]) -> Result<CertificateRevocationL
         .map_err(|_| format!("cannot parse a revocation list in {}", path.display()))
 }
 
-/// The lists in a file, which may be in PEM or DER.
+/// Reads the CRLs in a PEM or DER file.
 fn revocation_lists(path: &Path) -> Result<Vec<Vec<u8>>, String> {
     let bytes = read(path)?;
     let lists: Vec<Vec<u8>> = if bytes.first() == Some(&DER) {
@@ -152,7 +152,7 @@ fn revocation_lists(path: &Path) -> Result<Vec<Vec<u8>>, String> {
     Ok(lists)
 }
 
-/// The authorities in a file; if there is no file, those of the system.
+/// Reads the CAs in a file, or the system's trust store if `path` is `None`.
 pub fn authorities(path: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, String> {
     let Some(path) = path else {
         return Ok(rustls_native_certs::load_native_certs().certs);

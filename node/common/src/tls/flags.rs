@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::{Pair, Versions, is_suite};
 
-/// The certificate and key of two flags, whose names begin with `prefix`.
+/// Combines `--{prefix}cert-file` and `--{prefix}key-file`, which must be set together.
 pub fn pair(
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,
@@ -18,7 +18,7 @@ pub fn pair(
     }
 }
 
-/// The versions between two that were named; an empty one: any.
+/// Parses the minimum and maximum TLS version. An empty string means no bound.
 pub fn versions(lowest: &str, highest: &str) -> Result<Versions, String> {
     let known = |flag: &str, text: &str| match text {
         "" | "TLS1.2" | "TLS1.3" => Ok(()),
@@ -34,7 +34,7 @@ pub fn versions(lowest: &str, highest: &str) -> Result<Versions, String> {
     }
 }
 
-/// The suites that this server has, and those that it has not. One of them must be left.
+/// Splits cipher suites into supported and unsupported ones. Fails if all are unsupported.
 pub fn suites(
     named: Vec<String>,
     versions: Versions,

@@ -1,7 +1,7 @@
-//! Certificates that a member makes for itself (`--auto-tls`, `--peer-auto-tls`).
+//! Self-signed certificates for `--auto-tls` and `--peer-auto-tls`.
 //!
-//! They hide what is sent, but show nobody who sends it: whoever connects must accept any
-//! certificate. As with etcd, they are kept below the data directory, and used again.
+//! They provide encryption but no authentication, since the other side must accept any certificate.
+//! As in etcd, they are stored in the data directory and reused.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -16,8 +16,8 @@ use crate::fs::make_directory;
 
 const DAY: u64 = 24 * 60 * 60;
 
-/// The certificate in `directory`. If there is none, or it has expired, it is made: for `hosts`, and
-/// for so many years.
+/// Returns the certificate in `directory`. If it is missing or expired, generates one for `hosts`
+/// that is valid for `years`.
 pub fn load_or_make(directory: &Path, hosts: &[String], years: u32) -> Result<Pair, String> {
     let pair = Pair { certificate: directory.join("cert.pem"), key: directory.join("key.pem") };
     let usable = files::certificates(&pair.certificate)
@@ -40,7 +40,7 @@ fn make(hosts: &[String], years: u32) -> Result<(String, String), rcgen::Error> 
     wanted.distinguished_name = DistinguishedName::new();
     wanted.distinguished_name.push(DnType::OrganizationName, "quorate");
     let (now, day) = (SystemTime::now(), Duration::from_secs(DAY));
-    // Clocks of others may be behind.
+    // Allow for clock skew.
     wanted.not_before = (now - day).into();
     wanted.not_after = (now + day * 365 * years.clamp(1, 100)).into();
     wanted.extended_key_usages =
@@ -49,7 +49,7 @@ fn make(hosts: &[String], years: u32) -> Result<(String, String), rcgen::Error> 
     Ok((wanted.self_signed(&key)?.pem(), key.serialize_pem()))
 }
 
-/// Only the owner may read it.
+/// Writes and syncs a file that only its owner can read.
 fn write(path: &Path, text: &str) -> io::Result<()> {
     let mut options = OpenOptions::new();
     let mut file = options.create(true).write(true).truncate(true).mode(0o600).open(path)?;

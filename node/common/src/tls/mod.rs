@@ -1,15 +1,13 @@
-//! TLS: the certificates that this program shows, and those that it accepts.
+//! TLS configuration and certificate verification.
 //!
 //! ```text
-//!   flags --> Options --files.rs--> ServerConfig --> connections that are accepted   server.rs
-//!                |                  ClientConfig --> connections that are made       client.rs
+//!   flags --> Options --files.rs--> ServerConfig --> incoming connections   server.rs
+//!                |                  ClientConfig --> outgoing connections   client.rs
 //!                |                       ^
-//!                |                       +-- made anew when a file has changed       reload.rs
+//!                |                       +-- rebuilt when a file changes    reload.rs
 //!                +--> trust.rs: the chain (chain.rs), revocation, allowed names (names.rs)
 //! ```
 //! Each option has the same meaning as in etcd.
-//!
-//! Not here: which URLs ask for TLS (`node/server/src/config/`), who a certificate logs in.
 
 mod addresses;
 mod aws_lc;
@@ -34,49 +32,49 @@ use std::sync::Arc;
 use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio_rustls::rustls::{SupportedCipherSuite, SupportedProtocolVersion, version};
 
-/// What one port, or one client, is told about TLS.
+/// The TLS options of a port or a client.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Options {
-    /// Certificate and key that clients of this port see.
+    /// The server certificate and key.
     pub own: Option<Pair>,
-    /// Those for the connections that this program makes; if none, the ones above.
+    /// The client certificate and key for outgoing connections. Defaults to `own`.
     pub outgoing: Option<Pair>,
-    /// The certificates of the authorities that are trusted; if none, those of the system.
+    /// The file of trusted CAs. Defaults to the system's trust store.
     pub trusted: Option<PathBuf>,
-    /// Whether clients must show a certificate of such an authority.
+    /// Whether clients must present a certificate from a trusted CA (mTLS).
     pub asks_clients: bool,
-    /// Certificates that their authorities have revoked.
+    /// The CRL file.
     pub revoked: Option<PathBuf>,
-    /// The other side must have one of these names.
+    /// The names that the remote certificate must match.
     pub allowed: Allowed,
-    /// Whether the certificate of whoever connects must fit the address that it comes from.
+    /// Whether a client's certificate must match its source address.
     pub checks_address: bool,
-    /// Whether any certificate of a server is accepted.
+    /// Whether to skip the verification of server certificates.
     pub accepts_any_server: bool,
     /// If set, the certificate for outgoing connections must have no common name, because a proxy
     /// would lend that user to its clients. The value is the flag that lifts the restriction.
     pub anonymous_unless: Option<&'static str>,
-    /// The versions of TLS that may be spoken.
+    /// The allowed TLS versions.
     pub versions: Versions,
-    /// Names of the cipher suites that may be used with TLS 1.2; if there are none, all safe ones.
+    /// The allowed TLS 1.2 cipher suites. An empty list allows all safe ones.
     pub suites: Vec<String>,
 }
 
 /// The files of a certificate and its key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pair {
-    /// The certificate, and those of the authorities between it and a trusted one.
+    /// The certificate, followed by any intermediate CAs.
     pub certificate: PathBuf,
     /// The private key.
     pub key: PathBuf,
 }
 
-/// Names that the certificate of the other side may have. If there are none, any name will do.
+/// Allowlists for the names in a remote certificate. An empty list allows any name.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Allowed {
-    /// One of them must be its common name.
+    /// The common name must be one of these.
     pub common_names: Vec<String>,
-    /// It must be valid for one of them.
+    /// The certificate must be valid for one of these hosts.
     pub hosts: Vec<String>,
 }
 
@@ -102,20 +100,20 @@ impl Versions {
     }
 }
 
-/// Whether a cipher suite is supported. As in Go, those of TLS 1.3 may be named, but are always on.
+/// Returns whether a cipher suite is supported. As in Go, TLS 1.3 suites may be named, but are
+/// always enabled.
 pub fn is_suite(name: &str) -> bool {
     aws_lc_rs::default_provider().cipher_suites.iter().any(|suite| has_name(*suite, name))
 }
 
-/// Whether `name` is one of Go's names for a cipher suite.
+/// Returns whether `name` is one of Go's names for a cipher suite.
 fn has_name(suite: SupportedCipherSuite, name: &str) -> bool {
     let standard = format!("{:?}", suite.suite()).replace("TLS13_", "TLS_");
     let has_short_name = name.ends_with("_WITH_CHACHA20_POLY1305");
     standard == name || has_short_name && standard.strip_suffix("_SHA256") == Some(name)
 }
 
-/// Why others will not accept the own certificate, though this program can use it: it is not for
-/// one of these hosts.
+/// Returns a warning for each advertised host that the server certificate does not cover.
 pub fn problems_of<'a>(options: &Options, hosts: impl Iterator<Item = &'a str>) -> Vec<String> {
     let Some(pair) = &options.own else { return Vec::new() };
     let Ok(Some(certificate)) =
@@ -135,8 +133,8 @@ pub fn problems_of<'a>(options: &Options, hosts: impl Iterator<Item = &'a str>) 
     missing.collect()
 }
 
-/// What may be wrong with the revocation list: it is of an authority that is not trusted, and so it
-/// revokes nothing, unless that authority stands between a certificate and a trusted one.
+/// Returns a warning for each CRL whose issuer is not a trusted CA. Such a CRL has no effect,
+/// unless its issuer is an intermediate CA.
 pub fn doubts_about_revoked(options: &Options) -> Vec<String> {
     let (Some(path), Some(trusted)) = (&options.revoked, &options.trusted) else {
         return Vec::new();
@@ -153,7 +151,7 @@ pub fn doubts_about_revoked(options: &Options) -> Vec<String> {
 }
 
 impl Options {
-    /// The algorithms, without the suites that are not wanted.
+    /// Returns the crypto provider, restricted to the allowed cipher suites.
     fn provider(&self) -> Arc<CryptoProvider> {
         let mut provider = aws_lc_rs::default_provider();
         if !self.suites.is_empty() {
@@ -164,7 +162,7 @@ impl Options {
         Arc::new(provider)
     }
 
-    /// All files that the options name.
+    /// Returns all files that the options refer to.
     fn files(&self) -> Vec<PathBuf> {
         let pairs = self.own.iter().chain(&self.outgoing);
         let pairs = pairs.flat_map(|pair| [pair.certificate.clone(), pair.key.clone()]);

@@ -1,6 +1,4 @@
-//! What a certificate says: its names, and until when it is valid.
-//!
-//! Not here: whether it can be trusted (`trust.rs`).
+//! Reads a certificate's names, issuer and validity period.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,9 +13,9 @@ use crate::text_file::{of_bytes, of_utf16};
 /// The names that a certificate is valid for.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Names {
-    /// Names of hosts, perhaps with a wildcard.
+    /// DNS names, which may contain a wildcard.
     pub hosts: Vec<String>,
-    /// Addresses.
+    /// IP addresses.
     pub addresses: Vec<IpAddr>,
 }
 
@@ -30,7 +28,7 @@ impl fmt::Display for Names {
     }
 }
 
-/// The names in a certificate; none if it cannot be read.
+/// Returns a certificate's subject alternative names. A malformed certificate has none.
 pub fn names_in(certificate: &CertificateDer<'_>) -> Names {
     let mut names = Names::default();
     let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return names };
@@ -52,7 +50,7 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
     <[u8; 16]>::try_from(bytes).ok().map(|v6| Ipv6Addr::from(v6).into())
 }
 
-/// The common name of a certificate's subject. Of several, the last one counts, as in etcd.
+/// Returns the subject's common name. If there are several, the last takes precedence, as in etcd.
 pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let name = parsed.subject().iter_common_name().last()?;
@@ -63,7 +61,7 @@ pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     }
 }
 
-/// Why a certificate is not valid now, if it is not.
+/// Describes the validity period if the certificate has expired or is not yet valid.
 pub fn not_valid(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let validity = parsed.validity();
@@ -71,26 +69,26 @@ pub fn not_valid(certificate: &CertificateDer<'_>) -> Option<String> {
         .then(|| format!("is valid from {} to {}", validity.not_before, validity.not_after))
 }
 
-/// What revocation lists know a certificate by: its issuer's name and its serial number.
+/// Identifies a certificate in a CRL by its issuer and serial number.
 pub type Issue = (Issuer, Vec<u8>);
 
-/// The parts of a name, without their order and their kinds of string: a list that a program in Go has made has the name
-/// of its authority written anew.
+/// The attributes of an issuer's name, ignoring their order and string types, because Go re-encodes
+/// the name when it creates a CRL.
 pub type Issuer = BTreeSet<(Vec<u8>, Vec<u8>)>;
 
-/// A name as one of an issuer.
+/// Normalizes an issuer's name.
 pub fn issuer(name: &X509Name<'_>) -> Issuer {
     let parts = name.iter_attributes();
     parts.map(|part| (part.attr_type().as_bytes().to_vec(), part.as_slice().to_vec())).collect()
 }
 
-/// By what revocation lists know this certificate.
+/// Returns the key under which a CRL would list this certificate.
 pub fn issue(certificate: &CertificateDer<'_>) -> Option<Issue> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     Some((issuer(parsed.issuer()), parsed.raw_serial().to_vec()))
 }
 
-/// Whether a certificate is valid for a host. As in Go, the common name is ignored.
+/// Returns whether a certificate is valid for a host. As in Go, the common name is ignored.
 pub fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
     let Names { hosts, addresses } = names_in(certificate);
     match host.trim_matches(['[', ']']).parse::<IpAddr>() {

@@ -1,21 +1,21 @@
-//! A value that is made of files, and made anew when one of them has changed.
+//! A value that is loaded from files, and reloaded when one of them changes.
 //!
-//! If that fails, the old value stays and the log says why, once for each state of the files. It is tried
-//! again at each look. So a certificate that is only half written, was replaced before its key, or may not be read yet,
-//! does no harm.
+//! If a reload fails, the old value stays in use, and every later check retries. The error is
+//! logged once per change. A certificate that is partly written, replaced before its key, or not
+//! yet readable is therefore harmless.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How often the files are looked at, at most.
+/// The minimum time between checks of the files.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// What shows that a file is another one: its inode, its size, and when it was changed.
+/// A file's inode, size and modification time.
 type Stamp = Option<(u64, u64, i64, i64)>;
 
-/// The value, and how it is made.
+/// A value with the function that loads it.
 pub struct Reloaded<T> {
     files: Vec<PathBuf>,
     make: Box<dyn Fn() -> Result<T, String> + Send + Sync>,
@@ -25,13 +25,13 @@ pub struct Reloaded<T> {
 struct State<T> {
     value: Arc<T>,
     stamps: Vec<Stamp>,
-    /// Whether the value is older than the files.
+    /// Whether the last reload failed.
     has_failed: bool,
     looked: Instant,
 }
 
 impl<T> Reloaded<T> {
-    /// Makes the value for the first time.
+    /// Loads the initial value.
     pub fn new(
         files: Vec<PathBuf>,
         make: impl Fn() -> Result<T, String> + Send + Sync + 'static,
@@ -43,7 +43,7 @@ impl<T> Reloaded<T> {
         Ok(Self { files, make: Box::new(make), state })
     }
 
-    /// The value, as the files are now.
+    /// Returns the value, reloading it first if necessary.
     pub fn get(&self) -> Arc<T> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.looked.elapsed() >= PAUSE {
@@ -90,7 +90,7 @@ mod tests {
 
     use super::*;
 
-    /// To give a file to another user changes nothing in its stamp.
+    /// Fixing a file's owner does not change its stamp.
     #[test]
     fn files_that_could_not_be_read_are_tried_again() {
         let file = tempfile::NamedTempFile::new().unwrap();

@@ -1,4 +1,4 @@
-//! The TLS of a port.
+//! TLS for incoming connections.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use super::reload::Reloaded;
 use super::{Options, explain, files, names, trust};
 use crate::stream::Stream;
 
-/// The protocols of the ports: gRPC comes in the first one.
+/// The ALPN protocols. gRPC uses the first.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// Begins TLS on accepted connections.
+/// Performs the server side of TLS handshakes.
 pub struct Server {
     config: Reloaded<ServerConfig>,
     /// None if addresses are not checked.
@@ -24,13 +24,13 @@ pub struct Server {
 }
 
 impl Server {
-    /// Reads the files that the options name.
+    /// Loads the configured files.
     pub fn new(options: Options) -> Result<Self, String> {
         let (files, addresses) = (options.files(), options.checks_address.then(Addresses::default));
         Ok(Self { config: Reloaded::new(files, move || configure(&options))?, addresses })
     }
 
-    /// Begins TLS with whoever has connected. An error says why that failed.
+    /// Performs the TLS handshake, and verifies the client's address if configured.
     pub async fn accept(&self, stream: Stream) -> Result<Stream, String> {
         let acceptor = TlsAcceptor::from(self.config.get());
         let stream = acceptor.accept(stream).await.map_err(|error| explain(&error))?;
@@ -64,7 +64,7 @@ fn configure(options: &Options) -> Result<ServerConfig, String> {
     }
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     if options.asks_clients {
-        // A resumed session shows no certificate, and would outlive it.
+        // A resumed session skips certificate verification, so it could outlive the certificate.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
     }

@@ -21,7 +21,7 @@ pub const KEY_TYPES: &str = "RSA (2048 to 8192 bits), ECDSA (P-256, P-384 or P-5
 const TLS13_ONLY: [SignatureScheme; 3] =
     [SignatureScheme::ML_DSA_44, SignatureScheme::ML_DSA_65, SignatureScheme::ML_DSA_87];
 
-/// The supported algorithms.
+/// Returns the supported algorithms.
 pub fn algorithms() -> WebPkiSupportedAlgorithms {
     crypto::aws_lc_rs::default_provider().signature_verification_algorithms
 }

@@ -90,7 +90,7 @@ impl Allowed {
     }
 }
 
-/// That the other side has the key of its certificate is checked in the same way for all.
+/// Implements the handshake signature checks, which all verifiers share.
 macro_rules! check_signatures {
     () => {
         fn verify_tls12_signature(

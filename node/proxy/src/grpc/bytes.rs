@@ -1,9 +1,8 @@
-//! gRPC without its messages: the proxy passes on bytes that it need not understand.
+//! A gRPC codec that forwards messages without decoding them.
 //!
 //! ```text
 //!   client --HTTP/2--> port.rs --bytes--> upstream.rs --HTTP/2--> member
 //! ```
-//! Not here: what is done with the messages that it does understand (`kv.rs`, `watch.rs`).
 
 use std::pin::Pin;
 
@@ -12,11 +11,11 @@ use tokio_stream::Stream;
 use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-/// Whole messages as they are encoded.
+/// A codec whose messages are the encoded bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Whole;
 
-/// The first buffer of a message, and what is gathered of a stream before it is sent.
+/// The initial buffer size, and the size at which a stream's buffer is flushed.
 const BUFFERS: (usize, usize) = (512, 32 * 1024);
 
 impl Codec for Whole {
@@ -62,5 +61,5 @@ impl Decoder for Whole {
     }
 }
 
-/// A stream of answers.
+/// A stream of encoded responses.
 pub type Answers = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;

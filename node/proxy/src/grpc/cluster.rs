@@ -1,12 +1,10 @@
-//! Who the members are, for the proxy; and who the proxies are, for its clients.
+//! Tracks the cluster's members, and registers the proxy so that clients can discover it.
 //!
 //! ```text
-//!   MemberList of a client --> the proxies below --resolver-prefix, or this one alone
-//!   MemberList of members  --> endpoints that are used when none of --endpoints answers
+//!   MemberList from a client --> the proxies under --resolver-prefix, or only this one
+//!   MemberList to a member   --> fallback endpoints for when all of --endpoints fail
 //! ```
-//! If clients were told the members, their libraries would go there and pass the proxy by.
-//!
-//! Not here: when the registration is renewed (core's `Registration`).
+//! Returning the real members would make client libraries bypass the proxy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,19 +34,18 @@ static PUT: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Put");
 static GRANT: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseGrant");
 static REVOKE: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseRevoke");
 static MEMBERS: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Cluster/MemberList");
-/// Time between two looks at who the members are, if it is not given.
 const USUAL_LOOK: Duration = Duration::from_secs(30);
-/// How long a call of the proxy itself may take.
+/// The timeout of the proxy's own calls.
 const CALL: Duration = Duration::from_secs(5);
 
-/// How the proxy makes itself known.
+/// How the proxy advertises itself to clients.
 #[derive(Clone, Debug, Default)]
 pub struct Registered {
-    /// Where clients find it; if that is empty, they are told the members.
+    /// The advertised address. If empty, clients get the real member list.
     pub address: String,
-    /// Where the proxies are listed; empty: nowhere.
+    /// The key prefix under which proxies register. If empty, this one does not.
     pub prefix: String,
-    /// Seconds for which its entry outlives it.
+    /// The TTL of the registration in seconds.
     pub ttl: i64,
 }
 
@@ -70,7 +67,7 @@ struct Metadata {
 }
 
 impl Call<'_> {
-    /// The list of members, for a client.
+    /// Handles a client's `MemberList`.
     pub async fn members(&self, message: Bytes) -> Result<Response<Bytes>, Status> {
         let Registered { address, prefix, .. } = &self.proxy.registered;
         if address.is_empty() {
@@ -110,8 +107,8 @@ fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Keeps up with who the members are, for as long as the proxy runs. `every`: their addresses replace
-/// those that were given; else they are only used when none of these answers.
+/// Refreshes the endpoints from the member list, forever. With a sync interval, the members' URLs
+/// replace the configured endpoints. Otherwise they are only fallbacks.
 pub async fn follow(proxy: Arc<Proxy>, every: Option<Duration>) {
     let given = proxy.upstream.endpoints();
     loop {
@@ -135,8 +132,8 @@ async fn members(proxy: &Proxy) -> Option<Vec<Member>> {
     decoded::<MemberListResponse>(answer).ok().map(|answer| answer.members)
 }
 
-/// The endpoints that follow from those that were given and the members' own URLs. A member that stands
-/// in both lists keeps the form that was given.
+/// Merges the configured endpoints with the members' URLs. An endpoint in both lists keeps its
+/// configured form.
 fn known<'a>(
     given: &[Endpoint],
     urls: impl Iterator<Item = &'a str>,
@@ -157,7 +154,7 @@ fn known<'a>(
     endpoints
 }
 
-/// Keeps the proxy's entry alive until the proxy stops, and takes it away then.
+/// Keeps the proxy registered, and deregisters it at shutdown.
 pub async fn register(proxy: Arc<Proxy>) {
     if proxy.registered.prefix.is_empty() {
         return;
@@ -175,7 +172,7 @@ pub async fn register(proxy: Arc<Proxy>) {
         };
         if is_over {
             if let Step::Put(lease) | Step::Renew(lease) = step {
-                // If that fails, the entry goes with its lease.
+                // On failure, the entry expires with its lease.
                 let _ = call(&proxy, &REVOKE, &LeaseRevokeRequest { id: lease.0 }).await;
             }
             return;
@@ -229,7 +226,7 @@ async fn take(proxy: &Arc<Proxy>, step: Step) -> Result<Done, Status> {
     }
 }
 
-/// A call of the proxy itself.
+/// Makes a call on the proxy's own behalf.
 async fn call(proxy: &Proxy, path: &PathAndQuery, message: &impl Message) -> Result<Bytes, Status> {
     let metadata = MetadataMap::new();
     let call = proxy.upstream.unary(path, &metadata, message.encode_to_vec().into(), false);

@@ -1,10 +1,10 @@
-//! The pages of the proxy, over HTTP/1.
+//! The proxy's HTTP endpoints.
 //!
 //! ```text
 //!   /health          whether a key can be read from the cluster
-//!   /proxy/health    the same, and whether a watch can be made
-//!   /metrics         those of the member that calls go to
-//!   /proxy/metrics   those of the proxy
+//!   /proxy/health    the same, and whether a watch can be created
+//!   /metrics         the metrics of the current upstream member
+//!   /proxy/metrics   the proxy's own metrics
 //! ```
 
 use std::sync::Arc;
@@ -31,29 +31,26 @@ use tonic::{Code, Status};
 
 use super::{Proxy, watch};
 
-/// The key that is read: it need not exist.
+/// The key that health checks read. It need not exist.
 const KEY: &str = "a";
 static RANGE: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Range");
-/// How long a read, and the beginning of a watch, may take.
 const READ: Duration = Duration::from_secs(1);
 const WATCH: Duration = Duration::from_secs(3);
-/// Headers about one connection alone.
 const OF_CONNECTION: [HeaderName; 2] = [CONNECTION, TRANSFER_ENCODING];
-/// The largest page of a member, and how long it may take.
 const MOST_BYTES: usize = 32 << 20;
 const PAGE: Duration = Duration::from_secs(10);
 
-/// The pages.
+/// Serves or forwards HTTP requests.
 pub struct Pages {
     pub proxy: Arc<Proxy>,
     /// Whether profiles are served.
     pub profiles: bool,
-    /// Whether a member answers instead.
+    /// Whether requests are forwarded to a member instead.
     pub forwards: bool,
 }
 
 impl Pages {
-    /// The response to a request.
+    /// Serves one of the proxy's own endpoints.
     pub async fn answer(&self, request: &Request<()>) -> Response<Body> {
         let is_get = request.method() == Method::GET;
         match request.uri().path() {
@@ -89,7 +86,7 @@ impl Pages {
         let late = |_| Err(Status::deadline_exceeded("context deadline exceeded"));
         match timeout(READ, read).await.unwrap_or_else(late) {
             Ok(_) => Ok(()),
-            // The cluster works: it only asks who reads.
+            // An authorization error still shows that the cluster is healthy.
             Err(status) if status.code() == Code::PermissionDenied => Ok(()),
             Err(status) if status.message() == "etcdserver: user name is empty" => Ok(()),
             Err(status) => Err(format!("GET ERROR:{}", status.message())),
@@ -101,7 +98,7 @@ impl Pages {
         if begun == Ok(true) { Ok(()) } else { Err("WATCH TIMEOUT".to_owned()) }
     }
 
-    /// The page of the member that calls go to.
+    /// Fetches `/metrics` from the current upstream member.
     async fn member_metrics(&self) -> Result<Bytes, String> {
         let request = Request::get("/metrics").body(Empty::<Bytes>::new());
         let response = self.send(request.map_err(|error| error.to_string())?).await?;
@@ -109,7 +106,7 @@ impl Pages {
         Ok(page.map_err(|error| error.to_string())?.to_bytes())
     }
 
-    /// Lets a member answer.
+    /// Forwards a request to a member.
     pub async fn forward(&self, request: Request<Incoming>) -> Response<Body> {
         let is_reading = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
             || request.uri().path() == "/v3/kv/range";
@@ -140,7 +137,7 @@ impl Pages {
         }
     }
 
-    /// Sends a request over HTTP/1 to the member that calls go to.
+    /// Sends an HTTP/1 request to the current upstream member.
     async fn send<B>(&self, mut request: Request<B>) -> Result<Response<Incoming>, String>
     where
         B: HttpBody + Send + 'static,
@@ -150,7 +147,7 @@ impl Pages {
         let (address, stream) = self.proxy.upstream.connect_for_page().await?;
         let (mut sender, connection) =
             http1::handshake(stream).await.map_err(|error| error.to_string())?;
-        // It ends when the response is read, or given up.
+        // The task exits once the response is read or dropped.
         tokio::spawn(connection);
         let host = Url::of_endpoint(&address, false)?.authority();
         let host = HeaderValue::try_from(host).map_err(|error| error.to_string())?;

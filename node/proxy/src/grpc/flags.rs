@@ -1,8 +1,8 @@
-//! The flags of the gRPC proxy, checked.
+//! Parses and validates the flags of the gRPC proxy.
 //!
 //! ```text
-//!   --cert --key --cacert                          what members see, and whom the proxy trusts
-//!   --cert-file --key-file --trusted-ca-file       what clients see, and whom it serves
+//!   --cert --key --cacert                          TLS from the proxy to members
+//!   --cert-file --key-file --trusted-ca-file       TLS from clients to the proxy
 //! ```
 
 use std::path::{Path, PathBuf};
@@ -24,17 +24,17 @@ use super::cluster::Registered;
 use super::upstream::MessageLimits;
 use crate::discovery::{self, DiscoveryFlags};
 
-/// Bytes that a message of a client may have with etcd's library.
+/// The message size limit of etcd's gRPC library.
 const RECEIVED: usize = 4 << 20;
-/// How long a member may take to accept a connection.
 const DIAL: Duration = Duration::from_secs(5);
-/// Time until a silent member is asked whether it is there, if the flag says 0. **Departure**: etcd's
-/// proxy never asks then, and clients wait for a machine that is gone.
+/// The idle time before a member is pinged, if the flag is 0.
+///
+/// Difference from etcd: its proxy then never pings, so clients hang when a machine disappears.
 pub const PING: Duration = Duration::from_secs(30);
 
-/// How long somebody who is pinged has to answer.
+/// The timeout for the acknowledgment of a ping.
 pub const PATIENCE_OF_PING: Duration = Duration::from_secs(20);
-/// How long a member that has failed is left alone.
+/// The delay before a failed member is tried again.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug)]
@@ -166,50 +166,50 @@ pub struct GrpcProxyFlags {
     debug: bool,
 }
 
-/// All that a proxy needs to know.
+/// The validated configuration of a gRPC proxy.
 pub struct Config {
-    /// Where clients reach it.
+    /// The listen URLs for clients.
     pub listen: Vec<Url>,
-    /// Where only its pages are.
+    /// The listen URLs that serve only the HTTP endpoints.
     pub listen_metrics: Vec<Url>,
-    /// Its certificate for clients, if they use TLS.
+    /// The TLS options for client connections.
     pub tls: Option<Options>,
     /// How members are reached.
     pub members: Settings,
-    /// How large the messages between it and members may be.
+    /// The size limits for messages to and from members.
     pub messages: MessageLimits,
-    /// What clients may do.
+    /// The limits for clients.
     pub http: Http,
     /// See [`Registered`].
     pub registered: Registered,
-    /// What all keys of clients begin with at the members.
+    /// The prefix added to all client keys.
     pub namespace: String,
-    /// How often the members' own URLs replace the endpoints, if they do.
+    /// How often the members' URLs replace the endpoints, if at all.
     pub follow: Option<Duration>,
     /// Whether profiles are served.
     pub profiles: bool,
-    /// Whether serializable reads never go back.
+    /// Whether serializable reads are monotonic.
     pub is_ordered: bool,
-    /// Whether nothing may be changed through it.
+    /// Whether writes are rejected.
     pub is_readonly: bool,
-    /// How long a member that has failed is left alone.
+    /// The delay before a failed member is tried again.
     pub pause: Duration,
-    /// Whether requests over HTTP/1 go to a member, instead of the proxy's own pages.
+    /// Whether HTTP/1 requests are forwarded to a member instead of served locally.
     pub forwards_pages: bool,
-    /// What the log is to say about the flags.
+    /// Warnings about the flags, to log at startup.
     pub remarks: Vec<String>,
 }
 
 /// The limits of a client.
 pub struct Http {
-    /// Of its connection.
+    /// The limits per connection.
     pub limits: Http2,
-    /// Bytes of a message.
+    /// The maximum size of a request message.
     pub message: usize,
 }
 
 impl Config {
-    /// A proxy without anything special.
+    /// Creates a configuration with all optional features disabled.
     pub fn plain(
         listen: Vec<Url>,
         tls: Option<Options>,
@@ -237,12 +237,12 @@ impl Config {
 }
 
 impl GrpcProxyFlags {
-    /// What the log leaves out.
+    /// Returns the log level that `--debug` selects.
     pub fn log_level(&self) -> LevelFilter {
         if self.debug { LevelFilter::DEBUG } else { LevelFilter::INFO }
     }
 
-    /// Checks the flags, and makes a certificate if need be.
+    /// Validates the flags, and generates a certificate for `--auto-tls`.
     pub fn check(self) -> Result<Config, String> {
         self.check_registration()?;
         let remarks = self.remarks();
@@ -320,7 +320,7 @@ impl GrpcProxyFlags {
         remarks
     }
 
-    /// How members are reached.
+    /// Returns the settings for connections to members.
     fn members(&self) -> Result<Settings, String> {
         let found = discovery::find(&self.discovery, self.cacert.clone())?;
         let found = found.map(|all| all.iter().map(|it| it.address.to_string()).collect());
@@ -349,7 +349,7 @@ impl GrpcProxyFlags {
         })
     }
 
-    /// The certificate for clients, if there is to be one.
+    /// Returns the TLS options for client connections, if TLS is enabled.
     fn clients_tls(&self) -> Result<Option<Options>, String> {
         let mut own = pair(self.cert_file.clone(), self.key_file.clone(), "")?;
         let trusted = self.trusted_ca_file.clone();

@@ -1,12 +1,11 @@
-//! Calls of one message: passed on, some with other keys, and some answered from what is known.
+//! Unary calls: forwarding, key namespaces and the read cache.
 //!
 //! ```text
-//!   Range, serializable    Cache --known--> answer
-//!                            \--unknown--> member --> Cache
-//!   Put, Txn, ..           member --> Cache: what has changed
+//!   Range, serializable    Cache --hit--> response
+//!                            \--miss--> member --> Cache
+//!   Put, Txn, ..           member --> invalidate the changed keys
 //!   everything else        member, byte for byte
 //! ```
-//! Not here: what is kept, and for how long (core's `Cache`); keys with a prefix (core's `Namespace`).
 
 use bytes::Bytes;
 use http::uri::PathAndQuery;
@@ -30,10 +29,9 @@ use tonic::{Request, Response, Status};
 
 use super::Proxy;
 
-/// Larger answers are not looked into.
+/// Larger responses are not cached.
 const LOOKED_INTO: usize = 1 << 20;
 
-/// Calls that change nothing, besides those of the services `KV` and `Auth` that only read.
 const HARMLESS: [&str; 14] = [
     "/etcdserverpb.KV/Range",
     "/etcdserverpb.Lease/LeaseTimeToLive",
@@ -51,18 +49,18 @@ const HARMLESS: [&str; 14] = [
     "/v3electionpb.Election/Leader",
 ];
 
-/// Whether a call can be made twice.
+/// Returns whether a method changes nothing, and so is safe to retry.
 pub fn is_harmless(path: &str) -> bool {
     HARMLESS.contains(&path)
 }
 
-/// Whether a call is somebody's, whose rights only members know.
+/// Returns whether a call carries a token. Only members can check its permissions.
 pub fn is_of_user(metadata: &MetadataMap) -> bool {
     metadata.contains_key("token") || metadata.contains_key("authorization")
 }
 
 impl Proxy {
-    /// Answers a call of one message with one.
+    /// Handles a unary call.
     pub async fn unary(
         &self,
         path: PathAndQuery,
@@ -112,7 +110,7 @@ impl Proxy {
     }
 }
 
-/// A call of a client.
+/// A client's unary call.
 pub struct Call<'a> {
     pub proxy: &'a Proxy,
     pub path: &'a PathAndQuery,
@@ -120,7 +118,7 @@ pub struct Call<'a> {
 }
 
 impl Call<'_> {
-    /// Asks a member.
+    /// Forwards the call to a member.
     pub async fn ask(&self, message: Bytes) -> Result<Response<Bytes>, Status> {
         let is_harmless = is_harmless(self.path.path());
         self.proxy.upstream.unary(self.path, self.metadata, message, is_harmless).await
@@ -152,7 +150,7 @@ impl Call<'_> {
         self.outside::<RangeResponse>(response)
     }
 
-    /// Whether clients have seen a newer state than this answer shows.
+    /// Returns whether the proxy has already seen a newer revision than this response's.
     fn is_old(&self, response: &Bytes) -> bool {
         header(response).revision < self.proxy.cache().newest()
     }
@@ -178,7 +176,8 @@ impl Call<'_> {
         self.outside::<DeleteRangeResponse>(response)
     }
 
-    /// It waits as bytes: decoded, one of very many operations takes 64 times as much memory.
+    /// Keeps the request encoded while waiting: decoded, a transaction with many operations takes
+    /// 64 times as much memory.
     async fn txn(&self, mut message: Bytes) -> Result<Response<Bytes>, Status> {
         message =
             self.proxy.namespace.inside(decoded::<TxnRequest>(message)?).encode_to_vec().into();
@@ -207,7 +206,8 @@ impl Call<'_> {
         Ok(response)
     }
 
-    /// A call whose messages name keys.
+    /// Forwards a call, adding the namespace to the request's keys and removing it from the
+    /// response's.
     async fn renamed<Q, A>(&self, message: Bytes) -> Result<Response<Bytes>, Status>
     where
         Q: Message + Default + Keyed,
@@ -220,7 +220,7 @@ impl Call<'_> {
         self.outside::<A>(response)
     }
 
-    /// The answer for the client, who does not know the prefix of its keys.
+    /// Removes the namespace prefix from the keys in a response.
     fn outside<A: Message + Default + Keyed>(
         &self,
         response: Response<Bytes>,
@@ -238,7 +238,8 @@ impl Call<'_> {
     }
 }
 
-/// The same transaction with reads that are not serializable; none unless all of them were.
+/// Makes a serializable read-only transaction linearizable. Returns `None` for any other
+/// transaction.
 fn linearizable(mut txn: TxnRequest) -> Option<Bytes> {
     if txn_kind(&txn) != TxnKind::SerializableRead {
         return None;
@@ -251,13 +252,13 @@ fn linearizable(mut txn: TxnRequest) -> Option<Bytes> {
     Some(txn.encode_to_vec().into())
 }
 
-/// The header of any answer: it is the first field of all of them, and the others are passed over.
+/// Decodes only the header, which is the first field of every response.
 fn header(response: &Bytes) -> ResponseHeader {
     let response = CompactionResponse::decode(&response[..]);
     response.ok().and_then(|response| response.header).unwrap_or_default()
 }
 
-/// A message of a client or a member.
+/// Decodes a message from a client or a member.
 pub fn decoded<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
     M::decode(bytes)
         .map_err(|error| Status::internal(format!("invalid message for this method: {error}")))

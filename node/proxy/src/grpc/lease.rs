@@ -1,12 +1,11 @@
-//! Keep-alives: each client's stream has a task, and those with the same rights share a stream to a
-//! member.
+//! Coalesces lease keep-alives. Each client stream has a task, and clients with the same
+//! credentials share one stream to a member.
 //!
 //! ```text
 //!   client a --> KeepAlives --lease 7--+
 //!   client b --> KeepAlives --lease 7--+--> Renewals --one request--> member
-//!   clients  <-- their order <-------------- one answer for both <--
+//!   clients  <-- in request order <--------- one response for both <--
 //! ```
-//! Not here: the order of a client's answers (core's `KeepAlives`), and who shares one (`Renewals`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -35,22 +34,22 @@ use super::Proxy;
 use super::shared_streams::{Line, Lines, Member, Said, next, retry_after};
 
 static PATH: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseKeepAlive");
-/// After so long without requests, the stream to the member ends.
+/// The stream to the member is closed after this long without requests.
 const IDLE: Duration = Duration::from_secs(60);
-/// Responses that may wait for a client's connection.
+/// The responses buffered per client.
 const SENDING: usize = 64;
 
-/// The streams of keep-alives, by the rights of their clients.
+/// The shared keep-alive streams.
 pub type KeepAliveLines = Lines<Ask>;
 
-/// A client wants a lease renewed.
+/// A client's request to renew a lease.
 pub struct Ask(LeaseId, Renewer);
 
 type Renewer = oneshot::Sender<Result<LeaseKeepAliveResponse, Status>>;
 type Answer = oneshot::Receiver<Result<LeaseKeepAliveResponse, Status>>;
 type Responses = mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>;
 
-/// The service.
+/// The handler for `LeaseKeepAlive`.
 pub struct KeepAlive(pub Arc<Proxy>);
 
 impl StreamingService<LeaseKeepAliveRequest> for KeepAlive {
@@ -65,7 +64,7 @@ impl StreamingService<LeaseKeepAliveRequest> for KeepAlive {
         tokio::spawn(async move {
             let serving = serve_client(&proxy, &metadata, requests, &responses);
             if let Err(status) = proxy.until_stop(serving).await {
-                // An error: the client has gone.
+                // This fails only if the client has disconnected.
                 let _ = responses.send(Err(status)).await;
             }
         });
@@ -73,7 +72,7 @@ impl StreamingService<LeaseKeepAliveRequest> for KeepAlive {
     }
 }
 
-/// Renews a lease together with others who want that. The result may be that it is gone.
+/// Renews a lease, coalescing concurrent requests. The response may report that it has expired.
 pub fn renew(proxy: &Arc<Proxy>, metadata: &MetadataMap, lease: LeaseId) -> Answer {
     let (renewer, answer) = oneshot::channel();
     proxy.keep_alives.enter(metadata, Ask(lease, renewer), |line, inbox| {
@@ -82,7 +81,7 @@ pub fn renew(proxy: &Arc<Proxy>, metadata: &MetadataMap, lease: LeaseId) -> Answ
     answer
 }
 
-/// Serves one stream until the client ends it, goes away, or an answer is a failure.
+/// Serves one client's stream until the client closes it or a renewal fails.
 async fn serve_client(
     proxy: &Arc<Proxy>,
     metadata: &MetadataMap,
@@ -109,7 +108,7 @@ async fn serve_client(
                 stream.answered(lease, life(&answer));
             }
             room = responses.reserve(), if stream.has_answer() => {
-                let Ok(room) = room else { break }; // The client has gone.
+                let Ok(room) = room else { break }; // The client disconnected.
                 if let Some(KeptAlive { lease, life, .. }) = stream.answer() {
                     let header = headers.get(&lease).copied().flatten();
                     if !stream.has(lease) {
@@ -124,13 +123,13 @@ async fn serve_client(
     Ok(())
 }
 
-/// A lease that is gone has a TTL of 0.
+/// Returns the granted TTL, or `None` for a missing lease, which is reported with a TTL of 0.
 fn life(answer: &LeaseKeepAliveResponse) -> Option<LeaseLife> {
     let granted = Seconds(answer.ttl);
     (answer.ttl > 0).then_some(LeaseLife { granted, left: granted })
 }
 
-/// Waits for the answer to the oldest question; for ever, if there is none.
+/// Waits for the response to the oldest renewal, or forever if there is none.
 async fn first(
     head: Option<&mut (LeaseId, Answer)>,
 ) -> (LeaseId, Result<LeaseKeepAliveResponse, Status>) {
@@ -139,7 +138,7 @@ async fn first(
     (*lease, answer.await.unwrap_or_else(stopped))
 }
 
-/// Serves all clients of a line over one stream to a member.
+/// Serves all clients of a group over one stream to a member.
 async fn serve_line(proxy: Arc<Proxy>, line: Line, mut inbox: UnboundedReceiver<Ask>) {
     let mut renewals: Renewals<Renewer> = Renewals::default();
     let mut reopening = Reopening::new(line.needs_leader());
@@ -164,7 +163,7 @@ async fn serve_line(proxy: Arc<Proxy>, line: Line, mut inbox: UnboundedReceiver<
                     reopening.worked();
                     let renewed = renewals.answered(LeaseId(response.id));
                     for renewer in renewed.clients {
-                        // An error: the client has gone.
+                        // This fails only if the client has disconnected.
                         let _ = renewer.send(Ok(response));
                     }
                     if let (true, Some(member)) = (renewed.again, &member) {

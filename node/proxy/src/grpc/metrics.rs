@@ -1,6 +1,4 @@
 //! The metrics of the gRPC proxy, under etcd's names.
-//!
-//! Not here: what is counted (`grpc/`).
 
 use quorate_common::metric_group;
 use quorate_common::metrics::exposition::Page;
@@ -8,7 +6,7 @@ use quorate_common::metrics::process::Process;
 use quorate_common::metrics::values::{Counter, Gauge, Total};
 
 metric_group! {
-    /// How much the proxy spares the members.
+    /// Metrics for watch coalescing and the read cache.
     pub struct GrpcProxy {
         /// Total number of current watchers coalescing
         watchers: Gauge = "etcd_grpc_proxy_watchers_coalescing_total",
@@ -24,7 +22,7 @@ metric_group! {
 }
 
 impl GrpcProxy {
-    /// The whole page of a proxy.
+    /// Renders the proxy and process metrics.
     pub fn page(&self) -> String {
         let mut page = Page::default();
         self.show(&mut page);

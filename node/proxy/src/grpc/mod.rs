@@ -1,13 +1,12 @@
-//! The gRPC proxy: it answers clients as a member would, and asks the members as little as it can.
+//! The gRPC proxy. It serves the etcd API, and sends as few requests to the members as it can.
 //!
 //! ```text
-//!   port.rs   paths --> kv.rs       calls of one message
-//!                   \-> watch.rs    watches, joined               --> upstream.rs --> a member
-//!                   \-> lease.rs    keep-alives, joined
-//!                   \-> cluster.rs  the list of members: the proxies
-//!                   \-> endpoints.rs    health and metrics
+//!   port.rs   paths --> kv.rs         unary calls
+//!                   \-> watch.rs      coalesced watches        --> upstream.rs --> a member
+//!                   \-> lease.rs      coalesced keep-alives
+//!                   \-> cluster.rs    MemberList, which lists the proxies
+//!                   \-> endpoints.rs  health and metrics
 //! ```
-//! Not here: every decision (core's `proxy/`).
 
 mod bytes;
 mod cluster;
@@ -50,13 +49,13 @@ use self::upstream::Upstream;
 use self::watch::WatchLines;
 use crate::clock::Clock;
 
-/// How long calls may take to end when the proxy stops.
+/// How long calls may take to finish at shutdown.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Streamed ranges and backups at a time. Each one that is not read takes 2 MiB of the 2 GiB that the connection to a member
-/// may hold.
+/// The limit for concurrent streamed ranges and snapshots. Each unread one uses 2 MiB of the
+/// upstream connection's 2 GiB window.
 const DOWNLOADS: usize = 256;
 
-/// What all calls share.
+/// The state that all calls share.
 pub struct Proxy {
     upstream: Upstream,
     cache: Mutex<Cache>,
@@ -66,17 +65,17 @@ pub struct Proxy {
     keep_alives: KeepAliveLines,
     registered: Registered,
     metrics: GrpcProxy,
-    /// True when the proxy ends.
+    /// Becomes true at shutdown.
     stopped: signal::Receiver<bool>,
-    /// Whether a serializable read never shows an older state than another one before.
+    /// Whether serializable reads must never return an older revision than an earlier response.
     is_ordered: bool,
-    /// Whether nothing may be changed through this proxy.
+    /// Whether writes are rejected.
     is_readonly: bool,
-    /// Bytes that a message of a client may have.
+    /// The maximum size of a client's message.
     limit: usize,
-    /// The large requests that are under way.
+    /// The memory budget for large requests.
     received: AllReceived,
-    /// Places for streamed ranges and backups.
+    /// Permits for streamed ranges and snapshots.
     downloads: Arc<Semaphore>,
 }
 
@@ -85,27 +84,27 @@ impl Proxy {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until the proxy stops. Returns what ends the calls that would not end by themselves.
+    /// Waits for shutdown, and returns the status for the calls that it cancels.
     async fn stop(&self) -> Status {
-        // An error: whoever would say so has gone.
+        // An error means that the sender was dropped, which also implies shutdown.
         let _ = self.stopped.clone().wait_for(|stopped| *stopped).await;
         status(Unavailable::Stopped)
     }
 
-    /// The result of a call that may wait for ever, unless the proxy stops first.
+    /// Runs a call that may block indefinitely, and cancels it at shutdown.
     async fn until_stop<T>(
         &self,
         call: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
         tokio::select! {
-            biased; // A lock that was granted is told.
+            biased; // An acquired lock must be reported.
             result = call => result,
             status = self.stop() => Err(status),
         }
     }
 }
 
-/// Runs until a signal comes.
+/// Runs the proxy until SIGTERM or SIGINT.
 pub fn run(config: Config) -> Result<(), String> {
     descriptors::raise()?;
     let runtime = runtime("proxy", 2)?;
@@ -173,7 +172,7 @@ async fn serve(config: Config) -> Result<(), String> {
     tracing::info!("stopping after {}", wait_for_signal().await?);
     systemd::notify(systemd::STOPPING);
     let _ = stop.send(true);
-    // There are no errors to see: a panic has ended the process.
+    // Joining cannot fail, because a panic terminates the process.
     let _ = (registration.await, clients.await);
     Ok(())
 }

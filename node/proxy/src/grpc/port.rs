@@ -1,6 +1,4 @@
-//! The port of clients: which path leads where.
-//!
-//! Not here: connections (`node/common/src/net/listener.rs` of the server, which is the same).
+//! Routes the requests on the proxy's ports by path.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -34,46 +32,46 @@ use super::kv::{decoded, is_harmless};
 use super::lease::KeepAlive;
 use super::watch::Watch;
 
-/// Where the paths of calls begin. A member has others, which know no namespace.
+/// The path prefixes that are forwarded. A member's other services would bypass the namespace.
 const PACKAGES: [&str; 4] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb.", "/grpc.health."];
 /// A quarter of a member's limit. Huffman coding can enlarge metadata almost fourfold, and a member
 /// closes the connection of all clients if it is far too large.
 const METADATA_BYTES: usize = 64 << 10;
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
-/// Calls that are answered with a stream.
+/// Server-streaming methods.
 const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
 const OBSERVE: &str = "/v3electionpb.Election/Observe";
 const HEALTH_WATCH: &str = "/grpc.health.v1.Health/Watch";
 const STREAMING: [&str; 2] = ["/etcdserverpb.Maintenance/Snapshot", HEALTH_WATCH];
-/// Those of them that do not end by themselves.
+/// Server-streaming methods that run until they are canceled.
 const ENDLESS: [&str; 2] = [OBSERVE, HEALTH_WATCH];
 
-/// Calls that change something, and yet are allowed where nothing may be changed: without them nobody
-/// could log in.
+/// Additional methods that a read-only proxy allows, so that clients can authenticate and check its
+/// health.
 const READING: [&str; 2] = ["/etcdserverpb.Auth/Authenticate", "/grpc.health.v1.Health/Check"];
 
-/// The port of clients.
+/// The handler for the client port.
 #[derive(Clone)]
 pub struct ProxyPort {
     proxy: Arc<Proxy>,
     pages: PagesPort,
 }
 
-/// The port of `--metrics-addr`.
+/// The handler for HTTP requests, on the client port and on `--metrics-addr`.
 #[derive(Clone)]
 pub struct PagesPort(Arc<Pages>);
 
 impl ProxyPort {
-    /// With the same pages as the other port.
+    /// Creates a handler that passes requests other than gRPC to the HTTP handler.
     pub fn new(proxy: Arc<Proxy>, pages: PagesPort) -> Self {
         Self { proxy, pages }
     }
 }
 
 impl PagesPort {
-    /// The pages of a proxy. `profiles`: those of its processor time, too. `forwards`: they are those of
-    /// a member instead.
+    /// Creates the handler. `profiles` enables the pprof endpoints. `forwards` sends all requests
+    /// to a member instead.
     pub fn new(proxy: &Arc<Proxy>, profiles: bool, forwards: bool) -> Self {
         Self(Arc::new(Pages { proxy: Arc::clone(proxy), profiles, forwards }))
     }
@@ -108,7 +106,7 @@ impl Handler for ProxyPort {
     }
 }
 
-/// How a call is answered.
+/// How a method is served.
 enum Kind {
     Watch,
     KeepAlive,
@@ -116,7 +114,7 @@ enum Kind {
     One,
 }
 
-/// Changes the messages of a stream: the request, and each answer.
+/// The functions that rewrite a stream's request and each of its responses.
 type Translation = (Translate, Translate);
 type Translate = fn(&Proxy, Bytes) -> Result<Bytes, Status>;
 
@@ -141,7 +139,8 @@ fn inside<M: Message + Default + Keyed>(proxy: &Proxy, message: Bytes) -> Result
     Ok(proxy.namespace.inside(decoded::<M>(message)?).encode_to_vec().into())
 }
 
-/// Its pages cannot be taken back if they turn out to be old.
+/// Adds the namespace. Ordered reads become linearizable, because chunks cannot be retracted if
+/// they turn out to be stale.
 fn range_inside(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
     let mut range: RangeRequest = decoded(message)?;
     range.serializable &= !proxy.is_ordered;
@@ -154,7 +153,7 @@ fn leader_outside(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
     Ok(proxy.namespace.outside(leader).encode_to_vec().into())
 }
 
-/// A page of a range. Later reads are not to be answered with anything older.
+/// Strips the namespace from a chunk, and records its revision so that later reads are no older.
 fn page_outside(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
     let page: RangeStreamResponse = decoded(message)?;
     if let Some(header) = page.range_response.as_ref().and_then(|range| range.header) {
@@ -168,7 +167,8 @@ impl Proxy {
         let Some(path) = request.uri().path_and_query().cloned() else {
             return Status::unimplemented("the request has no gRPC method").into_http();
         };
-        // Headers of HTTP/1 may be so long that the member would close the connection of all clients.
+        // HTTP/1 headers can be so large that the member would close the connection that all
+        // clients share.
         let is_call = request.version() == Version::HTTP_2
             && path.query().is_none()
             && PACKAGES.iter().any(|package| path.path().starts_with(package));
@@ -216,7 +216,7 @@ impl Proxy {
     }
 }
 
-/// Answers a call of one message with one.
+/// Forwards a unary call.
 struct One(Arc<Proxy>, PathAndQuery);
 
 impl UnaryService<Bytes> for One {
@@ -229,7 +229,7 @@ impl UnaryService<Bytes> for One {
     }
 }
 
-/// Answers a call of one message with a stream.
+/// Forwards a server-streaming call.
 struct Many(Arc<Proxy>, PathAndQuery, Translation);
 
 impl ServerStreamingService<Bytes> for Many {
@@ -262,10 +262,10 @@ impl ServerStreamingService<Bytes> for Many {
     }
 }
 
-/// The same answers, or a status in their place as soon as the proxy stops.
+/// Passes responses through until the proxy shuts down, and then yields an error.
 fn ending_at_stop(answers: Answers, proxy: Arc<Proxy>) -> Answers {
     let stop = stream::once(async move { Some(Err(proxy.stop().await)) });
-    // None marks the end of the answers, behind which nobody waits for the stop.
+    // `None` marks the last response, so that the merged stream does not wait for shutdown.
     let answers = answers.map(Some).chain(stream::iter([None]));
     Box::pin(answers.merge(stop).map_while(|answer| answer))
 }

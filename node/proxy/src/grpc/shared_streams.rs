@@ -1,11 +1,11 @@
-//! Clients with the same rights share a line: a task, and its stream to a member.
+//! Clients with the same credentials form a group, which shares one task and one stream to a
+//! member.
 //!
 //! ```text
-//!   token t1               a line of its own: only members know what t1 may do
-//!   no token               one line for all of them
-//!   .. that need a leader  another one: their streams end when there is none
+//!   token t1         a group per token, since only members know its permissions
+//!   no token         one group for all such clients
+//!   require-leader   a separate group, whose streams fail when there is no leader
 //! ```
-//! Not here: what is sent over it (`watch.rs`, `lease.rs`).
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,27 +31,27 @@ use super::kv::decoded;
 
 /// The headers that decide how a member treats a stream.
 const HEADERS: [&str; 3] = ["token", "authorization", "hasleader"];
-/// Messages of a member that wait until the line has handled others.
+/// The responses from a member that are buffered for the group's task.
 const WAITING: usize = 64;
 
-/// What the clients of a line have in common.
+/// The values of `HEADERS`, which identify a group.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Line([Option<HeaderValue>; 3]);
 
-/// All lines, each with the inbox of its task.
+/// The inbox of each group's task.
 pub struct Lines<Event>(Mutex<HashMap<Line, UnboundedSender<Event>>>);
 
-/// A stream to a member, which may have to be opened first.
+/// A stream to a member, which may still be opening.
 pub struct Member<M> {
     requests: UnboundedSender<Bytes>,
     said: mpsc::Receiver<Said<M>>,
     task: AbortHandle,
 }
 
-/// What comes over it.
+/// An event on a stream to a member.
 pub enum Said<M> {
     Message(M),
-    /// It has ended; nothing comes after this.
+    /// The stream closed. This is the last event.
     End(Status),
 }
 
@@ -60,7 +60,7 @@ impl Line {
         Self(HEADERS.map(|name| metadata.as_ref().get(name).cloned()))
     }
 
-    /// The headers for the member.
+    /// Returns the metadata to send to the member.
     pub fn metadata(&self) -> MetadataMap {
         let mut headers = HeaderMap::new();
         for (name, value) in HEADERS.into_iter().zip(&self.0) {
@@ -71,7 +71,7 @@ impl Line {
         MetadataMap::from_headers(headers)
     }
 
-    /// Whether its streams end when there is no leader.
+    /// Returns whether the group's streams fail when there is no leader.
     pub fn needs_leader(&self) -> bool {
         asks_for_leader(&self.metadata())
     }
@@ -84,8 +84,8 @@ impl<Event> Default for Lines<Event> {
 }
 
 impl<Event> Lines<Event> {
-    /// Puts a client's first event into the inbox of its line. If there is none, `begin` starts the
-    /// task.
+    /// Sends a client's first event to its group, and returns the group's inbox. For a new group,
+    /// the callback spawns its task.
     pub fn enter(
         &self,
         metadata: &MetadataMap,
@@ -99,13 +99,12 @@ impl<Event> Lines<Event> {
             begin(line, events);
             inbox
         });
-        // No error: a task leaves the map before it ends.
+        // This cannot fail, because a task removes its entry before it exits.
         let _ = inbox.send(first);
         inbox.clone()
     }
 
-    /// The task of a line wants to end, for it has no clients. Returns whether it may: somebody may
-    /// just have come.
+    /// Removes an idle group, unless an event has just arrived. Returns whether its task may exit.
     pub fn end(&self, line: &Line, inbox: &UnboundedReceiver<Event>) -> bool {
         let mut lines = self.lock();
         let may = inbox.is_empty();
@@ -133,7 +132,7 @@ impl<M: Message + Default + 'static> Member<M> {
         let task = tokio::spawn(async move {
             sleep(pause).await;
             let end = listen(&proxy, &path, &metadata, queue, &sender).await;
-            // An error: the line does not listen any more.
+            // This fails only if the group has dropped the stream.
             let _ = sender.send(Said::End(end)).await;
         });
         Self { requests, said, task: task.abort_handle() }
@@ -141,11 +140,11 @@ impl<M: Message + Default + 'static> Member<M> {
 
     /// Sends a request.
     pub fn ask(&self, request: &impl Message) {
-        // An error: the stream has ended, and the line will hear of it.
+        // If the stream has closed, the next event reports it.
         let _ = self.requests.send(request.encode_to_vec().into());
     }
 
-    /// What comes next.
+    /// Waits for the next event.
     pub async fn next(&mut self) -> Said<M> {
         let lost = || Said::End(Status::unavailable("the stream was closed"));
         self.said.recv().await.unwrap_or_else(lost)
@@ -185,7 +184,7 @@ async fn listen<M: Message + Default>(
     end
 }
 
-/// Why a stream has ended.
+/// Classifies the status of a closed stream.
 fn kind(status: &Status) -> StreamEnd {
     match status.code() {
         Code::FailedPrecondition if is_of_learner(status) => StreamEnd::Lost,
@@ -208,7 +207,7 @@ pub fn retry_after(reopening: &mut Reopening, status: &Status, members: usize) -
     }
 }
 
-/// What a member says next; nothing, if there is no stream.
+/// Waits for the next event, or forever if there is no stream.
 pub async fn next<M: Message + Default + 'static>(member: Option<&mut Member<M>>) -> Said<M> {
     match member {
         Some(member) => member.next().await,

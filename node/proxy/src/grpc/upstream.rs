@@ -1,11 +1,10 @@
-//! The proxy as a client of the cluster: all calls go to one member, as long as that works.
+//! The proxy's client of the cluster. All calls go to one member until it fails.
 //!
 //! ```text
-//!   call --> Endpoints::stay --> connected? --> call --> answer, or: again with another member
+//!   call --> Endpoints::stay --> connected? --> call --> response, or fail over
 //!                                   | no
 //!                                   +--> dial, one at a time: thousands may wait for it
 //! ```
-//! Not here: which member is next, and what may be repeated (core's `Endpoints` and `Trouble`).
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -33,7 +32,7 @@ use tonic::{Code, ConnectError, Extensions, Request, Response, Status, Streaming
 use super::bytes::Whole;
 use crate::clock::{Clock, ticks};
 
-/// Headers that are about the connection of the client, and not about its call.
+/// Headers that describe the client's connection, and are not forwarded.
 const OF_CONNECTION: [&str; 7] = [
     "te",
     "host",
@@ -44,22 +43,22 @@ const OF_CONNECTION: [&str; 7] = [
     "grpc-accept-encoding",
 ];
 
-/// The most that HTTP/2 allows. All clients share the connection, and each one that does not read takes the window of its
-/// stream out of this one.
+/// The maximum that HTTP/2 allows. All clients share the connection, and each that stops reading
+/// uses up one stream window.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 
 /// The members, and the connections to them.
 pub struct Upstream {
     endpoints: Mutex<Endpoints>,
     channels: Mutex<BTreeMap<Arc<str>, Channel>>,
-    /// Held by whoever waits for a dial.
+    /// Held by the caller that is waiting for a dial.
     dialling: tokio::sync::Mutex<Dials>,
     settings: Settings,
     limits: MessageLimits,
     clock: Clock,
 }
 
-/// Bytes that a message may have.
+/// Message size limits, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct MessageLimits {
     /// To a member.
@@ -70,25 +69,24 @@ pub struct MessageLimits {
 
 #[derive(Default)]
 struct Dials {
-    /// When each member was last dialled in vain.
+    /// When a dial to each member last failed.
     in_vain: BTreeMap<Arc<str>, Instant>,
-    /// The present one, and when it has ended. It outlives its caller: else a member that says nothing would never be
-    /// given up, if no client waits as long as a dial does.
+    /// The current dial. It outlives its caller: otherwise an unresponsive member would never be
+    /// marked as failed if all clients time out first.
     under_way: Option<(Arc<str>, Dial)>,
 }
 
 type Dial = JoinHandle<(Dialled, Instant)>;
 type Dialled = Result<Channel, String>;
 
-/// A member that is connected.
 struct Reached {
     address: Arc<str>,
     channel: Channel,
 }
 
 impl Upstream {
-    /// A client of the endpoints in `settings`. A member that has failed is as good as any other after a
-    /// `pause`.
+    /// Creates a client for the endpoints in `settings`. A failed member becomes eligible again
+    /// after `pause`.
     pub fn new(
         settings: Settings,
         limits: MessageLimits,
@@ -111,12 +109,12 @@ impl Upstream {
         })
     }
 
-    /// The endpoints, in the order of the list.
+    /// Returns the endpoints in list order.
     pub fn endpoints(&self) -> Vec<Endpoint> {
         lock(&self.endpoints).iter().cloned().collect()
     }
 
-    /// A connection for HTTP/1 to the member that calls go to, or to the next one that accepts it.
+    /// Opens an HTTP/1 connection to the current member, failing over if necessary.
     pub async fn connect_for_page(&self) -> Result<(Arc<str>, TokioIo<Watched>), String> {
         let (mut tried, mut why) = (Vec::new(), "no endpoints available".to_owned());
         loop {
@@ -133,7 +131,7 @@ impl Upstream {
         }
     }
 
-    /// Takes over another list of endpoints. Connections to others end with their last call.
+    /// Replaces the endpoints. Connections to removed ones close after their last call.
     pub fn follow(&self, endpoints: Vec<Endpoint>) {
         let known = self.endpoints();
         for new in endpoints.iter().filter(|new| known.iter().all(|it| it.address != new.address)) {
@@ -143,14 +141,15 @@ impl Upstream {
         lock(&self.endpoints).replace(endpoints);
     }
 
-    /// Refuses a message that is larger than `most`, or too large to be sent, as etcd's library says it.
+    /// Rejects a message that exceeds the given maximum or the send limit, with the error text of
+    /// etcd's client.
     pub fn check_size(&self, bytes: usize, most: usize) -> Result<(), Status> {
         let most = most.min(self.limits.send);
         let why = || format!("trying to send message larger than max ({bytes} vs. {most})");
         if bytes > most { Err(Status::resource_exhausted(why())) } else { Ok(()) }
     }
 
-    /// Makes a call. `is_harmless`: it may be made twice.
+    /// Makes a unary call. Only a read-only call is retried when its outcome is unknown.
     pub async fn unary(
         &self,
         path: &PathAndQuery,
@@ -165,7 +164,7 @@ impl Upstream {
         .await
     }
 
-    /// Makes a call that is answered with a stream.
+    /// Makes a server-streaming call.
     pub async fn server_streaming(
         &self,
         path: &PathAndQuery,
@@ -178,7 +177,8 @@ impl Upstream {
         .await
     }
 
-    /// Opens a stream in both directions, at one member. The next one is tried by whoever calls again.
+    /// Opens a bidirectional stream to one member. After a failure, the caller retries to reach the
+    /// next one.
     pub async fn streaming(
         &self,
         path: &PathAndQuery,
@@ -200,12 +200,12 @@ impl Upstream {
         }
     }
 
-    /// A member's stream has ended like this; perhaps the next one should go to another member.
+    /// Records why a stream closed, so that the next one can avoid a failed member.
     pub fn stream_ended(&self, address: &Arc<str>, status: &Status) {
         self.note(address, trouble(status));
     }
 
-    /// Has `ask` send a message to one member after the other, until one has answered.
+    /// Sends a message to the members in turn, until one responds.
     async fn call<Answer, Waiting>(
         &self,
         (path, metadata, message): (&PathAndQuery, &MetadataMap, Bytes),
@@ -235,7 +235,7 @@ impl Upstream {
         loop {
             let Some(Reached { address, channel }) = self.reach(&mut tried).await else {
                 let status: Status = last.unwrap_or_else(unreachable);
-                // A member that starts tells only those why who have no other one, and ask again.
+                // A starting member reports its reason only to a client that retries it.
                 if is_unprocessed(&status) && !std::mem::replace(&mut insists, true) {
                     tried.clear();
                     last = Some(status);
@@ -253,7 +253,8 @@ impl Upstream {
                 return Err(told(status));
             }
             tried.push(address);
-            // Clients do not ask again after a learner's refusal, and another endpoint may be back soon.
+            // Prefer another error to a learner's: clients do not retry that one, and another
+            // endpoint may recover soon.
             if !is_of_learner(&status) || self.endpoints().len() == 1 {
                 last = Some(status);
             }
@@ -270,8 +271,7 @@ impl Upstream {
         }
     }
 
-    /// The connection for the next call of somebody who has `tried` these; none if no member can be
-    /// reached.
+    /// Returns a connection to a member that is not in `tried`, or `None` if none is reachable.
     async fn reach(&self, tried: &mut Vec<Arc<str>>) -> Option<Reached> {
         let since = Instant::now();
         self.recover();
@@ -283,10 +283,11 @@ impl Upstream {
             if let Some((address, dial)) = &mut dials.under_way {
                 let (ended, address) = (dial.await, Arc::clone(address));
                 dials.under_way = None;
-                // An error: the process ends.
+                // Joining fails only at shutdown.
                 self.note_dial(address, ended.ok()?, &mut dials.in_vain);
             }
-            // What others have found meanwhile holds for this call, too. That a member has refused their calls does not.
+            // Skip members whose dial failed while this call waited, but not those that only
+            // rejected other calls.
             let down = dials.in_vain.iter().filter(|(it, at)| **at >= since && !tried.contains(it));
             let down: Vec<_> = down.map(|(address, _)| Arc::clone(address)).collect();
             tried.extend(down);
@@ -324,7 +325,7 @@ impl Upstream {
         }
     }
 
-    /// Those whose pause is over count again.
+    /// Re-enables the endpoints whose retry delay has elapsed.
     fn recover(&self) {
         let mut endpoints = lock(&self.endpoints);
         for address in endpoints.due(self.clock.now()) {
@@ -361,14 +362,15 @@ async fn ready(member: &mut Grpc<Channel>) -> Result<(), Status> {
     member.ready().await.map_err(|error| Status::from_error(Box::new(error)))
 }
 
-/// The call of a client as the proxy makes it.
+/// Builds the upstream request for a client's call.
 fn request<Message>(metadata: &MetadataMap, message: Message) -> Request<Message> {
     let mut headers = metadata.clone().into_headers();
     OF_CONNECTION.iter().for_each(|name| drop(headers.remove(*name)));
     Request::from_parts(MetadataMap::from_headers(headers), Extensions::default(), message)
 }
 
-/// What is wrong with the connection or the member; none if the member has answered.
+/// Classifies a failure of the connection or the member. Returns `None` for application errors and
+/// expired deadlines.
 fn trouble(status: &Status) -> Option<Trouble> {
     if has_cause::<TimeoutExpired>(status) {
         return None;
@@ -384,7 +386,7 @@ fn trouble(status: &Status) -> Option<Trouble> {
     }
 }
 
-/// The status for the client: the library's own words for a lost connection mean nothing to it.
+/// Translates tonic's transport errors into statuses that a client understands.
 fn told(status: Status) -> Status {
     if has_cause::<TimeoutExpired>(&status) {
         return Status::deadline_exceeded("context deadline exceeded");
@@ -399,7 +401,8 @@ fn told(status: Status) -> Status {
     }
 }
 
-/// The answer when no member can be reached. Clients of etcd know these words: nothing was sent.
+/// Returns the status for when no member is reachable. etcd clients recognize its text to mean that
+/// nothing was sent.
 pub fn unreachable() -> Status {
     Status::unavailable("there is no connection available: no member of the cluster can be reached")
 }

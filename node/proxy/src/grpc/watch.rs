@@ -1,14 +1,12 @@
-//! Watches: a task for all clients with the same rights, and one stream to a member.
+//! Coalesces watches. Clients with the same credentials share a task and one stream to a member.
 //!
 //! ```text
 //!   client a --requests--> inbox --+                       +--> stream to a member
 //!   client b --requests--> inbox --+--> Watches (a task) --+
 //!   clients  <--messages-- their queues <------------------+<-- messages
 //! ```
-//! A queue has no limit of its own: the machine stops telling a client that does not read.
-//!
-//! Not here: who is told what, and which watches are joined (core's `Watches`); when a lost stream is
-//! opened again (core's `Reopening`).
+//! The queues are unbounded, because the core's `Watches` stops sending to a client that does not
+//! read.
 
 use std::collections::HashMap;
 use std::pin::{Pin, pin};
@@ -37,37 +35,37 @@ use super::shared_streams::{Line, Lines, Member, Said, next, retry_after};
 
 static PATH: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
 
-/// The most that the machine adds to a client's request: an id, a revision and flags.
+/// The most bytes that the state machine adds to a client's request: an ID, a revision and flags.
 const ADDED: usize = 64;
-/// The largest request that every member takes, whatever its `--max-request-bytes` is.
+/// The largest request that every member accepts, regardless of `--max-request-bytes`.
 const LARGEST: usize = RequestLimits::OVERHEAD;
 
-/// The streams of watches, by the rights of their clients.
+/// The shared watch streams.
 pub type WatchLines = Lines<FromClient>;
 
-/// Something that a client does.
+/// An event on a client's stream.
 pub enum FromClient {
     Open(StreamId, Queue),
     Request(StreamId, RequestUnion),
     Read(StreamId, usize),
-    /// It has sent what cannot be read.
+    /// Reading the client's next request failed.
     Fail(StreamId, Status),
     Close(StreamId),
 }
 
-/// A message, and its bytes as the machine has counted them: with the prefix of the namespace.
+/// A response, and its size as the state machine counted it, including the namespace prefix.
 type Told = Result<(WatchResponse, usize), Status>;
 type Queue = UnboundedSender<Told>;
 
-/// The service.
+/// The handler for `Watch`.
 pub struct Watch(pub Arc<Proxy>);
 
-/// The messages for a client.
+/// The response stream of one client.
 pub struct Messages {
     stream: StreamId,
     queue: UnboundedReceiver<Told>,
     line: UnboundedSender<FromClient>,
-    /// The task that hears the client's requests.
+    /// The task that reads the client's requests.
     listener: Option<AbortHandle>,
 }
 
@@ -96,7 +94,7 @@ fn open(proxy: &Arc<Proxy>, metadata: &MetadataMap) -> Messages {
     Messages { stream, queue, line, listener: None }
 }
 
-/// Whether a watch of this key can be made.
+/// Returns whether a request to watch `key` gets a response.
 pub async fn can_watch(proxy: &Arc<Proxy>, key: &'static str) -> bool {
     let mut messages = open(proxy, &MetadataMap::new());
     let create = WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
@@ -105,7 +103,8 @@ pub async fn can_watch(proxy: &Arc<Proxy>, key: &'static str) -> bool {
     asked.is_ok() && matches!(messages.queue.recv().await, Some(Ok(_)))
 }
 
-/// Hands on a client's requests. One that has ended only its own side still gets events.
+/// Forwards a client's requests to its group. A client that half-closes its stream still receives
+/// events.
 async fn listen(
     stream: StreamId,
     mut requests: Streaming<WatchRequest>,
@@ -118,7 +117,7 @@ async fn listen(
             }
             Ok(Some(WatchRequest { request_union: None })) => continue,
             Ok(None) => return,
-            // The library would give the same error again at once.
+            // Reading again would return the same error immediately.
             Err(status) => return drop(line.send(FromClient::Fail(stream, status))),
         };
         if line.send(event).is_err() {
@@ -133,7 +132,7 @@ impl Stream for Messages {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let polled = self.queue.poll_recv(context);
         if let Poll::Ready(Some(Ok((_, bytes)))) = &polled {
-            // An error: the line has ended, with all its streams.
+            // This fails only if the group's task has exited.
             let _ = self.line.send(FromClient::Read(self.stream, *bytes));
         }
         polled.map_ok(|(message, _)| message)
@@ -147,7 +146,7 @@ impl Drop for Messages {
     }
 }
 
-/// One line: its machine, its clients, and its stream to a member.
+/// The state of one group's task.
 struct Task {
     proxy: Arc<Proxy>,
     metadata: MetadataMap,
@@ -156,7 +155,7 @@ struct Task {
     member: Option<Member<WatchResponse>>,
     reopening: Reopening,
     out: Vec<WatchOutput>,
-    /// How many watches share a watcher with others, as the metrics have it.
+    /// This group's contribution to the gauge of coalesced watchers.
     counted: u64,
 }
 
@@ -177,7 +176,7 @@ async fn serve(proxy: Arc<Proxy>, line: Line, mut inbox: UnboundedReceiver<FromC
             event = inbox.recv() => {
                 let Some(event) = event else { return };
                 task.hear(event);
-                // All that has come, before anything is looked up in the map of lines.
+                // Drain the inbox before locking the map of groups.
                 task.hear_all(&mut inbox);
                 if task.machine.is_idle() && task.proxy.watches.end(&line, &inbox) {
                     return task.count();
@@ -185,7 +184,7 @@ async fn serve(proxy: Arc<Proxy>, line: Line, mut inbox: UnboundedReceiver<FromC
             }
             said = next(task.member.as_mut()) => task.hear_member(said),
             status = &mut stop => {
-                // Streams that were only just opened are told, too.
+                // Also fail the streams that are still in the inbox.
                 inbox.close();
                 task.hear_all(&mut inbox);
                 return task.end_all(&status);
@@ -227,7 +226,7 @@ impl Task {
             }
         };
         self.step(input);
-        // A member need not answer at all before the first request.
+        // Connect lazily, since a member may not respond before the first request.
         if self.member.is_none() && self.machine.counts().watchers > 0 {
             self.connect();
         }
@@ -268,7 +267,7 @@ impl Task {
         self.step(WatchInput::Connected);
     }
 
-    /// Clients are told why, and their libraries decide what to do.
+    /// Fails all client streams with `status`, leaving retries to the clients.
     fn end_all(&mut self, status: &Status) {
         let clients: Vec<StreamId> = self.machine.clients().collect();
         clients.into_iter().for_each(|client| self.end(client, status.clone()));
@@ -287,7 +286,8 @@ impl Task {
         for output in std::mem::take(&mut self.out) {
             match output {
                 WatchOutput::Ask(request) => {
-                    let member = self.member.as_ref().expect("it asks only over a stream");
+                    let member =
+                        self.member.as_ref().expect("requests are emitted only while connected");
                     member.ask(&request);
                 }
                 WatchOutput::Tell(client, response) => {
@@ -295,7 +295,7 @@ impl Task {
                     let response = self.proxy.namespace.outside(response);
                     told += u64::from(!response.events.is_empty());
                     if let Some(queue) = self.clients.get(&client) {
-                        // An error: the client has gone, and its stream will say so.
+                        // If the client has disconnected, a `Close` event follows.
                         let _ = queue.send(Ok((response, bytes)));
                     }
                 }

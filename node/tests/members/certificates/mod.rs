@@ -32,7 +32,7 @@ fn member(files: &Files) -> Server {
     members(1, &flags).remove(0).with("--experimental-peer-skip-client-san-verification")
 }
 
-/// Whether the server at `url` responds to a client with this chain.
+/// Returns whether the server at `url` responds to a client with this chain.
 fn serves(url: &str, client: &Shape, version: &'static SupportedProtocolVersion) -> bool {
     let mut roots = RootCertStore::empty();
     let root = CertificateDer::from_pem_slice(Shape::named("plain").trusted.as_bytes());
@@ -51,7 +51,7 @@ fn serves(url: &str, client: &Shape, version: &'static SupportedProtocolVersion)
     sent.and_then(|()| stream.read_exact(&mut [0; 12])).is_ok()
 }
 
-/// Whether `ctl` or etcdctl completes a handshake with this server.
+/// Returns whether `ctl` or etcdctl completes a handshake with this server.
 fn trusts(server: &Shape, ctl: Command) -> bool {
     let files = Files::new(server, &[server.clone(), Shape::named("plain").clone()]);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

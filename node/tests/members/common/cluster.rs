@@ -1,6 +1,4 @@
-//! Three members that run: who of them leads, and whether they hold the same.
-//!
-//! Not here: one process (`mod.rs`).
+//! Helpers to start a cluster, find its leader and compare its members.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +10,7 @@ pub fn start_all(members: &mut [Server]) {
     members.iter().for_each(Server::wait_ready);
 }
 
-/// Three members that serve, each with these flags.
+/// Starts three members with these flags, and waits until they are ready.
 pub fn started(flags: &[&str]) -> Vec<Server> {
     let members = Server::cluster(3).into_iter();
     let with = |member| flags.iter().fold(member, |member: Server, flag| member.with(flag));
@@ -21,7 +19,7 @@ pub fn started(flags: &[&str]) -> Vec<Server> {
     members
 }
 
-/// The place of the leader among those that run.
+/// Waits for a leader among the running members, and returns its index.
 pub async fn leader(members: &[Server]) -> usize {
     let begin = Instant::now();
     loop {
@@ -36,7 +34,7 @@ pub async fn leader(members: &[Server]) -> usize {
     }
 }
 
-/// Waits until a member knows no leader any more.
+/// Waits until a member has no leader.
 pub async fn wait_leaderless(client: &Client) {
     let begin = Instant::now();
     while client.status().await.unwrap().leader != 0 {
@@ -45,7 +43,7 @@ pub async fn wait_leaderless(client: &Client) {
     }
 }
 
-/// Every member, all of which run, has applied the same, and holds the same.
+/// Waits until all members have the same applied index, and asserts that their keyspaces are equal.
 pub async fn assert_equal(members: &[Server]) {
     let begin = Instant::now();
     let mut clients = Vec::new();
@@ -65,13 +63,13 @@ pub async fn assert_equal(members: &[Server]) {
     }
     let first = clients[0].all().await;
     for client in &clients[1..] {
-        // Not `assert_eq!`: what differs may be many megabytes.
+        // Not `assert_eq!`, which could print many megabytes.
         let other = client.all().await;
         assert!(first == other, "{} and {} pairs", first.kvs.len(), other.kvs.len());
     }
 }
 
-/// Puts until it works: what an operator's script does while a leader is elected.
+/// Retries a put until it succeeds, as a script would during an election.
 pub async fn put_somehow(client: &Client, key: &str, value: &str) {
     let begin = Instant::now();
     while let Err(status) = client.put(key, value).await {

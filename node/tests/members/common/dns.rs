@@ -1,9 +1,9 @@
-//! A DNS server on loopback that knows only the SRV records it was given, and counts who asks.
+//! A loopback DNS server that serves the given SRV records, and counts queries.
 //!
 //! ```text
 //!   question "_etcd-server._tcp.example.test SRV"  -->  its records, or NXDOMAIN
 //! ```
-//! It speaks UDP, and only as much of it as a resolver needs.
+//! It implements only what a resolver needs, over UDP.
 
 use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,7 +19,7 @@ type Zone = Vec<(String, Vec<(String, u16)>)>;
 
 /// The running server.
 pub struct Dns {
-    /// Where it listens.
+    /// The listen address.
     pub address: String,
     state: Arc<State>,
     thread: Option<JoinHandle<()>>,
@@ -35,7 +35,7 @@ struct State {
 }
 
 impl Dns {
-    /// Starts one without records.
+    /// Starts a server without records.
     pub fn start() -> Self {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
@@ -53,22 +53,22 @@ impl Dns {
         self.state.zone.lock().unwrap().push((service.to_owned(), targets));
     }
 
-    /// Takes the name of a service away.
+    /// Removes the records of a service.
     pub fn forget(&self, service: &str) {
         self.state.zone.lock().unwrap().retain(|(name, _)| name != service);
     }
 
-    /// Lets it answer SERVFAIL in the place of NXDOMAIN.
+    /// Makes unknown names return SERVFAIL instead of NXDOMAIN.
     pub fn fail(&self) {
         self.state.fails.store(true, Ordering::Relaxed);
     }
 
-    /// Lets it answer nothing any more.
+    /// Stops responding to queries.
     pub fn fall_silent(&self) {
         self.state.is_silent.store(true, Ordering::Relaxed);
     }
 
-    /// How many questions have come.
+    /// Returns the number of queries received.
     pub fn asked(&self) -> usize {
         self.state.asked.load(Ordering::Relaxed)
     }
@@ -94,7 +94,7 @@ fn serve(socket: &UdpSocket, state: &State) {
     }
 }
 
-/// The reply to a message with one question. `unknown` is the code for a name without records.
+/// Builds the response to a single query. `unknown` is the code for a name without records.
 fn answer(message: &[u8], zone: &Zone, unknown: u16) -> Vec<u8> {
     const HEADER: usize = 12;
     let (mut name, mut at) = (String::new(), HEADER);
@@ -108,7 +108,7 @@ fn answer(message: &[u8], zone: &Zone, unknown: u16) -> Vec<u8> {
     let name = name.trim_end_matches('.').to_lowercase();
     let known = zone.iter().find(|(service, _)| *service == name);
     let targets = known.map_or(&[][..], |(_, targets)| targets);
-    // An answer of an authority, to a question that wanted recursion.
+    // An authoritative response to a recursive query.
     let flags: u16 = if known.is_some() { 0x8580 } else { 0x8580 | unknown };
     let mut reply = message[..2].to_vec();
     for number in [flags, 1, u16::try_from(targets.len()).unwrap(), 0, 0] {

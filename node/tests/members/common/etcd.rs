@@ -1,7 +1,7 @@
-//! A genuine etcd on ports of its own, ended with its owner.
+//! Runs a real etcd on free ports, and kills it on drop.
 //!
-//! Without an installed etcd there is nothing to compare with: a test says so and passes, or fails
-//! with `REQUIRE_ETCD=1` in the environment.
+//! If etcd is not installed, a test prints a notice and passes, or fails if `REQUIRE_ETCD=1` is
+//! set.
 
 use std::env;
 use std::io::Write;
@@ -10,32 +10,32 @@ use std::time::{Duration, Instant};
 
 use super::ports::free_port;
 
-/// A flag that both servers take: watchers who asked for it are told soon how far they are.
+/// A short interval for progress notifications. Both servers accept this flag.
 pub const SOON_PROGRESS: &str = "--experimental-watch-progress-notify-interval=500ms";
 
-/// The same: the room that they have, which a test can fill.
+/// A storage quota small enough for a test to fill. Both servers accept this flag.
 pub const QUOTA: &str = "--quota-backend-bytes=16777216";
 
-/// One running member of a cluster of one.
+/// A running single-member etcd.
 pub struct Etcd {
     process: Child,
-    /// Where it serves, without a scheme.
+    /// The client address, without a scheme.
     pub endpoint: String,
     _data: tempfile::TempDir,
 }
 
 impl Etcd {
-    /// `None` if it is not installed; see [`is_installed`].
+    /// Starts etcd, or returns `None` if it is not installed. See [`is_installed`].
     pub fn start(test: &str) -> Option<Self> {
         Self::start_with(test, &[])
     }
 
-    /// The same with more flags.
+    /// Like `start`, with extra flags.
     pub fn start_with(test: &str, flags: &[&str]) -> Option<Self> {
         is_installed(test).then(|| Self::run_with(flags))
     }
 
-    /// Starts one and waits until it serves.
+    /// Starts etcd, and waits until it is ready.
     pub fn run() -> Self {
         Self::run_with(&[])
     }
@@ -43,7 +43,7 @@ impl Etcd {
     fn run_with(flags: &[&str]) -> Self {
         // Ports that were free may be taken by the time that they are used.
         let mut attempts = std::iter::repeat_with(|| Self::spawn(flags)).take(5);
-        attempts.find_map(Self::ready).expect("etcd ends, whatever its ports")
+        attempts.find_map(Self::ready).expect("etcd exited on every attempt")
     }
 
     fn spawn(flags: &[&str]) -> Self {
@@ -56,7 +56,7 @@ impl Etcd {
             .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
             .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
             .arg(format!("--initial-cluster=m0={peer_url}"))
-            // Log-ins would else take longer than etcdctl waits, on a machine that has more to do.
+            // On a busy machine, the default bcrypt cost exceeds etcdctl's timeout.
             .args([SOON_PROGRESS, QUOTA, "--bcrypt-cost=4"])
             .args(flags)
             .stdout(Stdio::null())
@@ -66,7 +66,7 @@ impl Etcd {
         Self { process, endpoint: client, _data: data }
     }
 
-    /// Itself when it serves; `None` if its process has ended instead.
+    /// Waits until etcd is healthy. Returns `None` if it exits instead.
     fn ready(mut self) -> Option<Self> {
         let give_up = Instant::now() + Duration::from_secs(20);
         while self.process.try_wait().unwrap().is_none() {
@@ -89,23 +89,23 @@ impl Drop for Etcd {
     }
 }
 
-/// The programs of a genuine etcd.
+/// The binaries of an etcd release.
 pub struct Release {
     pub server: String,
     pub client: String,
-    /// What restores backups. In 3.4 the client does.
+    /// The tool that restores backups: etcdutl, or etcdctl in 3.4.
     pub tool: String,
 }
 
 impl Release {
-    /// The etcd on this machine, of 3.4 if it is Debian's. `None` without one; see [`is_installed`].
+    /// Returns the installed etcd, which is 3.4 on Debian. See [`is_installed`].
     pub fn installed(test: &str) -> Option<Self> {
         let [server, client, tool] = ["etcd", "etcdctl", "etcdctl"].map(str::to_owned);
         is_installed(test).then_some(Self { server, client, tool })
     }
 
-    /// etcd 3.5, from the directory that `GENUINE_ETCD_35` names. `None` if that, or the one on this machine, is
-    /// missing.
+    /// Returns etcd 3.5 from the directory in `GENUINE_ETCD_35`, or `None` if that or the installed
+    /// etcd is missing.
     pub fn three_five(test: &str) -> Option<Self> {
         let directory = env::var("GENUINE_ETCD_35");
         let directory = directory.unwrap_or_else(|_| "$GENUINE_ETCD_35".to_owned());
@@ -117,13 +117,13 @@ impl Release {
     }
 }
 
-/// Whether etcd and etcdctl can be run. If not, prints that the test named here is skipped, or
-/// fails it if they are required.
+/// Returns whether etcd and etcdctl can be run. If not, prints that `test` is skipped, or fails it
+/// if they are required.
 pub fn is_installed(test: &str) -> bool {
     can_run(test, &[["etcd", "--version"], ["etcdctl", "version"]])
 }
 
-/// The same for other programs, each with an argument that does nothing.
+/// Like `is_installed`, for other commands, each with a harmless argument.
 pub fn can_run(test: &str, programs: &[[&str; 2]]) -> bool {
     let run = |[program, argument]: &[&str; 2]| {
         let result = Command::new(program).arg(argument).output();
@@ -138,7 +138,7 @@ pub fn can_run(test: &str, programs: &[[&str; 2]]) -> bool {
     false
 }
 
-/// An address on which nothing listened a moment ago.
+/// Returns a loopback address with a free port.
 pub fn free_address() -> String {
     format!("127.0.0.1:{}", free_port())
 }

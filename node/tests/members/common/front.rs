@@ -1,6 +1,4 @@
-//! What stands before members: a gateway or a gRPC proxy, ours or etcd's.
-//!
-//! Not here: a way to a server that a test can cut (`proxy.rs`).
+//! Runs the gateway or the gRPC proxy of either Quorate or etcd.
 
 use std::fs::{self, File};
 use std::net::TcpStream;
@@ -11,21 +9,21 @@ use tempfile::TempDir;
 use super::etcd::free_address;
 use super::{quorate, wait};
 
-/// A process that forwards to members, until it is dropped.
+/// A proxy process, which is killed on drop.
 pub struct Front {
-    /// Where clients find it.
+    /// The listen address.
     pub address: String,
     process: Child,
     directory: TempDir,
 }
 
 impl Front {
-    /// Ours, in front of these URLs. `what` is `gateway` or `grpc-proxy`.
+    /// Starts Quorate's `gateway` or `grpc-proxy` for these members.
     pub fn start(what: &str, members: &[&str], flags: &[&str]) -> Self {
         Self::of(quorate(), what, members, flags)
     }
 
-    /// The same by etcd's program.
+    /// Starts etcd's `gateway` or `grpc-proxy`.
     pub fn start_etcds(what: &str, members: &[&str], flags: &[&str]) -> Self {
         Self::of(Command::new("etcd"), what, members, flags)
     }
@@ -41,7 +39,7 @@ impl Front {
         Self::run(command, address)
     }
 
-    /// Any command that listens at this address.
+    /// Runs any command, and waits until it listens on `address`.
     pub fn run(mut command: Command, address: String) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let log = File::create(directory.path().join("log")).unwrap();
@@ -55,12 +53,12 @@ impl Front {
         format!("http://{}", self.address)
     }
 
-    /// Everything it has logged.
+    /// Returns the proxy's log output.
     pub fn log(&self) -> String {
         fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
-    /// Tells it to stop, and waits for that.
+    /// Sends SIGTERM, and asserts a clean exit.
     pub fn stop(mut self) {
         super::send_signal(&self.process, "TERM");
         assert!(self.process.wait().unwrap().success(), "{}", self.log());

@@ -1,4 +1,4 @@
-//! Leases in the hands of a test: the calls of their service, and a keep-alive stream.
+//! Helpers for the Lease service and its keep-alive stream.
 
 use quorate_core::api::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
@@ -60,12 +60,12 @@ impl KeepAlive {
     }
 
     pub async fn answer(&mut self) -> Result<(i64, i64), Status> {
-        let answer = self.answers.message().await?.expect("the stream goes on");
+        let answer = self.answers.message().await?.expect("the stream is open");
         assert!(answer.header.unwrap().member_id != 0);
         Ok((answer.id, answer.ttl))
     }
 
-    /// The TTL of the answer.
+    /// Renews a lease, and returns its TTL.
     pub async fn renew(&mut self, id: i64) -> Result<i64, Status> {
         self.ask(id).await;
         let (answered, ttl) = self.answer().await?;

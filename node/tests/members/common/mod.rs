@@ -1,6 +1,4 @@
-//! Real processes of the built binary, on free loopback ports, with directories of their own.
-//!
-//! Not here: what is tested.
+//! Runs the built binary as real processes, on free loopback ports and in temporary directories.
 
 pub mod cluster;
 pub mod dns;
@@ -45,7 +43,7 @@ use ports::free_port;
 
 pub use quorate_common::grpc::stubs::etcdserverpb;
 
-/// How long anything may take that should happen soon. Test machines are slow and shared.
+/// The timeout for anything that should happen promptly. Test machines are slow and shared.
 pub const SOON: Duration = Duration::from_secs(30);
 
 /// One member: its flags, its directory, and its process while it runs.
@@ -53,28 +51,28 @@ pub struct Server {
     pub client_url: String,
     pub peer_url: String,
     pub data: PathBuf,
-    /// Ours, or another that takes the same flags.
+    /// The path of Quorate, or of an etcd that takes the same flags.
     program: String,
     flags: Vec<String>,
     log: PathBuf,
-    /// How many files it may open, if not as many as we.
+    /// Overrides the limit of open files.
     files: Option<u32>,
     process: Option<Child>,
     _directory: TempDir,
 }
 
 impl Server {
-    /// A cluster of one, not yet started.
+    /// Configures a single-member cluster, without starting it.
     pub fn single() -> Self {
         Self::cluster(1).remove(0)
     }
 
-    /// The members of one cluster, not yet started.
+    /// Configures the members of a cluster, without starting them.
     pub fn cluster(size: usize) -> Vec<Self> {
         Self::cluster_by(size, str::to_owned)
     }
 
-    /// The same, where the others reach each member at the URL that `way` gives for its own.
+    /// Like `cluster`, with a function that maps each listen peer URL to the advertised one.
     pub fn cluster_by(size: usize, way: impl Fn(&str) -> String) -> Vec<Self> {
         let ports: Vec<u16> = (0..2 * size).map(|_| free_port()).collect();
         let url = |port: &u16| format!("http://127.0.0.1:{port}");
@@ -89,8 +87,8 @@ impl Server {
         (0..size).map(new).collect()
     }
 
-    /// A machine that is to join a running cluster. `add` adds its peer URL there, and returns what
-    /// `--initial-cluster` is to be.
+    /// Configures a member that joins a running cluster. `add` must add its peer URL to the
+    /// cluster, and return the value of `--initial-cluster`.
     pub fn joining(name: &str, add: impl FnOnce(&str) -> String) -> Self {
         let [peer, client] =
             [free_port(), free_port()].map(|port| format!("http://127.0.0.1:{port}"));
@@ -125,31 +123,31 @@ impl Server {
         }
     }
 
-    /// The same with one more flag.
+    /// Adds a flag.
     pub fn with(mut self, flag: &str) -> Self {
         self.flags.push(flag.to_owned());
         self
     }
 
-    /// The same with `flag` in the place of the one of that name.
+    /// Replaces the flag of the same name.
     pub fn with_instead(mut self, flag: &str) -> Self {
         let (name, _) = flag.split_once('=').unwrap();
         self.flags.retain(|other| other.split_once('=').is_none_or(|(other, _)| other != name));
         self.with(flag)
     }
 
-    /// The same without the flag of this name.
+    /// Removes a flag by name.
     pub fn without(mut self, name: &str) -> Self {
         self.flags.retain(|flag| flag.split('=').next() != Some(name));
         self
     }
 
-    /// A genuine etcd with the same flags.
+    /// Switches to the installed etcd, with the same flags.
     pub fn into_etcd(self) -> Self {
         self.into_program("etcd")
     }
 
-    /// The same of another release.
+    /// Switches to the etcd binary at this path.
     pub fn into_program(mut self, etcd: &str) -> Self {
         self.flags.retain(|flag| flag != "--log-format=text");
         etcd.clone_into(&mut self.program);
@@ -163,14 +161,14 @@ impl Server {
         fs::remove_file(&self.log).ok();
     }
 
-    /// Our binary with its flags, whichever program it runs.
+    /// Returns a Quorate command with this member's flags, even if the member runs etcd.
     pub fn quorate_command(&self) -> Command {
         let mut command = quorate();
         command.args(&self.flags);
         command
     }
 
-    /// Those of its flags that a restored member must be given, too.
+    /// Returns the flags that `snapshot restore` also needs.
     pub fn founding_flags(&self) -> impl Iterator<Item = &str> {
         let names =
             ["--name=", "--data-dir=", "--initial-cluster=", "--initial-advertise-peer-urls="];
@@ -178,7 +176,7 @@ impl Server {
         self.flags.iter().filter(is_founding).map(String::as_str)
     }
 
-    /// The same, allowed to open so many files.
+    /// Sets the limit of open files.
     pub fn with_files(mut self, files: u32) -> Self {
         self.files = Some(files);
         self
@@ -191,12 +189,12 @@ impl Server {
 
     /// Starts the process from a modified [`Self::command`].
     pub fn start_with(&mut self, command: &mut Command) {
-        assert!(self.process.is_none(), "it runs");
+        assert!(self.process.is_none(), "already running");
         let log = fs::OpenOptions::new().create(true).append(true).open(&self.log).unwrap();
         self.process = Some(command.stderr(log).stdout(Stdio::null()).spawn().unwrap());
     }
 
-    /// The command that starts it.
+    /// Returns the command that starts the member.
     pub fn command(&self) -> Command {
         let Some(files) = self.files else {
             let mut command = Command::new(&self.program);
@@ -212,40 +210,40 @@ impl Server {
         command
     }
 
-    /// Waits for the line that says that it serves.
+    /// Waits until the member logs that it is ready.
     pub fn wait_ready(&self) {
         let lines = || self.log().matches("ready to serve client requests").count();
         wait("the server to be ready", || (lines() > 0).then_some(()));
     }
 
-    /// Starts and waits.
+    /// Starts the member with an empty log, and waits until it is ready.
     pub fn run(&mut self) {
         self.run_command(self.command());
     }
 
-    /// The same with a command that wraps [`Self::command`].
+    /// Like `run`, with a command that wraps [`Self::command`].
     pub fn run_command(&mut self, mut command: Command) {
         fs::remove_file(&self.log).ok();
         self.start_with(&mut command);
         self.wait_ready();
     }
 
-    /// Everything it has logged.
+    /// Returns the member's log output.
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// The most memory that its process has had since it began, in MiB.
+    /// Returns the peak resident memory in MiB.
     pub fn peak_memory(&self) -> u64 {
         self.memory("status", "VmHWM:")
     }
 
-    /// The memory that its process has now, but for the program itself, in MiB.
+    /// Returns the anonymous resident memory in MiB, which excludes the binary.
     pub fn own_memory(&self) -> u64 {
         self.memory("status", "RssAnon:")
     }
 
-    /// How much of that is in huge pages.
+    /// Returns the anonymous memory in huge pages, in MiB.
     pub fn huge_memory(&self) -> u64 {
         self.memory("smaps_rollup", "AnonHugePages:")
     }
@@ -264,7 +262,7 @@ impl Server {
         process.wait().unwrap();
     }
 
-    /// Sends a signal and waits for the end.
+    /// Sends a signal, and waits for the process to exit.
     pub fn stop(&mut self, signal: &str) -> ExitStatus {
         self.signal(signal);
         self.process.take().expect("it does not run").wait().unwrap()
@@ -279,12 +277,12 @@ impl Server {
         send_signal(self.process.as_ref().expect("it does not run"), signal);
     }
 
-    /// Runs it to its end, for starts that must fail.
+    /// Runs a member that must fail to start, and returns its exit code and output.
     pub fn refused(&self) -> (Option<i32>, String) {
         ended(self.command())
     }
 
-    /// Waits until it ends by itself.
+    /// Waits for the process to exit on its own.
     pub fn end(&mut self) -> ExitStatus {
         let process = self.process.as_mut().expect("it does not run");
         let ended = wait("the end of a member", || process.try_wait().unwrap());
@@ -300,17 +298,17 @@ impl Server {
         Client::connect(&self.client_url).await
     }
 
-    /// A page over HTTP/1: status and body.
+    /// Sends an HTTP GET, and returns the status and body.
     pub fn get(&self, path: &str) -> (u16, String) {
         http_get(&self.client_url, path)
     }
 
-    /// The same, while it may not listen yet.
+    /// Like `get`, but returns connection errors.
     pub fn try_get(&self, path: &str) -> io::Result<(u16, String)> {
         try_http_get(&self.client_url, path)
     }
 
-    /// The answer to a text that is sent there.
+    /// Sends an HTTP POST, and returns the status and body.
     pub fn post(&self, path: &str, body: &str) -> (u16, String) {
         http_post(&self.client_url, path, body)
     }
@@ -328,7 +326,7 @@ impl Drop for Server {
     }
 }
 
-/// The binary, without the caller's environment.
+/// Returns a command for the binary, with an empty environment.
 pub fn quorate() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     command.env_clear();
@@ -348,7 +346,7 @@ pub fn send_signal(process: &Child, name: &str) {
     kill_process(Pid::from_child(process), signal).unwrap();
 }
 
-/// The size, modification time and status change time of `path` and of everything below it.
+/// Returns the size, modification time and status change time of `path` and everything below it.
 pub fn metadata_tree(path: &Path) -> BTreeMap<PathBuf, (u64, [i64; 4])> {
     let data = path.symlink_metadata().unwrap();
     let times = [data.mtime(), data.mtime_nsec(), data.ctime(), data.ctime_nsec()];
@@ -359,19 +357,19 @@ pub fn metadata_tree(path: &Path) -> BTreeMap<PathBuf, (u64, [i64; 4])> {
     tree
 }
 
-/// Runs a command to its end: exit code, and what it printed on both channels.
+/// Runs a command, and returns its exit code and its stdout followed by stderr.
 pub fn ended(mut command: Command) -> (Option<i32>, String) {
     let output = command.output().unwrap();
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8_lossy(&text).into_owned())
 }
 
-/// Asks until there is an answer.
+/// Polls until the closure returns a value. Panics after `SOON`.
 pub fn wait<T>(what: &str, ask: impl FnMut() -> Option<T>) -> T {
     wait_within(SOON, what, ask)
 }
 
-/// The same for what takes its time.
+/// Like `wait`, with a custom timeout.
 pub fn wait_within<T>(limit: Duration, what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let begin = Instant::now();
     loop {
@@ -383,7 +381,7 @@ pub fn wait_within<T>(limit: Duration, what: &str, mut ask: impl FnMut() -> Opti
     }
 }
 
-/// Every file below a directory with a hash of its content: what differs shall fit on a screen.
+/// Returns a hash of each file under `root`. Hashes keep assertion failures short.
 pub fn files(root: &Path) -> BTreeMap<PathBuf, u64> {
     let mut found = BTreeMap::new();
     let mut open = vec![root.to_owned()];
@@ -403,27 +401,27 @@ pub fn files(root: &Path) -> BTreeMap<PathBuf, u64> {
     found
 }
 
-/// Asks as a client of HTTP/1.0, so that the answer does not come in chunks.
+/// Sends a GET with HTTP/1.0, so that the response is not chunked.
 pub fn http_get(url: &str, path: &str) -> (u16, String) {
     try_http_get(url, path).unwrap()
 }
 
-/// The same, where the connection may be refused.
+/// Like `http_get`, but returns connection errors.
 pub fn try_http_get(url: &str, path: &str) -> io::Result<(u16, String)> {
     http_ask(url, &format!("GET {path}"), "", "")
 }
 
-/// The answer to a text that is sent there.
+/// Sends a POST, and returns the status and body.
 pub fn http_post(url: &str, path: &str, body: &str) -> (u16, String) {
     http_post_with(url, path, "", body)
 }
 
-/// The same with one more header, `name: value`.
+/// Like `http_post`, with an extra header as `name: value`.
 pub fn http_post_with(url: &str, path: &str, header: &str, body: &str) -> (u16, String) {
     http_ask(url, &format!("POST {path}"), header, body).unwrap()
 }
 
-/// The answer to any request: `what` is its method and its path.
+/// Sends an HTTP/1.0 request, and returns the status and body.
 pub fn http_ask(url: &str, what: &str, header: &str, body: &str) -> io::Result<(u16, String)> {
     let address = url.strip_prefix("http://").unwrap();
     let mut stream = std::net::TcpStream::connect(address)?;
@@ -441,7 +439,7 @@ pub fn http_ask(url: &str, what: &str, header: &str, body: &str) -> io::Result<(
     Ok((status, body))
 }
 
-/// A request. With `needs_leader` a member refuses it while it knows no leader.
+/// Builds a request. With `needs_leader`, a member without a leader rejects it.
 pub fn request<Message>(message: Message, needs_leader: bool) -> Request<Message> {
     let mut request = Request::new(message);
     if needs_leader {
@@ -470,7 +468,7 @@ impl Client {
         }
     }
 
-    /// Puts; the answer is the revision.
+    /// Puts a key, and returns the revision.
     pub async fn put(&self, key: &str, value: &str) -> Result<i64, Status> {
         let put = PutRequest {
             key: key.to_owned().into(),
@@ -481,7 +479,7 @@ impl Client {
         Ok(response.header.unwrap().revision)
     }
 
-    /// The value of a key.
+    /// Reads the value of a key.
     pub async fn get(&self, key: &str) -> Result<Option<String>, Status> {
         let range = RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() };
         let mut response = self.range(range).await?;
@@ -492,7 +490,7 @@ impl Client {
         Ok(self.kv.clone().range(range).await?.into_inner())
     }
 
-    /// Every pair, from this member's own store.
+    /// Reads all key-values from this member's local store.
     pub async fn all(&self) -> RangeResponse {
         let everything = vec![0u8];
         let range = RangeRequest {
@@ -506,7 +504,7 @@ impl Client {
         response
     }
 
-    /// Deletes a key; the answer is the number of keys deleted.
+    /// Deletes a key, and returns the number of keys deleted.
     pub async fn delete(&self, key: &str) -> Result<i64, Status> {
         let delete = DeleteRangeRequest { key: key.to_owned().into(), ..Default::default() };
         Ok(self.kv.clone().delete_range(delete).await?.into_inner().deleted)

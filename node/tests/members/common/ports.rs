@@ -1,19 +1,18 @@
-//! Ports on which nothing listens, each given out once.
+//! Allocates free ports, each only once.
 //!
-//! They lie below those that the system itself gives to the near ends of connections (from 32768 on
-//! with Linux, from 49152 elsewhere), so that no client of another test takes one before the server
-//! that it was given to has started.
+//! They are below the ephemeral range (from 32768 on Linux, 49152 elsewhere), so that another
+//! test's client cannot take one before its server starts.
 
 use std::process;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// The first of them, and how many there are.
+/// The first port, and the number of ports.
 const PORTS: (u16, u16) = (10_000, 20_000);
 
 /// How many were tried in this process.
 static TRIED: AtomicU32 = AtomicU32::new(0);
 
-/// A port on which nothing listened a moment ago. Two processes begin at different ones.
+/// Returns a port that is currently free. Each process starts at a different offset.
 pub fn free_port() -> u16 {
     let (first, count) = PORTS;
     let place = || {
@@ -24,8 +23,8 @@ pub fn free_port() -> u16 {
     ports.into_iter().find(|port| is_free(*port)).expect("no port of all these is free")
 }
 
-/// The socket that finds it out does not listen. A process that another test is just starting holds it for a moment, and
-/// would seem to be the server there, or keep that from starting.
+/// Probes a port by binding without listening. A child that another test is spawning briefly
+/// inherits the socket, and a listener would then pass for the server or block its start.
 fn is_free(port: u16) -> bool {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.set_reuseaddr(true).unwrap();

@@ -1,12 +1,12 @@
-//! A way to a server whose connections can be cut, while the server lives on.
+//! A TCP proxy that can drop its connections while the server keeps running.
 
 use std::io::{Read, Write, copy};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
-/// Forwards connections, as long as the process lives.
+/// Forwards connections until the test process exits.
 pub struct Proxy {
-    /// Where it listens.
+    /// The listen address.
     pub address: String,
     connections: Arc<Mutex<Vec<TcpStream>>>,
 }
@@ -21,7 +21,7 @@ impl Proxy {
         std::thread::spawn(move || {
             for client in listener.incoming() {
                 let client = client.unwrap();
-                // Whoever it is that is not there, the client finds a closed connection.
+                // If the server is down, close the client's connection.
                 let Ok(server) = TcpStream::connect(&server) else { continue };
                 let ends = [(&client, &server), (&server, &client)];
                 for (from, to) in
@@ -35,8 +35,8 @@ impl Proxy {
         Self { address, connections }
     }
 
-    /// A proxy of the web, for which every name leads to this address: `CONNECT` is answered, and any
-    /// other request is passed on as it is. Returns where it listens.
+    /// Starts an HTTP proxy that routes every host to `server`, and returns its address. It accepts
+    /// `CONNECT`, and forwards other requests unchanged.
     pub fn of_web(server: String) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -62,7 +62,7 @@ impl Proxy {
         address
     }
 
-    /// Cuts all connections of the moment.
+    /// Closes all current connections.
     pub fn cut(&self) {
         for connection in self.connections.lock().unwrap().drain(..) {
             connection.shutdown(Shutdown::Both).ok();

@@ -1,7 +1,5 @@
-//! One connection with many streams, in the hands of a client that no library would let write: each
-//! message is a frame of its own, sent without regard for what comes back.
-//!
-//! Not here: anything that a library does well.
+//! A raw HTTP/2 gRPC client, for behavior that client libraries prevent. It sends each message as
+//! its own frame, without waiting for responses.
 
 use std::future::poll_fn;
 
@@ -14,10 +12,10 @@ use tokio::net::TcpStream;
 
 use super::SOON;
 
-/// What stands before a message: a flag and the length.
+/// The size of the gRPC prefix: a flag and the length.
 const PREFIX: usize = 5;
-/// More than the windows of a few streams: else one that is not read would keep the others from
-/// getting anything, whatever the server does.
+/// Larger than several stream windows. Otherwise one unread stream would block the others, whatever
+/// the server does.
 const CONNECTION_WINDOW: u32 = 1 << 20;
 
 pub struct Connection {
@@ -33,7 +31,7 @@ pub struct Stream {
     waiting: BytesMut,
 }
 
-/// Why there is no further message: the status of the stream, or what became of the connection.
+/// How a stream closed: with a gRPC status, or with an HTTP/2 error.
 #[derive(Debug)]
 pub enum End {
     Status(HeaderMap),
@@ -56,7 +54,7 @@ impl Connection {
         self.stream_with(path, &[]).await
     }
 
-    /// The same with this metadata.
+    /// Like `stream`, with metadata.
     pub async fn stream_with(&mut self, path: &str, metadata: &[(&str, &str)]) -> Stream {
         poll_fn(|context| self.requests.poll_ready(context)).await.unwrap();
         let package = if path.starts_with('/') { "" } else { "/etcdserverpb." };
@@ -86,7 +84,7 @@ impl Stream {
         self.outgoing.send_data([&[1], &length[..], bytes].concat().into(), false).unwrap();
     }
 
-    /// Ends this side of the stream.
+    /// Half-closes the stream.
     pub fn finish(&mut self) {
         self.outgoing.send_data(Bytes::new(), true).unwrap();
     }
@@ -100,9 +98,9 @@ impl Stream {
         self.outgoing.send_data(part.clone(), false).unwrap();
     }
 
-    /// The next message.
+    /// Waits for the next message.
     pub async fn next<M: Message + Default>(&mut self) -> Result<M, End> {
-        tokio::time::timeout(SOON, self.read()).await.expect("an answer")
+        tokio::time::timeout(SOON, self.read()).await.expect("timed out waiting for a response")
     }
 
     /// Waits for the response headers, without reading a message.
@@ -119,7 +117,7 @@ impl Stream {
 
     async fn read<M: Message + Default>(&mut self) -> Result<M, End> {
         self.accepted().await?;
-        let incoming = self.incoming.as_mut().expect("the stream goes on");
+        let incoming = self.incoming.as_mut().expect("the stream is open");
         loop {
             if let Some(length) = self.waiting.get(1..PREFIX) {
                 let whole = PREFIX + u32::from_be_bytes(length.try_into().unwrap()) as usize;
@@ -141,7 +139,7 @@ impl Stream {
 }
 
 impl End {
-    /// The words of the status.
+    /// Returns the status message.
     pub fn message(&self) -> String {
         match self {
             Self::Status(trailers) => {

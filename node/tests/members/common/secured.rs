@@ -1,18 +1,17 @@
-//! What a program finds in production: three members that speak only to clients with a certificate,
-//! and check what each user may do. A genuine etcd does the same with the same flags, and so shows
-//! that what is asked for is etcd's behaviour.
+//! A production-like cluster of three members with mTLS and authentication. The tests also run
+//! against etcd with the same flags, to confirm that they expect etcd's behavior.
 //!
-//! | user | certificate | password | may |
+//! | User | Certificate | Password | Permissions |
 //! |---|---|---|---|
-//! | `root` | | `root's` | do everything |
-//! | `ann` | `ann` | `ann's` | read and write keys that begin with `a/` |
-//! | none | `program` | | log in as one of them |
+//! | `root` | | `root's` | everything |
+//! | `ann` | `ann` | `ann's` | read and write keys with the prefix `a/` |
+//! | none | `program` | | authenticate as one of the above |
 
 use super::cluster::start_all;
 use super::tls::{Authority, LOCAL, QUORATE, members, secure};
 use super::{Server, etcd};
 
-/// The members, and who has issued all certificates.
+/// The members, and the CA that issued all certificates.
 pub struct Secured {
     pub authority: Authority,
     pub members: Vec<Server>,
@@ -31,13 +30,13 @@ const SET_UP: [&str; 8] = [
 ];
 
 impl Secured {
-    /// Quorate and, if it is installed, a genuine etcd, one after the other.
+    /// Starts a Quorate cluster and then, if it is installed, an etcd cluster.
     pub fn each(test: &str) -> impl Iterator<Item = Self> {
         let servers = [false, true].into_iter();
         servers.filter(|is_etcd| !is_etcd || etcd::is_installed(test)).map(Self::start)
     }
 
-    /// Starts them, adds the users, and has them checked from then on.
+    /// Starts the members, adds the users, and enables authentication.
     fn start(is_etcd: bool) -> Self {
         let authority = Authority::new("authority");
         authority.issue("member", &LOCAL);
@@ -53,7 +52,7 @@ impl Secured {
         start_all(&mut members);
         let secured = Self { authority, members, is_etcd };
         for line in SET_UP {
-            // These tests are not about how soon a busy machine serves.
+            // Allow for a busy machine.
             let line = format!("{line} --dial-timeout=30s --command-timeout=30s");
             let (code, text) =
                 secured.authority.ctl(&QUORATE, &secured.url(0), Some("program"), &line);
@@ -62,7 +61,7 @@ impl Secured {
         secured
     }
 
-    /// Where a member serves.
+    /// Returns a member's client URL.
     pub fn url(&self, member: usize) -> String {
         secure(&self.members[member].client_url)
     }

@@ -2,14 +2,12 @@
 //!
 //! ```text
 //!              etcdctl    quorate ctl
-//!   etcd          A            B          each on a server of its own, started for it
-//!   Quorate       C            D          A = B = C = D, but for what is masked
+//!   etcd          A            B          each on a fresh server
+//!   Quorate       C            D          A = B = C = D after masking
 //! ```
 //!
-//! A server that begins empty answers the same to the same commands, revisions included. What must
-//! differ is masked: ports, ids, and spans of time.
-//!
-//! Not here: the sessions.
+//! Servers that start empty respond identically to the same commands, including revisions. Ports,
+//! IDs and durations necessarily differ, and are masked.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, ChildStdin, Command, Output, Stdio};
@@ -23,35 +21,35 @@ use super::front::Front;
 use super::proxy::Proxy;
 use super::{SOON, Server};
 
-/// How long a stream is watched for telling more than that.
+/// How long to wait for unexpected output.
 const A_WHILE: Duration = Duration::from_millis(200);
 
-/// One server, whichever it is, until it is dropped.
+/// A running server of either kind.
 enum AnyServer {
     Etcd(Etcd),
     Quorate(Server),
 }
 
-/// A program, a server, and what was seen so far.
+/// A client command, a server, and the transcript so far.
 pub struct Session {
     program: &'static [&'static str],
     server: AnyServer,
-    /// What stands before it, if the session goes through a gRPC proxy.
+    /// The gRPC proxy in front of the server, if any.
     front: Option<Front>,
     transcript: Vec<(String, String)>,
 }
 
-/// Runs a session with both programs on both servers and compares what they showed, step by step.
+/// Runs a session with both clients on both servers, and compares the transcripts step by step.
 pub fn compare(name: &str, session: fn(&mut Session)) {
     compare_runs(name, &[&["etcdctl"], &QUORATE], &[false, true], false, session);
 }
 
-/// The same, where each server is behind the gRPC proxy of its own program.
+/// Like `compare`, with each server behind its own implementation of the gRPC proxy.
 pub fn compare_behind_proxies(name: &str, session: fn(&mut Session)) {
     compare_runs(name, &[&["etcdctl"], &QUORATE], &[false, true], true, session);
 }
 
-/// The same for what the installed etcdctl cannot do: ours alone, on both servers.
+/// Like `compare` with only `quorate ctl`, for features that the installed etcdctl lacks.
 pub fn compare_servers(name: &str, session: fn(&mut Session)) {
     compare_runs(name, &[&QUORATE], &[false, true], false, session);
 }
@@ -115,7 +113,7 @@ impl Session {
         run.transcript
     }
 
-    /// `quorate ctl` on this etcd, with nothing to compare it with.
+    /// Starts a session of `quorate ctl` on this etcd, without a comparison.
     pub fn on(etcd: Etcd) -> Self {
         let (program, server) = (&QUORATE, AnyServer::Etcd(etcd));
         Self { program, server, front: None, transcript: Vec::new() }
@@ -131,55 +129,55 @@ impl Session {
         }
     }
 
-    /// How many steps there have been.
+    /// Returns the number of recorded steps.
     pub fn steps(&self) -> usize {
         self.transcript.len()
     }
 
-    /// What was noted last.
+    /// Returns the output of the last recorded step.
     pub fn last(&self) -> &str {
         &self.transcript.last().unwrap().1
     }
 
-    /// What a command shows, which is of no interest to the comparison.
+    /// Runs a command that must succeed, and returns its stdout without recording it.
     pub fn ask(&self, line: &str) -> String {
         let output = self.command(line).stdin(Stdio::null()).output().unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Whether a command succeeds, which is of no interest to the comparison.
+    /// Returns whether a command succeeds, without recording it.
     pub fn attempt(&self, line: &str, stdin: &str) -> bool {
         let mut child = self.command(line).spawn().unwrap();
         child.stdin.take().unwrap().write_all(stdin.as_bytes()).ok();
         child.wait_with_output().unwrap().status.success()
     }
 
-    /// Notes what `etcdctl` shows, whichever program runs the session: the state of the server.
+    /// Records the server's state as `etcdctl` prints it, whichever client the session uses.
     pub fn state(&mut self, line: &str) {
         let program = std::mem::replace(&mut self.program, &["etcdctl"]);
         self.ctl(line);
         self.program = program;
     }
 
-    /// A command with blanks between its words, of which `''` is empty. It ends by itself.
+    /// Runs and records a command. Arguments are separated by spaces, and `''` is an empty one.
     pub fn ctl(&mut self, line: &str) -> String {
         self.typed(line, "")
     }
 
-    /// The same in every format.
+    /// Runs and records a command in every text format.
     pub fn formats(&mut self, line: &str) {
         for format in ["simple", "json", "fields", "table"] {
             self.ctl(&format!("{line} -w {format}"));
         }
     }
 
-    /// A command that is told something on stdin.
+    /// Runs and records a command with the given stdin.
     pub fn typed(&mut self, line: &str, stdin: &str) -> String {
         self.with(line, &[], stdin)
     }
 
-    /// A command with some variables set.
+    /// Runs and records a command with environment variables and stdin.
     pub fn with(&mut self, line: &str, variables: &[(&str, &str)], stdin: &str) -> String {
         let mut command = self.command(line);
         let mut child = command.envs(variables.iter().copied()).spawn().unwrap();
@@ -191,18 +189,18 @@ impl Session {
         stdout
     }
 
-    /// A command that ends only if it is told to, or by itself.
+    /// Starts a long-running command.
     pub fn start(&mut self, line: &str) -> Stream {
         Stream::new(self.command(line).spawn().unwrap(), line)
     }
 
-    /// The same through a way to the server that can be cut.
+    /// Starts a long-running command that connects through `proxy`.
     pub fn start_behind(&mut self, proxy: &Proxy, line: &str) -> Stream {
         let mut command = self.command(line);
         Stream::new(command.env("ETCDCTL_ENDPOINTS", &proxy.address).spawn().unwrap(), line)
     }
 
-    /// The same by `etcdctl`, whichever program runs the session.
+    /// Starts a long-running `etcdctl`, whichever client the session uses.
     pub fn start_etcdctl(&mut self, line: &str) -> Stream {
         let program = std::mem::replace(&mut self.program, &["etcdctl"]);
         let stream = self.start(line);
@@ -210,12 +208,12 @@ impl Session {
         stream
     }
 
-    /// A way to the server that can be cut.
+    /// Starts a TCP proxy to the server, whose connections can be dropped.
     pub fn proxy(&self) -> Proxy {
         Proxy::to(self.endpoint().to_owned())
     }
 
-    /// Notes what a stream has shown: so many lines, and nothing more for a while. Then ends it.
+    /// Waits for `lines` lines and a quiet period, then kills the command and records its output.
     pub fn shows(&mut self, mut stream: Stream, lines: usize) {
         stream.wait_lines(lines);
         std::thread::sleep(A_WHILE);
@@ -223,7 +221,7 @@ impl Session {
         self.ends(stream);
     }
 
-    /// Notes what a stream has shown when it has ended by itself.
+    /// Waits for the command to exit, and records its output.
     pub fn ends(&mut self, mut stream: Stream) {
         drop(stream.stdin.take());
         let status = stream.child.wait().unwrap();
@@ -246,8 +244,8 @@ impl Session {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        // The time for a login. The default is two seconds, which a busy machine can take. Whoever says
-        // it twice is refused.
+        // Authentication can exceed the default two seconds on a busy machine. Setting both the
+        // flag and the variable is an error.
         if !line.contains("--dial-timeout") {
             command.env("ETCDCTL_DIAL_TIMEOUT", "30s");
         }
@@ -257,7 +255,7 @@ impl Session {
     fn note(&mut self, step: String, output: &Output) {
         let stdout = String::from_utf8_lossy(&output.stdout);
         let stderr = String::from_utf8_lossy(&output.stderr);
-        // Usage has everybody's own words, and stands on another channel in 3.4.
+        // The help text differs between clients, and etcdctl 3.4 prints it to stderr.
         let stdout = if stdout.starts_with("NAME:") { "" } else { &stdout };
         let beginnings = ["Error: ", "watch was ", "Invalid command", "command [", "Failed to "];
         let mut told: Vec<_> = stderr
@@ -272,7 +270,7 @@ impl Session {
     }
 }
 
-/// A running command whose lines are read as they come. It ends with its owner.
+/// A running command whose output is read line by line. It is killed on drop.
 pub struct Stream {
     title: String,
     child: Child,
@@ -312,7 +310,7 @@ impl Stream {
         super::send_signal(&self.child, name);
     }
 
-    /// Waits until it has ended by itself. Returns its exit code and its stderr, a pipe.
+    /// Waits for the command to exit, and returns its exit code and stderr, which must be a pipe.
     pub fn end(&mut self) -> (Option<i32>, String) {
         let status = self.child.wait().unwrap();
         let mut stderr = String::new();
@@ -320,7 +318,7 @@ impl Stream {
         (status.code(), stderr)
     }
 
-    /// The next lines, with their ends.
+    /// Returns the next `count` lines, including their newlines.
     pub fn next_lines(&mut self, count: usize) -> Vec<String> {
         let seen = self.shown.len();
         self.wait_lines(seen + count);
@@ -335,13 +333,13 @@ impl Stream {
         self.shown[seen].clone()
     }
 
-    /// Whether it shows nothing for a while.
+    /// Returns whether the command has printed nothing by the end of a quiet period.
     pub fn is_silent(&mut self) -> bool {
         self.shown.extend(self.lines.recv_timeout(A_WHILE));
         self.shown.is_empty()
     }
 
-    /// Waits until so many lines have been shown in all.
+    /// Waits until the command has printed `count` lines in total.
     pub fn wait_lines(&mut self, count: usize) {
         let give_up = Instant::now() + SOON;
         while self.shown.len() < count {
@@ -353,7 +351,7 @@ impl Stream {
         }
     }
 
-    /// Panics with what it has shown, and with its stderr if that is a pipe.
+    /// Panics with the output so far, including stderr if that is a pipe.
     fn fail(&mut self, why: &str) -> ! {
         self.child.kill().ok();
         let mut stderr = String::new();
@@ -371,7 +369,7 @@ impl Drop for Stream {
     }
 }
 
-/// What 3.4 writes differently, or does not know.
+/// Normalizes the differences between the output of etcdctl 3.4 and 3.6.
 fn as_3_6(text: &str) -> String {
     let mut parts = text.split(",\"hash_revision\":");
     let first = parts.next().unwrap_or_default().to_owned();
@@ -388,7 +386,8 @@ fn as_3_6(text: &str) -> String {
         )
 }
 
-/// Keys in JSON whose names end with a lease, as those of locks do, in plain text.
+/// Decodes the base64 keys in JSON that end with a lease ID, such as lock keys, so that the ID can
+/// be masked.
 fn lease_keys_as_text(text: &str) -> String {
     let mark = "\"key\":\"";
     let mut parts = text.split(mark);
@@ -402,7 +401,7 @@ fn lease_keys_as_text(text: &str) -> String {
     })
 }
 
-/// Replaces ids, as numbers or in hex, ports, what is left of a lease, and how long it took.
+/// Masks decimal and hexadecimal IDs, ports, remaining TTLs and durations.
 fn mask(text: &str) -> String {
     let mut out = String::new();
     let mut rest = text;

@@ -1,4 +1,4 @@
-//! A terminal, and who sits before it: what a program asks for is read, and answered by typing.
+//! A pseudo-terminal, to read a command's prompts and type input.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -17,7 +17,7 @@ pub struct Terminal {
     keyboard: File,
     program: OwnedFd,
     shown: Receiver<Vec<u8>>,
-    /// Everything that was shown.
+    /// All output so far.
     pub screen: String,
 }
 
@@ -32,7 +32,7 @@ impl Terminal {
         let keyboard = File::from(user);
         let mut output = keyboard.try_clone().unwrap();
         let (sender, shown) = channel();
-        // Ends with an error when nobody has the end of the program open any more.
+        // The read fails once the command's end of the terminal is closed.
         std::thread::spawn(move || {
             let mut bytes = [0; 256];
             while let Ok(length) = output.read(&mut bytes) {
@@ -42,7 +42,7 @@ impl Terminal {
         Self { keyboard, program, shown, screen: String::new() }
     }
 
-    /// Starts a program that reads from the terminal and writes to it.
+    /// Starts a command attached to the terminal.
     pub fn start(&self, mut command: Command) -> Child {
         let end = || Stdio::from(self.program.try_clone().unwrap());
         command.stdin(end()).stdout(end()).stderr(end()).spawn().unwrap()
@@ -58,12 +58,12 @@ impl Terminal {
         }
     }
 
-    /// Types.
+    /// Types these keys.
     pub fn press(&mut self, keys: &str) {
         self.keyboard.write_all(keys.as_bytes()).unwrap();
     }
 
-    /// Whether it shows what is typed.
+    /// Returns whether echo is enabled.
     pub fn has_echo(&self) -> bool {
         tcgetattr(&self.program).unwrap().local_modes.contains(LocalModes::ECHO)
     }

@@ -1,6 +1,4 @@
-//! Members that speak TLS on both ports, and the authority that issues everybody's certificates.
-//!
-//! Not here: users (`secured.rs`).
+//! A test CA, and members with TLS on both ports.
 
 use std::fs;
 use std::process::Command;
@@ -14,7 +12,7 @@ use tempfile::TempDir;
 
 use super::{Server, ended};
 
-/// An authority, and the certificates that it has issued.
+/// A CA, and a directory with the certificates that it has issued.
 pub struct Authority {
     pub issuer: CertifiedIssuer<'static, KeyPair>,
     name: String,
@@ -32,7 +30,7 @@ impl Authority {
         Self { issuer, name: name.to_owned(), directory }
     }
 
-    /// The path of a file, as text.
+    /// Returns the path of a file in the CA's directory.
     pub fn path(&self, file: &str) -> String {
         self.directory.path().join(file).display().to_string()
     }
@@ -42,7 +40,7 @@ impl Authority {
         self.issue_as(name, params(name, hosts));
     }
 
-    /// The same, marked as that of an authority, as openssl does it.
+    /// Like `issue`, but sets the CA flag, as openssl does.
     pub fn issue_marked(&self, name: &str, hosts: &[&str]) {
         let mut params = params(name, hosts);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -58,7 +56,8 @@ impl Authority {
         fs::write(self.path(&format!("{name}.crt")), certificate.pem()).unwrap();
     }
 
-    /// The same by way of an intermediate authority of this number, whose certificate follows in the file.
+    /// Issues a certificate through an intermediate CA with this serial number. The file contains
+    /// both.
     pub fn issue_below(&self, serial: u64, name: &str) {
         let mut middle = params("intermediate", &[]);
         middle.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -70,8 +69,8 @@ impl Authority {
         fs::write(self.path(&format!("{name}.crt")), certificate.pem() + &middle.pem()).unwrap();
     }
 
-    /// Writes `revoked.pem`, a list with the certificate of this number. It has the own name in another kind of string, as
-    /// those of cfssl do.
+    /// Writes the CRL `revoked.pem`, which revokes this serial number. As with cfssl, its issuer
+    /// name uses a different string type than the CA's subject.
     pub fn revoke(&self, serial: u64) {
         let revoked = RevokedCertParams {
             serial_number: SerialNumber::from(serial),
@@ -94,8 +93,7 @@ impl Authority {
         fs::write(self.path("revoked.pem"), list).unwrap();
     }
 
-    /// The flags of members who have this certificate, and ask everybody else for one: as kubeadm
-    /// writes them.
+    /// Returns the flags for mTLS on both ports with this certificate, as kubeadm sets them.
     pub fn mutual(&self, name: &str) -> [String; 8] {
         let (certificate, key) = (format!("{name}.crt"), format!("{name}.key"));
         [
@@ -110,7 +108,7 @@ impl Authority {
         ]
     }
 
-    /// Runs `etcdctl`, or our client, as the client with this certificate.
+    /// Runs `etcdctl` or `quorate ctl` with this client certificate.
     pub fn ctl(
         &self,
         program: &[&str],
@@ -121,7 +119,7 @@ impl Authority {
         ended(self.command(program, url, certificate, line))
     }
 
-    /// The command that does it.
+    /// Builds the command that `ctl` runs.
     pub fn command(
         &self,
         program: &[&str],
@@ -144,7 +142,7 @@ impl Authority {
     }
 }
 
-/// Our client.
+/// The command for `quorate ctl`.
 pub const QUORATE: [&str; 2] = [env!("CARGO_BIN_EXE_quorate"), "ctl"];
 /// The names of this machine.
 pub const LOCAL: [&str; 2] = ["localhost", "127.0.0.1"];
@@ -161,7 +159,7 @@ pub fn secure(url: &str) -> String {
     url.replace("http://", "https://")
 }
 
-/// Members whose URLs all begin with `https`, with these flags.
+/// Configures members with `https` URLs and these flags.
 pub fn members(size: usize, flags: &[&str]) -> Vec<Server> {
     let servers = Server::cluster(size);
     let urls: Vec<String> = servers.iter().map(|server| secure(&server.peer_url)).collect();

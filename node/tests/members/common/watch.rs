@@ -1,6 +1,4 @@
-//! A client's side of watch streams.
-//!
-//! Not here: what is watched.
+//! A watch client for tests.
 
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
@@ -13,7 +11,7 @@ use tonic::{Status, Streaming};
 use super::etcdserverpb::watch_client::WatchClient;
 use super::{SOON, request};
 
-/// One watch stream as a client has it.
+/// The client's end of a watch stream.
 pub struct Stream {
     requests: mpsc::UnboundedSender<WatchRequest>,
     responses: Streaming<WatchResponse>,
@@ -28,7 +26,7 @@ impl Stream {
         Self::open_asking(url, needs_leader, None).await
     }
 
-    /// Opens a stream with its first request. etcd does not answer at all before there is one.
+    /// Opens a stream with its first request, since etcd sends nothing until it gets one.
     pub async fn open_asking(
         url: &str,
         needs_leader: bool,
@@ -59,7 +57,7 @@ impl Stream {
         next.expect("no message came").map(|message| message.expect("the stream ended"))
     }
 
-    /// Creates a watcher and waits for the answer.
+    /// Creates a watcher, and waits for the confirmation.
     pub async fn watch(&mut self, create: WatchCreateRequest) -> WatchResponse {
         self.create(create);
         let created = self.next().await.unwrap();
@@ -67,30 +65,30 @@ impl Stream {
         created
     }
 
-    /// So many events, whatever the messages.
+    /// Collects exactly `count` events, across any number of messages.
     pub async fn events(&mut self, count: usize) -> Vec<Event> {
         let mut events = Vec::new();
         while events.len() < count {
             events.extend(self.next().await.unwrap().events);
         }
-        assert_eq!(events.len(), count, "more than there are");
+        assert_eq!(events.len(), count, "too many events");
         events
     }
 }
 
-/// A request for all keys that begin so.
+/// Builds a request to watch a prefix.
 pub fn prefix(key: &str) -> WatchCreateRequest {
     let mut end = key.as_bytes().to_vec();
     *end.last_mut().unwrap() += 1;
     WatchCreateRequest { key: key.to_owned().into(), range_end: end.into(), ..Default::default() }
 }
 
-/// A request for one key.
+/// Builds a request to watch one key.
 pub fn one(key: &str) -> WatchCreateRequest {
     WatchCreateRequest { key: key.to_owned().into(), ..Default::default() }
 }
 
-/// The same from a revision on.
+/// Sets a request's start revision.
 pub fn from(start_revision: i64, request: WatchCreateRequest) -> WatchCreateRequest {
     WatchCreateRequest { start_revision, ..request }
 }

@@ -1,4 +1,4 @@
-//! Clients that write until they are stopped, and what was acknowledged to them.
+//! Background writers that record which of their puts were acknowledged.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -9,10 +9,10 @@ use tokio::time::sleep;
 
 use super::Client;
 
-/// How long a writer waits before it goes on behind a put that failed.
+/// The pause after a failed put.
 const SETBACK: Duration = Duration::from_millis(20);
 
-/// Writers at work.
+/// A set of running writers.
 pub struct Writers {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<Mutex<Vec<String>>>,
@@ -20,8 +20,8 @@ pub struct Writers {
 }
 
 impl Writers {
-    /// One for each of `clients`: it puts this value to one key of its own after the other, and
-    /// waits for `pause` between two puts.
+    /// Starts one writer per client. Each puts `value` under a series of unique keys, with `pause`
+    /// between puts.
     pub fn start(clients: impl IntoIterator<Item = Client>, value: &str, pause: Duration) -> Self {
         let (stop, acknowledged) = (Arc::default(), Arc::default());
         let start = |(writer, client): (usize, Client)| {
@@ -32,12 +32,12 @@ impl Writers {
         Self { stop, acknowledged, tasks }
     }
 
-    /// How many puts were acknowledged so far.
+    /// Returns the number of acknowledged puts so far.
     pub fn count(&self) -> usize {
         self.acknowledged.lock().unwrap().len()
     }
 
-    /// Lets them finish. Returns the keys that were acknowledged.
+    /// Stops the writers, and returns the acknowledged keys.
     pub async fn stop(self) -> Vec<String> {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {

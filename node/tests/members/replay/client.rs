@@ -83,7 +83,7 @@ impl Client {
         self.run("Auth/UserGrantRole", AuthUserGrantRoleRequest { user: name.into(), role });
     }
 
-    /// The database file with everything that etcd has applied.
+    /// Returns the database file with everything that etcd has applied.
     pub fn database(&mut self) -> Vec<u8> {
         self.authenticate("root", PASSWORDS[0]);
         let mut parts: Vec<SnapshotResponse> = self.stream("Maintenance/Snapshot", ()).unwrap();

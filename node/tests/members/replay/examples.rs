@@ -142,7 +142,7 @@ fn a_permission_with_an_empty_key_grants_nothing() {
     }
 }
 
-/// Whether etcd drops the ranges of a transaction that it replays.
+/// Returns whether etcd drops the ranges of a transaction that it replays.
 fn drops_ranges(etcd: &Server) -> bool {
     let status: StatusResponse = Client::new(etcd).call("Maintenance/Status", ()).unwrap();
     status.version.as_str() < "3.7"

@@ -12,13 +12,13 @@ use std::path::PathBuf;
 use crate::common::Server;
 use crate::migration::releases;
 
-/// The available etcd binaries.
+/// Returns the available etcd binaries.
 fn programs(test: &str) -> Vec<String> {
     let newer = env::var("GENUINE_ETCD_36").map(|directory| format!("{directory}/etcd"));
     releases(test).map(|release| release.server).chain(newer).collect()
 }
 
-/// A single etcd that starts quickly. It is not running yet.
+/// Configures a single etcd that starts quickly, without running it.
 fn etcd(program: &str) -> Server {
     let flags = ["--bcrypt-cost=4", "--heartbeat-interval=20", "--election-timeout=100"];
     flags.into_iter().fold(Server::single().into_program(program), Server::with)

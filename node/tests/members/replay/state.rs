@@ -108,7 +108,7 @@ impl State {
         }
     }
 
-    /// The facts in which this conversion differs from etcd.
+    /// Returns the facts in which this conversion differs from etcd.
     pub fn differences(mut self, etcd: Self) -> Vec<String> {
         let mut found = Vec::new();
         for (name, theirs) in etcd.0 {

@@ -20,7 +20,7 @@ const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 /// The names of users and roles.
 const NAMES: [&str; 3] = ["ann", "bob", "eve"];
 
-/// Draws the parts of requests.
+/// Generates the random parts of requests.
 pub struct Dice(Random);
 
 impl Dice {

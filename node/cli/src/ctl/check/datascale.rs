@@ -1,4 +1,4 @@
-//! `check datascale`: how much memory a server takes for so many keys.
+//! `check datascale`: measures a server's memory usage for a given number of keys.
 
 use std::io::Write;
 use std::time::Duration;
@@ -15,11 +15,11 @@ use crate::ctl::settings::Settings;
 /// The flags of `check datascale`.
 pub static FLAGS: [Flag; 4] = crate::ctl::check::flags("/etcdctl-check-datascale/");
 
-/// Keys, and the clients that put them, for each load.
+/// The number of keys and clients for each workload.
 const SIZES: [(u64, usize); 4] =
     [(10_000, 50), (100_000, 200), (1_000_000, 500), (3_000_000, 1000)];
 
-/// Bytes of a key behind its prefix, and of a value.
+/// The size of a key, excluding its prefix.
 const KEY: usize = 512;
 const VALUE: usize = 512;
 
@@ -74,7 +74,8 @@ pub async fn check(
     printer.line(&format!("PASS: Approximate system memory used : {used:.2} MB."))
 }
 
-/// Reads the memory of the first endpoint. `when` says whether the keys are there yet.
+/// Reads the first endpoint's resident memory. `when` is "before" or "after", for the error
+/// message.
 async fn measure(
     settings: &Settings,
     when: &str,

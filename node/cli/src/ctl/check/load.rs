@@ -1,10 +1,9 @@
-//! Puts of new keys by many clients, each on a connection of its own.
+//! The put workload: many clients write new keys, each over its own connection.
 //!
-//! A put that comes late does not make the next ones come faster: there are never more of them in a
-//! second than the load says, however the cluster stumbles. (`quorate bench` does it the other way,
-//! to measure all that a slow answer delays.)
+//! Late puts are not compensated for, so the rate never exceeds the target. (`quorate bench` does
+//! catch up, to measure every delay that a slow response causes.)
 //!
-//! SIGINT and SIGTERM end a load early, so that its keys can still be removed.
+//! SIGINT and SIGTERM stop the workload early, so that its keys can still be deleted.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,30 +23,30 @@ use tokio::time::{Instant, interval, sleep_until, timeout};
 use super::ANSWER;
 use crate::bench::load::{Outcome, PROGRESS_INTERVAL, Tally};
 
-/// An odd number, so that its products with different numbers differ: it spreads the keys.
+/// Scatters the keys. Multiplying by an odd number keeps them distinct.
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// What is put, and how fast.
+/// The parameters of the workload.
 pub struct Load {
-    /// What the keys begin with.
+    /// The key prefix.
     pub prefix: String,
-    /// Bytes of a key behind that.
+    /// The key size in bytes, excluding the prefix.
     pub key_size: usize,
-    /// Bytes of a value.
+    /// The value size in bytes.
     pub value_size: usize,
-    /// Requests under way at a time.
+    /// The number of concurrent requests.
     pub clients: usize,
-    /// Requests in all.
+    /// The total number of requests.
     pub total: u64,
-    /// The time between two of them, at least.
+    /// The minimum time between requests.
     pub interval: Duration,
-    /// When there are no new ones any more.
+    /// The time after which no new request starts.
     pub duration: Duration,
-    /// Whether an error is the end.
+    /// Whether the first error stops the workload.
     pub ends_at_error: bool,
 }
 
-/// When the next put is due.
+/// The schedule of the remaining puts.
 struct Pace {
     left: u64,
     next: Instant,
@@ -56,7 +55,7 @@ struct Pace {
 }
 
 impl Pace {
-    /// The number and the time of the next put; `None` after the last one.
+    /// Returns the number and due time of the next put, or `None` after the last.
     fn take(&mut self, now: Instant) -> Option<(u64, Instant)> {
         let due = self.next.max(now);
         if self.left == 0 || due >= self.end {
@@ -76,7 +75,7 @@ struct RunState {
 }
 
 impl Load {
-    /// Puts until the load is done. `show` is told now and then how many answers have come.
+    /// Runs the workload. Periodically calls `show` with the number of completed requests.
     pub async fn run(self, client: &Client, show: impl Fn(u64)) -> Result<Outcome, Failure> {
         let channels = client.connections(self.clients).await?;
         let start = Instant::now();
@@ -165,7 +164,7 @@ mod tests {
         let at = |millis| start + Duration::from_millis(millis);
         let mut pace =
             Pace { left: 9, next: start, interval: Duration::from_millis(10), end: at(1000) };
-        // Asked early, the puts are due at their distance. Asked late, they still are.
+        // Puts stay an interval apart, whether the client is early or late.
         let table = [(0, 0), (0, 10), (5, 20), (500, 500), (500, 510), (990, 990)];
         for (now, due) in table {
             assert_eq!(pace.take(at(now)).map(|(_, due)| due), Some(at(due)), "{now}");

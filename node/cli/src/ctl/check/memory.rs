@@ -1,4 +1,4 @@
-//! The memory of a server, as its metrics tell it.
+//! Reads a server's resident memory from its metrics endpoint.
 
 use bytes::Bytes;
 use http::header::HOST;
@@ -11,13 +11,13 @@ use quorate_client::connector::Connector;
 use super::ANSWER;
 use crate::ctl::settings::Settings;
 
-/// The metric.
+/// The name of the metric.
 pub const METRIC: &str = "process_resident_memory_bytes";
 
-/// Far more than any server has to say.
+/// Far more than any real metrics response.
 const LONGEST_PAGE: usize = 16 << 20;
 
-/// Asks an endpoint for its memory, in bytes. The error says why that is not known.
+/// Returns an endpoint's resident memory in bytes.
 pub async fn of(endpoint: &str, settings: &Settings) -> Result<f64, String> {
     let page = tokio::time::timeout(ANSWER, fetch(endpoint, settings)).await;
     let page = page.map_err(|_| format!("fetch error: no response within {ANSWER:?}"))?;

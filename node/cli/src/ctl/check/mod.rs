@@ -1,11 +1,11 @@
-//! `check`: puts a known load on a cluster, judges how it copes, and removes the keys again.
+//! `check`: runs a fixed workload on a cluster, evaluates the result, and deletes the test keys.
 //!
 //! Reading order: [`load`] (the puts), [`perf`] and [`datascale`] (the commands), [`memory`].
 //!
-//! A check has an end whatever the cluster does: each request may take [`ANSWER`] only.
+//! A check always terminates, because each request times out after [`ANSWER`].
 //!
-//! **Departure**: an empty prefix is refused. All keys of the cluster would go with those of the
-//! check.
+//! Difference from etcd: an empty prefix is rejected, because the cleanup would delete every key in
+//! the cluster.
 
 pub mod datascale;
 mod load;
@@ -30,13 +30,12 @@ use super::print::Printer;
 use super::settings::Settings;
 use crate::bench::load::Tally;
 
-/// How long one request may take.
 const ANSWER: Duration = Duration::from_secs(30);
 
-/// The names of the loads, from the smallest on.
+/// The values of `--load`, from smallest to largest.
 const LOADS: [[&str; 2]; 4] = [["s", "small"], ["m", "medium"], ["l", "large"], ["xl", "xLarge"]];
 
-/// The flags of a check that writes its keys below `prefix`.
+/// Returns the flags of a check whose default key prefix is `prefix`.
 const fn flags(prefix: &'static str) -> [Flag; 4] {
     [
         Flag::switch("auto-compact", "compact the history after the check"),
@@ -46,7 +45,7 @@ const fn flags(prefix: &'static str) -> [Flag; 4] {
     ]
 }
 
-/// A check on its cluster.
+/// The setup and cleanup that both checks share.
 struct Check<'a> {
     client: Client,
     flags: &'a Flags,
@@ -54,8 +53,8 @@ struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    /// Makes sure that the keys of the check are nobody else's. If they are, the advice to delete
-    /// them has this mark around it.
+    /// Fails if the prefix already has keys. The error suggests a command to delete them, enclosed
+    /// in the given quote.
     async fn new(flags: &'a Flags, settings: &'a Settings, mark: &str) -> Result<Self, Failure> {
         let prefix = flags.text("prefix");
         if prefix.is_empty() {
@@ -74,7 +73,7 @@ impl<'a> Check<'a> {
         Ok(Self { client: client.within(ANSWER), flags, settings })
     }
 
-    /// Deletes the keys. Returns the revision of that.
+    /// Deletes the test keys, and returns the resulting revision.
     async fn delete_keys(&self) -> Result<i64, Failure> {
         let (key, range_end) = kv::prefix(self.flags.text("prefix").as_bytes());
         let request = DeleteRangeRequest { key, range_end, prev_kv: false };
@@ -85,7 +84,7 @@ impl<'a> Check<'a> {
         Ok(revision(answer.await?.header))
     }
 
-    /// Gives up the history, if the flags ask for that.
+    /// Compacts the history if `--auto-compact` is set.
     async fn compact(
         &self,
         revision: i64,
@@ -103,7 +102,7 @@ impl<'a> Check<'a> {
         printer.line(&format!("Compacted with revision {revision}"))
     }
 
-    /// Gives the disk of each endpoint its room back, if the flags ask for that.
+    /// Defragments each endpoint if `--auto-defrag` is set.
     async fn defragment(&self, printer: &mut Printer<impl Write>) -> Result<(), Failure> {
         if !self.flags.bool("auto-defrag") {
             return Ok(());
@@ -122,14 +121,14 @@ impl<'a> Check<'a> {
     }
 }
 
-/// The place of the load that the flags name, among [`LOADS`].
+/// Returns the index of `--load` in [`LOADS`].
 fn load_index(flags: &Flags) -> Result<usize, Failure> {
     let name = flags.text("load");
     let place = LOADS.iter().position(|names| names.contains(&name));
     place.ok_or_else(|| Failure::new(Exit::Feature, format!("unknown load option {name}")))
 }
 
-/// The lines about requests that failed; none if all were answered.
+/// Returns the report lines for failed requests, if any.
 fn error_lines(tally: &Tally) -> Vec<String> {
     let title = (!tally.errors.is_empty()).then(|| "FAIL: too many errors".to_owned());
     let errors = tally.errors.iter().map(|(text, count)| format!("FAIL: ERROR({text}) -> {count}"));

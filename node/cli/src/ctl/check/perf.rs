@@ -1,4 +1,4 @@
-//! `check perf`: a minute of puts at a fixed rate, and whether they were answered in time.
+//! `check perf`: runs puts at a fixed rate for a minute, and checks throughput and latency.
 
 use std::io::Write;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use crate::ctl::settings::Settings;
 /// The flags of `check perf`.
 pub static FLAGS: [Flag; 4] = crate::ctl::check::flags("/etcdctl-check-perf/");
 
-/// Puts per second, and the clients that make them, for each load.
+/// The puts per second and number of clients for each workload.
 const RATES: [(u32, usize); 4] = [(150, 50), (1000, 200), (8000, 500), (15_000, 1000)];
 
 /// How long the load lasts.
 const DURATION: Duration = Duration::from_secs(60);
 
-/// What is good enough: this share of the rate, and these times in seconds.
+/// The thresholds for passing.
 const SHARE: f64 = 0.9;
 const SLOWEST: f64 = 0.5;
 const DEVIATION: f64 = 0.1;
@@ -62,7 +62,7 @@ pub async fn check(
     if is_good { Ok(()) } else { Err(Failure::silent(Exit::Error)) }
 }
 
-/// The lines to be shown, and whether the cluster has passed.
+/// Returns the report lines, and whether the cluster passed.
 fn verdict(Outcome { tally, elapsed }: &Outcome, rate: u32) -> (Vec<String>, bool) {
     let mut lines = error_lines(tally);
     let throughput = tally.latencies.len() as f64 / elapsed.as_secs_f64();

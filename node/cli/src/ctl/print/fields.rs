@@ -1,4 +1,4 @@
-//! `"Name" : value`, one per line.
+//! The `fields` output format: one `"Name" : value` per line.
 
 use std::fmt::Display;
 
@@ -173,7 +173,7 @@ pub fn endpoint_hash_kv(list: &[EndpointHash], hex: bool) -> Vec<u8> {
     page.done()
 }
 
-/// An answer without anything else.
+/// Formats a response that has only a header.
 pub fn header_only(header: Option<&ResponseHeader>, hex: bool) -> Vec<u8> {
     let mut page = Page::new(hex);
     page.header(header);
@@ -186,7 +186,7 @@ pub fn role_get(answer: &AuthRoleGetResponse, hex: bool) -> Vec<u8> {
     for permission in &answer.perm {
         let kind = Type::try_from(permission.perm_type);
         let kind = kind.map_or(permission.perm_type.to_string(), |it| it.as_str_name().to_owned());
-        // With two blanks, as etcdctl writes it.
+        // etcdctl prints two spaces here.
         page.line("PermType", format_args!(" {kind}"));
         page.line("Key", go::quote(&permission.key));
         page.line("RangeEnd", go::quote(&permission.range_end));

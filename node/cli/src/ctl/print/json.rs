@@ -1,8 +1,7 @@
-//! The JSON that Go's `encoding/json` makes of the answers: fields have the names and the order of
-//! the proto files, numbers have no quotes, bytes are in base64, and what is zero or empty is left
-//! out.
+//! The `json` output format, matching Go's `encoding/json`: fields have the names and order of the
+//! proto files, numbers are unquoted, bytes are base64, and zero or empty values are omitted.
 //!
-//! It is not the JSON of etcd's gateway, which puts 64-bit numbers in quotes.
+//! This differs from etcd's JSON gateway, which quotes 64-bit numbers.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -36,8 +35,8 @@ pub fn txn(answer: &TxnResponse) -> Vec<u8> {
     txn_object(answer).line()
 }
 
-/// If the message that ends a watch was made by the client (`Watchers::refuse`), it has neither a
-/// header nor a list of events.
+/// Formats a watch response. A cancellation that the client generated (`Watchers::refuse`) has
+/// neither a header nor a list of events.
 pub fn watch(answer: &WatchResponse) -> Vec<u8> {
     let mut object = Object::new();
     object.raw("Header", &answer.header.as_ref().map_or(Object::new(), header).closed());
@@ -83,7 +82,7 @@ pub fn lease_keep_alive(answer: &LeaseKeepAliveResponse) -> Vec<u8> {
     object.line()
 }
 
-/// An answer without anything else.
+/// Formats a response that has only a header.
 pub fn header_only(answer: Option<&ResponseHeader>) -> Vec<u8> {
     with_header(answer).line()
 }
@@ -177,7 +176,7 @@ pub fn alarms(answer: &AlarmResponse) -> Vec<u8> {
     object.line()
 }
 
-/// The answer to a call about a downgrade.
+/// Formats the response to a `downgrade` command.
 pub fn downgraded(answer: &DowngradeResponse) -> Vec<u8> {
     let mut object = with_header(answer.header.as_ref());
     object.text("version", &answer.version);
@@ -254,7 +253,7 @@ fn permission(permission: &Permission) -> Object {
     object
 }
 
-/// The beginning of most answers.
+/// Starts an object with its `header` field.
 fn with_header(answer: Option<&ResponseHeader>) -> Object {
     let mut object = Object::new();
     object.some("header", answer.map(header));
@@ -290,7 +289,7 @@ fn pair(pair: &KeyValue) -> Object {
     object
 }
 
-/// With `--hex` etcdctl leaves out who is a learner.
+/// Formats a member. With `--hex`, etcdctl omits `isLearner`.
 fn member(member: &Member, hex: bool) -> Object {
     let mut object = Object::new();
     if hex {
@@ -330,7 +329,7 @@ fn downgrade(info: &DowngradeInfo) -> Object {
     object
 }
 
-/// An object under construction. All but `raw` leave out what is zero or empty.
+/// A JSON object builder. Every method except `raw` omits zero and empty values.
 struct Object(String);
 
 impl Object {
@@ -406,7 +405,7 @@ fn base64(bytes: &[u8]) -> String {
     format!("\"{}\"", BASE64.encode(bytes))
 }
 
-/// A JSON string in which, as Go does it, nothing could be taken for HTML.
+/// Encodes a JSON string with HTML characters escaped, as Go does.
 fn text(value: &str) -> String {
     let mut quoted = serde_json::Value::from(value).to_string();
     for (plain, escaped) in [

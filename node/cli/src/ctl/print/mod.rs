@@ -1,7 +1,7 @@
-//! What the answers look like: one file per output format, chosen here.
+//! Prints responses in the selected output format. Each format has its own module.
 //!
-//! Not every format has a form for every answer. The request has been carried out by then, so a
-//! put with `-w table` puts and then fails, as with etcdctl.
+//! Not every format supports every response. That error occurs after the request was executed, so a
+//! put with `-w table` writes the key and then fails, as in etcdctl.
 
 mod fields;
 mod json;
@@ -26,7 +26,7 @@ use quorate_core::api::etcdserverpb::{
 use super::endpoint::{EndpointHash, EndpointHealth, EndpointStatus};
 use crate::output::Format;
 
-/// Writes answers in one format.
+/// Writes responses in one format.
 pub struct Printer<W> {
     format: Format,
     hex: bool,
@@ -34,12 +34,12 @@ pub struct Printer<W> {
 }
 
 impl<W: Write> Printer<W> {
-    /// A printer onto `out`.
+    /// Creates a printer that writes to `out`.
     pub fn new(format: Format, hex: bool, out: W) -> Self {
         Self { format, hex, out }
     }
 
-    /// The answer to a put.
+    /// Prints the response to `put`.
     pub fn put(&mut self, answer: &PutResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::put(answer, self.hex),
@@ -51,7 +51,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// The answer to a range.
+    /// Prints the response to `get`.
     pub fn get(&mut self, answer: &RangeResponse, value_only: bool) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::get(answer, self.hex, value_only),
@@ -63,7 +63,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// The answer to a delete.
+    /// Prints the response to `del`.
     pub fn del(&mut self, answer: &DeleteRangeResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::del(answer, self.hex),
@@ -75,7 +75,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// The answers to a transaction.
+    /// Prints the response to `txn`.
     pub fn txn(&mut self, answer: &TxnResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::txn(answer, self.hex),
@@ -87,7 +87,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// A message of a watch. For a progress message every format has the same additional line.
+    /// Prints a watch response. A progress notification adds the same line in every format.
     pub fn watch(&mut self, answer: &WatchResponse) -> Result<(), Failure> {
         let revision = answer.header.map_or(0, |header| header.revision);
         if answer.events.is_empty() && !answer.canceled {
@@ -109,7 +109,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// A lease was made.
+    /// Prints a granted lease.
     pub fn lease_grant(&mut self, answer: &LeaseGrantResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::lease_grant(answer),
@@ -121,7 +121,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// A lease was ended.
+    /// Confirms that a lease was revoked.
     pub fn lease_revoke(&mut self, id: i64, answer: &LeaseRevokeResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::lease_revoke(id),
@@ -136,7 +136,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// How long a lease has to live.
+    /// Prints a lease's remaining TTL.
     pub fn lease_time_to_live(
         &mut self,
         answer: &LeaseTimeToLiveResponse,
@@ -152,7 +152,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// The leases that live.
+    /// Prints the active leases.
     pub fn lease_list(&mut self, answer: &LeaseLeasesResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::lease_list(answer),
@@ -164,7 +164,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// A lease was renewed.
+    /// Confirms that a lease was renewed.
     pub fn lease_keep_alive(&mut self, answer: &LeaseKeepAliveResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::lease_keep_alive(answer),
@@ -176,7 +176,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// A lease cannot be renewed any more. Only the simple format shows that.
+    /// Reports that a lease expired or was revoked, in the simple format only.
     pub fn lease_gone(&mut self, id: i64) -> Result<(), Failure> {
         match self.format {
             Format::Simple => {
@@ -186,7 +186,7 @@ impl<W: Write> Printer<W> {
         }
     }
 
-    /// A downgrade is possible, has begun or was cancelled.
+    /// Confirms that a downgrade was validated, enabled or canceled.
     pub fn downgrade(&mut self, what: &str, answer: &DowngradeResponse) -> Result<(), Failure> {
         let version = &answer.version;
         match self.format {
@@ -199,7 +199,7 @@ impl<W: Write> Printer<W> {
         }
     }
 
-    /// Another member leads.
+    /// Confirms a leadership transfer.
     pub fn move_leader(
         &mut self,
         from: u64,
@@ -214,8 +214,8 @@ impl<W: Write> Printer<W> {
         }
     }
 
-    /// A member that was added under this name, and the settings with which it is to be started. The
-    /// first words are those of the old client if the command was typed `as_before`, too.
+    /// Prints a new member and its startup settings. If the command used the syntax of etcdctl v2,
+    /// so does the output.
     pub fn member_add(
         &mut self,
         name: &str,
@@ -231,7 +231,7 @@ impl<W: Write> Printer<W> {
         }
     }
 
-    /// A member was changed: what was done, and to which one.
+    /// Confirms that a member was removed, updated or promoted.
     pub fn member_changed(
         &mut self,
         done: &str,
@@ -245,7 +245,7 @@ impl<W: Write> Printer<W> {
                 self.line(&format!("Member {id:>16x} {done} cluster {cluster:>16x}"))
             }
             Format::Json => {
-                // These answers have the same fields.
+                // These responses have the same fields as `MemberListResponse`.
                 let bytes = answer.encode_to_vec();
                 let list = MemberListResponse::decode(&bytes[..]).unwrap_or_default();
                 self.write(&json::member_list(&list, false))
@@ -255,7 +255,7 @@ impl<W: Write> Printer<W> {
         }
     }
 
-    /// The members of a cluster.
+    /// Prints the member list.
     pub fn member_list(&mut self, answer: &MemberListResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::member_list(answer),
@@ -267,7 +267,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// What the endpoints say of themselves.
+    /// Prints the status of each endpoint.
     pub fn endpoint_status(&mut self, list: &[EndpointStatus]) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::endpoint_status(list),
@@ -279,7 +279,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// Which endpoints can serve. The simple form leaves out those that cannot.
+    /// Prints the health of each endpoint. The simple format omits unhealthy ones.
     pub fn endpoint_health(&mut self, list: &[EndpointHealth]) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::endpoint_health(list),
@@ -291,7 +291,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// The hash of all pairs, on each endpoint.
+    /// Prints the key-value hash of each endpoint.
     pub fn endpoint_hash_kv(&mut self, list: &[EndpointHash]) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::endpoint_hash_kv(list),
@@ -303,20 +303,21 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// Users or roles were changed. The answer is a header, for which the simple form has a line.
+    /// Confirms a change to users or roles. The simple format prints `line`, and the others the
+    /// header.
     pub fn changed(&mut self, line: &[u8], header: Option<&ResponseHeader>) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => [line, b"\n"].concat(),
             Format::Json => json::header_only(header),
             Format::Fields => fields::header_only(header, self.hex),
-            // All these answers have the header in the same place.
+            // All these responses consist of the same header field.
             Format::Protobuf => AuthRoleAddResponse { header: header.copied() }.encode_to_vec(),
             Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
     }
 
-    /// The roles of a user.
+    /// Prints a user's roles.
     pub fn user_get(&mut self, name: &str, answer: &AuthUserGetResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::user_get(name, answer),
@@ -327,7 +328,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// The names of all users.
+    /// Prints the names of all users.
     pub fn user_list(&mut self, answer: &AuthUserListResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::names(&answer.users),
@@ -338,7 +339,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// What a role allows.
+    /// Prints a role's permissions.
     pub fn role_get(&mut self, name: &str, answer: &AuthRoleGetResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::role_get(name, answer),
@@ -350,7 +351,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// The names of all roles.
+    /// Prints the names of all roles.
     pub fn role_list(&mut self, answer: &AuthRoleListResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::names(&answer.roles),
@@ -362,7 +363,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// Whether clients must log in.
+    /// Prints whether authentication is enabled.
     pub fn auth_status(&mut self, answer: &AuthStatusResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::auth_status(answer),
@@ -373,7 +374,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// Alarms that are raised, or were until now.
+    /// Prints active or disarmed alarms.
     pub fn alarms(&mut self, answer: &AlarmResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::alarms(answer),
@@ -385,7 +386,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// The space that the keys with `prefix` use.
+    /// Prints the space that the keys with `prefix` use.
     pub fn usage(&mut self, prefix: &[u8], response: &UsageResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => usage::simple(prefix, response, self.hex),
@@ -397,7 +398,7 @@ impl<W: Write> Printer<W> {
         self.write(&text)
     }
 
-    /// A line that is the same in every format.
+    /// Prints a line that is the same in every format.
     pub fn line(&mut self, line: &str) -> Result<(), Failure> {
         self.write(format!("{line}\n").as_bytes())
     }
@@ -405,7 +406,7 @@ impl<W: Write> Printer<W> {
     fn write(&mut self, text: &[u8]) -> Result<(), Failure> {
         let written = self.out.write_all(text).and_then(|()| self.out.flush());
         written.map_err(|why| {
-            // Printed without an error text: `head` and others read only the first lines.
+            // Exit silently, since tools such as `head` close the pipe early.
             if why.kind() == ErrorKind::BrokenPipe {
                 return Failure::silent(Exit::Output);
             }
@@ -419,7 +420,7 @@ impl<W: Write> Printer<W> {
     }
 }
 
-/// In the protobuf format etcdctl prints only the header of answers about leases.
+/// Encodes only the header, as etcdctl does for lease responses in the protobuf format.
 fn header_only(header: Option<&ResponseHeader>) -> Vec<u8> {
     header.map_or(Vec::new(), Message::encode_to_vec)
 }
@@ -428,7 +429,7 @@ fn header_only(header: Option<&ResponseHeader>) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    /// The installed etcdctl, with which the tests compare all others, does not know this answer.
+    /// Other outputs are compared with the installed etcdctl, which lacks this command.
     #[test]
     fn the_status_of_authentication() {
         let header = ResponseHeader { cluster_id: 1, ..ResponseHeader::default() };

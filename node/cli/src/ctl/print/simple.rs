@@ -1,4 +1,4 @@
-//! Lines for people, and for the scripts that read them.
+//! The `simple` output format: plain lines, which scripts also parse.
 
 use quorate_common::go;
 use quorate_core::api::authpb::Permission;
@@ -74,7 +74,7 @@ pub fn lease_revoke(id: i64) -> Vec<u8> {
     format!("lease {} revoked\n", go::padded_hex(id)).into_bytes()
 }
 
-/// The keys are shown as they are, whatever `--hex` says.
+/// Formats a lease's TTL. Keys are printed verbatim, even with `--hex`.
 pub fn lease_time_to_live(answer: &LeaseTimeToLiveResponse, with_keys: bool) -> Vec<u8> {
     let (id, ttl, granted) = (go::padded_hex(answer.id), answer.ttl, answer.granted_ttl);
     if granted == 0 {
@@ -102,9 +102,10 @@ pub fn lease_keep_alive(answer: &LeaseKeepAliveResponse) -> Vec<u8> {
     format!("lease {id} keepalived with TTL({ttl})\n").into_bytes()
 }
 
-/// The settings are those of etcd's flags, as variables.
-/// If the command was typed `as_before`, it prints what the old client did. That has no setting which
-/// the flags of old guides set, too: the server refuses to be told anything twice.
+/// Formats a new member, with its startup settings as environment variables.
+///
+/// The v2 syntax gets the output of etcdctl v2, which omits the advertised peer URLs. Old guides
+/// pass them as a flag, and the server rejects a setting that is given twice.
 pub fn member_add(name: &str, as_before: bool, answer: &MemberAddResponse) -> Vec<u8> {
     let added = answer.member.clone().unwrap_or_default();
     let cluster = answer.header.as_ref().map_or(0, |header| header.cluster_id);
@@ -164,12 +165,12 @@ pub fn user_get(name: &str, answer: &AuthUserGetResponse) -> Vec<u8> {
     format!("User: {name}\nRoles:{roles}\n").into_bytes()
 }
 
-/// One name per line.
+/// Formats one name per line.
 pub fn names(names: &[String]) -> Vec<u8> {
     names.iter().map(|name| format!("{name}\n")).collect::<String>().into_bytes()
 }
 
-/// The role root may do everything, though it has no permissions.
+/// Formats a role's permissions. The root role has full access without any explicit permission.
 pub fn role_get(name: &str, answer: &AuthRoleGetResponse) -> Vec<u8> {
     let everything = Permission { perm_type: Type::Readwrite.into(), ..Permission::default() };
     let everything = Permission { range_end: kv::ZERO.into(), ..everything };
@@ -206,7 +207,7 @@ pub fn auth_status(answer: &AuthStatusResponse) -> Vec<u8> {
     format!("Authentication Status: {enabled}\nAuthRevision: {auth_revision}\n").into_bytes()
 }
 
-/// As Go prints the message, with a blank at the end.
+/// Formats alarms as Go does, with a trailing space.
 pub fn alarms(answer: &AlarmResponse) -> Vec<u8> {
     let line = |AlarmMember { member_id, alarm }: &AlarmMember| {
         format!("memberID:{member_id} alarm:{} \n", alarm_name(*alarm))
@@ -214,12 +215,13 @@ pub fn alarms(answer: &AlarmResponse) -> Vec<u8> {
     answer.alarms.iter().map(line).collect::<String>().into_bytes()
 }
 
-/// A hash as columns.
+/// Returns the columns for a hash.
 pub fn hash_cells(EndpointHash { endpoint, hash }: &EndpointHash) -> [String; 3] {
     [endpoint.clone(), hash.hash.to_string(), hash.hash_revision.to_string()]
 }
 
-/// A member as columns. It publishes its name when it starts, so one without a name never has.
+/// Returns the columns for a member. A member publishes its name at startup, so one without a name
+/// is unstarted.
 pub fn member_cells(member: &Member) -> [String; 6] {
     [
         format!("{:x}", member.id),
@@ -231,7 +233,7 @@ pub fn member_cells(member: &Member) -> [String; 6] {
     ]
 }
 
-/// A status as columns.
+/// Returns the columns for a status.
 pub fn status_cells(entry: &EndpointStatus) -> [String; 16] {
     let status = &entry.status;
     let size = |bytes: i64| go::size(u64::try_from(bytes).unwrap_or(0));

@@ -1,4 +1,4 @@
-//! Tables in a frame of dashes: titles centred, cells to the right, long texts folded.
+//! The `table` output format: ASCII borders, centered titles, and right-aligned cells that wrap.
 
 use quorate_common::go;
 use quorate_core::api::etcdserverpb::MemberListResponse;

@@ -1,4 +1,4 @@
-//! What etcdctl 3.4.23 and the Go client 3.5.0 send, byte for byte, in pieces of all sizes.
+//! Replays captured requests of etcdctl 3.4.23 and the Go client 3.5.0, in chunks of every size.
 
 use quorate_reached::fuzz::Fuzz;
 
@@ -8,7 +8,7 @@ use super::{AuthorityFilter, LARGEST, PREFACE, Stage};
 const URL: &str = "8386459760a924882d9dcb6571afa066a925a87510ac6e48d36a3f41909d29aee30c044eae05c0b86e\
     3210003f5f8b1d75d0620d263d4c4d65647a8b9acac8b4c7602bb2caecff40027465864d833505b11f40899acac8b2\
     4d494f6a7f860befb400bd6f408d25062d495875996ee5b1063d5f03332e34";
-/// That of `get a`, where the authority is 127.0.0.1:31001.
+/// The header block of `get a`, whose authority is 127.0.0.1:31001.
 const HOST: &str = "8386459060a924882d9dcb6571af9b8b1b4754c5418b089d5c0b8170dc6420007f5f8b1d75d0620d\
     263d4c4d65647a8b9acac8b4c7602bb2caecff40027465864d833505b11f40899acac8b24d494f6a7f860befbcf05f\
     b7408d25062d495875996ee5b1063d5f03332e34";
@@ -25,14 +25,14 @@ fn frame(kind: u8, flags: u8, content: &[u8]) -> Vec<u8> {
     [&[high, middle, low, kind, flags, 0, 0, 0, 1], content].concat()
 }
 
-/// A connection that begins with this request, and goes on with a second one just like it.
+/// Returns the bytes of a connection that sends this request twice.
 fn connection(block: &str, flags: u8) -> Vec<u8> {
     let (settings, request) = (frame(4, 0, &[]), frame(1, flags, &bytes(block)));
     let data = frame(0, 1, b"\0\0\0\0\0");
     [PREFACE, &settings, &settings, &request, &data, &request].concat()
 }
 
-/// What is let through of a stream that comes in pieces of `size` bytes, and ends.
+/// Filters a complete stream in chunks of `size` bytes.
 fn through(stream: &[u8], size: usize) -> Vec<u8> {
     let mut filter = AuthorityFilter::default();
     stream.chunks(size).for_each(|piece| filter.push(piece));
@@ -44,7 +44,7 @@ fn through(stream: &[u8], size: usize) -> Vec<u8> {
 /// `#initially=[127.0.0.1:2379]`, the authority of the Go client 3.5.0.
 const INITIALLY: &str = "4196ffa35464987451ea0ffd844eae05c0b86e09975fffe7";
 
-/// Other headers may push the value out of the table, and then it comes again.
+/// A client resends the value after it is evicted from the HPACK table.
 #[test]
 fn what_names_no_host_is_blanked_in_every_request() {
     let initially = URL.replace(VALUE, INITIALLY);
@@ -65,7 +65,7 @@ fn a_host_is_told_from_what_is_none() {
     let coded = |hex| crate::net::authority::is_huffman_host(&bytes(hex));
     // 127.0.0.1:31001, etcd.example.com:2379
     assert!(coded("089d5c0b8170dc6420007f") && coded("2a4922e5f23a6ba0ab90f4dc132ebf"));
-    // http://127.0.0.1:31001, and as above
+    // `http://127.0.0.1:31001`, and `INITIALLY`
     assert!(!coded("9d29aee30c044eae05c0b86e3210003f"));
     assert!(!coded("ffa35464987451ea0ffd844eae05c0b86e09975fffe7"));
     let plain = |text: &str| crate::net::authority::is_host(text.as_bytes());
@@ -109,7 +109,7 @@ fn all_else_goes_through_as_it_is() {
     }
 }
 
-/// Whatever a block holds, its bytes are as many, and nobody panics.
+/// A corrupt block keeps its length, and causes no panic.
 #[test]
 fn a_broken_block_is_left_to_the_library() {
     let block = bytes(URL);
@@ -139,7 +139,7 @@ fn fuzz_authority() {
     let seeds = [URL, HOST, &initially].map(|block| connection(block, 4));
     Fuzz::new("authority").seeds(seeds).run(|stream| {
         let whole = through(stream, stream.len().max(1));
-        assert_eq!(whole.len(), stream.len(), "O1");
-        assert_eq!(through(stream, 7), whole, "O1");
+        assert_eq!(whole.len(), stream.len(), "the length changed");
+        assert_eq!(through(stream, 7), whole, "the output depends on the chunk size");
     });
 }

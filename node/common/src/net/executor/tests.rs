@@ -1,4 +1,4 @@
-//! Connections that are played by futures. Real ones are in the tests of `net/wire.rs`.
+//! Executor tests with plain futures as connections. The tests of `net/wire.rs` use real ones.
 
 use std::future::{pending, poll_fn};
 use std::sync::{Arc, Mutex};
@@ -13,12 +13,12 @@ use super::{
     spawn,
 };
 
-/// Runs a connection whose turns do not end by the clock, however busy the machine is.
+/// Runs a connection whose turns never time out, however busy the machine is.
 fn run<T>(connection: impl Future<Output = T>) -> impl Future<Output = T> {
     run_in_slices(connection, Duration::from_hours(1))
 }
 
-/// The tasks in which a connection and its request run, when that has done `first`.
+/// Returns the task IDs of a connection and of its request, after the request has awaited `first`.
 async fn tasks(first: impl Future<Output = ()> + Send + 'static) -> (Id, Id) {
     let connection = async {
         let (tell, told) = oneshot::channel();
@@ -134,7 +134,8 @@ async fn when_the_time_is_up_new_requests_leave_and_the_others_wait_for_the_conn
     assert!(place("connection") < place("old"), "{order:?}");
 }
 
-/// The task of a connection, and the one that its request tells. That request comes in a turn that has lasted long.
+/// Spawns a request in an expired turn. Returns the connection's task ID and the ID that the
+/// request sends.
 async fn after_a_long_turn<F: Future<Output = ()> + Send + 'static>(
     request: impl FnOnce(oneshot::Sender<Id>) -> F + Send + 'static,
 ) -> (Id, Id) {
@@ -205,7 +206,7 @@ async fn a_connection_that_is_always_woken_comes_to_write() {
     });
     run(connection).await;
     assert_eq!(polls, 3);
-    assert!(!defer_write(), "nobody would poll again");
+    assert!(!defer_write(), "deferred a write outside a connection");
 }
 
 #[tokio::test(flavor = "multi_thread")]

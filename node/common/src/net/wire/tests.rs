@@ -1,4 +1,4 @@
-//! What reaches the other end of a socket, and when.
+//! Tests when buffered writes reach the other end of the socket.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -36,7 +36,7 @@ async fn begun_with(first: &[u8]) -> (Wire, OtherEnd) {
     (wire, far)
 }
 
-/// How many bytes have come.
+/// Drains the socket, and returns the number of bytes read.
 fn arrived(far: &mut OtherEnd) -> usize {
     let mut bytes = Vec::new();
     let end = far.read_to_end(&mut bytes);
@@ -67,7 +67,7 @@ async fn responses_of_one_turn_are_sent_at_its_end_also_if_the_library_only_read
     assert_eq!(wire.gathered.capacity(), 0, "it is idle");
 }
 
-/// Timers only end while the test yields.
+/// Timers fire only while the test yields.
 #[tokio::test]
 async fn acknowledgements_of_frequent_pings_go_with_the_next_response_or_after_a_while() {
     let (mut wire, mut far) = begun_with(HTTP2).await;
@@ -124,7 +124,7 @@ async fn little_is_gathered_for_a_client_that_does_not_read() {
     }
 }
 
-/// Windows are larger than the socket's buffer, so that it is full again and again.
+/// The windows exceed the socket's buffer, so it fills up repeatedly.
 #[tokio::test(flavor = "multi_thread")]
 async fn responses_of_all_sizes_arrive_whole_through_a_full_socket() {
     let body = |size: usize| (0..size).map(|at| (at % 251) as u8).collect::<Bytes>();
