@@ -1,5 +1,5 @@
-//! What leases cost a leader that has a hundred thousand of them. A look for those that are over
-//! should cost by how many these are, and not by how many there are: then idle ticks are cheap.
+//! Benchmarks a leader with 100,000 leases. An expiry check should cost time proportional to the
+//! number of expired leases, so that idle ticks are cheap.
 
 #![allow(clippy::unwrap_used, reason = "a measurement may panic as a test may")]
 #![expect(clippy::disallowed_types, reason = "a measurement needs a clock")]
@@ -33,7 +33,7 @@ fn main() {
     assert_eq!(alone.store.leases().count(), 0);
 }
 
-/// A call for each lease, so many at a time.
+/// Makes one call per lease, in batches of `size`.
 fn in_batches(alone: &mut Alone, size: i64, call: impl Fn(&mut Alone, i64) -> Input) {
     for first in (1..=LEASES).step_by(size as usize) {
         let calls: Vec<Input> = (first..first + size).map(|id| call(alone, id)).collect();

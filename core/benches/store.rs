@@ -1,6 +1,7 @@
-//! How long a put, a get and whatever else a store does take, in one of a million keys.
+//! Benchmarks store operations with a million keys.
 //!
-//! Quantiles over single calls: other work on the machine only ever makes a call slower.
+//! It reports quantiles of single calls, because other load on the machine can only slow a call
+//! down.
 
 #![allow(clippy::unwrap_used, reason = "a measurement may panic as a test may")]
 #![expect(clippy::disallowed_types, reason = "a measurement needs a clock")]
@@ -38,7 +39,7 @@ fn report(what: &str, mut times: Vec<Duration>, each: u64) {
     println!("{what:.<56} a tenth within {tenth:>7} ns, half {median:>7} ns");
 }
 
-/// Times each single call, so that what prepares it stays outside.
+/// Times each call separately, excluding its preparation.
 fn each<T, R>(what: &str, calls: u64, prepare: impl Fn(u64) -> T, mut work: impl FnMut(T) -> R) {
     let one_call = |n: u64| {
         let input = prepare(n);

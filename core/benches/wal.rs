@@ -1,4 +1,4 @@
-//! What it costs to plan the writes of the log, and to read it back.
+//! Benchmarks planning WAL writes, and WAL recovery.
 
 #![allow(clippy::unwrap_used, reason = "a measurement may panic as a test may")]
 #![expect(clippy::disallowed_types, reason = "a measurement needs a clock")]

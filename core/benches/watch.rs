@@ -1,4 +1,4 @@
-//! What a change costs among many watchers.
+//! Benchmarks event delivery with many watchers.
 
 #![allow(clippy::unwrap_used, reason = "a measurement may panic as a test may")]
 #![expect(clippy::disallowed_types, reason = "a measurement needs a clock")]
@@ -30,7 +30,7 @@ fn change(main: i64, key: &str) -> Written {
     Written { at: Revision { main, sub: 0 }, record, previous: None }
 }
 
-/// Watchers `key(n)`, and so many single changes of `key(n * step)`.
+/// Creates a watcher on each `key(n)`, then publishes `changes` single changes to those keys.
 fn measure(name: &str, watchers: u64, changes: u64, key: impl Fn(u64) -> (String, String)) {
     let store = Store::new();
     let mut watching = Watching::new(Hub::new(ROOMY, 1, 0));

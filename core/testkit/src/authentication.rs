@@ -1,4 +1,4 @@
-//! The order in which passwords are checked.
+//! A model world for the scheduling and rate limiting of password checks.
 
 use std::collections::BTreeMap;
 
@@ -16,16 +16,16 @@ pub fn arrive(log_ins: &mut LogIns, attempts: &[(u64, Source, &str)]) {
     }
 }
 
-/// What is known of an attempt from outside.
+/// The model of a queued attempt.
 struct Waiting {
     source: u64,
     user: u64,
-    /// How often each other source had a turn since this attempt could have had one.
+    /// How many checks each other source has started since this attempt became eligible.
     passed: BTreeMap<u64, u64>,
 }
 
-/// Whoever may have a turn gets it before anybody else has two, nobody waits who need not, and nobody has one
-/// who must wait. In the end nothing is left of anybody.
+/// Checks that an eligible attempt starts before any other source starts two, that attempts wait
+/// exactly when they must, and that no state is leaked.
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let (sources, parallel) = (1 + random.below(5), 1 + random.below(3));
@@ -34,7 +34,7 @@ pub fn world(seed: u64) {
     let (mut now, mut last) = (0, 0);
     let mut waiting: BTreeMap<u64, Waiting> = BTreeMap::new();
     let mut running: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
-    // Wrong passwords in a row, and when the next check may begin.
+    // Per source and user: the number of consecutive failures, and when the next check may start.
     let mut wrong: BTreeMap<(u64, u64), (u32, u64)> = BTreeMap::new();
     for _ in 0..300 {
         match random.below(4) {
@@ -98,7 +98,8 @@ pub fn world(seed: u64) {
     check_end(log_ins, wrong.into_keys());
 }
 
-/// Those who were wrong get it right, and a last one comes and goes.
+/// Lets every failed user authenticate and cancels one more attempt, then checks that no state is
+/// leaked.
 fn check_end(mut log_ins: LogIns, wrong: impl Iterator<Item = (u64, u64)>) {
     let log_in = |log_ins: &mut LogIns, source, user: u64| {
         arrive(log_ins, &[(0, Source(source), &user.to_string())]);

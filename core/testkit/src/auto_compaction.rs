@@ -1,6 +1,7 @@
-//! Automatic compaction with retentions from a tick to days, which no simulated cluster lives through.
+//! Automatic compaction with retentions from one tick to days, far longer than a simulated cluster
+//! runs.
 //!
-//! There is one revision for each tick, so a revision tells its age.
+//! Each tick creates one revision, so a revision's number gives its age.
 
 use quorate_core::maintenance::{AutoCompaction, CompactionInput, CompactionStep, Retention};
 use quorate_core::random::Random;
@@ -10,7 +11,8 @@ use crate::faults::one_in;
 
 const HOUR: u64 = Ticks::from_millis(3_600_000).0;
 
-/// History is kept for the retention (G1), and once all goes well for not much longer. Returns the number of compactions.
+/// Checks that history is retained for the retention period and, without faults, not much longer.
+/// Returns the number of compactions.
 pub fn world(seed: u64) -> usize {
     let mut random = Random::new(seed);
     let most = [30, 6000, 3 * HOUR, 48 * HOUR][random.below(4) as usize];
@@ -28,7 +30,7 @@ pub fn world(seed: u64) -> usize {
             CompactionStep::Compact(revision) => {
                 narrate!("  compact at revision {revision}");
                 let time = revision.unsigned_abs() - 1;
-                assert!(time + kept <= now, "G1: {time} is given up at {now}, of {kept}");
+                assert!(time + kept <= now, "{time} is compacted at {now}, with retention {kept}");
                 (oldest, count) = if goes_wrong { (oldest, count) } else { (time, count + 1) };
                 CompactionInput::Answered(!goes_wrong)
             }
@@ -39,6 +41,9 @@ pub fn world(seed: u64) -> usize {
             }
         };
     }
-    assert!(now - oldest <= kept + 3 * kept.min(HOUR), "{oldest} is there at {now}, of {kept}");
+    assert!(
+        now - oldest <= kept + 3 * kept.min(HOUR),
+        "{oldest} remains at {now}, with retention {kept}"
+    );
     count
 }

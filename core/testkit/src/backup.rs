@@ -1,4 +1,4 @@
-//! Backups that are made in steps, while the store goes on changing; and the way back.
+//! Takes backups in steps while the store changes, and restores them.
 
 use bytes::Bytes;
 use quorate_core::random::Random;
@@ -9,7 +9,7 @@ use quorate_core::types::ClusterId;
 
 use crate::store::harness::Node;
 
-/// The file, if nothing happens meanwhile.
+/// Returns a backup taken with no concurrent changes.
 pub fn at_once(store: &Store) -> Vec<u8> {
     let mut backup = store.back_up();
     whole(&mut backup, usize::MAX, |backup, budget| backup.step(store, budget))
@@ -32,13 +32,13 @@ fn whole(
                     file.len()
                 );
             }
-            BackupStep::Replaced => panic!("nobody has replaced it"),
+            BackupStep::Replaced => panic!("the store was not replaced"),
             BackupStep::Done => return file,
         }
     }
 }
 
-/// Changes the store: keys of all lengths, values beyond a page, deletes, compactions.
+/// Applies a random put, delete or compaction. Key lengths vary, and some values exceed a page.
 pub fn change(node: &mut Node, random: &mut Random) {
     let key = format!("{:01$}", random.below(20), 1 + random.below(60) as usize);
     match random.below(10) {
@@ -50,7 +50,8 @@ pub fn change(node: &mut Node, random: &mut Random) {
     }
 }
 
-/// Whoever looks for a key, as etcd does, goes from page to page by the first key of each.
+/// Checks that each key in a branch page is the first key of its child, which etcd's lookups rely
+/// on.
 pub fn check_branches(file: &[u8]) {
     let word = |at: usize| u32::from_le_bytes(file[at..at + 4].try_into().unwrap()) as usize;
     let (is_branch, count) = (|page: usize| file[page + 8] == 1, |page| word(page + 10) & 0xffff);
@@ -71,7 +72,7 @@ pub fn check_branches(file: &[u8]) {
     }
 }
 
-/// A backup is made in steps while the store changes, and restores the moment at which it was begun.
+/// Checks that a backup taken in steps captures the state at its start, despite concurrent changes.
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let mut node = Node::new();
@@ -90,11 +91,11 @@ pub fn world(seed: u64) {
     assert!(file == expected, "seed {seed}: {} and {} bytes", file.len(), expected.len());
 }
 
-/// What is restored is what was backed up, also after the next start.
+/// Checks that the restored store matches the original, also after a restart.
 fn check_restored(mut file: Vec<u8>, store: &Store, seed: u64) {
     expect_eq!(file.len() % 4096, 0);
     check_branches(&file);
-    // Two of three files have an older root, and the third is as it was written.
+    // For two seeds in three, make one of the meta pages stale.
     if seed % 3 < 2 {
         age_a_root(&mut file, (seed % 3) as usize);
     }
@@ -106,23 +107,24 @@ fn check_restored(mut file: Vec<u8>, store: &Store, seed: u64) {
     check_raised(file, &restored, seed);
 }
 
-/// The same file with a raised revision gives another store with the same keys.
+/// Checks that restoring with a revision bump gives a distinct store with the same keys.
 fn check_raised(file: Vec<u8>, restored: &Store, seed: u64) {
     narrate!("restore with the revision bumped by 1000");
     let raised = restore(file, Some(1000)).unwrap();
     let (revision, compacted) = (raised.revision(), raised.compact_revision());
     expect_eq!((revision, compacted), (restored.revision() + 1000, revision));
-    assert_ne!(raised.state_hash(), restored.state_hash(), "they seem to be of one backup");
+    assert_ne!(raised.state_hash(), restored.state_hash(), "the bump must change the hash");
     expect_eq!(loaded(&raised).keys(), restored.keys());
     let again = restore(at_once(&raised), None).map(|again| hash(&again));
     expect_eq!(again, Ok(hash(&raised)), "seed {seed}: no record has the raised revision");
 }
 
-/// Of the two root pages, one is older and leads elsewhere, as in any database that was written to.
+/// Makes one of the two meta pages older and points it elsewhere, as in any database that has been
+/// written to.
 fn age_a_root(file: &mut [u8], older: usize) {
     let body = older * 4096 + 16;
     let place = |word: usize| body + 16 + 8 * word;
-    // The root is the list of free pages, and the number is below that of the other one.
+    // Point the root at the freelist page, and lower the transaction ID.
     file[place(0)..][..8].copy_from_slice(&2u64.to_le_bytes());
     file[place(4)..][..8].copy_from_slice(&0u64.to_le_bytes());
     let sum = |bytes: &[u8]| {
@@ -151,7 +153,7 @@ pub fn hash(store: &Store) -> KvHash {
     }
 }
 
-/// The store that a member has after its next start.
+/// Serializes and reloads the store, as a restart would.
 pub fn loaded(store: &Store) -> Store {
     let mut reader = Reader::new(ClusterId(1), Loader::new());
     let mut capture = store.capture(ClusterId(1));

@@ -1,8 +1,7 @@
-//! Founding members that start late and hear each other badly, while those that have joined go on without them.
+//! Bootstraps a cluster whose initial members start late and lose messages, while those that have
+//! joined begin to serve.
 //!
-//! No directory is lost or copied here. So nobody may be refused, and in the end all have joined.
-//!
-//! Not here: that a directory which has forgotten is refused (`tests/suite/startup.rs`).
+//! No data directory is lost or copied, so no member may be rejected, and all must eventually join.
 
 use quorate_core::random::Random;
 use quorate_core::startup::{Incarnation, Input, JoinReply, Known, Newcomer, Output};
@@ -15,17 +14,17 @@ struct Member {
     roster: Roster,
     newcomer: Newcomer,
     is_up: bool,
-    /// Whether it has taken part: it has promised something, and the store tells that it was ready.
+    /// Whether it has participated: it has Raft state, and the store records that it was ready.
     has_served: bool,
 }
 
 struct Cluster {
     members: Vec<Member>,
-    /// Who has asked whom.
+    /// Pending join requests, as sender and recipient.
     questions: Vec<(usize, usize)>,
 }
 
-/// Runs one. Returns how many members have joined after the others had begun to serve.
+/// Runs one seed. Returns how many members joined after the others had begun to serve.
 pub fn world(seed: u64) -> usize {
     let mut random = Random::new(seed);
     let count = 3 + random.below(3) as usize;
@@ -94,7 +93,7 @@ impl Cluster {
         }
     }
 
-    /// One member introduces itself to another one.
+    /// Sends a handshake from `one` to `other`.
     fn meet(&mut self, one: usize, other: usize) -> Result<Known, Refusal> {
         narrate!(
             "n{one} sends a handshake to n{other} (has served: {} and {})",
@@ -107,7 +106,7 @@ impl Cluster {
         self.members[other].roster.meet(&said, Status { promised, published, ..Status::default() })
     }
 
-    /// All are up, and nothing is lost, for three seconds.
+    /// Runs for three seconds without faults, and asserts that all members have joined.
     fn come_to_rest(&mut self) {
         narrate!("all members are up, and no message is lost");
         self.members.iter_mut().for_each(|member| member.is_up = true);
@@ -116,7 +115,7 @@ impl Cluster {
             std::mem::take(&mut self.questions).into_iter().for_each(|it| self.answer(it, false));
         }
         for Member { roster, newcomer, .. } in &self.members {
-            assert!(roster.has_joined(), "it waits for ever: {newcomer:?}");
+            assert!(roster.has_joined(), "a member never joined: {newcomer:?}");
         }
     }
 }

@@ -1,9 +1,7 @@
-//! Members compare their keys while some of them hold wrong ones, or answer late, or not at all.
+//! The periodic corruption check, with members that are corrupt, slow or unresponsive.
 //!
-//! In a simulated cluster data never rots, so there nobody may be named. Here hashes do differ, and the judge
-//! works out from the answers who must be named.
-//!
-//! Not here: the hash itself (`store/`).
+//! A simulated cluster never has diverging data, so it cannot exercise detection. Here hashes do
+//! differ, and the model derives from the responses which members must be reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,42 +16,42 @@ use crate::faults::one_in;
 
 const INTERVAL: Ticks = Ticks(300);
 const PATIENCE: Ticks = Ticks(100);
-/// A member may be a second behind and is still compared (MA-3), so the leader asks that much later.
+/// A member that lags by a second is still compared (MA-3), so the leader waits this long before
+/// requesting a revision's hash.
 const LAG: Ticks = Ticks::from_millis(1000);
-/// The most time that passes at once.
 const LEAP: u64 = 40;
 
 struct Leader {
     comparison: Comparison,
     members: usize,
-    /// The open questions of the comparison under way, when they were asked, and the hashes that it was told.
+    /// The current round's pending requests, when they were sent, and the hashes received.
     open: Vec<HashQuestion>,
     asked: Option<u64>,
     told: BTreeMap<NodeId, KvHash>,
-    /// The questions under way, also of earlier comparisons.
+    /// All requests in flight, including those of earlier rounds.
     questions: Vec<HashQuestion>,
-    /// When the last comparison has ended.
+    /// When the last round finished.
     ended: u64,
-    /// The time, and when the leader has first had each revision.
+    /// The current time, and when the leader applied each revision.
     now: u64,
     applied: BTreeMap<i64, u64>,
     named: usize,
 }
 
-/// Runs one. Returns how often a member was named.
+/// Runs one seed. Returns how often a member was reported as corrupt.
 pub fn world(seed: u64) -> usize {
     let mut random = Random::new(seed);
-    // What is wrong with each member: nothing, if it is 0. Two may be wrong in the same way.
+    // The corruption of each member, or 0 for none. Two members may be corrupt in the same way.
     let flaws = (0..=random.below(5)).map(|_| random.below(8).saturating_sub(5) as u32);
     let flaws: Vec<u32> = flaws.collect();
     narrate!("corruption of each member (0: none): {flaws:?}");
     let mut leader = Leader::new(flaws.len());
     let slowness = 1 + random.below(30);
-    // Comparisons of a cluster that is hardly written to are about the same revision.
+    // With few writes, consecutive rounds compare the same revision.
     let steps_per_write = if one_in(&mut random, 3) { 200 } else { 1 };
     for revision in (0..300).map(|step| 1 + step / steps_per_write) {
         let place = random.below(leader.questions.len().max(1) as u64) as usize;
-        // The first member is slow, so that its answers often come in the next comparison.
+        // The first member is slow, so that its responses often arrive in the next round.
         let odds = |question: &HashQuestion| if question.member.0 == 0 { slowness } else { 1 };
         let is_answered =
             leader.questions.get(place).is_some_and(|it| one_in(&mut random, odds(it)));
@@ -86,7 +84,7 @@ impl Leader {
         Self { comparison, members, open, asked, told, questions, ended, now, applied, named }
     }
 
-    /// An answer counts only if it is to a question of the present comparison (comparison V2).
+    /// Delivers a response. Only responses to the current round's requests are valid.
     fn hear(&mut self, question: HashQuestion, hash: Option<KvHash>) {
         if let Some(place) = self.open.iter().position(|open| *open == question) {
             self.open.swap_remove(place);
@@ -124,7 +122,8 @@ impl Leader {
         }
     }
 
-    /// Whoever is contradicted, and is not backed by a quorum (MA-3).
+    /// Returns the members whose hash differs from another member's and is not shared by a quorum
+    /// (MA-3).
     fn suspects(&self) -> BTreeSet<NodeId> {
         let is_suspect = |own: &KvHash| {
             let comparable = self.told.values().filter(|other| other.compacted == own.compacted);

@@ -1,4 +1,4 @@
-//! Members that look for each other, in a registry that loses questions and answers, or in DNS.
+//! Cluster discovery through a registry, with lost requests and responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use quorate_core::types::Ticks;
 
 const PATIENCE: Ticks = Ticks(500);
 
-/// A registry, as etcd would keep it.
+/// A model of etcd's discovery service.
 #[derive(Default)]
 pub struct Registry {
     size: Option<String>,
@@ -28,7 +28,7 @@ impl Registry {
         }
     }
 
-    /// None: the answer comes when something has changed.
+    /// Handles a request. Returns `None` for a watch that has no change to report yet.
     pub fn answer(&mut self, question: Question) -> Option<Answer> {
         Some(match question {
             Question::Size => Answer::Size(self.size.clone()),
@@ -54,13 +54,13 @@ pub fn step(machine: &mut Registration, input: Input) -> Vec<Output> {
     out
 }
 
-/// A process of a member. Its questions and their answers end with it.
+/// One boot of a member. Responses to earlier boots are dropped.
 struct Process {
     life: u64,
     machine: Registration,
 }
 
-/// An answer on its way: to whom, and to which question.
+/// A response in flight, with its recipient and request number.
 #[derive(Clone)]
 struct Letter {
     name: String,
@@ -69,13 +69,13 @@ struct Letter {
     answer: Answer,
 }
 
-/// Some members, and whatever may happen to them.
+/// The members, the registry, and the network between them.
 struct Schedule {
     random: Random,
     registry: Registry,
     running: BTreeMap<String, Process>,
     underway: Vec<Letter>,
-    /// Answers that wait for a revision after this one.
+    /// Watch responses, each waiting for a revision after the given one.
     waiting: Vec<(Letter, u64)>,
     ended: BTreeMap<String, Output>,
 }
@@ -114,12 +114,12 @@ impl Schedule {
         let letter = |answer| Letter { name: name.to_owned(), life, number, answer };
         if self.random.below(5) == 0 {
             narrate!("  the request is lost");
-            return; // The question is lost.
+            return;
         }
         if let Question::Changes(after) = question {
             self.waiting.push((letter(Answer::Changed), after));
         } else if let Some(answer) = self.registry.answer(question) {
-            // The answer is lost, or comes once, or twice.
+            // The response is lost, delivered once, or duplicated.
             let copies = self.random.below(5).min(2) as usize;
             self.underway.extend(std::iter::repeat_n(letter(answer), copies));
         }
@@ -163,7 +163,7 @@ impl Schedule {
     }
 }
 
-/// Members look for each other while questions, answers and processes are lost.
+/// Checks that members agree on the initial cluster despite lost messages and restarts.
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let (size, extra) = (1 + random.below(5) as usize, random.below(3) as usize);
@@ -174,7 +174,7 @@ pub fn world(seed: u64) {
     while !schedule.running.is_empty() {
         schedule.go_on();
         steps += 1;
-        assert!(steps < 1_000_000, "seed {seed}: no end");
+        assert!(steps < 1_000_000, "seed {seed}: discovery does not terminate");
     }
     let found = schedule.ended.values().filter(|end| matches!(end, Output::Found(_)));
     let found: Vec<&Output> = found.collect();

@@ -38,7 +38,7 @@ pub(crate) fn fail(
     panic!("{context}`{}` is {actual}; expected {expected}", subject.replace('\n', " "));
 }
 
-/// The part of a long text around its first `difference` from the other one.
+/// Returns the part of a long text around the byte offset `difference`.
 fn excerpt(text: &str, difference: usize) -> String {
     let start = difference.saturating_sub(WIDTH / 2).min(text.len().saturating_sub(WIDTH));
     let [start, end] = [start, start + WIDTH].map(|at| text.ceil_char_boundary(at));

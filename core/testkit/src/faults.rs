@@ -1,7 +1,5 @@
-//! What goes wrong in the worlds where events come in any order (`raft/`, `requests/`): threads stand still, and
-//! messages are lost, late or repeated.
-//!
-//! Not here: what the events are, and what must hold.
+//! Fault injection for the `raft/` and `requests/` worlds: stalled threads, and lost, delayed or
+//! duplicated messages.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
@@ -10,7 +8,7 @@ use quorate_core::raft::Envelope;
 use quorate_core::random::Random;
 use quorate_core::types::NodeId;
 
-/// What moves in a node.
+/// A component of a node that can stall.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Part {
     Clock,
@@ -22,16 +20,16 @@ pub enum Part {
 
 pub const PARTS: [Part; 5] = [Part::Clock, Part::Log, Part::Store, Part::Storage, Part::Snapshots];
 
-/// The parts that stand still, of nodes that are counted from 0.
+/// The stalled components, by zero-based node index.
 #[derive(Default)]
 pub struct Stalls(BTreeSet<(usize, Part)>);
 
-/// All links.
+/// The network between all nodes.
 #[derive(Default)]
 pub struct Wire {
-    /// The messages under way, oldest first.
+    /// The messages in flight, oldest first.
     pub queue: VecDeque<Envelope>,
-    /// Messages that may still come, or come again.
+    /// Delayed or duplicated messages that may still be delivered.
     late: Vec<Envelope>,
     cut: BTreeSet<(NodeId, NodeId)>,
 }
@@ -41,12 +39,12 @@ pub fn one_in(random: &mut Random, count: u64) -> bool {
 }
 
 impl Stalls {
-    /// Only this one.
+    /// Stalls a single component.
     pub fn of(at: usize, part: Part) -> Self {
         Self([(at, part)].into())
     }
 
-    /// Some parts of so many nodes stop, and half of the others go on.
+    /// Stalls about a tenth of the components, and resumes about half of the others.
     pub fn disturb(&mut self, random: &mut Random, nodes: usize) {
         for stall in (0..nodes).flat_map(|at| PARTS.map(|part| (at, part))) {
             if one_in(random, 10) {
@@ -63,7 +61,7 @@ impl Stalls {
 }
 
 impl Wire {
-    /// Most cuts end, and `one` may be cut from the others, in one direction or in both.
+    /// Usually heals all partitions, and may then isolate `one` in either or both directions.
     pub fn disturb(&mut self, random: &mut Random, one: NodeId, nodes: usize) {
         if !one_in(random, 3) {
             self.cut.clear();
@@ -77,7 +75,8 @@ impl Wire {
         }
     }
 
-    /// The next message, or a late one; none if that is lost.
+    /// Returns the next message or a delayed one. Returns `None` if it is lost or the queue is
+    /// empty.
     pub fn next(&mut self, random: &mut Random) -> Option<Envelope> {
         let envelope = if !self.late.is_empty() && one_in(random, 40) {
             self.late.swap_remove(random.below(self.late.len() as u64) as usize)
@@ -94,7 +93,7 @@ impl Wire {
         (!is_lost).then_some(envelope)
     }
 
-    /// A message may come at any later time.
+    /// Holds a message for delivery at an arbitrary later time.
     pub fn hold(&mut self, envelope: Envelope) {
         self.late.push(envelope);
     }

@@ -1,12 +1,12 @@
-//! How much a state machine holds, by what it prints of itself.
+//! Detects leaks in a state machine from the size of its `Debug` output.
 //!
-//! An entry that is forgotten in some table changes no answer. So a machine that everybody has left is held against a new
-//! one, whatever fields it has.
+//! A leaked table entry changes no response. So an idle state machine is compared with a new one,
+//! which works for any fields.
 
 use std::fmt::Debug;
 
-/// Its counters and times may differ, but none of its tables.
+/// Asserts that `used` holds no more entries than `new`. Counters and times may differ.
 pub fn assert_holds_no_more<T: Debug>(used: &T, new: &T) {
     let items = |machine: &T| format!("{machine:#?}").lines().count();
-    assert!(items(used) <= items(new), "everybody has left, and it holds {used:?}");
+    assert!(items(used) <= items(new), "an idle state machine still holds {used:?}");
 }

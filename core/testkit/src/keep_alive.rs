@@ -1,4 +1,4 @@
-//! A stream of keep-alives in the hands of a client that repeats itself.
+//! A keep-alive stream whose client sends repeated requests for the same leases.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,7 +12,8 @@ pub fn stream() -> KeepAlives {
     KeepAlives::new(LIMITS, None)
 }
 
-/// Whatever comes in whatever order: an answer tells of a renewal behind its request.
+/// Checks that, in any interleaving, each response reports a renewal that was sent after its
+/// request.
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let (mut stream, mut now) = (stream(), 0);
@@ -47,7 +48,7 @@ pub fn world(seed: u64) {
                 );
                 expect_eq!(life.unwrap().granted.0, lease.0, "seed {seed}");
                 let request = open.get_mut(&lease.0).unwrap().pop_front().unwrap();
-                assert!(request < revision, "seed {seed}: S1 of lease {}", lease.0);
+                assert!(request < revision, "seed {seed}: stale renewal of lease {}", lease.0);
             }
         }
         assert!(

@@ -1,4 +1,4 @@
-//! Large requests that come and go in any order, beside a queue that says who may be read.
+//! Admission of large requests that arrive and complete in any order, compared with a FIFO queue.
 
 use quorate_core::limits::{Receiving, Room, Ticket};
 use quorate_core::random::Random;
@@ -6,7 +6,8 @@ use quorate_core::types::Ticks;
 
 const LIMIT: usize = 100;
 
-/// Those that came first are admitted while they fit together, and the very first one in any case (V1, V2).
+/// Checks that the oldest requests are admitted while they fit the limit together, and that the
+/// very oldest always is.
 pub fn world(seed: u64) {
     let (mut random, mut receiving) = (Random::new(seed), Receiving::new(LIMIT));
     let mut queue: Vec<(Ticket, usize)> = Vec::new();

@@ -1,4 +1,4 @@
-//! Which connection carries messages, when a member dials, and what it tells.
+//! A model world for the link to a peer: dialing, choosing a connection, and closing the others.
 
 use std::mem::discriminant;
 
@@ -9,7 +9,7 @@ use quorate_core::types::Ticks;
 
 pub const SECOND: u64 = 100;
 
-/// A link, and what its last step asked for.
+/// A test driver for a `Link`.
 pub struct Rig(pub Link);
 
 impl Rig {
@@ -23,12 +23,12 @@ impl Rig {
         out
     }
 
-    /// Lets time pass, ten ticks at a time.
+    /// Advances time, ten ticks at a time.
     pub fn pass(&mut self, ticks: u64) -> Vec<Output> {
         (0..ticks / 10).flat_map(|_| self.step(Input::Tick(Ticks(10)))).collect()
     }
 
-    /// Dials and is answered.
+    /// Waits for the link to dial, and completes the connection.
     pub fn dial(&mut self, protocol: u64) -> ConnectionId {
         let Some(Output::Dial { attempt, .. }) = self.pass(2 * SECOND).pop() else {
             panic!("it does not dial")
@@ -38,7 +38,8 @@ impl Rig {
         Dialled(attempt)
     }
 
-    /// A second in which the peer says what it hears.
+    /// Delivers a heartbeat that lists the connections on which the peer receives, then advances
+    /// one second.
     pub fn beat(&mut self, on: ConnectionId, heard: &[ConnectionId]) -> Vec<Output> {
         let named = |id: &ConnectionId| match *id {
             Accepted(number) => number << 1,
@@ -64,8 +65,8 @@ pub fn closed(outputs: &[Output]) -> Vec<ConnectionId> {
     outputs.iter().filter_map(closed).collect()
 }
 
-/// Whatever comes in whatever order, the machine's own checks hold (C1, C3), it dials only addresses that there are, and
-/// closes what works only for something newer (C2).
+/// Checks that, for any inputs, the link's own assertions hold, it dials only existing addresses,
+/// and it closes a working connection only in favor of a newer one.
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let mut rig = Rig::new();
@@ -121,7 +122,7 @@ pub fn world(seed: u64) {
     assert!((2..=MOST).contains(&most), "{most} were open");
 }
 
-/// `heard` are the open connections on which something has arrived.
+/// `heard` lists the open connections that have received data.
 fn check_closed(input: &Input, closed: &[ConnectionId], heard: &mut Vec<ConnectionId>) {
     match *input {
         Input::Heard(id) | Input::Beat(id, _) => heard.push(id),
@@ -132,6 +133,9 @@ fn check_closed(input: &Input, closed: &[ConnectionId], heard: &mut Vec<Connecti
     }
     for id in closed.iter().filter(|id| heard.contains(id)) {
         let replaces = |other| discriminant(other) == discriminant(id) && other > id;
-        assert!(heard.iter().any(replaces), "C2: {id} is closed among {heard:?}");
+        assert!(
+            heard.iter().any(replaces),
+            "{id} is closed without a newer connection among {heard:?}"
+        );
     }
 }

@@ -1,11 +1,10 @@
-//! Three machines that try again, each against others that fail and come back at random.
+//! Three retrying state machines, each run against peers that fail and recover at random.
 //!
 //! ```text
-//!   a member that seeks its cluster   asks everybody, and gives up only after five rounds with an answer
-//!   a proxy's stream                  is opened at once, then more slowly, and ends only if its clients want to know
-//!   a proxy's registration            has its key whenever the cluster has answered for a while
+//!   cluster search       queries every peer; gives up only after five rounds with a response
+//!   proxy stream         reopens at once, then backs off; fails only if its clients must know
+//!   proxy registration   has its key whenever the cluster has been available for a while
 //! ```
-//! Not here: the exact pauses (`tests/suite/proxy/reopening.rs`).
 
 use quorate_core::proxy::{Registration, Reopening, Step, StreamEnd};
 use quorate_core::random::Random;
@@ -15,7 +14,7 @@ use quorate_core::types::{LeaseId, Ticks};
 use crate::faults::one_in;
 use crate::narration::NEW_RUN;
 
-/// Nobody pauses for longer, and after a failure a search or a registration waits for just so long.
+/// The maximum backoff, and the retry delay of a search or a registration.
 const SECOND: Ticks = Ticks::from_millis(1000);
 
 /// Runs all three.
@@ -26,7 +25,7 @@ pub fn world(seed: u64) {
     registration(&mut random);
 }
 
-/// Nobody lists the member. Some rounds find nobody at all, and others find several.
+/// No peer lists the member. Some rounds reach no peer, and others reach several.
 fn search(random: &mut Random) {
     let (places, rarity) = (1 + random.below(4) as usize, 1 + random.below(12));
     narrate!("{NEW_RUN}a new member searches for its cluster at {places} peers");
@@ -55,7 +54,7 @@ fn reopening(random: &mut Random) {
     let luck = 2 + random.below(60);
     narrate!("{NEW_RUN}a proxy stream to {members} members (requires a leader: {needs_leader})");
     let mut stream = Reopening::new(needs_leader);
-    // Those since it has worked, or has ended for its clients.
+    // The backoffs since the stream last worked, or failed for its clients.
     let mut pauses: Vec<Ticks> = Vec::new();
     for _ in 0..100 {
         if one_in(random, luck) {
@@ -64,7 +63,7 @@ fn reopening(random: &mut Random) {
             pauses.clear();
         }
         let end = if one_in(random, 2 * luck) { StreamEnd::Refused } else { StreamEnd::Lost };
-        // The first attempt may have been on its way to a member that had failed before.
+        // The first attempt may have gone to a member that had already failed.
         let is_over = end == StreamEnd::Refused || (needs_leader && pauses.len() > members);
         narrate!("the stream closes: {end:?}");
         let pause = stream.ended(end, members);
@@ -83,14 +82,14 @@ fn reopening(random: &mut Random) {
     }
 }
 
-/// What a cluster holds of a proxy's registration.
+/// The cluster's side of a proxy registration.
 struct Registry {
     life: u64,
-    /// The newest lease, until when it lasts, and whether the key is written with it.
+    /// The newest lease, its expiry time, and whether the key is attached to it.
     lease: LeaseId,
     ends: u64,
     has_key: bool,
-    /// Until when the proxy was promised that lease; 0 once it was told that it is gone.
+    /// Until when the proxy may assume that the lease is alive; 0 once it has learned otherwise.
     promised: u64,
 }
 
@@ -100,7 +99,8 @@ fn registration(random: &mut Random) {
     let mut now = random.below(1000);
     narrate!("{NEW_RUN}a proxy registers with a TTL of {life} ticks");
     let mut proxy = Registration::new(Ticks(life), Ticks(now));
-    // How many calls in a row the cluster has answered, with nobody revoking the lease, and how many more will fail.
+    // The consecutive successful calls since the last revocation, and the failures left in this
+    // outage.
     let (mut answered, mut outage) = (0, 0);
     let mut due = now..=now;
     for _ in 0..100 {
@@ -128,14 +128,14 @@ fn registration(random: &mut Random) {
         assert!(was_there || answered < 5, "no key after {answered} answers");
         registry.answer(step, &mut proxy, (asked, now));
         answered += 1;
-        // Two renewals may be lost, and there are not many more than that takes.
+        // Renewals are frequent enough to tolerate two losses, but not much more frequent.
         let renews = matches!(proxy.next().0, Step::Renew(_));
         due = if renews { asked + life / 4..=asked + life / 3 } else { now..=now };
     }
 }
 
 impl Registry {
-    /// A call that has left at `asked` arrives `now`, and is answered.
+    /// Handles a request, given its send and arrival times.
     fn answer(&mut self, step: Step, proxy: &mut Registration, (asked, now): (u64, u64)) {
         let (Step::Put(lease) | Step::Renew(lease)) = step else {
             assert!(asked >= self.promised, "a second lease beside one until {}", self.promised);

@@ -1,4 +1,4 @@
-//! A member right after its cluster was founded, with its log and its store.
+//! A newly bootstrapped member, with its WAL and store.
 
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::Member as Listed;
@@ -12,16 +12,16 @@ use quorate_core::wal::{self, FileOp, Found, Identity, Layout, ReadDisk, Wal};
 
 const LAYOUT: Layout = Layout { segment_size: 64 << 20, planted: None };
 
-/// The first of some voters; the others are never heard. Its disk is always done at once, and its
-/// store applies when it is told to.
+/// The first voter of a cluster whose other voters, if any, never respond. Disk writes complete
+/// immediately, and the store applies on demand.
 pub struct Alone {
     pub member: Member,
     pub store: Store,
     /// Committed, and not applied yet.
     pub committed: Vec<Group>,
-    /// What its clients were told.
+    /// The responses to clients.
     pub told: Vec<Output>,
-    /// How many writes its log has taken, and how many entries with them.
+    /// The number of WAL writes, and of entries in them.
     pub written: (usize, usize),
     wal: Wal,
     voters: u64,
@@ -35,7 +35,7 @@ impl Alone {
         Self { member, store, committed, told, written, wal, voters, calls: 0 }
     }
 
-    /// Takes inputs in as one batch, and carries out all that follows but for what the store does.
+    /// Handles a batch of inputs and all resulting outputs, but applies no entries.
     pub fn take_in(&mut self, inputs: impl IntoIterator<Item = Input>) {
         let mut inputs: Vec<Input> = inputs.into_iter().collect();
         while !inputs.is_empty() {
@@ -68,7 +68,7 @@ impl Alone {
         }
     }
 
-    /// The store applies all that is committed, and the member hears of it.
+    /// Applies all committed entries, and notifies the member.
     pub fn apply(&mut self) {
         while !self.committed.is_empty() {
             for group in std::mem::take(&mut self.committed) {
@@ -79,18 +79,18 @@ impl Alone {
         }
     }
 
-    /// Takes inputs in as one batch, and carries out all that follows.
+    /// Handles a batch of inputs, and applies the committed entries.
     pub fn run(&mut self, inputs: impl IntoIterator<Item = Input>) {
         self.take_in(inputs);
         self.apply();
     }
 
-    /// Time passes in steps of 10 ms.
+    /// Advances time, one 10 ms tick at a time.
     pub fn pass(&mut self, ticks: u64) {
         (0..ticks).for_each(|_| self.run([Input::Tick(Ticks(1))]));
     }
 
-    /// The next call of a client. Its id is that of its number, counted from 1.
+    /// Builds the next client request. Requests are numbered from 1.
     pub fn call(&mut self, request: impl FnOnce(RequestId) -> Request) -> Input {
         self.calls += 1;
         let id = id(self.calls);
@@ -98,12 +98,12 @@ impl Alone {
     }
 }
 
-/// The id of a call to this member.
+/// Returns the ID of this member's `n`th request.
 pub fn id(n: u64) -> RequestId {
     RequestId { member: NodeId(1), boot: 1, n }
 }
 
-/// The first of so many voters, with its log and its empty store.
+/// Bootstraps the first of `voters` members, with its WAL and an empty store.
 pub fn founded(voters: u64) -> (Member, Wal, Store) {
     let config = Config {
         id: NodeId(1),
@@ -134,7 +134,7 @@ pub fn founded(voters: u64) -> (Member, Wal, Store) {
     (member, recovered.wal, store)
 }
 
-/// The log of a cluster that was just founded.
+/// The single WAL segment of a newly bootstrapped member.
 struct Founded(String, Vec<u8>);
 
 impl ReadDisk for Founded {

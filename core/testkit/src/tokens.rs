@@ -1,4 +1,4 @@
-//! Tokens beside a list of when each was last used.
+//! Token expiry, compared with a table of last-use times.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use quorate_core::random::Random;
 use quorate_core::tokens::Tokens;
 use quorate_core::types::Ticks;
 
-/// Between two uses a token counts for so long.
+/// A token expires after this many ticks of inactivity.
 const TTL: u64 = 3000;
 
-/// Clients log in, and use their tokens more or less often.
+/// Runs one seed, in which clients authenticate and use their tokens at random intervals.
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let mut tokens = Tokens::new(Ticks(TTL));

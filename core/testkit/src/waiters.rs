@@ -1,4 +1,4 @@
-//! Calls that wait at a member, are answered and give up in any order, beside a list of them.
+//! A member's waiting calls, completed and canceled in any order, and compared with a plain list.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,11 @@ use quorate_core::types::{NodeId, RequestId};
 
 const LIMITS: WaitLimits = WaitLimits { calls: 5, bytes: 100 };
 
-/// The bytes of each waiting call; none if it waits for the member to be ready.
+/// The size of each waiting call, or `None` if it waits for the member to be ready.
 type List = BTreeMap<RequestId, Option<usize>>;
 
-/// A call waits if there is room (Q4), and whoever has not left is told once: also of a stop.
+/// Checks that a call is accepted exactly if it fits the limits, and that each call that is not
+/// canceled gets one response, even on shutdown.
 pub fn world(seed: u64) {
     let (mut random, mut list) = (Random::new(seed), List::new());
     let mut waiters = Waiters::new(NodeId(1), 1, LIMITS);
@@ -45,7 +46,7 @@ pub fn world(seed: u64) {
     narrate!("the member stops");
     expect_eq!(waiters.stop().count(), list.len());
     let late = waiters.id();
-    expect_eq!(waiters.wait(late, 0, ()), Err(Unavailable::Stopped), "nobody would answer");
+    expect_eq!(waiters.wait(late, 0, ()), Err(Unavailable::Stopped), "a call after shutdown");
 }
 
 fn arrive(waiters: &mut Waiters<()>, list: &mut List, bytes: Option<usize>) {
@@ -59,7 +60,7 @@ fn arrive(waiters: &mut Waiters<()>, list: &mut List, bytes: Option<usize>) {
             waiters.wait(id, bytes, ()).map(|()| id)
         }
     };
-    expect_eq!(waits.is_ok(), fits, "Q4: {bytes:?} beside {list:?}");
+    expect_eq!(waits.is_ok(), fits, "admitting {bytes:?} beside {list:?}");
     list.extend(waits.map(|id| (id, bytes)));
 }
 

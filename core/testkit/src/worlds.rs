@@ -15,7 +15,7 @@ pub type World = (&'static str, fn(u64));
 #[non_exhaustive]
 pub struct Entry {
     pub world: World,
-    /// One line, with which the verdict of a failure begins.
+    /// A one-line statement of the guarantee, which begins a failure message.
     pub guarantee: &'static str,
 }
 

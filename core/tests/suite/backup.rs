@@ -32,7 +32,8 @@ fn no_revision_is_raised_so_far_that_changes_would_overflow_it() {
     }
 }
 
-/// It gives up nothing, but HashKV tells of it (KV-27). An etcd knows of it by the finished one.
+/// Such a compaction removes nothing, but HashKV reports it (KV-27). etcd reads it from
+/// `finishedCompactRev`.
 #[test]
 fn a_compaction_at_0_is_restored() {
     let mut node = Node::new();
@@ -47,7 +48,7 @@ fn a_compaction_at_0_is_restored() {
     assert!(file.windows(name.len()).any(|here| here == name));
 }
 
-/// Where etcd has raised a revision, it has left a record without a key.
+/// etcd's revision bump leaves a record without a key.
 #[test]
 fn an_empty_record_is_no_key() {
     let mut node = Node::new();
@@ -80,7 +81,7 @@ fn a_role_with_a_range_twice_permits_what_either_does() {
     }
 }
 
-/// Since version 3.6, etcd says so itself.
+/// etcd records its storage version since 3.6.
 #[test]
 fn the_version_of_a_database_is_told() {
     let mut file = at_once(&Node::new().store);
@@ -95,7 +96,7 @@ fn the_version_of_a_database_is_told() {
     assert_eq!(summary.version, "3.6.0");
 }
 
-/// In etcd's database a member is a text in JSON.
+/// etcd's database stores members as JSON.
 #[test]
 fn a_member_with_quotes_in_its_name_is_backed_up() {
     let mut store = Store::new();
@@ -145,7 +146,7 @@ fn the_last_leaf_is_not_alone_in_its_branch() {
     }
 }
 
-/// Some of these values end where their page does.
+/// Some of these values end exactly at a page boundary.
 #[test]
 fn a_value_of_any_length_comes_back() {
     for length in 3800..4100 {
@@ -172,7 +173,7 @@ fn names_of_any_length_come_back() {
     }
 }
 
-/// A database begins with two descriptions of itself, as one may be half written.
+/// A database has two meta pages, because one may be torn.
 #[test]
 fn one_whole_beginning_is_enough() {
     let mut node = Node::new();
@@ -185,7 +186,7 @@ fn one_whole_beginning_is_enough() {
     }
 }
 
-/// Nobody knows where a file comes from: whatever is in it, the result is a store or an error.
+/// A backup file is untrusted: any content must produce a store or an error.
 #[test]
 fn a_damaged_backup_is_an_error_and_no_panic() {
     let mut random = Random::new(7);
@@ -196,7 +197,7 @@ fn a_damaged_backup_is_an_error_and_no_panic() {
     for _ in 0..3000 {
         let mut damaged = file.clone();
         for _ in 0..=random.below(3) {
-            // Heads of pages and elements are near the beginning of a page.
+            // Page and element headers are near the start of a page.
             let page = 4096 * random.below(file.len() as u64 / 4096);
             let within = if random.below(2) == 0 { 100 } else { 4096 };
             let place = page + random.below(within);

@@ -1,6 +1,4 @@
-//! Whose rights a call has.
-//!
-//! Not here: which rights there are (`store/users.rs`), the rest of a call's way (`router.rs`).
+//! How the router identifies the user of a call.
 
 use quorate_core::api::etcdserverpb::PutRequest;
 use quorate_core::api::{Credentials, TokenId};
@@ -10,8 +8,8 @@ use quorate_core::types::Seconds;
 
 const LIMITS: Limits = Limits { lease_floor: Seconds(2), requests: RequestLimits::USUAL, page: 1 };
 
-/// Users may have been switched on a moment ago, at another member, where the client has its token from.
-/// Without a look at whose it is, its command would be that of nobody.
+/// Auth may just have been enabled through another member, which issued the token. Without the
+/// lookup, the command would run anonymously.
 #[test]
 fn a_token_is_looked_up_though_this_member_knows_of_no_users() {
     let begins = |credentials| {

@@ -1,5 +1,5 @@
-//! Messages between members as bytes: what leaves arrives, and foreign bytes become a typed value
-//! or a refusal, never a panic.
+//! The peer message codec: messages round-trip, and arbitrary bytes decode to a value or an error,
+//! without panicking.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use quorate_core::random::Random;
 use quorate_core::snap::{Chunk, OutgoingId};
 use quorate_core::types::{Index, LeaseId, LeaseLife, LogId, NodeId, Seconds, Term};
 
-/// The largest index or term that is believed.
+/// The largest index or term that the decoder accepts.
 const LARGEST: u64 = 1 << 62;
 
 /// Defines a generator for each kind of message. A kind without one does not compile.
@@ -60,7 +60,7 @@ generators! { s;
 
 const KINDS: u64 = GENERATORS.len() as u64;
 
-/// Draws messages that a member could really send.
+/// Generates valid messages.
 struct Sender(Random);
 
 impl Sender {
@@ -68,7 +68,7 @@ impl Sender {
         Self(Random::new(seed))
     }
 
-    /// Small numbers mostly, and the edges.
+    /// Returns mostly small numbers, and sometimes boundary values.
     fn number(&mut self) -> u64 {
         match self.0.below(8) {
             0 => 0,
@@ -156,7 +156,7 @@ fn encoded(envelope: &Envelope) -> Vec<u8> {
     bytes
 }
 
-/// What every decoded message promises to the code behind the border.
+/// Asserts the invariants of a decoded message.
 fn check(envelope: &Envelope) {
     let Message::Append { prev, entries, .. } = &envelope.message else { return };
     let mut before = *prev;
@@ -255,7 +255,6 @@ fn disordered_entries_are_refused() {
     assert_eq!(Envelope::decode(&encoded(&sound)), Ok(sound));
 }
 
-/// A good one, and what may be wrong with it.
 #[test]
 fn a_part_of_a_snapshot_that_cannot_be_is_refused() {
     let part = |index, term, len| {

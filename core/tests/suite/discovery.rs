@@ -6,7 +6,7 @@ use quorate_core::discovery::{
 use quorate_core::types::Ticks;
 use quorate_testkit::discovery::{Registry, member, step, world};
 
-/// What comes of a member with a registry that always answers.
+/// Runs a member against a reliable registry until it finishes or has to wait.
 fn run(registry: &mut Registry, name: &str) -> Output {
     let mut machine = member(name);
     let mut out = step(&mut machine, Input::Tick(Ticks(1)));
@@ -42,7 +42,7 @@ fn an_answer_that_time_does_not_change_ends_it() {
     let values = ["old=http://a:2380", "old=http://old:2380"].map(str::to_owned);
     let taken = Refusal::SameName("old".to_owned(), values);
     assert_eq!(run(&mut registry, "old"), Output::Refused(taken));
-    assert_eq!(registry.entries.len(), 2, "a name that is taken takes no place");
+    assert_eq!(registry.entries.len(), 2, "a duplicate name is not registered");
     registry.add(entry("y", "b=http://b:2380,c=http://c:2380"));
     let several = Refusal::SeveralMembers("b=http://b:2380,c=http://c:2380".to_owned());
     assert_eq!(run(&mut registry, "d"), Output::Refused(several));
@@ -79,7 +79,7 @@ fn a_registry_that_does_not_answer_is_asked_ever_more_rarely() {
     assert!(asked.iter().all(|(_, question)| *question == Question::Size));
 }
 
-/// A URL whose host has this last byte of an address, if any.
+/// Parses a URL whose host resolves to an IP address with the given last octet, if any.
 fn at(url: &str, place: Option<u8>) -> Address {
     let (scheme, rest) = url.split_once("://").expect("a scheme");
     let (host, port) = rest.split_once(':').expect("a port");

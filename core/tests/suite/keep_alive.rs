@@ -4,14 +4,14 @@ use quorate_core::router::{KeepAlives, KeptAlive};
 use quorate_core::types::LeaseId;
 use quorate_testkit::keep_alive::{stream, world};
 
-/// Puts what can be put; returns the leases.
+/// Sends as many renewals as possible, and returns their leases.
 fn questions(stream: &mut KeepAlives, revision: i64) -> Vec<i64> {
     std::iter::from_fn(|| stream.question(|| revision, || usize::MAX))
         .map(|lease| lease.0)
         .collect()
 }
 
-/// Reads what there is: leases, and the revisions of their questions.
+/// Reads all available responses, as the lease and the revision at which its renewal was sent.
 fn answers(stream: &mut KeepAlives) -> Vec<(i64, i64)> {
     let read = std::iter::from_fn(|| stream.answer());
     read.map(|KeptAlive { lease, revision, .. }| (lease.0, revision)).collect()
@@ -23,14 +23,14 @@ fn a_repeat_waits_for_a_question_behind_it_and_every_request_is_answered() {
     for lease in [7, 8, 7, 9] {
         stream.request(LeaseId(lease));
     }
-    assert_eq!(questions(&mut stream, 100), [7, 8], "so many at a time");
+    assert_eq!(questions(&mut stream, 100), [7, 8], "at most two are in flight");
     stream.request(LeaseId(8));
     stream.request(LeaseId(8));
     stream.answered(LeaseId(8), None);
-    assert!(!stream.has_answer(), "the answer to an older question is missing");
+    assert!(!stream.has_answer(), "an earlier renewal is pending");
     stream.answered(LeaseId(7), None);
     assert_eq!(answers(&mut stream), [(7, 100), (7, 100), (8, 100)]);
-    assert_eq!(questions(&mut stream, 200), [9, 8], "one question for both of them");
+    assert_eq!(questions(&mut stream, 200), [9, 8], "one renewal serves both requests");
     stream.answered(LeaseId(9), None);
     stream.answered(LeaseId(8), None);
     assert_eq!(answers(&mut stream), [(9, 200), (8, 200), (8, 200)]);

@@ -26,7 +26,7 @@ fn what_cannot_be_dialled_is_reached_on_its_own_connection() {
     for _ in 0..10 {
         out.extend(rig.beat(Accepted(1), &[Accepted(1)]));
     }
-    assert_eq!(news(&out), [&News::Detour], "told once");
+    assert_eq!(news(&out), [&News::Detour], "reported once");
     assert!(
         matches!(
             out.iter().find(|it| matches!(it, Output::Dial { .. })),
@@ -43,7 +43,7 @@ fn a_member_of_the_first_release_is_spoken_to_only_where_it_was_dialled() {
     assert_eq!(rig.step(Input::Heard(Accepted(1))), []);
     let dialled = rig.dial(2);
     let quiet = rig.pass(60 * SECOND);
-    assert_eq!(quiet, [], "no beats, and no doubt because there are none");
+    assert_eq!(quiet, [], "heartbeats are neither sent nor expected");
     rig.step(Input::Accepted(2, 2));
     assert_eq!(closed(&rig.step(Input::Heard(Accepted(2)))), [Accepted(1)]);
     assert_eq!(route(&rig.step(Input::Broken(dialled, "closed".into()))), None);
@@ -70,7 +70,7 @@ fn a_greeting_alone_takes_no_connections_place() {
         let out = rig.step(Input::Accepted(half_open, TWO_WAY));
         assert_eq!(route(&out), None, "messages stay where they are heard");
         assert!(!closed(&out).contains(&Accepted(1)));
-        assert_eq!(closed(&out).len(), usize::from(half_open > 2), "C3: one of them is kept");
+        assert_eq!(closed(&out).len(), usize::from(half_open > 2), "one half-open is kept");
     }
     assert_eq!(route(&rig.step(Input::Heard(Accepted(49)))), Some(Accepted(49)));
     assert_eq!(closed(&rig.pass(3 * SECOND)), [Accepted(1)], "when nothing more comes there");
@@ -90,10 +90,10 @@ fn messages_leave_a_connection_that_has_become_deaf() {
         out.extend(rig.beat(dialled, &[Accepted(1)]));
         assert!(out.len() < 50, "{out:?}");
     }
-    assert_eq!(route(&out), Some(Accepted(1)), "C1");
+    assert_eq!(route(&out), Some(Accepted(1)), "messages use the working connection");
     out.extend(rig.beat(dialled, &[Accepted(1)]));
-    assert!(out.iter().any(|it| matches!(it, Output::Dial { .. })), "C4");
-    assert_eq!(closed(&out), [], "C2: what the peer says there still comes");
+    assert!(out.iter().any(|it| matches!(it, Output::Dial { .. })), "the link redials");
+    assert_eq!(closed(&out), [], "it still carries the peer's messages");
 }
 
 #[test]
@@ -138,8 +138,7 @@ fn a_member_redials_each_address_within_200_ms() {
     }
 }
 
-/// Each connection hears of the others once a second, however often time is told.
-/// It is no detour while the peer may still answer.
+/// A detour is not reported while the dial may still succeed.
 #[test]
 fn a_connection_that_came_first_is_not_reported() {
     let mut rig = Rig::new();
@@ -151,7 +150,7 @@ fn a_connection_that_came_first_is_not_reported() {
     assert_eq!(news(&rig.pass(2 * SECOND)), [&News::Detour]);
 }
 
-/// A peer that accepts and hangs up is not dialled many times a second.
+/// A peer that accepts and disconnects must not be dialed many times a second.
 #[test]
 fn pauses_grow_while_connections_end_soon() {
     let mut rig = Rig::new();
@@ -194,7 +193,7 @@ fn beats_have_a_pace() {
 fn a_greeting_that_is_not_answered_is_given_up() {
     let mut rig = Rig::new();
     assert_eq!(rig.pass(10).len(), 1);
-    assert_eq!(rig.pass(60 * SECOND), [], "the system says when it cannot reach the other one");
+    assert_eq!(rig.pass(60 * SECOND), [], "the OS reports connect timeouts");
     rig.step(Input::Reached(1));
     let out = rig.pass(4 * SECOND);
     assert_eq!(closed(&out), [Dialled(1)]);
@@ -217,7 +216,7 @@ fn any_order_of_events_is_borne() {
     (0..300).for_each(world);
 }
 
-/// Its driver may sleep until then.
+/// The driver may sleep until the reported deadline.
 #[test]
 fn it_says_when_it_dials_again_and_other_addresses_make_that_sooner() {
     let mut rig = Rig::new();

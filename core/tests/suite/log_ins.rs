@@ -53,13 +53,13 @@ fn what_waits_is_bounded_and_who_leaves_makes_room() {
     log_ins.leave(Attempt(1));
     assert_eq!(log_ins.arrive(Attempt(1026), A, "ann"), Ok(()));
     let taken = (2000..2100).filter(|attempt| log_ins.arrive(Attempt(*attempt), B, "ann").is_ok());
-    assert_eq!(taken.count(), 64, "a burst leaves the other sources their places");
+    assert_eq!(taken.count(), 64, "a burst leaves the other sources their slots");
     assert_eq!(log_ins.begin(), Some(Attempt(2)));
     log_ins.leave(Attempt(2));
     assert_eq!(log_ins.begin(), None, "its check goes on");
 }
 
-/// As a fleet behind one proxy does after its password was changed.
+/// For example, a fleet behind one proxy after its password was changed.
 #[test]
 fn who_is_wrong_again_and_again_leaves_places_for_others() {
     let mut log_ins = LogIns::new(1);
@@ -74,7 +74,7 @@ fn who_is_wrong_again_and_again_leaves_places_for_others() {
     assert_eq!(log_ins.arrive(Attempt(101), A, "root"), Ok(()), "after a typo");
 }
 
-/// Whoever guesses at that many users makes the member forget the first failure, and no other one.
+/// Exceeding the limit evicts only the oldest failure.
 #[test]
 fn only_so_many_failures_are_remembered() {
     const MOST: u64 = 8192;

@@ -1,26 +1,22 @@
-//! What the core promises, from outside: all its tests in one program, which is built and linked once.
+//! The core's integration tests, in one binary so that they are linked once.
 //!
 //! ```text
-//! traces            every file under traces/ happens again, byte for byte; script/ is their language
-//! fuzz              foreign bytes, whatever they are
-//!
-//! startup, newcomer, founding                     whether a data directory may take part
-//! log_ins, tokens, keep_alive, auto_compaction, comparison, retries, quorum, codec       one decision each
-//! backup, snapshot                                a key space on its way elsewhere
-//! migration         the agreement on the data of an etcd cluster
-//! lock              the calls that a lock or an election is made of
-//! link, receiving, router, waiters, callers, discovery              what a connection and a request meet
-//! member            a member that is driven by hand
-//! raft, requests    a few nodes, and members with clients, in any order of events
-//! proxy             a proxy beside a client that talks to the member itself
-//! store             the key space beside models of it
-//! wal               the log on a disk that tears, forgets and rots
-//! watch             the hub against everything that a watcher is promised
-//! planted_leases    the bugs of the past (in a planted build)
+//! traces             golden traces under traces/; script/ interprets them
+//! fuzz               untrusted input
+//! startup, newcomer  whether a data directory may join its cluster
+//! backup, snapshot   copying a keyspace
+//! migration          agreeing on the data of an etcd cluster
+//! lock               the Lock and Election services
+//! member             a manually driven member
+//! raft, requests     Raft nodes and client requests in any interleaving
+//! proxy              the proxy, compared with a direct connection
+//! store              the keyspace, compared with reference models
+//! wal                torn writes, power loss and corruption
+//! watch              the watch guarantees
+//! planted_leases     planted lease bugs (in a planted build)
 //! ```
-//! The models and harnesses are in `core/testkit`, which the simulator also uses.
-//!
-//! Not here: how much memory a store takes (`tests/store_memory.rs`). It counts for a whole process.
+//! Each other module tests one component. The models and harnesses are in `core/testkit`, which the
+//! simulator also uses.
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
 mod auto_compaction;
@@ -59,6 +55,6 @@ mod waiters;
 mod wal;
 mod watch;
 
-/// Counts what each thread has in use.
+/// Tracks per-thread memory usage for the fuzz targets.
 #[global_allocator]
 static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;

@@ -1,13 +1,11 @@
-//! What a new data directory decides while other members say nothing or do not agree, and what it remembers.
-//!
-//! Not here: every order of starts, crashes and answers of two and three members (`startup.rs`).
+//! Whether a new data directory may join when peers are silent or disagree, and what it records.
 
 use quorate_core::startup::{self, Incarnation, Input, JoinReply, Newcomer, Output, Refusal};
 use quorate_core::startup::{Roster, Status, Verdict};
 use quorate_core::types::{NodeId, Ticks};
 use quorate_testkit::wal::disk::Disk;
 
-/// A machine behind a firewall neither answers nor turns anybody away.
+/// A machine behind a firewall neither responds nor refuses the connection.
 #[test]
 fn founders_do_not_wait_for_a_member_that_stays_silent() {
     let (talks, silent) = (NodeId(2), NodeId(3));
@@ -22,7 +20,7 @@ fn founders_do_not_wait_for_a_member_that_stays_silent() {
     assert_eq!(newcomer.verdict(), Some(Verdict::Join));
 }
 
-/// The other one has lost its directory, and would found the cluster anew.
+/// The other peer has lost its directory, and would bootstrap the cluster again.
 #[test]
 fn who_has_heard_of_the_cluster_does_not_forget_it_when_that_member_goes_down() {
     let (old, emptied) = (NodeId(2), NodeId(3));
@@ -37,7 +35,7 @@ fn who_has_heard_of_the_cluster_does_not_forget_it_when_that_member_goes_down() 
     assert_eq!(newcomer.verdict(), None);
 }
 
-/// One member remembers another directory, which may have joined. The others know better.
+/// One peer has recorded another directory, which may have joined. The others outvote it.
 #[test]
 fn who_is_refused_by_one_may_still_be_let_in_by_a_quorum() {
     let mut newcomer = Newcomer::new((2..=5).map(NodeId));
@@ -50,7 +48,7 @@ fn who_is_refused_by_one_may_still_be_let_in_by_a_quorum() {
     assert_eq!(newcomer.verdict(), Some(Verdict::Join));
 }
 
-/// A member has lost its directory before it took part, and a quorum has let it in with another one.
+/// A member lost its directory before it participated, and a quorum admitted its new one.
 #[test]
 fn a_directory_that_never_joined_makes_way_for_one_that_has() {
     let (member, status) = (NodeId(2), Status::default());

@@ -1,5 +1,5 @@
-//! Each planted bug of leases, shown to break what it says it breaks: those of the store by
-//! themselves, those of consensus in a trace that goes otherwise with the bug in it.
+//! Shows that each planted lease bug has its documented effect. Store bugs are tested directly, and
+//! consensus bugs with a trace that diverges.
 
 use crate::script;
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
@@ -10,7 +10,7 @@ use quorate_core::store::{Loader, Store};
 use quorate_core::types::LeaseId;
 use quorate_testkit::store::harness::{Disk, Node, load_with, put};
 
-/// A store of a member, loaded from a disk, with a bug in it.
+/// Loads a member's store from its backend, optionally with a planted bug.
 fn loaded(disk: &Disk) -> Store {
     load_with(Loader::new(), disk).unwrap()
 }
@@ -95,7 +95,8 @@ fn a_checkpoint_that_is_not_stored_is_gone_after_a_restart() {
     assert!(!remaining(Some(Bug::CheckpointNotStored)));
 }
 
-/// What the last paragraph causes of a trace that is cut behind `last`, with a bug in every member.
+/// Replays a trace up to the command `last`, followed by `tail`, with the bug in every member.
+/// Returns the output of the final block.
 fn caused(trace: &str, last: &str, planted: Option<Bug>, tail: &str) -> String {
     let path = format!("{}/../traces/lease/{trace}.trace", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(path).unwrap();
@@ -107,8 +108,8 @@ fn caused(trace: &str, last: &str, planted: Option<Bug>, tail: &str) -> String {
     transcript.rsplit("----\n").next().unwrap().to_owned()
 }
 
-/// A trace, the command behind which it is cut, commands that go on from there; what is caused by
-/// the last paragraph, and what is caused by it with the bug.
+/// The bug, the trace, its last command to replay, further commands, and the expected output
+/// without and with the bug.
 type Case<'a> = (Bug, &'a str, &'a str, &'a str, &'a str, &'a str);
 
 #[test]

@@ -1,4 +1,4 @@
-//! Majorities, against a table and against what they are meant to be.
+//! Quorum arithmetic, checked against tables and against its definition.
 
 use quorate_core::quorum::{majority, majority_value};
 
@@ -10,7 +10,7 @@ fn a_majority_is_more_than_half() {
     }
 }
 
-/// What all of Raft leans on (paper §5.2): sets of voters are numbers, a bit per voter.
+/// Raft depends on quorum intersection (§5.2). Sets of voters are bitmasks here.
 #[test]
 fn any_two_majorities_share_a_voter_and_smaller_sets_need_not() {
     for voters in 1..=7 {

@@ -1,4 +1,5 @@
-//! What calls go through: who is let in when, how many may wait, and what an answer shows.
+//! The request router: admission, limits on waiting calls, and the revisions that responses
+//! reflect.
 
 use prost::Message as _;
 use quorate_core::api::etcdserverpb::compare::CompareResult;
@@ -36,7 +37,7 @@ fn id(n: u64) -> RequestId {
     RequestId { member: NodeId(1), boot: 1, n }
 }
 
-/// A store after the founding entry, with these keys.
+/// Returns a bootstrapped store with these keys.
 fn store(keys: &[&str]) -> Store {
     let mut store = Store::new();
     let founding = request::found(vec![Member { id: 1, ..Default::default() }]);
@@ -55,7 +56,7 @@ fn put(store: &mut Store, key: &str) {
     store.apply(&[Entry { index, term: Term(1), command }]);
 }
 
-/// The route of a client's request while nobody is checked.
+/// Routes a client request with auth disabled.
 fn route(request: Request) -> Result<Route, Refusal> {
     Route::new(Call::of_client(request), false, &LIMITS)
 }
@@ -89,7 +90,7 @@ fn clients_wait_for_readiness_and_only_then_hear_that_there_is_no_leader() {
     }
 }
 
-/// Of what changes, it may be far behind (CL-10).
+/// A learner may lag far behind (CL-10).
 #[test]
 fn a_learner_answers_only_for_itself() {
     for (request, wanted) in [
@@ -125,7 +126,7 @@ fn who_waits_is_counted_until_it_is_answered_or_goes() {
     assert_eq!(told, [(asks, "asks", Answer::Readable), (early, "early", Answer::Ready)]);
     assert!(waiters.is_ready() && waiters.is_empty());
 
-    assert_eq!(waiters.wait(id(10), 100, "last"), Ok(()), "the room is free again");
+    assert_eq!(waiters.wait(id(10), 100, "last"), Ok(()), "capacity is free again");
     assert_eq!(waiters.stop().collect::<Vec<_>>(), ["last"]);
     assert_eq!(waiters.wait(id(11), 0, "late"), Err(Unavailable::Stopped));
 }
@@ -143,7 +144,7 @@ fn who_gives_up_before_the_member_is_ready_leaves_nothing() {
 fn the_pages_of_a_read_show_one_revision() {
     let mut store = store(&["a", "b", "c"]);
     let mut route = route(everything(false)).unwrap();
-    assert_eq!(route.next(), Next::Ask, "it is not content with the local store");
+    assert_eq!(route.next(), Next::Ask, "it needs a read index");
     assert_eq!(route.ask(id(1), Room::ENDLESS, &LIMITS), Ok(Question::Read));
     route.answered(Answer::Readable).unwrap();
     let mut pages = 0;
@@ -157,7 +158,7 @@ fn the_pages_of_a_read_show_one_revision() {
     assert_eq!((pages, found.revision(), newest), (3, 4, vec![2, 3, 4]));
 }
 
-/// Sends all pages, and lets `meanwhile` happen before the client takes each of them.
+/// Streams all pages, calling `meanwhile` before the client reads each one.
 fn send_pages(
     range: RangeRequest,
     store: &mut Store,
@@ -299,7 +300,7 @@ fn a_renewal_shows_the_revision_from_before_the_leader_was_asked() {
     let mut route = route(Request::KeepAlive(LeaseId(7))).unwrap();
     route.look(&store, |_| None, || unreachable!("a renewal asks nobody else"), &LIMITS).unwrap();
     assert_eq!(route.ask(id(1), Room::ENDLESS, &LIMITS), Ok(Question::KeepAlive(LeaseId(7))));
-    put(&mut store, "a"); // Or the lease ends.
+    put(&mut store, "a"); // This revision could also be the lease's expiry.
     let life = LeaseLife { granted: Seconds(5), left: Seconds(5) };
     route.answered(Answer::Lease(Some(life))).unwrap();
     let Response::KeepAlive(renewed) = route.finish() else { panic!("a renewal was asked for") };
@@ -314,7 +315,7 @@ fn what_is_malformed_is_refused_before_consensus_hears_of_it() {
     assert_eq!(route.ask(id(1), Room::ENDLESS, &LIMITS), Err(Refusal::EmptyKey));
 }
 
-/// A transaction with so many puts.
+/// Builds a transaction with `count` puts.
 fn puts(count: usize) -> Request {
     let put = |n: usize| PutRequest { key: n.to_string().into(), ..Default::default() };
     let put = |n| RequestOp { request: Some(Op::RequestPut(put(n))) };
@@ -360,7 +361,7 @@ fn a_lone_member_reads_at_once_what_it_has_applied() {
 
     let health = Call { caller: Caller::Health, request: everything(false) };
     let health = Route::new(health, false, &LIMITS).unwrap().at_lone_member(true);
-    assert_eq!(health.next(), Next::Ask, "whether consensus answers is what it wants to know");
+    assert_eq!(health.next(), Next::Ask, "a health check must exercise consensus");
 }
 
 #[test]
@@ -419,7 +420,7 @@ fn what_would_stop_a_member_of_the_first_release_is_refused_while_there_is_one()
     }
 }
 
-/// Takes a call to its end, or to the command that it proposes.
+/// Routes a downgrade request, and returns the command that it proposes, if any.
 fn about_downgrades(
     store: &Store,
     action: DowngradeAction,
@@ -503,7 +504,7 @@ fn a_member_without_room_raises_its_alarm_once_and_refuses() {
     let mut store = store(&[]);
     let room = |store: &Store| Room::new(Some(1000), store, NodeId(1));
     let mut small = route(large(100)).unwrap();
-    assert!(small.ask(id(2), room(&store), &LIMITS).is_ok(), "there is room for it");
+    assert!(small.ask(id(2), room(&store), &LIMITS).is_ok(), "it fits the quota");
     small.answered(Answer::Applied(Ok(Applied::Done))).unwrap();
     let mut first = route(large(1000)).unwrap();
     let Ok(Question::Propose(command)) = first.ask(id(3), room(&store), &LIMITS) else {
@@ -515,7 +516,7 @@ fn a_member_without_room_raises_its_alarm_once_and_refuses() {
     assert_eq!(refused, Err(Refusal::NoSpace.into()), "whatever became of the alarm");
     let again = |room| route(large(1000)).unwrap().ask(id(4), room, &LIMITS).err();
     assert_eq!(again(room(&store)), Some(Refusal::NoSpace));
-    // One of the first release would stop at the alarm.
+    // A member of the first release would stop on the alarm entry.
     let before = Room::new(Some(0), &Store::new(), NodeId(1));
     assert_eq!(again(before.among_old_members(true)), Some(Refusal::NoSpace));
     let mut delete = route(Request::DeleteRange(Default::default())).unwrap();

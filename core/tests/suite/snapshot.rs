@@ -1,5 +1,5 @@
-//! Snapshots as bytes and as files: what was captured arrives whatever is applied meanwhile,
-//! foreign bytes are refused, and every state of the disk has one way on.
+//! Snapshot encoding and files: captures are consistent under concurrent writes, corrupted data is
+//! rejected, and startup handles every disk state.
 
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::LeaseGrantRequest;
@@ -20,7 +20,7 @@ fn id(index: u64, term: u64) -> LogId {
     LogId { index: Index(index), term: Term(term) }
 }
 
-/// A store with some keys, some of them compacted, and leases with all kinds of ids.
+/// Returns a partly compacted store with extreme lease IDs.
 fn filled(keys: usize) -> Node {
     let mut node = Node::new();
     for n in 0..keys {
@@ -34,7 +34,7 @@ fn filled(keys: usize) -> Node {
     node
 }
 
-/// All parts of a snapshot of this moment, while `between` changes the store after each.
+/// Captures a snapshot in chunks, calling `between` to change the store between them.
 fn parts(node: &mut Node, budget: usize, mut between: impl FnMut(&mut Node)) -> Vec<Chunk> {
     let mut capture = node.store.capture(CLUSTER);
     let mut parts = vec![capture.next(&node.store, budget)];
@@ -76,7 +76,7 @@ fn what_was_captured_arrives_though_apply_goes_on() {
     }
 }
 
-/// A changed bit, a missing end, a part that is missing, twice, or in another's place.
+/// Covers bit flips, truncation, and missing, duplicated or reordered chunks.
 #[test]
 fn a_snapshot_that_was_changed_is_refused() {
     let mut node = filled(30);
@@ -118,12 +118,12 @@ fn no_part_is_captured_of_a_store_that_has_replaced_the_first_one() {
     };
     let offset = chunk.bytes.len() as u64;
     assert!(snapshotter.capture(&second, outgoing, offset).is_none());
-    // If the capture was released meanwhile, a new one is not taken for it.
+    // A released capture must not be continued by a new one.
     snapshotter.release(outgoing);
     assert!(snapshotter.capture(&second, outgoing, offset).is_none());
 }
 
-/// Its bytes say that this was all, and its sender says that more follows.
+/// The data is complete, but the sender announces more chunks.
 #[test]
 fn a_snapshot_that_goes_on_behind_its_end_is_refused() {
     let identity = Identity { cluster: CLUSTER, member: NodeId(1) };
@@ -148,7 +148,7 @@ fn a_snapshot_needs_room_for_its_file_and_for_what_its_store_has_more_than_the_o
         (100, 0, 120, 136),
         (100, 0, 900, 100),
         (1000, 0, 1000, 1056),
-        (0, 10, 0, 20), // Its sender does not tell.
+        (0, 10, 0, 20), // The sender does not report the total size.
     ] {
         let (bytes, offset, total) = (Bytes::new(), mib(offset), mib(total));
         let chunk = Chunk { snapshot: id(1, 1), offset, bytes, last: false, total };
@@ -176,7 +176,8 @@ fn nothing_more_is_kept_of_a_snapshot_once_the_room_is_gone() {
     assert_eq!(kept, [(false, true, true), (true, false, false), (false, false, false)]);
 }
 
-/// The position goes first and comes back last: a table in between counts as empty.
+/// The position row is deleted first and written last, so a partly filled backend is treated as
+/// empty.
 #[test]
 fn a_refill_leaves_a_table_without_a_position_until_it_is_whole() {
     let mut node = filled(100);
@@ -211,7 +212,8 @@ fn a_refill_leaves_a_table_without_a_position_until_it_is_whole() {
     assert_eq!(loader.finish().expect("a whole table").full_hash(), node.store.full_hash());
 }
 
-/// Changes of a directory may become durable in any order, and a start removes drafts without a sync.
+/// Directory changes may become durable in any order, and startup removes temporary files without
+/// an fsync.
 #[test]
 fn a_snapshot_gets_its_name_when_its_draft_is_durable_under_its_own() {
     let (bytes, mut ops) = (Bytes::from_static(b"s"), Vec::new());
@@ -223,7 +225,7 @@ fn a_snapshot_gets_its_name_when_its_draft_is_durable_under_its_own() {
     assert!(matches!(after, [FileOp::SyncDir]), "{ops:?}");
 }
 
-/// File names only: nobody looks inside.
+/// A directory listing whose files cannot be read.
 struct Names(Vec<String>);
 
 impl ReadDisk for Names {
@@ -248,7 +250,7 @@ fn every_state_of_the_disk_has_one_way_on() {
         panic!("the last part gives the file its name: {ops:?}")
     };
     let names = Names(vec![draft.clone(), whole.clone(), "something else".to_owned()]);
-    let snapshot_files = SnapshotFiles::open(&names).expect("a readable shelf");
+    let snapshot_files = SnapshotFiles::open(&names).expect("a readable directory");
     assert_eq!(
         SnapshotFiles::drafts(&names),
         Ok(vec![FileOp::Remove { name: draft }]),

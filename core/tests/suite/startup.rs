@@ -1,18 +1,16 @@
-//! Every way in which two or three members can start, crash, lose their directories, ask and be
-//! answered, one step at a time: no acknowledged write is forgotten, and nobody waits for ever.
+//! Model-checks the join protocol for two and three members: no acknowledged write is lost, and no
+//! member waits forever.
 //!
 //! ```text
-//!   state: directories, processes, questions and answers under way
-//!   steps: start | crash | lose the directory | time passes | a question or an answer arrives, or
-//!          does not | a quorum of members that have joined commits a write
+//!   state: directories, processes, requests and responses in flight
+//!   steps: start | crash | lose the directory | tick | deliver or lose a message
+//!          | a quorum of joined members commits a write
 //! ```
-//! Consensus is what is left of it here: a quorum that holds the last write can commit the next
-//! one. If one forms that does not hold it, that write is lost.
+//! Consensus is reduced to one rule: a quorum that holds the last write can commit the next one. If
+//! a quorum forms without it, that write is lost.
 //!
-//! Among three members a question and its answer are one step, or the states would be too many. An
-//! answer that is late says nothing that is not true any more: nobody forgets whom he remembers.
-//!
-//! Not here: consensus itself, which the simulator runs behind the same machine.
+//! With three members, a request and its response are one step, to limit the state space. This is
+//! sound because a delayed response is still true: members never forget a recorded peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -22,7 +20,7 @@ use quorate_core::startup::{
 };
 use quorate_core::types::{NodeId, Ticks};
 
-/// Between two questions, and longer than anybody waits for an answer.
+/// The delay between two join requests, and the timeout for a response.
 const PAUSE: Ticks = Ticks(20);
 const PATIENCE: Ticks = Ticks(100);
 
@@ -30,14 +28,14 @@ const PATIENCE: Ticks = Ticks(100);
 struct Member {
     disk: Option<Disk>,
     process: Process,
-    /// Counts its directories.
+    /// The number of data directories that it has had.
     directories: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Disk {
     roster: Roster,
-    /// Whether there are promises in it, and the last write that it holds.
+    /// Whether it has participated in consensus, and the last write that it holds.
     promised: bool,
     holds: u8,
 }
@@ -63,23 +61,24 @@ struct State {
     writes: u8,
     crashes: u8,
     losses: u8,
-    /// Whether questions and answers are under way for a while.
+    /// Whether requests and responses are delivered in separate steps.
     slow: bool,
 }
 
-/// What becomes of a write.
+/// The result of an attempted write.
 #[derive(PartialEq, Eq, Debug)]
 enum Commit {
     Done,
-    /// They do not hear each other.
+    /// A handshake within the quorum failed.
     Deaf,
-    /// The gap of D3: none of them took part, so far as it knows.
+    /// The protocol's known limitation: no member of the quorum has any record of participating, so
+    /// they bootstrap a new cluster.
     Anew,
     /// The last write is lost.
     Forgotten,
 }
 
-/// What was seen on the way, so that a search that went nowhere does not pass.
+/// Coverage counters, so that a vacuous search does not pass.
 #[derive(Default, Debug)]
 struct Seen {
     states: usize,
@@ -129,7 +128,7 @@ impl State {
 
     fn stop(&mut self, at: usize) {
         self.members[at].process = Process::Down;
-        // Answers to a process that is gone reach nobody.
+        // Responses to a stopped process are dropped.
         self.calls.retain(|(from, _), _| *from != at);
     }
 
@@ -145,7 +144,7 @@ impl State {
         self.disk(at).roster.introduce(id(at))
     }
 
-    /// `at` hears what another member says of itself, and remembers it.
+    /// Lets member `at` check and record a peer's introduction.
     fn meet(&mut self, at: usize, said: &Introduction) -> JoinReply {
         let disk = self.disk_mut(at);
         let status = Status { promised: disk.promised, ..Status::default() };
@@ -174,7 +173,7 @@ impl State {
         }
     }
 
-    /// A question arrives, or the answer to it.
+    /// Delivers a request or its response.
     fn deliver(&mut self, (from, to): (usize, usize)) {
         match self.calls.remove(&(from, to)) {
             Some(Call::Asked(said)) => match self.members[to].process {
@@ -201,9 +200,9 @@ impl State {
         }
     }
 
-    /// The leader of a quorum, and those who follow it, commit a write.
+    /// Tries to commit a write with `quorum`, whose first member is the leader.
     fn commit(&mut self, quorum: &[usize]) -> Commit {
-        let (leader, followers) = quorum.split_first().expect("a quorum is somebody");
+        let (leader, followers) = quorum.split_first().expect("a quorum is not empty");
         for follower in followers {
             for (at, by) in [(*leader, *follower), (*follower, *leader)] {
                 let said = self.introduce(by);
@@ -245,7 +244,7 @@ impl State {
     }
 }
 
-/// Every state that follows from this one by one step.
+/// Returns every state reachable in one step.
 fn successors(state: &State, writes: u8, seen: &mut Seen) -> Vec<State> {
     let mut next = Vec::new();
     let mut step = |act: &mut dyn FnMut(&mut State)| {
@@ -317,7 +316,7 @@ fn successors(state: &State, writes: u8, seen: &mut Seen) -> Vec<State> {
     next
 }
 
-/// All members start, everybody is reached, and time passes: then nobody waits any more.
+/// Starts all members, and runs without faults for long enough that all can join.
 fn settle(mut state: State) -> State {
     for at in 0..state.members.len() {
         if state.members[at].process == Process::Down {
@@ -354,7 +353,7 @@ fn explore(members: usize, crashes: u8, losses: u8, writes: u8) -> Seen {
             assert_eq!(refused, 0, "refused, though no directory was lost");
             let settled = settle(state.clone());
             let run = settled.members.iter().all(|member| member.process == Process::Runs);
-            assert!(run, "somebody waits for ever");
+            assert!(run, "a member never joins");
         }
         for next in successors(&state, writes, &mut seen) {
             if known.insert(fingerprint(&next)) {
@@ -380,8 +379,8 @@ fn three_members_forget_nothing_and_do_not_wait_for_ever() {
     assert!(seen.refused > 0 && seen.writes > 0 && seen.founded_anew > 0, "{seen:?}");
 }
 
-/// Another member knows the third start of a directory; a copy from before that was started again,
-/// and again, alone.
+/// A peer has recorded a directory's third start. An earlier copy is then restarted repeatedly in
+/// isolation.
 #[test]
 fn a_copy_is_known_however_often_it_was_started() {
     let start = |roster: Roster, token| {
@@ -397,12 +396,12 @@ fn a_copy_is_known_however_often_it_was_started() {
         let met = other.meet(&again.introduce(id(0)), Status::default());
         assert_eq!(met, Err(Refusal::Copy), "start {token} of the copy");
     }
-    // The original goes on, also unseen.
+    // The original is still accepted after unobserved restarts.
     let later = (4..20).fold(original, start);
     assert!(other.meet(&later.introduce(id(0)), Status::default()).is_ok());
 }
 
-/// Nobody is asked while he may still answer, and nobody is forgotten.
+/// Every peer is retried, but never while a request to it is pending.
 #[test]
 fn who_does_not_answer_is_asked_again_after_a_while() {
     let mut newcomer = Newcomer::new([id(1), id(2)]);
@@ -423,7 +422,7 @@ fn who_does_not_answer_is_asked_again_after_a_while() {
     assert_eq!(of(2), [0, 120, 240, 360, 480, 600, 720, 840, 960]);
 }
 
-/// It has left the cluster, whatever it says about itself.
+/// The removal takes precedence over the member's own claims.
 #[test]
 fn a_removed_member_is_refused() {
     let removed = Status { removed: true, ..Status::default() };

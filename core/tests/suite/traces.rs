@@ -1,12 +1,8 @@
-//! Replays every trace under `traces/`: runs its commands and compares what they cause, byte for
-//! byte, with what the file says.
+//! Replays every golden trace under `traces/`, and compares its output with the file byte for byte.
 //!
-//! A trace is its own snapshot: script and expectation in one file, read as one text. So it is
-//! compared here and not by `insta`, whose snapshots are files of their own with a header; the
-//! switch is insta's, though. `INSTA_UPDATE=always` (`make traces`) rewrites what differs, to be
-//! reviewed like code.
-//!
-//! Not here: the language (`script/mod.rs`) and its commands (`script/cluster.rs`).
+//! A trace holds its script and its expected output in one file, so it does not use `insta`, whose
+//! snapshots are separate files. It does honor `INSTA_UPDATE=always` (`make traces`), which
+//! rewrites the traces that differ. Review those changes like code.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -31,7 +27,6 @@ fn every_trace_tells_what_happens() {
     );
 }
 
-/// Whoever writes a script wrongly is told where.
 #[test]
 fn a_wrong_script_is_refused_with_its_line() {
     for (command, complaint) in [
@@ -51,7 +46,7 @@ fn a_wrong_script_is_refused_with_its_line() {
 fn traces_under(folder: &Path) -> Vec<PathBuf> {
     let mut traces = Vec::new();
     for entry in fs::read_dir(folder).expect("the folder of the traces") {
-        let path = entry.expect("what is in it").path();
+        let path = entry.expect("a directory entry").path();
         if path.is_dir() {
             traces.extend(traces_under(&path));
         } else if path.extension().is_some_and(|extension| extension == "trace") {
@@ -76,7 +71,7 @@ fn judge(path: &Path, update: bool) -> Result<(), String> {
     Err(format!("traces/{name}:\n{}", difference(&expected, &actual)))
 }
 
-/// The first line that differs, and the one before it.
+/// Formats the first differing line, with one line of context.
 fn difference(expected: &str, actual: &str) -> String {
     let equal = expected.lines().zip(actual.lines()).take_while(|(old, new)| old == new).count();
     let line = |text: &str, at| text.lines().nth(at).unwrap_or("(end of file)").to_string();

@@ -1,6 +1,4 @@
-//! One store that answers at once, and the calls for locks and elections that use it.
-//!
-//! Not here: what they must ask and be told (`world.rs`).
+//! Runs Lock and Election calls against a single synchronous store.
 
 use std::collections::BTreeMap;
 
@@ -20,22 +18,22 @@ use quorate_core::router;
 use crate::narration::brief;
 use crate::store::harness::{Node, outcome, span};
 
-/// A store, and the calls that are made of other calls.
+/// A store, and the Lock and Election calls in progress, by client name.
 pub struct Room {
     pub node: Node,
     pub calls: BTreeMap<&'static str, Work>,
-    /// Each change of a key so far, with its revision.
+    /// Every key change so far, with its revision.
     changes: Vec<(i64, Event)>,
-    /// The watches of each call, and how many of the changes they have been through.
+    /// The watches of each call, and its position in `changes`.
     pub watches: BTreeMap<&'static str, (Vec<WatchCreateRequest>, usize)>,
     pub leaders: BTreeMap<&'static str, LeaderKey>,
-    /// The leader that anybody was told of last.
+    /// The leader most recently reported to any client.
     pub observed: Option<KeyValue>,
     pub lines: Vec<String>,
 }
 
 impl Room {
-    /// With the leases 10 to 12.
+    /// Creates a store with the leases 10 to 12.
     pub fn new() -> Self {
         let mut room = Self {
             node: Node::new(),
@@ -80,7 +78,7 @@ impl Room {
         outcome(&effects)
     }
 
-    /// Everybody goes on as far as possible. Returns what was asked and told meanwhile.
+    /// Runs all calls until they block. Returns the transcript of requests and results.
     pub fn run(&mut self) -> String {
         let mut before = None;
         while before != Some(self.lines.len()) {
@@ -92,7 +90,7 @@ impl Room {
         std::mem::take(&mut self.lines).join("\n")
     }
 
-    /// Returns whether the call has taken a step. One that is done goes.
+    /// Advances a call, and returns whether it made progress. A finished call is removed.
     pub fn step(&mut self, who: &'static str) -> bool {
         let mut call = self.calls.remove(who).unwrap();
         let goes_on = self.go_on(who, &mut call);
@@ -135,7 +133,8 @@ impl Room {
         true
     }
 
-    /// The revisions that created the keys under the name of this one, in order, as of a revision (0: now).
+    /// Returns the sorted create revisions of all contenders for the same lock as `key`, at
+    /// `revision` (0 for the current one).
     pub fn queue(&self, key: &[u8], revision: i64) -> Vec<i64> {
         let (name, _) = text(key).split_once('/').unwrap();
         let all = RangeRequest { revision, ..span(&format!("{name}/"), &format!("{name}0")) };
@@ -145,7 +144,7 @@ impl Room {
         queue
     }
 
-    /// The next change that one of these watches hears.
+    /// Returns the next event that matches one of the watches.
     fn change(
         &mut self,
         who: &'static str,
@@ -197,7 +196,7 @@ pub fn text(bytes: &[u8]) -> &str {
     core::str::from_utf8(bytes).unwrap()
 }
 
-/// What a call asks for, and in a line.
+/// Converts a request into a transcript line and a store action.
 fn asked(request: router::Request) -> (String, Action) {
     match request {
         router::Request::Txn(txn) => (steps(&txn), Action::Txn(txn)),

@@ -1,13 +1,11 @@
-//! Calls for a lock and an election take their steps in any order, while leases end and keys are deleted.
+//! Interleaves the steps of Lock and Election calls, while leases are revoked, keys are deleted,
+//! and former leaders resign or proclaim.
 //!
 //! ```text
-//!   a call begins, takes one step or gives up;  a lease ends or is granted again;  a former leader speaks
-//!   now and then all go on as far as they can --> whoever still waits has a place, and somebody before it
-//!                                             --> an observer knows the leader, and what he says
+//!   run all calls until they block --> every waiter has a key, and is not first in the queue
+//!                                  --> the observer knows the leader and its value
 //! ```
-//! In a cluster a client gives up after seconds and calls again, which hides a call that has missed its turn.
-//!
-//! Not here: that only the first one is granted, which `harness.rs` checks.
+//! In a simulated cluster, clients time out and retry, which would hide a missed wakeup.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +24,8 @@ const STEPS: usize = 150;
 const CLIENTS: [&str; 5] = ["a", "b", "c", "d", "e"];
 const OBSERVER: &str = "o";
 
-/// Runs one. Returns how many waiting calls were judged, and how often a former leader spoke of a key that another has now.
+/// Runs one seed. Returns how many waiting calls were checked, and how often a former leader used a
+/// key that had been recreated.
 pub fn run(seed: u64) -> [usize; 2] {
     let (mut random, mut room, mut counts) = (Random::new(seed), Room::new(), [0; 2]);
     let mut values = BTreeMap::new();
@@ -68,7 +67,8 @@ pub fn run(seed: u64) -> [usize; 2] {
     [counts[0] + check_waiters(&mut room), counts[1]]
 }
 
-/// A candidate's key has its value as soon as it has a place, whatever the key had before (LO-9).
+/// Advances a call, and checks that a candidate's key has its value as soon as it is queued,
+/// whatever the key held before (LO-9).
 fn step(room: &mut Room, who: &'static str, value: Option<&str>) {
     let place = |room: &Room| room.calls.get(who).and_then(Work::place);
     let had_place = place(room).is_some();
@@ -85,8 +85,8 @@ fn at_once(room: &mut Room, request: Request) {
     while room.go_on("somebody", &mut call) {}
 }
 
-/// Somebody who has been elected resigns or proclaims, which has an effect only while he leads (LO-10). Returns whether his
-/// key has been made anew since.
+/// Checks that Resign and Proclaim take effect only for the current leader (LO-10). Returns whether
+/// the key has been recreated since the election.
 fn speak(room: &mut Room, leader: LeaderKey, resigns: bool) -> bool {
     let key = text(&leader.key).to_owned();
     let before = room.node.get(&key);
@@ -106,13 +106,13 @@ fn speak(room: &mut Room, leader: LeaderKey, resigns: bool) -> bool {
     !leads && before.is_some()
 }
 
-/// All calls go on as far as they can. Returns how many still wait.
+/// Runs all calls until they block, checks the waiters, and returns their number.
 fn check_waiters(room: &mut Room) -> usize {
     narrate!("all calls run until they block");
     room.run();
     let candidates = room.node.range(&span("e/", "e0")).kvs;
     let leader = candidates.into_iter().min_by_key(|it| it.create_revision);
-    assert!(leader.is_none() || leader == room.observed, "LO-12: {leader:?} is not told");
+    assert!(leader.is_none() || leader == room.observed, "LO-12: {leader:?} was not observed");
     for (who, call) in room.calls.iter().filter(|(who, _)| **who != OBSERVER) {
         let place = call.place().unwrap();
         let before = room.queue(&place.key, 0).iter().position(|it| *it == place.created);

@@ -16,7 +16,7 @@ use quorate_core::types::{Index, LogId, Term};
 pub struct Entry {
     term: u64,
     voters: BTreeSet<usize>,
-    /// The first so many nodes are members.
+    /// The number of members, which are the lowest-numbered nodes.
     members: usize,
     /// The member whose peer URL was updated.
     moved: Option<usize>,
@@ -43,7 +43,7 @@ pub struct Etcd {
 }
 
 impl Node {
-    /// What `node` reports about this log.
+    /// Returns the log summary that `node` reports.
     pub fn describe(&self, node: usize) -> Log {
         let voters = |entry: &Entry| Voters { ids: entry.voters.iter().map(|n| id(*n)).collect() };
         let mut configurations: Vec<Voters> =
@@ -84,7 +84,8 @@ impl Node {
 }
 
 impl Etcd {
-    /// Of so many `nodes`, the first are `members`, and the first of those are `voters`.
+    /// Creates `nodes` nodes. The first `members` of them are members, and the first `voters` are
+    /// voters.
     pub fn new(voters: usize, members: usize, nodes: usize, changes_members: bool) -> Self {
         // The first leader's term. A log that ends in term 1 was just restored.
         let log = vec![Entry { term: 2, voters: (0..voters).collect(), members, moved: None }];

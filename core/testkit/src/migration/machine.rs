@@ -59,7 +59,7 @@ impl Machine {
         self.process.as_mut().expect("Quorate is running")
     }
 
-    /// Its first status.
+    /// Returns the initial status for its files.
     pub fn describe(&self) -> Status {
         Status::fenced(CLUSTER, self.files().wal.describe(self.member))
     }

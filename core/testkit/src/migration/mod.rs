@@ -27,13 +27,13 @@ use crate::narration::NEW_RUN;
 
 const MAX_COPIES: usize = 2;
 
-/// A mistake of the driver, which shows that the checks can fail.
+/// A bug injected into the driver, to show that the checks can fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Mistake {
-    /// It ignores which side dialed, so the status in a request counts.
+    /// It ignores which side dialed, and so trusts the status in a request.
     CountsRequests,
-    /// It takes part before any peer has dialed it.
+    /// It participates before any peer has dialed it.
     AssumesDialed,
     /// It does not read the commit and consistent indexes.
     IgnoresCommitted,
@@ -69,7 +69,7 @@ pub fn world(seed: u64) -> u64 {
     world_with(seed, None)
 }
 
-/// The same with a mistake in the driver.
+/// Runs one migration, optionally with a bug in the driver.
 pub fn world_with(seed: u64, mistake: Option<Mistake>) -> u64 {
     let mut random = Random::new(seed);
     strays::run(&mut random);

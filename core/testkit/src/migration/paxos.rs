@@ -26,7 +26,7 @@ impl<'a> Group<'a> {
             .or_else(|| self.0.iter().find_map(accepted_by_quorum))
     }
 
-    /// The most up-to-date log, if it is certain to have every committed entry (MG4).
+    /// The most up-to-date log, if it is certain to have every committed entry.
     pub fn safe_log(&self) -> Option<&'a Log> {
         let best = self.0.iter().map(|status| &status.log).max_by_key(|log| rank(log));
         best.filter(|log| self.is_quorum_of(log))
@@ -95,7 +95,7 @@ pub fn rank(log: &Log) -> (u64, u64, u64) {
     (log.term, log.index, log.owner)
 }
 
-/// An action in a few words.
+/// Formats an action for the narration.
 pub fn describe(action: &Action) -> String {
     match action {
         Action::Persist(status) => {

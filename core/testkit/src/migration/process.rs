@@ -1,4 +1,4 @@
-//! A migrating process beside a record of its inputs, from which each of its outputs is predicted.
+//! Wraps a migration participant in a model that predicts and checks each of its outputs.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -23,7 +23,8 @@ pub fn run(random: &mut Random) {
     }
 }
 
-/// One process hears late ballots, other clusters, clones, and members at each other's URLs.
+/// Feeds one process late ballots, and statuses from other clusters, from clones, and from members
+/// at each other's URLs.
 fn one_process(random: &mut Random) {
     let logs: Vec<Log> = (1..=MEMBERS).map(|owner| draw_log(owner, random)).collect();
     let committed = LogId { index: Index(1 + random.below(3)), term: Term(1 + random.below(2)) };

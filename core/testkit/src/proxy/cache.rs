@@ -1,4 +1,4 @@
-//! An answer that is given again is one that a member could give.
+//! Checks that every cached response is one that a member could return.
 
 use bytes::Bytes;
 use prost::Message;
@@ -15,7 +15,7 @@ use crate::narration::{NEW_RUN, brief};
 use crate::store::generator::Draw;
 use crate::store::harness::{Node, outcome};
 
-/// The keys that were written, one a revision, from revision 2 on.
+/// A model member: the key written at each revision, starting at revision 2.
 #[derive(Default)]
 pub struct Member(pub Vec<u8>);
 
@@ -28,7 +28,7 @@ impl Member {
         self.0.len() as i64 + 1
     }
 
-    /// What a member answers that has applied the log up to `revision`.
+    /// Returns the response of a member that has applied up to `revision`.
     pub fn range(&self, request: &RangeRequest, revision: i64) -> RangeResponse {
         let at = if request.revision > 0 { request.revision } else { revision };
         let range = KeyRange::new(&request.key, &request.range_end);
@@ -57,13 +57,14 @@ fn any_request(random: &mut Random, newest: i64) -> RangeRequest {
     }
 }
 
-/// A proxy answers from its memory. Returns how often, and how often a write by its clients left something there.
+/// Runs one seed. Returns the number of cache hits, and of proxied writes that left the cache
+/// non-empty.
 pub fn world(seed: u64, steps: u64) -> (usize, usize) {
     let limits = Limits { age: Ticks(20), answers: 8, ..Limits::default() };
     let (mut hits, mut kept_over_a_write) = (0, 0);
     let (mut random, mut member) = (Random::new(seed), Member::default());
     let (mut cache, mut newest) = (Cache::new(limits), 0);
-    // Writes through the proxy whose answers are still on their way, in any order.
+    // Proxied writes whose responses are still in flight, and may arrive in any order.
     let mut writes = Vec::new();
     for now in 0..steps {
         let now = Ticks(now);
@@ -86,7 +87,7 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
             3 | 4 if !writes.is_empty() => {
                 let (key, revision) = writes.remove(random.below(writes.len() as u64) as usize);
                 let before = cache.len();
-                // What was deleted with it is between the others.
+                // Sometimes the write is a range delete that covers all keys.
                 let range = KeyRange::Span(b"a", b"g");
                 let touched = if random.below(3) == 0 { range } else { KeyRange::One(&key) };
                 narrate!(
@@ -111,7 +112,7 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
                     hits += 1;
                     continue;
                 }
-                // The member that is asked may be behind.
+                // The responding member may be lagging.
                 let applied = (member.revision() - random.below(2) as i64).max(1);
                 let applied = applied.max(request.revision);
                 narrate!("  cache miss; a member responds at revision {applied}");
@@ -126,8 +127,8 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
     (hits, kept_over_a_write)
 }
 
-/// What the proxy reads from the answers to transactions, against what they have done to a store. Returns how many of them
-/// have changed nothing.
+/// Compares the ranges that the proxy invalidates for a transaction with the keys that it changed.
+/// Returns how many transactions changed nothing.
 pub fn transactions(seed: u64) -> usize {
     narrate!("{NEW_RUN}the key ranges that transactions invalidate");
     let keys = ["a", "b", "c", "d"].map(Bytes::from).to_vec();

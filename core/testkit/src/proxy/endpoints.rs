@@ -1,4 +1,4 @@
-//! Connections go where they can be served.
+//! The proxy's endpoint selection and failover.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,8 @@ pub fn endpoint(address: &str, priority: u16, weight: u16) -> Endpoint {
     Endpoint { address: Arc::from(address), priority, weight }
 }
 
-/// Endpoints fail and work again, and somebody looks for one at each tick.
+/// Checks that each connection finds a working endpoint if there is one, while endpoints fail and
+/// recover.
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let names = ["a", "b", "c", "d"];
@@ -37,7 +38,7 @@ pub fn world(seed: u64) {
             let next = if stays { endpoints.stay(&tried) } else { endpoints.next(&tried) };
             let Some(next) = next else { break None };
             narrate!("tick {}: connect to {next} (sticky: {stays})", now.0);
-            assert!(!tried.contains(&next), "nobody is tried twice");
+            assert!(!tried.contains(&next), "an endpoint is tried twice");
             if works[&*next] {
                 endpoints.worked(&next);
                 break Some(next);

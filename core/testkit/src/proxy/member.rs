@@ -1,4 +1,4 @@
-//! A member as the proxy's watches see it: a history, and watchers who are told of it at any pace.
+//! A model of a member's watch service, which delivers its history at a random pace.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,13 +8,13 @@ use quorate_core::api::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchR
 use quorate_core::api::mvccpb::{Event, KeyValue};
 use quorate_core::random::Random;
 
-/// The events of a revision, which comes with them.
+/// An event history, and the watchers on the proxy's stream.
 #[derive(Default)]
 pub struct Member {
     /// The events of revision 2 and all later ones.
     pub history: Vec<Vec<Event>>,
     pub compacted: i64,
-    /// Whether nobody is told that nothing has happened, unless he asks.
+    /// Whether unsolicited progress notifications are disabled.
     pub is_quiet: bool,
     watchers: BTreeMap<i64, Watcher>,
     owes_progress: bool,
@@ -35,7 +35,7 @@ impl Member {
         Some(ResponseHeader { revision: self.revision(), ..ResponseHeader::default() })
     }
 
-    /// One transaction that puts these keys.
+    /// Puts these keys in one transaction.
     pub fn put(&mut self, keys: &[u8]) {
         let mod_revision = self.revision() + 1;
         let event = |key: &u8| {
@@ -45,7 +45,7 @@ impl Member {
         self.history.push(keys.iter().map(event).collect());
     }
 
-    /// The events in a range from one revision up to another.
+    /// Returns the events in the watch's key range for the revisions `from..=to`.
     pub fn events(&self, create: &WatchCreateRequest, from: i64, to: i64) -> Vec<Event> {
         let range = KeyRange::new(&create.key, &create.range_end);
         let revisions = (from.max(2)..=to).map(|revision| &self.history[revision as usize - 2]);
@@ -71,7 +71,7 @@ impl Member {
 
     fn create(&mut self, create: WatchCreateRequest) {
         let (watch_id, start) = (create.watch_id, create.start_revision);
-        assert!(!self.watchers.contains_key(&watch_id), "the proxy gives an id once");
+        assert!(!self.watchers.contains_key(&watch_id), "the proxy reused a watch ID");
         self.tell(WatchResponse { watch_id, created: true, ..WatchResponse::default() });
         if start != 0 && start < self.compacted {
             return self.end_compacted(watch_id);
@@ -94,7 +94,7 @@ impl Member {
         self.out.push_back(WatchResponse { header: self.header(), ..response });
     }
 
-    /// One watcher is told of some revisions, or that there are none.
+    /// Sends events or a progress notification to one random watcher.
     pub fn work(&mut self, random: &mut Random) {
         let all: Vec<i64> = self.watchers.keys().copied().collect();
         if !all.is_empty() {
@@ -129,7 +129,7 @@ impl Member {
         }
     }
 
-    /// Whether it has said all that there is of its history.
+    /// Returns whether all events have been delivered.
     pub fn is_at_rest(&self) -> bool {
         self.out.is_empty() && self.watchers.values().all(|it| it.next > self.revision())
     }
@@ -138,7 +138,7 @@ impl Member {
         self.out.pop_front()
     }
 
-    /// The stream is lost, and all that was said and not heard.
+    /// Drops the stream, with its watchers and undelivered responses.
     pub fn lose_stream(&mut self) {
         self.watchers.clear();
         self.out.clear();

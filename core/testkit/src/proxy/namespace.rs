@@ -1,4 +1,4 @@
-//! Keys get their prefix on the way in, and lose it on the way out.
+//! Namespaces add a key prefix to requests, and strip it from responses.
 
 use quorate_core::proxy::Namespace;
 use quorate_core::random::Random;
@@ -7,7 +7,8 @@ use quorate_core::request::{MAX_TXN_OPS, check_txn};
 use crate::store::generator::Draw;
 use crate::store::harness::{Node, all};
 
-/// Transactions get the same answers in a namespace as in a store of their own, and leave the keys around it alone (N1).
+/// Checks that transactions behave in a namespace as in a dedicated store, and leave outside keys
+/// unchanged.
 pub fn world(seed: u64) {
     const FOREIGN: [&str; 5] = ["\0", "a", "app", "app0", "b"];
     let (space, mut own, mut shared) =
@@ -16,7 +17,7 @@ pub fn world(seed: u64) {
         shared.put(key, "foreign");
         own.put("gone", "");
     }
-    // The same revision in both, and no past.
+    // Bring both stores to the same revision, with no history.
     let revision = own.delete("gone", "").header.unwrap().revision;
     shared.put("b", "foreign");
     expect_eq!(own.compact(revision), shared.compact(revision));

@@ -1,14 +1,14 @@
-//! Every keep-alive is answered by a renewal that was asked for later.
+//! Checks that the response to each keep-alive comes from a renewal sent after it.
 
 use quorate_core::proxy::Renewals;
 use quorate_core::random::Random;
 use quorate_core::types::LeaseId;
 
-/// A proxy renews leases for many clients. Returns how often they asked, and how often it did.
+/// Runs one seed. Returns the number of client keep-alives, and of completed renewals.
 pub fn world(seed: u64) -> (u32, u32) {
     let (mut asked, mut sent) = (0, 0);
     let mut random = Random::new(seed);
-    // A client is known by the time at which it came.
+    // A client is identified by its arrival time.
     let mut renewals: Renewals<u64> = Renewals::default();
     let mut under_way: Vec<(LeaseId, u64)> = Vec::new();
     let mut waiting = 0;

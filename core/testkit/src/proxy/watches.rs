@@ -1,4 +1,4 @@
-//! Watches through the proxy are told what a member would have told them.
+//! Checks that watches through the proxy receive the same events as direct watches.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,16 +16,17 @@ use crate::footprint::assert_holds_no_more;
 use crate::narration::brief;
 use crate::proxy::member::Member;
 
-/// A client that notes what it hears.
+/// A client that records the events it receives.
 #[derive(Default)]
 pub struct Client {
-    /// What it asked for, in order, and not yet an answer.
+    /// The create requests awaiting a response, in order.
     pub asked: VecDeque<WatchCreateRequest>,
-    /// Its watches, as it knows them.
+    /// Its active watches, by ID.
     pub watches: BTreeMap<i64, Watch>,
     unread: VecDeque<WatchResponse>,
     pub wants_progress: bool,
-    /// Whether it has asked for a watch from a revision behind the next one. Then it need not hear of progress.
+    /// Whether it has requested a start revision after the next one. If so, it may get no progress
+    /// response.
     was_ahead: bool,
 }
 
@@ -42,11 +43,11 @@ pub struct World {
     pub member: Member,
     proxy: Watches,
     is_connected: bool,
-    /// Requests on the way to the member.
+    /// Requests in flight to the member.
     pub asking: VecDeque<RequestUnion>,
     pub clients: BTreeMap<StreamId, Client>,
     opened: u64,
-    /// How many watches ended because of a compaction.
+    /// The number of watches canceled by compaction.
     pub compacted: usize,
     pub finished: usize,
 }
@@ -189,7 +190,7 @@ impl World {
         self.step(if self.is_connected { WatchInput::Connected } else { WatchInput::Lost });
     }
 
-    /// A client reads one message, and holds it against what a member may say.
+    /// Lets a client read one response, and checks it against the member's history.
     pub fn read(&mut self, id: StreamId) {
         let client = self.clients.get_mut(&id).unwrap();
         let Some(response) = client.unread.pop_front() else { return };
@@ -211,7 +212,7 @@ impl World {
             if response.compact_revision > 0 {
                 self.compacted += 1;
             }
-            // What it has heard is the beginning of what there was.
+            // The received events must be a prefix of the history.
             let all = self.member.events(&watch.create, watch.from, self.member.revision());
             assert!(
                 all.starts_with(&watch.heard),
@@ -219,7 +220,7 @@ impl World {
                 watch.heard
             );
         } else if response.events.is_empty() {
-            // T3: all that happened up to there was told.
+            // A progress notification must follow all events up to its revision.
             let about: Vec<i64> = match response.watch_id {
                 -1 => client.watches.keys().copied().collect(),
                 one => vec![one],
@@ -236,7 +237,7 @@ impl World {
         self.step(WatchInput::Read(id, bytes));
     }
 
-    /// All clients leave.
+    /// Closes all clients, and checks that the proxy leaks no state.
     fn leave(&mut self, new: &Self) {
         for client in std::mem::take(&mut self.clients).into_keys() {
             self.step(WatchInput::Close(client));
@@ -253,10 +254,11 @@ impl World {
                 return;
             }
         }
-        panic!("proxy and member do not come to rest");
+        panic!("proxy and member do not become idle");
     }
 
-    /// Everybody hears everything. Then few watchers are left at the member.
+    /// Drains all streams. Checks that every watch received all its events, and that watches on the
+    /// same range share one watcher at the member.
     pub fn finish(&mut self) {
         narrate!("writes stop, and all clients read their remaining responses");
         if !self.is_connected {
@@ -269,7 +271,7 @@ impl World {
             wishes.map(|watch| (&watch.create.key, &watch.create.range_end)).collect();
         wishes.sort();
         wishes.dedup();
-        expect_eq!(self.member.watchers(), wishes.len(), "watches with the same wish are joined");
+        expect_eq!(self.member.watchers(), wishes.len(), "watches on one range are coalesced");
         expect_eq!(self.proxy.counts().watchers, wishes.len());
         let watches: usize = self.clients.values().map(|client| client.watches.len()).sum();
         expect_eq!(self.proxy.counts().watches, watches);
@@ -286,7 +288,7 @@ impl World {
     }
 }
 
-/// Clients watch through the proxy. Returns how many watches were compacted, and how many heard everything.
+/// Runs one seed. Returns how many watches were compacted, and how many received all events.
 pub fn world(seed: u64, steps: usize) -> (usize, usize) {
     let mut world = World::new(seed);
     (0..steps).for_each(|_| world.act());

@@ -1,6 +1,4 @@
-//! What Raft promises, held against each output at the moment at which it is given.
-//!
-//! Not here: that a cluster gets anything done (`mod.rs`).
+//! Checks Raft's safety properties against each output as it is emitted.
 
 use std::collections::BTreeMap;
 
@@ -12,19 +10,19 @@ use quorate_core::types::{Index, LogId, NodeId, Term, Ticks};
 use crate::raft::node::Node;
 use crate::wal::model::Model;
 
-/// What has happened.
+/// The global history of commits, leaders and reads.
 pub struct Judge {
-    /// The committed configurations, each with its entry.
+    /// The committed configurations, each with its log index.
     voters: Vec<(Index, Configuration)>,
-    /// The committed entries, each with the term in which that was first known.
+    /// The committed entries, each with the term in which it was first seen committed.
     committed: Vec<(LogId, Term)>,
     /// The leader of each term, and its log from the first entry on.
     leaders: BTreeMap<Term, (NodeId, Vec<LogId>)>,
-    /// Where the log of each candidate ended when it asked for votes.
+    /// The last entry of each candidate when it requested votes.
     candidates: BTreeMap<(Term, NodeId), LogId>,
-    /// The last round that the leader of each term has begun.
+    /// The latest heartbeat round of each term's leader.
     rounds: BTreeMap<Term, u64>,
-    /// For each read, how many entries were committed when it was asked for.
+    /// The number of committed entries at the start of each read.
     reads: Vec<usize>,
 }
 
@@ -34,12 +32,12 @@ impl Judge {
         Self { voters: vec![(Index(0), founders)], committed, leaders, candidates, rounds, reads }
     }
 
-    /// Who counts behind a committed entry.
+    /// Returns the configuration in effect after a committed entry.
     pub fn voters(&self, at: LogId) -> Configuration {
         self.voters.iter().rfind(|(since, _)| *since <= at.index).unwrap().1.clone()
     }
 
-    /// A node has asked for a write: it counts by the newest configuration in its log.
+    /// Checks that a node uses the newest configuration in its log.
     pub fn check_voters(&self, node: &Node) {
         let log = &node.written;
         let newest = log.entries.iter().rev().find_map(|it| Configuration::in_command(&it.command));
@@ -47,21 +45,21 @@ impl Judge {
         let counts = node.raft.membership();
         assert!(
             newest.as_ref().is_none_or(|it| it == counts),
-            "it counts {counts}, not {newest:?}"
+            "the configuration is {counts}, not {newest:?}"
         );
     }
 
-    /// Whether a node leads, and has given outputs since it does.
+    /// Returns whether the node is leader, and has flushed since its election.
     pub fn has_seen_lead(&self, raft: &Raft) -> bool {
         raft.is_leader() && self.leaders.contains_key(&raft.current_term())
     }
 
-    /// How many entries are committed.
+    /// Returns the number of committed entries.
     pub fn committed(&self) -> usize {
         self.committed.len()
     }
 
-    /// A read is asked for. Returns its number.
+    /// Records the start of a read, and returns its number.
     pub fn read(&mut self) -> u64 {
         self.reads.push(self.committed.len());
         self.reads.len() as u64 - 1
@@ -78,14 +76,18 @@ impl Judge {
         assert!(index.0 >= least as u64, "a read at {index}, after {least} was committed");
     }
 
-    /// A node has given its outputs, and its writes are noted.
+    /// Checks and records a node's state after a flush. `node.written` must include that flush's
+    /// writes.
     pub fn look(&mut self, node: &Node) {
         let (id, view, log) = (node.raft.id(), node.raft.view(), &node.written);
         expect_eq!(view.last, log.last(), "{id} has other entries than it writes");
         let durable = log.at(view.durable);
-        assert!(durable.is_none_or(|it| node.disk.log.covers(it)), "{id} counts on {durable:?}");
+        assert!(
+            durable.is_none_or(|it| node.disk.log.covers(it)),
+            "{id} has not persisted {durable:?}"
+        );
         let may_lead = node.disk.promised.is_none() && !node.raft.is_recovering();
-        assert!(may_lead || view.role == RoleKind::Follower, "{node} is not whole, and campaigns");
+        assert!(may_lead || view.role == RoleKind::Follower, "{node} campaigns despite data loss");
         if view.role == RoleKind::Leader {
             self.note_leader(id, view.term, log);
         }
@@ -119,17 +121,17 @@ impl Judge {
         );
     }
 
-    /// A message leaves a node.
+    /// Checks an outgoing message.
     pub fn sent(&mut self, node: &Node, envelope: &Envelope) {
         let (Envelope { from, to, term, message }, disk) = (envelope, &node.disk);
-        // A later term may have replaced on the disk what the message relies on.
+        // A later term may have overwritten the state that the message depends on.
         let is_of_its_term = disk.log.hard.term == *term;
         if let Message::RequestVote { last } = message {
             self.candidates.insert((*term, *from), *last);
         } else if let Message::Heartbeat { round, .. } = message {
             self.rounds.insert(*term, *round);
         } else if let Message::HeartbeatEcho { round: round @ 1.. } = message {
-            assert!(self.rounds.get(term) >= Some(round), "{envelope} is of no round of that term");
+            assert!(self.rounds.get(term) >= Some(round), "{envelope} echoes an unknown round");
         } else if let Message::ReadIndex { round, index, .. } = message {
             self.check_read(*round, *index);
         } else if *message == (Message::Vote { granted: true }) {
@@ -147,7 +149,8 @@ impl Judge {
     }
 }
 
-/// Whichever node goes down for good, another one can be elected. One with a damaged disk counts as that node.
+/// Checks that a leader can be elected after the permanent loss of any one node. A node that has
+/// lost data is treated as that node.
 pub fn check_electable(nodes: &[Node]) {
     let damaged = nodes.iter().position(|node| !node.disk.is_whole());
     for down in damaged.map_or(0..nodes.len(), |at| at..at + 1) {
@@ -168,7 +171,8 @@ pub fn check_electable(nodes: &[Node]) {
     }
 }
 
-/// A node that has lost entries would not vote for a candidate with the log that it has left (F1). Real elections seldom ask.
+/// Checks that a node that has lost entries would not vote for a candidate with the same truncated
+/// log. Random elections rarely exercise this.
 pub fn check_refuses_own_log(node: &Node, from: NodeId) {
     let (to, term, last) =
         (node.raft.id(), node.raft.current_term().next(), node.raft.node().log().last());
@@ -179,8 +183,9 @@ pub fn check_refuses_own_log(node: &Node, from: NodeId) {
     }
 }
 
-/// A tick passes. A candidate whose term is still being written has asked nobody, and does not give up: else nobody could win
-/// while syncs take an election timeout.
+/// Ticks a node. A candidate must not time out while its term is being persisted, because it has
+/// not requested votes yet. Otherwise no election could succeed when an fsync takes an election
+/// timeout.
 pub fn tick_and_check(node: &mut Node, election: Ticks) {
     let is_unsynced = node.written.hard.term > node.disk.log.hard.term;
     let waits = is_unsynced && node.raft.view().role == RoleKind::Candidate;
@@ -188,15 +193,15 @@ pub fn tick_and_check(node: &mut Node, election: Ticks) {
     node.unanswered.values_mut().for_each(|ticks| *ticks += 1);
     assert!(
         !waits || node.raft.view().role == RoleKind::Candidate,
-        "{node} gives up before it has asked"
+        "{node} times out before requesting votes"
     );
     if node.raft.is_leader() {
         check_stall(node, election);
     }
 }
 
-/// A leader gives way only for an entry that it has waited for since two election timeouts: not because it is always busy.
-/// Its store may take 3 s longer.
+/// Checks that a leader reports a stall only after waiting two election timeouts for one entry, not
+/// merely because it is always busy. Its store may take 3 s longer.
 fn check_stall(node: &mut Node, election: Ticks) {
     let view = node.raft.view();
     node.ticks.retain(|(term, _)| *term == view.term);
@@ -206,7 +211,7 @@ fn check_stall(node: &mut Node, election: Ticks) {
     let store_may_be = node.ticks.len() as u64 >= 2 * election.0 + Ticks::from_millis(3000).0;
     assert!(
         !view.is_stalled || log_is_late || store_may_be,
-        "{node} gives way, and its log keeps up"
+        "{node} reports a stall, but its WAL keeps up"
     );
 }
 
@@ -239,8 +244,8 @@ pub fn receive_and_check(node: &mut Node, envelope: Envelope, max_unapplied: u64
     );
 }
 
-/// A node gives these outputs. A part without an answer leaves again within two election timeouts, or its snapshot is
-/// given up: else each lost one costs a whole snapshot.
+/// Checks that an unacknowledged snapshot chunk is resent within two election timeouts, unless the
+/// transfer is aborted. Otherwise each lost chunk would cost a whole snapshot.
 pub fn check_repetitions(node: &mut Node, outputs: &[Output], election: Ticks) {
     for output in outputs {
         if let Output::Send(Envelope { to, message: Message::Snapshot { outgoing, .. }, .. }) =
@@ -253,10 +258,11 @@ pub fn check_repetitions(node: &mut Node, outputs: &[Output], election: Ticks) {
     }
     let is_late = |(_, ticks): &(_, &u64)| **ticks > 2 * election.0;
     let late = node.unanswered.iter().find(is_late).filter(|_| node.raft.is_leader());
-    expect_eq!(late, None, "{node} does not send a part again");
+    expect_eq!(late, None, "{node} does not resend a chunk");
 }
 
-/// What a node keeps for peers that catch up is no more than it may, or than a snapshot of so many bytes (R2).
+/// Checks that the log retained for lagging peers is within the retention limit or the snapshot
+/// size, whichever is larger.
 pub fn check_retention(node: &Node, config: &Config, snapshot: u64) {
     let (view, log) = (node.raft.view(), node.raft.node().log());
     let tail = Index(node.applied.index.0.saturating_sub(config.kept_tail));
@@ -266,7 +272,7 @@ pub fn check_retention(node: &Node, config: &Config, snapshot: u64) {
     assert!(kept <= snapshot.max(config.retention as u64), "{node} keeps {kept} bytes for others");
 }
 
-/// All nodes in one line.
+/// Formats all nodes on one line.
 pub fn shown(nodes: &[Node]) -> String {
     nodes.iter().map(Node::to_string).collect::<Vec<_>>().join("; ")
 }

@@ -1,12 +1,11 @@
-//! Raft alone, in any order of events: a few nodes whose messages, disks and stores move when a seed says so.
+//! A model world for Raft alone, in which the seed schedules every message, disk write and apply.
 //!
 //! ```text
-//!   a phase: some queues stand still, some links are cut   --> hundreds of random steps --> the next phase
-//!   at the end one node is down, and then none             --> the others must apply all, and come to rest
+//!   each phase: stall some queues, partition some links --> hundreds of random steps
+//!   at the end: one node is down, then none             --> the others must converge
 //! ```
-//! There is no clock, so leaders change, writes pile up and snapshots cross far more often than in a simulated cluster.
-//!
-//! Not here: clients (`requests/`), the list of members, the bytes of files and snapshots.
+//! There is no global clock, so elections, write backlogs and overlapping snapshots are far more
+//! frequent than in a simulated cluster.
 
 mod checker;
 mod node;
@@ -31,20 +30,18 @@ use crate::raft::checker::{
 use crate::raft::node::{Disk, Node, Work};
 
 const PHASES: u64 = 24;
-/// Steps of a phase, at most.
 const STEPS: u64 = 400;
-/// Ticks in which a cluster must come to rest.
+/// The time in which a cluster without faults must converge.
 const PATIENCE: u64 = 500;
 
 struct Cluster {
     random: Random,
     config: Config,
     bounds: Bounds,
-    /// Of a hundred steps, so many are ticks.
+    /// The share of steps that are ticks.
     ticks: u64,
-    /// Of a snapshot.
     parts: u64,
-    /// All nodes get the log, and three of them at least count.
+    /// All nodes receive the log, and at least three of them are voters.
     all: Vec<NodeId>,
     nodes: Vec<Node>,
     wire: Wire,
@@ -53,7 +50,7 @@ struct Cluster {
     installed: usize,
 }
 
-/// Runs one. Returns how many entries were committed, how many terms there were, and how many snapshots were installed.
+/// Runs one seed. Returns the number of committed entries, of terms, and of installed snapshots.
 pub fn world(seed: u64) -> [u64; 3] {
     let mut cluster = Cluster::new(seed);
     for _ in 0..PHASES {
@@ -137,14 +134,14 @@ impl Cluster {
         one_in(&mut self.random, count)
     }
 
-    /// Any node, and more often a leader.
+    /// Picks a random node, biased toward the leader.
     fn any(&mut self) -> usize {
         let at = self.random.below(2 * self.nodes.len() as u64) as usize;
         let leader = self.nodes.iter().position(|node| node.raft.is_leader());
         leader.filter(|_| at > self.nodes.len()).unwrap_or(at % self.nodes.len())
     }
 
-    /// Begins a phase. Half of what was wrong stays so.
+    /// Starts a phase with new faults. About half of the previous faults persist.
     fn disturb(&mut self) {
         self.stalls.disturb(&mut self.random, self.nodes.len());
         let one = self.any();
@@ -153,12 +150,12 @@ impl Cluster {
         if self.one_in(3) {
             self.crash();
         }
-        // It runs a release that cannot give its state, or does so no more.
+        // Sometimes the node runs a release that cannot serve recovery snapshots.
         let (other, may) = (self.all[one], !self.one_in(3));
         self.nodes.iter_mut().for_each(|node| node.raft.allow_recovery_source(other, may));
     }
 
-    /// A node starts again. One at a time may have lost entries, or its store.
+    /// Restarts a node. At most one node at a time may have lost entries or its store.
     fn crash(&mut self) {
         let at = self.random.below(self.nodes.len() as u64) as usize;
         let replaced = self.nodes.iter().position(|node| node.disk.former_log().is_some());
@@ -178,7 +175,7 @@ impl Cluster {
         check_refuses_own_log(&self.nodes[at], self.all[(at + 1) % self.all.len()]);
     }
 
-    /// One input. Most are followed by a flush, so some come in a batch.
+    /// Processes one random input. The flush is sometimes skipped, so that inputs are batched.
     fn step(&mut self) {
         let mut at = self.random.below(self.nodes.len() as u64) as usize;
         let most = 1 + self.random.below(3) as usize;
@@ -229,7 +226,7 @@ impl Cluster {
         }
     }
 
-    /// The next message arrives, or is lost, or a late one comes. Returns where.
+    /// Delivers the next or a delayed message, unless it is lost. Returns the recipient.
     fn deliver(&mut self) -> Option<usize> {
         self.wire.next(&mut self.random).map(|envelope| self.receive(envelope))
     }
@@ -241,7 +238,8 @@ impl Cluster {
         at
     }
 
-    /// A leader may send its state to a node that does not need it (paper §7), after a refusal that came late.
+    /// Sends a snapshot to a node that does not need it, as a leader may after a delayed rejection
+    /// (§7).
     fn send_needless_snapshot(&mut self, at: usize) {
         let to = &self.nodes[at];
         let others = self.nodes.iter().filter(|it| it.raft.id() != to.raft.id());
@@ -255,7 +253,7 @@ impl Cluster {
         }
     }
 
-    /// Now and then a burst, with a command that is larger than any bound of a batch.
+    /// Proposes a command, occasionally preceded by one that exceeds every batch limit.
     fn propose(&mut self, at: usize) {
         static HUGE: LazyLock<Bytes> = LazyLock::new(|| vec![0; 16 << 20].into());
         narrate!("n{}: propose a command", at + 1);
@@ -274,7 +272,8 @@ impl Cluster {
         }
     }
 
-    /// A leader begins a joint configuration, or ends one, by the rules of `member/membership.rs`.
+    /// Lets a leader enter or leave a joint configuration, following the rules of
+    /// `member/membership.rs`.
     fn reconfigure(&mut self, at: usize) {
         let mut voters = self.all.clone();
         voters.retain(|_| !self.one_in(4));
@@ -335,7 +334,7 @@ impl Cluster {
                     expect_eq!(
                         node.disk.log.base,
                         snapshot,
-                        "the log begins behind a snapshot first"
+                        "the log is reset before the snapshot is installed"
                     );
                     node.handed = snapshot;
                     node.work.push_back(Work::Install(snapshot));
@@ -350,7 +349,8 @@ impl Cluster {
             .for_each(|(reader, at)| judge.confirmed(reader, at));
     }
 
-    /// A follower gets its store back although nobody writes, also if its log begins where that of the leader ends.
+    /// Checks that a follower recovers a lost store in an idle cluster, even if its log starts
+    /// where the leader's ends.
     fn lose_store_at_rest(&mut self) {
         let has_no_entries =
             |node: &Node| !node.raft.is_leader() && node.disk.log.entries.is_empty();
@@ -361,7 +361,7 @@ impl Cluster {
         self.come_to_rest(None);
     }
 
-    /// Nothing goes wrong any more, but that one node may be down, and nothing new is asked for.
+    /// Runs without faults or new requests until all nodes except `down` converge.
     fn come_to_rest(&mut self, down: Option<usize>) {
         self.stalls = Stalls::default();
         for node in &mut self.nodes {
@@ -390,6 +390,6 @@ impl Cluster {
                 return;
             }
         }
-        panic!("the nodes do not come to rest without {down:?}: {}", shown(&self.nodes));
+        panic!("the nodes do not converge without {down:?}: {}", shown(&self.nodes));
     }
 }

@@ -1,13 +1,12 @@
-//! One Raft node, with a disk that is a value and threads that are queues.
+//! One Raft node, with an in-memory disk, and queues in place of threads.
 //!
 //! ```text
-//!   Raft --> writes --sync: some at once--> disk --receipt--> Raft
-//!        --> work   --apply--> store --store--> its durable copy
-//!        --> orders --obey--> captured and kept parts of snapshots
+//!   Raft --> writes         --> WAL, in batches --receipt--> Raft
+//!        --> entries        --> store --> backend
+//!        --> snapshot tasks --> captured and stored chunks
 //! ```
-//! A store is how far it has applied, and a snapshot is such a position in a few parts of one byte.
-//!
-//! Not here: when a queue moves (`mod.rs`), what must hold (`checker.rs`).
+//! A store is modeled by its applied position, and a snapshot by such a position in a few one-byte
+//! chunks.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -22,23 +21,23 @@ use quorate_core::wal::Write;
 use crate::raft::checker::Judge;
 use crate::wal::model::{Model, entry, receipt};
 
-/// What outlives a process.
+/// The state that survives a restart.
 #[derive(Clone, Debug)]
 pub struct Disk {
     pub log: Model,
-    /// How far the store's durable copy has come.
+    /// The last entry persisted in the backend.
     pub stored: LogId,
-    /// Received snapshots that are whole.
+    /// Completely received snapshots.
     snapshots: Vec<LogId>,
-    /// The last entry that it had before some were lost, until it has one that is as recent.
+    /// The last entry before a loss of entries, until the log is at least as up to date again.
     pub promised: Option<LogId>,
-    /// Whether the store was lost, and no other one has come yet.
+    /// Whether the store was lost and has not been replaced yet.
     pub lacks_store: bool,
-    /// The log before the last write that has replaced entries.
+    /// The log before the most recent write that overwrote entries.
     replaced: Option<Model>,
 }
 
-/// What waits for the store.
+/// A task for the store.
 pub enum Work {
     Apply(LogId),
     Install(LogId),
@@ -53,23 +52,24 @@ pub struct Node {
     pub writes: VecDeque<Write>,
     pub work: VecDeque<Work>,
     pub orders: VecDeque<Order>,
-    /// The last entry that was handed to the store, and the last one that it has applied.
+    /// The last entry queued for the store, and the last one applied.
     pub handed: LogId,
     pub applied: LogId,
-    /// How far this process has told Raft that the store is durable.
+    /// The backend's durable index, as reported to Raft by this process.
     pub stored: Index,
-    /// For each tick at which it has led, its term and what was committed.
+    /// The term and commit index at each tick as leader.
     pub ticks: Vec<(Term, Index)>,
-    /// For each outgoing snapshot of which its peer has not answered a part, the ticks since that has left.
+    /// For each outgoing snapshot with an unacknowledged chunk, the ticks since that chunk was
+    /// sent.
     pub unanswered: BTreeMap<(NodeId, OutgoingId), u64>,
-    /// The snapshot that is to replace the store's durable copy.
+    /// The snapshot that will replace the backend.
     refill: Option<LogId>,
-    /// The state that each outgoing snapshot holds; none if the store was replaced since it began.
+    /// The position of each outgoing snapshot, or `None` if the store was replaced since it began.
     captures: BTreeMap<OutgoingId, Option<LogId>>,
 }
 
 impl Disk {
-    /// That of a founding member.
+    /// Returns the disk of an initial member.
     pub fn founded() -> Self {
         Self {
             log: Model { entries: vec![entry(1, 1, b"")], ..Model::founded() },
@@ -81,7 +81,7 @@ impl Disk {
         }
     }
 
-    /// The log is mended without its last entries, as `wal/repair.rs` does it.
+    /// Truncates the last entries, as `wal/repair.rs` does after corruption.
     pub fn lose_entries(&mut self, count: u64) {
         let last = self.log.last();
         let end = Index(last.index.0.saturating_sub(count).max(1)).max(self.stored.index);
@@ -89,14 +89,14 @@ impl Disk {
         self.mend(last);
     }
 
-    /// The same for damage that brings the former log back.
+    /// Simulates corruption that brings overwritten entries back.
     pub fn lose_replacement(&mut self) {
         let last = self.log.last();
         self.log.entries = self.former_log().unwrap().entries.clone();
         self.mend(last);
     }
 
-    /// The log has ended with `last` before the damage.
+    /// Repairs a log whose last entry was `last` before the corruption.
     fn mend(&mut self, last: LogId) {
         narrate!("  WAL corruption: the last entry was {last}, and is now {}", self.log.last());
         if self.log.last() != last {
@@ -105,7 +105,7 @@ impl Disk {
         }
     }
 
-    /// What is left of the log if the damage has hit the write that replaced entries: these are back then.
+    /// Returns the log that would remain if corruption destroyed the write that overwrote entries.
     pub fn former_log(&self) -> Option<&Model> {
         self.replaced.as_ref().filter(|former| {
             let fits = former.base == self.log.base && former.covers(self.stored);
@@ -172,7 +172,7 @@ impl Node {
         }
     }
 
-    /// The oldest writes become durable, with one receipt for all.
+    /// Persists the oldest writes, with a single receipt.
     pub fn sync(&mut self, most: usize) {
         let mut last = None;
         for write in self.writes.drain(..most.min(self.writes.len())) {
@@ -202,7 +202,7 @@ impl Node {
         }
     }
 
-    /// The store's durable copy is synced.
+    /// Syncs the backend.
     pub fn store(&mut self) {
         if self.stored != self.applied.index {
             narrate!("n{} persists its store at {}", self.raft.id(), self.applied);
@@ -217,7 +217,7 @@ impl Node {
         self.stored = self.disk.stored.index;
     }
 
-    /// Carries out the next order, for snapshots of so many parts.
+    /// Runs the next snapshot task. Each snapshot has `parts` chunks.
     pub fn obey(&mut self, parts: u64, judge: &Judge) {
         if let Some(order) = self.orders.front() {
             narrate!("n{} snapshot: {order}", self.raft.id());

@@ -1,16 +1,15 @@
-//! What must hold of the answers to clients, by the committed log and the time.
+//! Checks responses against the committed log and the clock.
 //!
 //! ```text
-//!   log      ..  grant 7  |  put  end of 7  |  ..      an answer is true of some state
-//!   a call                asked          answered      between these two
+//!   log    ..  grant 7  |  put  revoke 7  |  ..     a response must match some state
+//!   call             request           response     between these two points
 //! ```
-//! - No request is in the log twice (M1), and none of which its client was told that it was not proposed.
-//! - Each call of a process that lives is answered (M2), and without faults it succeeds.
-//! - A read sees what was committed when it was asked for (M3).
-//! - A lease lasts its TTL from each grant or renewal that was acknowledged (K3), and ends without them (K4). That counts
-//!   from the call, and at a leader from its answer. What a client is told is left of it counts from the call.
-//!
-//! Not here: what Raft promises (`raft/checker.rs`).
+//! - No request is committed twice, or after its client learned that it was not proposed.
+//! - Every call to a live process gets a response, and succeeds if there are no faults.
+//! - A read sees everything that was committed when it started.
+//! - A lease lasts for its TTL after each acknowledged grant or renewal, and expires without them.
+//!   The TTL is measured from the request or, on a leader, from the response. A reported remaining
+//!   TTL is measured from the request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,65 +29,66 @@ use quorate_core::types::{
 use crate::narration::brief;
 use crate::requests::LEASES;
 
-/// How often some things have happened.
+/// The statistics of a run.
 #[derive(Default)]
 pub struct Counts {
-    /// Commands that were applied and answered.
+    /// Commands that were applied and acknowledged.
     pub written: u64,
     pub renewed: u64,
     pub expired: u64,
-    /// Calls that were given up.
+    /// Calls that failed.
     pub failed: u64,
-    /// Entries that change who counts.
+    /// Entries that start a change of voters.
     pub changes: u64,
 }
 
 pub struct Judge {
     pub now: Ticks,
-    /// Whether nothing has gone wrong for so long that each call must succeed.
+    /// Whether faults stopped long enough ago that every call must succeed.
     pub is_calm: bool,
     pub counts: Counts,
-    /// What any member has handed to its store, from index 1 on, and the store with all of that.
+    /// The committed log from index 1, and a store that has applied all of it.
     log: Vec<Entry>,
     store: Store,
-    /// The calls without an answer.
+    /// The calls awaiting a response.
     calls: BTreeMap<RequestId, Call>,
     /// The requests that are in the log, or must never get there.
     decided: BTreeSet<RequestId>,
-    /// Those in the log that the store has not answered yet.
+    /// Committed requests for which the store has produced no response yet.
     unanswered: BTreeSet<RequestId>,
     leases: Vec<Lease>,
-    /// The ids that members have chosen for leases.
+    /// The lease IDs that members have assigned.
     chosen: BTreeSet<i64>,
-    /// How far the log on each machine's disk has ever come.
+    /// The highest index that each machine has ever persisted.
     longest: BTreeMap<NodeId, Index>,
 }
 
 struct Call {
     request: Request,
-    /// When it came, and what was committed then.
+    /// When the call arrived, and the commit index at that time.
     at: Ticks,
     committed: Index,
-    /// Its member, if that led then.
+    /// The member that received it, if that member was the leader.
     led: Option<NodeId>,
-    /// Whether it is a write that a snapshot may hold, so that its member cannot know of it (KV-38).
+    /// Whether it is a write that an installed snapshot may contain, so that its member cannot know
+    /// the result (KV-38).
     is_hidden: bool,
 }
 
-/// One life of a lease.
+/// One grant of a lease ID.
 struct Lease {
     id: LeaseId,
     ttl: Seconds,
-    /// The entries that begin and end it.
+    /// The entries that grant and revoke it.
     since: Index,
     until: Option<Index>,
-    /// Until when it was promised to last, and when it has expired.
+    /// The earliest time at which it may expire, and when it did.
     promised: Ticks,
     expired: Option<Ticks>,
 }
 
 impl Judge {
-    /// For a new cluster of so many members.
+    /// Creates a checker for a new cluster of `members` members.
     pub fn new(members: usize) -> Self {
         let members = (1..=members as u64).map(|id| Member { id, ..Member::default() });
         let founding = Entry { index: Index(1), term: Term(1), command: found(members.collect()) };
@@ -115,12 +115,12 @@ impl Judge {
         self.log[0].clone()
     }
 
-    /// The store that has applied all that is committed.
+    /// Returns a store with all committed entries applied.
     pub fn store(&self) -> &Store {
         &self.store
     }
 
-    /// The store that has applied the log up to an entry.
+    /// Builds a store with the log applied up to `last`.
     pub fn store_at(&self, last: LogId) -> Store {
         let mut store = Store::new();
         self.log[..last.index.0 as usize].iter().for_each(|entry| drop(store.replay(entry)));
@@ -135,10 +135,10 @@ impl Judge {
         self.longest.get(&member).copied().unwrap_or(Index(1))
     }
 
-    /// A member hands an entry to its store.
+    /// Records an entry that a member passes to its store.
     pub fn committed(&mut self, entry: &Entry) {
         if let Some(known) = self.log.get(entry.index.0 as usize - 1) {
-            return expect_eq!(entry, known, "two entries are committed in one place");
+            return expect_eq!(entry, known, "two entries are committed at one index");
         }
         if let Some(id) = requester_of(&entry.command) {
             assert!(self.decided.insert(id), "{id} is applied twice, or was said not to be");
@@ -170,26 +170,26 @@ impl Judge {
         }
     }
 
-    /// `led` is the member that is asked, if that leads.
+    /// Records a new call. `led` is the receiving member, if it is the leader.
     pub fn asked(&mut self, id: RequestId, request: &Request, led: Option<NodeId>) {
         let (request, committed) = (request.clone(), self.store.applied().index);
         self.calls.insert(id, Call { request, at: self.now, committed, led, is_hidden: false });
     }
 
-    /// The calls of a member's former process stay without an answer.
+    /// Drops the calls to a member's previous process, which get no response.
     pub fn restarted(&mut self, member: NodeId) {
         self.calls.retain(|id, _| id.member != member);
     }
 
-    /// A member installs a snapshot.
+    /// Records that a member has installed a snapshot.
     pub fn installed(&mut self, member: NodeId) {
         for (_, call) in self.calls.iter_mut().filter(|(id, _)| id.member == member) {
             call.is_hidden = matches!(call.request, Request::Propose(_));
         }
     }
 
-    /// A leader answers a call that has come to it during its term. Returns whether that is a renewal, which counts from
-    /// this moment then.
+    /// Records that a leader responds to a call received during its term. Returns whether it is a
+    /// renewal, whose TTL then starts now.
     pub fn decided_now(&mut self, id: RequestId) -> bool {
         let Some(call) = self.calls.get_mut(&id) else { return false };
         let is_renewal = matches!(call.request, Request::KeepAlive(_));
@@ -199,7 +199,8 @@ impl Judge {
         is_renewal
     }
 
-    /// A member whose store has `applied` so far answers. The first answer counts.
+    /// Checks a response from a member whose applied index is `applied`. Only the first response to
+    /// a call is checked.
     pub fn answered(&mut self, id: RequestId, answer: &Answer, applied: Index) {
         narrate!("  response to {id}: {}", brief(answer));
         let Some(call) = self.calls.remove(&id) else { return };
@@ -224,14 +225,15 @@ impl Judge {
                 assert!(!must_succeed && *request != Request::CatchUp, "{id} fails: {why}");
                 self.counts.failed += 1;
                 if matches!(why, Unavailable::NeverProposed | Unavailable::TooManyRequests) {
-                    assert!(self.decided.insert(id), "{id} is applied, and is told: {why}");
+                    assert!(self.decided.insert(id), "{id} is applied, but fails: {why}");
                 }
             }
-            (request, answer) => panic!("{id} asks {request:?}, and is told {answer:?}"),
+            (request, answer) => panic!("{id} sent {request:?}, and received {answer:?}"),
         }
     }
 
-    /// A hand-over is answered by a member that follows this leader. Its target leads, or did when it was asked.
+    /// Checks the response to a leadership transfer, from a member that follows `leader`. The
+    /// target must be the leader now, or have been at the time of the request.
     pub fn moved(&mut self, id: RequestId, leader: Option<NodeId>) {
         let asked = self.calls.remove(&id).map(|call| (call.request, call.led));
         let Some((Request::MoveLeader(target), led)) = asked else {
@@ -255,10 +257,10 @@ impl Judge {
         let mut lives: Vec<&mut Lease> = self.leases.iter_mut().filter(is_meant).collect();
         let Some(life) = life else {
             let has_lasted = |it: &&mut Lease| it.since <= call.committed && it.until.is_none();
-            return assert!(!lives.iter().any(has_lasted), "{id} is told that {lease} is gone");
+            return assert!(!lives.iter().any(has_lasted), "{id} reports that {lease} is gone");
         };
         lives.retain(|it| it.ttl == life.granted);
-        assert!(!lives.is_empty(), "{id} is told of {life}, and there was no such lease {lease}");
+        assert!(!lives.is_empty(), "{id} reports {life}, and there was no such lease {lease}");
         if let [only] = &mut lives[..] {
             self.counts.renewed += u64::from(renews);
             only.promise(call.at, if renews { only.ttl } else { life.left });
@@ -269,7 +271,7 @@ impl Judge {
         self.store.members().iter().any(|member| member.id == id.0)
     }
 
-    /// A call that a member or the store has not answered, or a lease that has not ended.
+    /// Describes a call without a response, or a lease that still exists.
     pub fn open(&self) -> Option<String> {
         let calls = self.calls.iter().filter(|(id, _)| self.is_member(id.member));
         let call = calls.map(|(id, call)| format!("{id} waits since {}", call.at.0));
@@ -281,7 +283,7 @@ impl Judge {
 }
 
 impl Lease {
-    /// A client that has asked at this time is told that so much is left (LE-11).
+    /// Records that a request sent at the given time was guaranteed `left` more seconds (LE-11).
     fn promise(&mut self, asked: Ticks, left: Seconds) {
         let span = Ticks::from_millis(1000 * left.0.unsigned_abs());
         self.promised = self.promised.max(Ticks(asked.0 + span.0));
@@ -291,11 +293,11 @@ impl Lease {
     fn check(&self) {
         let Self { id, promised, expired, .. } = self;
         let is_kept = expired.is_none_or(|expired| expired >= *promised);
-        assert!(is_kept, "K3: lease {id} has expired at {expired:?}, before {promised:?}");
+        assert!(is_kept, "lease {id} has expired at {expired:?}, before {promised:?}");
     }
 }
 
-/// The id in a grant, if a member has chosen it and not the client.
+/// Returns the ID in a lease grant, if a member assigned it.
 fn chosen_lease(entry: &Entry) -> Option<i64> {
     let Some(Action::LeaseGrant(grant)) = Command::decode(&entry.command[..]).unwrap().action
     else {

@@ -1,9 +1,9 @@
-//! What a leader writes of the other members, and the leases that it renews, held against what has reached it.
+//! Checks a leader's lease renewals, and its claims about other members, against the messages that
+//! it received.
 //!
-//! Stores take its word for whom it hears, who is in step, and that all members are there when the version rises. No
-//! store can tell if that is wrong, and a client only in rare moments.
-//!
-//! Not here: what stores make of it.
+//! Stores trust the leader's entries about which members are reachable, which have caught up, and
+//! whether all are present when the cluster version rises. No store can detect a false claim, and
+//! clients rarely can.
 
 use std::collections::BTreeMap;
 
@@ -17,21 +17,24 @@ use quorate_core::types::{NodeId, Term, Ticks};
 
 use crate::requests::checker::Judge;
 
-/// Who has answered a heartbeat so lately is heard, with any election timeout of this world.
+/// A member that responded to a heartbeat this recently is reachable under every election timeout
+/// of this world.
 const LATELY: Ticks = Ticks(4);
 
-/// What has reached one process.
+/// A record of the messages that one process has received.
 #[derive(Default)]
 pub struct Contact {
-    /// The latest term in which each member has said anything.
+    /// The highest term received from each member.
     terms: BTreeMap<NodeId, Term>,
-    /// The answers to heartbeats since the last flush, and the last one of each member before it.
+    /// The heartbeat responses since the last flush, and the time of each member's last one before
+    /// it.
     fresh: Vec<(NodeId, Term)>,
     echoes: BTreeMap<(NodeId, Term), Ticks>,
-    /// When each round of heartbeats has first left, and that time for the last round that each member has echoed.
+    /// When each heartbeat round was first sent, and that time for the latest round that each
+    /// member acknowledged.
     rounds: BTreeMap<(Term, u64), Ticks>,
     confirmed: BTreeMap<(NodeId, Term), Ticks>,
-    /// When it has last made the checkpoint of a lease void, by its term and the index of the grant.
+    /// When a lease's checkpoint was last invalidated, by term and index of the grant.
     voided: BTreeMap<(Term, u64), Ticks>,
 }
 
@@ -55,8 +58,8 @@ impl Contact {
         }
     }
 
-    /// A leader renews a lease: a quorum has echoed a round that began at `since` or later. An older one leaves time for
-    /// another leader to end the lease.
+    /// Checks that a quorum has acknowledged a heartbeat round sent at or after `since`. With an
+    /// older round, another leader could have expired the lease.
     pub fn check_renewal(
         &self,
         (leader, term): (NodeId, Term),
@@ -64,15 +67,16 @@ impl Contact {
         since: Ticks,
     ) {
         let confirms = |it| it == leader || self.confirmed.get(&(it, term)) >= Some(&since);
-        assert!(voters.is_quorum(confirms), "K3: n{leader} renews, unconfirmed since {}", since.0);
+        assert!(voters.is_quorum(confirms), "n{leader} renews, unconfirmed since {}", since.0);
     }
 
-    /// A flush is over, before which it was that late.
+    /// Timestamps the new heartbeat responses with the time `before` this flush.
     pub fn flushed(&mut self, before: Ticks) {
         self.echoes.extend(self.fresh.drain(..).map(|echo| (echo, before)));
     }
 
-    /// A leader with this list of members writes an entry of its term. `interval` is that of its checkpoints.
+    /// Checks an entry that a leader appends in its own term. `interval` is the lease checkpoint
+    /// interval.
     pub fn check(
         &mut self,
         entry: &Entry,
@@ -102,8 +106,8 @@ impl Contact {
         }
     }
 
-    /// No checkpoint follows within `interval` of the entry that makes the last one void: the renewal that waits for that
-    /// would have to begin again.
+    /// Checks that no checkpoint follows within `interval` of an invalidation. Otherwise the
+    /// renewal that waits for the invalidation would have to restart.
     fn check_checkpoint(
         &mut self,
         entry: &Entry,
@@ -114,7 +118,7 @@ impl Contact {
             if lease.remaining.is_none() {
                 self.voided.insert((entry.term, lease.since), now);
             } else if let Some(voided) = self.voided.get(&(entry.term, lease.since)) {
-                assert!(now.0 >= voided.0 + interval.0, "C4: {entry} overtakes a renewal");
+                assert!(now.0 >= voided.0 + interval.0, "{entry} overtakes a renewal");
             }
         }
     }

@@ -1,12 +1,10 @@
-//! A healthy leader, and a follower whose clients go on calling while some of their requests are lost on the way.
+//! Loses some request messages between a follower and a healthy leader, while clients keep calling.
 //!
 //! ```text
-//!   follower --forward, question--x    repeated after a pause --> leader     each call must succeed (KV-38, LE-8)
+//!   follower --request--x    retry --> leader     every call must succeed (KV-38, LE-8)
 //! ```
-//! Few enough are lost for the repetitions to fit into a request's time. The calls last longer than that time, so
-//! that later ones cannot put off the repetition of an earlier one unnoticed.
-//!
-//! Not here: faults that a client may notice (`mod.rs`).
+//! Few enough are lost that the retries fit within the request timeout. The calls continue for
+//! longer than that timeout, to detect later calls postponing the retry of an earlier one.
 
 use quorate_core::raft::Message;
 use quorate_core::types::Ticks;
@@ -15,10 +13,10 @@ use crate::faults::{Part, Stalls, one_in};
 use crate::requests::{Cluster, Kind};
 
 const LOSSES: u64 = 2;
-/// So many leaps of time, each of this length.
+/// The number of time steps, and the length of each.
 const LEAPS: (u64, Ticks) = (30, Ticks(20));
 
-/// Whether a message is about requests, and not about the log.
+/// Returns whether a message serves client requests rather than replication.
 pub fn is_about_requests(message: &Message) -> bool {
     matches!(
         message,
@@ -39,10 +37,10 @@ impl Cluster {
         let writes = matches!(kind, Kind::Put | Kind::LargePut);
         let mut losses = LOSSES;
         for leap in 0..LEAPS.0 {
-            // A leader whose store is behind may drop forwards, too.
+            // A leader with a lagging store may drop forwards too.
             self.stalls =
                 if leap < 2 { Stalls::of(leader, Part::Store) } else { Stalls::default() };
-            // It may remember only three of them.
+            // The leader may remember as few as three forwards.
             if leap < 3 || !writes {
                 self.call(at, kind);
             }

@@ -1,15 +1,14 @@
-//! Members and the requests of their clients, in any order of events: writes, reads, leases, hand-overs and changes
-//! of the members.
+//! A model world for client requests in any interleaving: writes, reads, leases, leadership
+//! transfers and membership changes.
 //!
 //! ```text
-//!   a phase: some queues stand still, some links are cut, time creeps or leaps --> random steps --> the next phase
-//!   at the end nothing goes wrong --> each call is answered, each lease ends
-//!                                 --> another leader: new calls succeed at each member
+//!   each phase: stall some queues, partition some links --> random steps
+//!   at the end: no faults  --> every call completes, every lease expires
+//!               new leader --> new calls succeed on every member
 //! ```
-//! All clocks show the same time. But it passes in leaps, between any two events: so requests time out, leases end and
-//! copies of forwards outlive their processes far more often than in a simulated cluster.
-//!
-//! Not here: what `raft/` tries, keys and their history.
+//! All clocks agree, but time can jump between any two events. So request timeouts, lease expiry,
+//! and duplicate forwards that outlive their sender are far more frequent than in a simulated
+//! cluster.
 
 pub mod checker;
 mod contact;
@@ -33,14 +32,13 @@ use crate::requests::node::{Disk, Node};
 use crate::wal::model::IDENTITY;
 
 const PHASES: u64 = 16;
-/// Steps of a phase, at most.
 const STEPS: u64 = 500;
-/// Clients choose among so many ids of leases, which are granted again and again.
+/// The number of lease IDs that clients choose from and reuse.
 const LEASES: u64 = 3;
-/// Leaps of time in which a cluster must come to rest, and the length of one.
+/// The number of time steps in which a cluster must converge, and the length of each.
 const PATIENCE: (u64, Ticks) = (400, Ticks(20));
 
-/// What a client asks for.
+/// The kind of a client request.
 #[derive(Clone, Copy)]
 enum Kind {
     Put,
@@ -55,7 +53,7 @@ enum Kind {
     ChangeMembers,
 }
 
-/// How often each kind comes among the others, at most. Members change only where there are spare machines.
+/// The maximum weight of each kind. Membership changes are added only if there are spare machines.
 const KINDS: [(Kind, u64); 8] = [
     (Kind::Put, 6),
     (Kind::Read, 3),
@@ -74,18 +72,18 @@ struct Cluster {
     nodes: Vec<Node>,
     wire: Wire,
     stalls: Stalls,
-    /// What the clients of this world choose from.
+    /// The request kinds of this run, repeated by weight.
     kinds: Vec<Kind>,
-    /// Whether links are cut and processes end. Without that, one leader may stay for all the time.
+    /// Whether partitions and crashes occur. Without them, one leader may last the whole run.
     is_rough: bool,
-    /// The longest leap of time in this phase.
+    /// The largest time jump in this phase.
     pace: u64,
-    /// What all members run.
+    /// The release that all members run.
     release: Release,
     judge: Judge,
 }
 
-/// Runs one. Returns how often some things have happened.
+/// Runs one seed, and returns its statistics.
 pub fn world(seed: u64) -> Counts {
     let mut cluster = Cluster::new(seed);
     for _ in 0..PHASES {
@@ -119,7 +117,7 @@ fn put(bytes: usize) -> Action {
     Action::Put(PutRequest { key: "k".into(), value, ..PutRequest::default() })
 }
 
-/// The id of a machine: they are counted from 0.
+/// Converts a zero-based machine index to a node ID.
 fn id_of(at: usize) -> NodeId {
     NodeId(at as u64 + 1)
 }
@@ -172,17 +170,17 @@ impl Cluster {
         cluster
     }
 
-    /// The machines that are members, by the committed log.
+    /// Returns the machines that are members according to the committed log.
     fn listed(&self) -> Vec<usize> {
         self.judge.store().members().iter().map(|member| member.id as usize - 1).collect()
     }
 
-    /// The leader of a cluster at rest.
+    /// Returns the leader of a converged cluster.
     fn leader(&self) -> usize {
         self.listed().into_iter().find(|at| self.nodes[*at].leads().is_some()).unwrap()
     }
 
-    /// The processes of a member have numbers in any order.
+    /// Starts a process. Boot numbers are random, not increasing.
     fn start(&mut self, at: usize, disk: Disk) -> Node {
         let (boot, seed) = (1 + self.random.below(1 << 40), self.random.below(u64::MAX));
         let config = Config { id: id_of(at), boot, seed, ..self.config };
@@ -214,7 +212,8 @@ impl Cluster {
         }
     }
 
-    /// One input. Most are followed by a flush, so some come in a batch. A member whose clock stands still is paused.
+    /// Processes one random input. The flush is sometimes skipped, so that inputs are batched. A
+    /// member with a stalled clock is paused.
     fn step(&mut self) {
         let (mut at, most) = (self.below(self.nodes.len()), 1 + self.below(3));
         match self.random.below(100) {
@@ -249,7 +248,8 @@ impl Cluster {
         }
     }
 
-    /// A message arrives. Returns where. Those of this layer come again more often than others.
+    /// Delivers a message and returns its recipient. Request-related messages are duplicated more
+    /// often than others.
     fn deliver(&mut self) -> Option<usize> {
         let envelope = self.wire.next(&mut self.random)?;
         if is_about_requests(&envelope.message) && one_in(&mut self.random, 3) {
@@ -265,7 +265,7 @@ impl Cluster {
         at
     }
 
-    /// A client calls a member.
+    /// Sends a client request to a member.
     fn call(&mut self, at: usize, kind: Kind) {
         let lease = LeaseId(1 + self.random.below(LEASES).cast_signed());
         let (id, ttl) = (self.nodes[at].next_id(), 1 + self.random.below(3).cast_signed());
@@ -294,7 +294,7 @@ impl Cluster {
         }
     }
 
-    /// Nothing goes wrong any more, and nothing new is asked for.
+    /// Runs without faults or new requests until the cluster converges.
     fn come_to_rest(&mut self) {
         narrate!("faults stop until all requests complete");
         self.stalls = Stalls::default();
@@ -311,15 +311,15 @@ impl Cluster {
             self.judge.now.0 += PATIENCE.1.0;
         }
         let nodes: Vec<String> = self.nodes.iter().map(Node::to_string).collect();
-        panic!("no rest: {}; {}", self.open().unwrap_or_default(), nodes.join("; "));
+        panic!("no convergence: {}; {}", self.open().unwrap_or_default(), nodes.join("; "));
     }
 
-    /// What a client or the operator still waits for.
+    /// Describes what a client or the operator is still waiting for.
     fn open(&self) -> Option<String> {
         self.judge.open().or_else(|| self.unsettled())
     }
 
-    /// Each queue moves once. Returns whether there is more in any.
+    /// Processes each queue once. Returns whether any work remains.
     fn move_all(&mut self) -> bool {
         for envelope in std::mem::take(&mut self.wire.queue) {
             self.receive(envelope);

@@ -1,12 +1,11 @@
-//! One member with its store, a disk that is a value, and threads that are queues.
+//! One member with its store, an in-memory disk, and queues in place of threads.
 //!
 //! ```text
 //!   Member --> writes --sync--> disk --receipt--> Member
-//!          --> work   --apply--> Store --answers--> judge, --facts--> Member
+//!          --> work   --apply--> Store --responses--> checker, --facts--> Member
 //! ```
-//! A snapshot, like the durable copy of a store, is only a position: the judge makes the store that belongs to it.
-//!
-//! Not here: when a queue moves (`mod.rs`), what must hold (`checker.rs`).
+//! Snapshots and the backend are modeled as log positions, from which the checker rebuilds the
+//! store.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -29,15 +28,15 @@ use crate::requests::contact::Contact;
 use crate::requests::put;
 use crate::wal::model::{Model, receipt};
 
-/// What outlives a process.
+/// The state that survives a restart.
 #[derive(Clone)]
 pub struct Disk {
     log: Model,
-    /// How far the store's durable copy has come.
+    /// The last entry persisted in the backend.
     stored: LogId,
 }
 
-/// What waits for the store.
+/// A task for the store.
 enum Work {
     Apply(Entry),
     Install(LogId),
@@ -47,13 +46,11 @@ enum Work {
 pub struct Node {
     pub member: Member,
     pub disk: Disk,
-    /// Whether it was removed, and does nothing any more.
+    /// Whether the process has exited after its removal.
     pub has_ended: bool,
-    /// The id of its last request.
     last: RequestId,
-    /// The time at which it has last run.
     seen: Ticks,
-    /// The term that it leads, and the count of its last request before that.
+    /// The term that it leads, and the number of its last request before that term.
     led: Option<(Term, u64)>,
     election: Ticks,
     lease_checkpoint: Ticks,
@@ -62,18 +59,18 @@ pub struct Node {
     writes: VecDeque<Write>,
     work: VecDeque<Work>,
     orders: Vec<Order>,
-    /// The snapshot that is to replace the store's durable copy.
+    /// The snapshot that will replace the backend.
     refill: Option<LogId>,
 }
 
 impl Disk {
-    /// That of a founding member.
+    /// Returns the disk of an initial member.
     pub fn founded(judge: &Judge) -> Self {
         let log = Model { entries: vec![judge.founding()], ..Model::founded() };
         Self { log, stored: LogId::default() }
     }
 
-    /// That of a machine that may be added.
+    /// Returns the disk of a spare machine.
     pub fn empty() -> Self {
         let log = Model { hard: HardState::default(), entries: Vec::new(), ..Model::founded() };
         Self { log, stored: LogId::default() }
@@ -81,7 +78,7 @@ impl Disk {
 }
 
 impl Node {
-    /// Starts, and asks to be told when it is ready.
+    /// Starts the member, and submits the request that completes when it has caught up.
     pub fn start((config, bounds): (Config, Bounds), mut disk: Disk, judge: &mut Judge) -> Self {
         let Model { hard, base, entries } = disk.log.clone();
         if disk.stored.index < base.index {
@@ -140,17 +137,18 @@ impl Node {
         self.member.handle(Input::Receive(envelope));
     }
 
-    /// Whether its own store tells that it was removed.
+    /// Returns whether its own store has applied its removal.
     pub fn knows_its_removal(&self) -> bool {
         self.store.has_removed(self.last.member)
     }
 
-    /// Its id, if it believes that it leads.
+    /// Returns its ID if it considers itself the leader.
     pub fn leads(&self) -> Option<NodeId> {
         (self.member.view().role == RoleKind::Leader).then_some(self.last.member)
     }
 
-    /// Consensus learns the time last, as in the server, and lets out what follows.
+    /// Delivers the elapsed time after all other inputs, as the server does, and handles the
+    /// outputs.
     pub fn flush(&mut self, wire: &mut Wire, judge: &mut Judge) {
         let before = std::mem::replace(&mut self.seen, judge.now);
         if before < judge.now {
@@ -181,7 +179,8 @@ impl Node {
         self.check_kept();
     }
 
-    /// What has timed out is forgotten at once, not when there is a leader again.
+    /// Checks that timed-out requests are dropped immediately, not only once there is a leader
+    /// again.
     fn check_kept(&self) {
         let is_of_request = |(what, _): &(&str, usize)| matches!(*what, "reads" | "proposals");
         let kept: usize =
@@ -189,7 +188,7 @@ impl Node {
         assert!(kept <= self.member.view().pending, "{self} keeps more than its requests");
     }
 
-    /// A leader answers a question about a lease that has come during its term.
+    /// Checks a leader's response to a lease request received during its term.
     fn check_decision(&self, id: RequestId, life: Option<LeaseLife>, judge: &mut Judge) {
         let voters = self.member.configuration();
         let have_stayed = judge.counts.changes == 0 && !voters.is_joint();
@@ -224,8 +223,8 @@ impl Node {
         }
     }
 
-    /// A member forwards only commands of its present process. A former one may have forwarded another with the same count,
-    /// which comes back now.
+    /// Checks that a forwarded command belongs to the current boot. Sometimes fabricates a returned
+    /// forward from another boot, with the same request number.
     fn returned_to_former_process(&self, envelope: &Envelope) -> Option<Envelope> {
         let Envelope { from, to, term, message: Message::Forward { command } } = envelope else {
             return None;
@@ -244,7 +243,7 @@ impl Node {
         })
     }
 
-    /// The oldest writes become durable, with one receipt for all.
+    /// Persists the oldest writes, with a single receipt.
     pub fn sync(&mut self, most: usize, judge: &mut Judge) {
         let writes = self.writes.drain(..most.min(self.writes.len()));
         if let Some(last) = writes.inspect(|write| self.disk.log.apply(write)).last() {
@@ -277,14 +276,14 @@ impl Node {
         }
     }
 
-    /// The store's durable copy is synced.
+    /// Syncs the backend.
     pub fn store(&mut self) {
         let refill = self.refill.take();
         self.disk.stored = refill.unwrap_or(self.store.applied());
         self.member.handle(refill.map_or(Input::Stored(self.disk.stored.index), Input::Installed));
     }
 
-    /// Carries out all orders about snapshots, which have one part.
+    /// Runs all snapshot tasks. Each snapshot has one chunk.
     pub fn obey(&mut self, judge: &Judge) {
         for order in self.orders.drain(..) {
             let told = match order {
@@ -303,14 +302,14 @@ impl Node {
         }
     }
 
-    /// Whether something waits in a queue that moves.
+    /// Returns whether any queue has work. The apply queue is ignored unless `applies` is set.
     pub fn has_work(&self, applies: bool) -> bool {
         let is_idle =
             self.writes.is_empty() && self.orders.is_empty() && (self.work.is_empty() || !applies);
         !is_idle && !self.has_ended
     }
 
-    /// Whether it has applied all of the leader's log, and nothing is under way in it.
+    /// Returns whether it has applied the leader's whole log, and has nothing in progress.
     pub fn rests_like(&self, leader: &Self) -> bool {
         let (own, leader) = (self.member.view(), leader.member.view());
         (own.term, own.leader, self.store.applied()) == (leader.term, leader.leader, leader.last)

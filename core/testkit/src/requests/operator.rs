@@ -1,10 +1,9 @@
-//! What an operator asks of the cluster: other members, and later releases.
+//! Operator actions: membership changes, leadership transfers and upgrades.
 //!
 //! ```text
-//!   machines   1  2  3  4  5      all run from the start; those that are not listed have an empty log
-//!   at rest    the voters are those of the list, and the version is the release that all run
+//!   machines    1  2  3  4  5     all run from the start; non-members have an empty log
+//!   converged   the voters match the member list, and the cluster version matches the release
 //! ```
-//! Not here: what a change must look like to be accepted (`store/members.rs` of the core).
 
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::api::wire::MemberChange;
@@ -19,7 +18,7 @@ use crate::faults::one_in;
 use crate::requests::{Cluster, command, id_of};
 
 impl Cluster {
-    /// Any change of any machine. Many are refused.
+    /// Generates a random membership change. Many are rejected.
     pub(super) fn any_change(&mut self) -> MemberChange {
         let NodeId(id) = id_of(self.below(self.nodes.len()));
         let change = match self.random.below(4) {
@@ -35,7 +34,7 @@ impl Cluster {
         MemberChange { change: Some(change), most_learners: 2, strict, ..MemberChange::default() }
     }
 
-    /// All run the next release. Only one member is told so for now.
+    /// Upgrades all members to the next release, but notifies only one for now.
     pub(super) fn upgrade(&mut self, at: usize) {
         self.release.minor += 1;
         narrate!("all members are upgraded to {}", self.release);
@@ -48,7 +47,8 @@ impl Cluster {
         }
     }
 
-    /// The leader is asked to hand over to any voter. What that has kept from an earlier term of its own then shows.
+    /// Transfers leadership to a random voter, which exposes any stale state from its earlier terms
+    /// as leader.
     pub(super) fn change_leader(&mut self) {
         let voters: Vec<NodeId> = self.judge.store().configuration().all().collect();
         let request = Request::MoveLeader(voters[self.below(voters.len())]);
@@ -58,7 +58,8 @@ impl Cluster {
         leader.ask(id, request, &mut self.judge);
     }
 
-    /// A follower hears nothing until it is removed. The log still tells it so: its clients may wait for that answer.
+    /// Checks that a follower that was partitioned during its removal still receives that entry.
+    /// Its clients may be waiting for the response.
     pub(super) fn remove_deaf_follower(&mut self) {
         let (leader, voters) = (self.leader(), self.judge.store().configuration().all().count());
         let follower = self.listed().into_iter().find(|at| *at != leader);
@@ -75,17 +76,21 @@ impl Cluster {
             self.judge.now.0 += 1;
             while self.move_all() {}
         }
-        assert!(self.nodes[follower].knows_its_removal(), "{} is not told", self.nodes[follower]);
+        assert!(
+            self.nodes[follower].knows_its_removal(),
+            "{} missed its removal",
+            self.nodes[follower]
+        );
     }
 
-    /// The members that were removed end.
+    /// Stops the members that were removed.
     pub(super) fn end_removed(&mut self) {
         for (at, node) in self.nodes.iter_mut().enumerate() {
             node.has_ended = self.judge.store().has_removed(id_of(at));
         }
     }
 
-    /// What the operator still waits for.
+    /// Describes a membership change or upgrade that has not completed.
     pub(super) fn unsettled(&self) -> Option<String> {
         let store = self.judge.store();
         let voters = store.members().iter().filter(|member| !member.is_learner);

@@ -31,7 +31,7 @@ struct World<'a> {
     model: Model<'a>,
     /// The two latest processes with each ID.
     peers: BTreeMap<NodeId, [Lineage; 2]>,
-    /// A peer has evidence against the member with a chance of one in so many.
+    /// The odds against a peer having evidence that the member is stale.
     odds: u64,
     results: BTreeSet<String>,
 }
@@ -257,7 +257,7 @@ impl<'a> World<'a> {
         self.persist();
     }
 
-    /// The identity file must be durable before the member responds (AD1).
+    /// The identity file must be durable before the member responds.
     fn persist(&mut self) {
         let writes = self.admission.take_writes();
         if !writes.is_empty() || one_in(self.random, 8) {

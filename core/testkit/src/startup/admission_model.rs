@@ -1,4 +1,4 @@
-//! The reference model of a started member: when it takes part, and which peers it accepts.
+//! The reference model of a started member: when it participates, and which peers it accepts.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -24,9 +24,9 @@ pub const MAX_ID: u64 = 5;
 
 pub struct History {
     pub entries: Vec<Entry>,
-    /// The keyspace after so many entries.
+    /// The keyspace at each applied index.
     pub stores: Vec<Store>,
-    /// The backend after so many entries.
+    /// The backend at each applied index.
     pub rows: Vec<harness::Disk>,
 }
 
@@ -72,7 +72,7 @@ impl History {
     }
 }
 
-/// An entry that can follow those in `store`.
+/// Generates an entry that can follow those in `store`.
 pub fn next_entry(store: &Store, random: &mut Random) -> Entry {
     let index = store.applied().index.0 + 1;
     if index == 1 {

@@ -1,7 +1,7 @@
-//! Runs the startup planner on damaged, outdated and mixed-up data directories.
+//! Runs the startup planner on corrupted, outdated and mixed-up data directories.
 //!
-//! Each startup must have the predicted outcome. One that fails must change no intact data (SP1),
-//! and one that succeeds must also do so after a crash or power loss at any point (SP2).
+//! Each startup must have the predicted outcome. One that fails must change no intact data, and one
+//! that succeeds must also do so after a crash or power loss at any point.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -109,7 +109,7 @@ impl Startup {
     }
 }
 
-/// What a running member reports, and how a searching one finds itself in that report.
+/// Checks what a running member reports, and how a searching one finds itself in that report.
 fn check_reports(history: &History) {
     for (index, store) in history.stores.iter().enumerate() {
         let report = RunningCluster::of(IDENTITY.cluster, store);

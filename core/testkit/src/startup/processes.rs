@@ -11,7 +11,7 @@ use quorate_core::types::{NodeId, Ticks};
 use crate::store::harness::pick;
 
 const TIMEOUT_TICKS: u64 = 300;
-/// A pause of this member counts as so many ticks at most.
+/// The maximum time counted for one tick, in case this member was paused.
 const MAX_TICK: u64 = 100;
 const MAX_DEFERRED: usize = 8;
 

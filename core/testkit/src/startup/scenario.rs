@@ -75,7 +75,7 @@ pub fn running_cluster() -> RunningCluster {
     RunningCluster::new(IDENTITY.cluster, (1..=5).map(member).collect(), voters)
 }
 
-/// The `usual` value, or with a chance of one in `odds`, any of the `others`.
+/// Returns `usual` or, with a chance of one in `odds`, any of the `others`.
 pub fn mostly<T: Copy>(random: &mut Random, usual: T, odds: u64, others: &[T]) -> T {
     if one_in(random, odds) { *pick(random, others) } else { usual }
 }

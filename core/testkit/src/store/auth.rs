@@ -1,5 +1,4 @@
-//! Users and roles in the store: their rules, what they permit at each position of the log, and
-//! what a restart finds.
+//! Builders for commands that change users and roles.
 
 use quorate_core::api::authpb::Permission;
 use quorate_core::api::etcdserverpb::{
@@ -36,7 +35,7 @@ pub fn add_role(name: &str) -> Action {
     change(Change::RoleAdd(AuthRoleAddRequest { name: name.to_owned() }))
 }
 
-/// Kinds: 0 reads, 1 writes, 2 does both.
+/// Grants a permission. `kind` is 0 for read, 1 for write, and 2 for both.
 pub fn allow(role: &str, kind: i32, key: &str, end: &str) -> Action {
     let (key, range_end) = (key.to_owned().into(), end.to_owned().into());
     let perm = Some(Permission { perm_type: kind, key, range_end });
@@ -58,12 +57,12 @@ pub fn disable() -> Action {
     change(Change::Disable(AuthDisableRequest {}))
 }
 
-/// A user with a certificate.
+/// Returns a caller that is authenticated by a client certificate.
 pub fn certificate(user: &str) -> Option<Caller> {
     Some(Caller { user: user.to_owned(), ..Caller::default() })
 }
 
-/// The steps of most tests: root, and ann with the role dev; users are checked.
+/// Returns a store with auth enabled, the user `root`, and the user `ann` with the role `dev`.
 pub fn checked() -> Node {
     let mut node = Node::new();
     for action in [add_user("root"), give("root", "root"), add_user("ann"), add_role("dev")] {

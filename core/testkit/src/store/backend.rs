@@ -1,4 +1,4 @@
-//! The durable table, for a store that reads its history again from there.
+//! An in-memory backend from which a store reloads evicted history.
 
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -8,19 +8,20 @@ use quorate_core::store::{Archive, Recent, Revision, Store, pair_at, pair_key};
 
 use crate::store::harness::Disk;
 
-/// What was on the disk when it was last looked at.
+/// A copy of the backend's rows, as of the last update.
 #[derive(Debug, Default)]
 pub struct DiskCopy {
     rows: Mutex<Disk>,
     written: AtomicI64,
-    /// How often it was read.
+    /// The number of read calls.
     pub reads: AtomicUsize,
     /// How many records were read.
     pub records: AtomicUsize,
 }
 
 impl DiskCopy {
-    /// For a store that keeps in memory what so many of the last changes have replaced.
+    /// Attaches a new copy to `store`, which then keeps only the versions replaced by the last
+    /// `changes` changes in memory.
     pub fn of(store: &mut Store, changes: u64) -> Arc<Self> {
         let copy = Arc::new(Self::default());
         let recent = Recent { changes, bytes: u64::MAX };
@@ -28,7 +29,7 @@ impl DiskCopy {
         copy
     }
 
-    /// The disk has this now, up to this revision.
+    /// Updates the copy to `disk`, which is complete up to `revision`.
     pub fn follow(&self, disk: &Disk, revision: i64) {
         self.rows.lock().unwrap().clone_from(disk);
         self.written.store(revision, Ordering::Relaxed);

@@ -25,7 +25,8 @@ impl Draw {
         pick(&mut self.random, &self.keys).clone()
     }
 
-    /// One of few values, so that some are equal. Half of them differ only after a long prefix.
+    /// Picks one of a few values, so that some are equal. Half of them differ only after a long
+    /// prefix.
     fn value(&mut self) -> Vec<u8> {
         const VALUES: [(usize, &[u8]); 8] = [
             (0, b""),
@@ -63,7 +64,7 @@ impl Draw {
     }
 
     pub fn delete(&mut self) -> DeleteRangeRequest {
-        // Whole ranges go seldom, or nothing would ever grow.
+        // Range deletes are rare, or the keyspace would never grow.
         let range_end = if self.one_in(6) { self.end() } else { Bytes::new() };
         DeleteRangeRequest { key: self.key(), range_end, prev_kv: self.one_in(2) }
     }
@@ -92,7 +93,7 @@ impl Draw {
         }
     }
 
-    /// A transaction, nested up to `depth`; now and then one that only reads.
+    /// Generates a transaction nested up to `depth` levels, which is sometimes read-only.
     pub fn txn(&mut self, revision: i64, depth: u64) -> TxnRequest {
         let reads = self.one_in(4);
         let list = |draw: &mut Self| -> Vec<RequestOp> {
@@ -144,7 +145,7 @@ impl Draw {
             TargetUnion::Lease(small / 2),
         ];
         let target = self.random.below(5) as usize;
-        // Mostly the one that fits.
+        // The operand usually matches the target.
         let union = if self.one_in(6) { self.random.below(6) as usize } else { target };
         Compare {
             result: self.random.below(4) as i32,

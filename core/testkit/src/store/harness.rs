@@ -1,4 +1,4 @@
-//! A store with a log in front of it and a table behind it, as a member has them.
+//! A store with an in-memory Raft log and backend, and builders for requests.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 use std::collections::BTreeMap;
@@ -24,10 +24,10 @@ use quorate_core::types::{Index, NodeId, RequestId, Term};
 
 use crate::narration::brief;
 
-/// The durable table: what the disk holds after some batches.
+/// The rows of the backend.
 pub type Disk = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// A store, its image and its disk.
+/// A store with its unflushed rows, its backend and its log.
 #[derive(Debug)]
 pub struct Node {
     /// Identifies the node in a replay.
@@ -52,7 +52,7 @@ impl Node {
         narrate!("{} at revision {}: {}", self.name, self.store.revision(), brief(action));
     }
 
-    /// Proposes, commits and applies.
+    /// Appends a command to the log and applies it.
     pub fn run(&mut self, action: Action) -> Effects {
         self.narrate(&action);
         let entry = entry(self.log.len() as u64 + 1, Some(action));
@@ -62,7 +62,7 @@ impl Node {
         effects
     }
 
-    /// The same for a user.
+    /// Like `run`, on behalf of `caller`.
     pub fn run_as(&mut self, caller: Option<Caller>, action: Action) -> Effects {
         self.narrate(&action);
         let mut entry = entry(self.log.len() as u64 + 1, Some(action));
@@ -85,7 +85,7 @@ impl Node {
         }
     }
 
-    /// Puts a pair and returns the revision.
+    /// Puts a key, and returns the new revision.
     pub fn put(&mut self, key: &str, value: &str) -> i64 {
         self.try_put(put(key, value)).unwrap().header.unwrap().revision
     }
@@ -101,7 +101,7 @@ impl Node {
         self.answer(Action::Compact(CompactionRequest { revision, physical: false }))
     }
 
-    /// One step of removal.
+    /// Runs one step of removing compacted history.
     pub fn sweep(&mut self, budget: usize) -> Left {
         narrate!("{}: remove compacted history, with budget {budget}", self.name);
         let swept = self.store.sweep(budget);
@@ -124,7 +124,7 @@ impl Node {
         self.range(&one(key)).kvs.pop()
     }
 
-    /// Writes everything that waits to the disk.
+    /// Writes all pending rows to the backend.
     pub fn flush(&mut self) {
         narrate!("{}: flush to the backend", self.name);
         for batch in self.image.take(&self.store) {
@@ -133,11 +133,11 @@ impl Node {
     }
 }
 
-/// The answer to the one who asked.
+/// Returns the only response in `effects`.
 pub fn outcome(effects: &Effects) -> Result<Response, Refusal> {
     match &effects.answers[..] {
         [(_, Answer::Applied(outcome))] => outcome.clone(),
-        other => panic!("one asked: {other:?}"),
+        other => panic!("expected one response: {other:?}"),
     }
 }
 
@@ -212,7 +212,8 @@ pub fn read_in_steps(
     }
 }
 
-/// What is put together from records is the encoded answer, byte for byte.
+/// Checks that a response assembled from stored records equals its protobuf encoding, byte for
+/// byte.
 pub fn check_encoding(store: &Store, request: &RangeRequest, response: &RangeResponse) {
     let Ok(Step::Done(found)) = store.find(request, None, usize::MAX) else { panic!("one step") };
     let header = ResponseHeader { revision: found.revision(), member_id: 7, ..Default::default() };
@@ -220,7 +221,7 @@ pub fn check_encoding(store: &Store, request: &RangeRequest, response: &RangeRes
     expect_eq!(encode(found, Some(header), usize::MAX), wanted.encode_to_vec());
 }
 
-/// All parts of an answer, which must be as long as it has said.
+/// Concatenates all parts of a response, and checks its announced length.
 fn encode(mut found: impl InParts, mut header: Option<ResponseHeader>, most: usize) -> Vec<u8> {
     let (length, mut bytes) = (found.encoded_len(header), Vec::new());
     while !found.take_part(header.take(), most, &mut bytes) {}
@@ -273,12 +274,12 @@ pub fn keys(response: &RangeResponse) -> Vec<&str> {
     response.kvs.iter().map(|kv| core::str::from_utf8(&kv.key).unwrap()).collect()
 }
 
-/// Picks one of several.
+/// Picks a random element.
 pub fn pick<'a, T>(random: &mut Random, of: &'a [T]) -> &'a T {
     &of[random.below(of.len() as u64) as usize]
 }
 
-/// For [`Store::events`]: all of every change.
+/// A filter for [`Store::events`] that selects every event, with its previous value.
 pub fn whole(_: Revision, _: &[u8]) -> Option<Detail> {
     Some(Detail::WithPrevious)
 }

@@ -1,8 +1,8 @@
-//! Transactions and compaction against the model that is too simple to be wrong.
+//! Transactions and compaction, compared with the reference model.
 //!
-//! Two members apply one random log. The first removes bit by bit, keeps replaced pairs only on its disk, and
-//! is restarted from its rows at any moment; the second removes nothing and has all in memory. Clients, HashKV and the hashes of the state must not be
-//! able to tell them apart, nor from the model.
+//! Two stores apply the same random log. The first removes compacted history incrementally, evicts
+//! old versions to its backend, and restarts at random. The second keeps everything in memory.
+//! Responses, HashKV and state hashes must not distinguish them from each other or from the model.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,20 +25,20 @@ use crate::store::generator::Draw;
 use crate::store::harness::{Node, all, load, outcome, read, read_in_steps, read_txn, whole};
 use crate::store::model::{Change, Model, conflicts, repeats};
 
-/// Both members, the model, and who draws.
+/// Both stores, the model, and the request generator.
 struct Trial {
     sweeping: Node,
-    /// The disk of the first, as it reads history from there.
+    /// The backend from which the first store reloads history.
     copy: Arc<DiskCopy>,
     lazy: Node,
     model: Model,
-    /// The hashes that the first must remember (KV-39).
+    /// The compaction hashes that the first store must remember (KV-39).
     remembered: Vec<KvHash>,
     draw: Draw,
     seen: Seen,
 }
 
-/// What a trial came across; all of it must be seen over the seeds.
+/// Coverage counters. Each must be nonzero for some seed.
 #[derive(Default, Debug)]
 pub struct Seen {
     pub written: usize,
@@ -56,7 +56,7 @@ pub struct Seen {
     pub hashes_remembered: usize,
 }
 
-/// Changes whose replaced pairs stay in memory.
+/// The number of changes whose previous versions stay in memory.
 const RECENT: u64 = 3;
 
 impl Trial {
@@ -150,7 +150,7 @@ impl Trial {
         }
     }
 
-    /// Mostly at an interesting revision: the newest, or that of a delete.
+    /// Compacts, often at the newest revision or that of a delete.
     fn compact(&mut self) {
         let revision = self.model.revision;
         let below = |draw: &mut Draw| draw.random.below(revision as u64 + 2) as i64 - 1;
@@ -183,8 +183,8 @@ impl Trial {
         self.seen.removed += usize::from(self.sweeping.store.size_in_use() < before);
     }
 
-    /// A long read goes on at its revision whatever is compacted and removed meanwhile. Only if its store is replaced
-    /// by one that has given up this revision, it may be refused instead.
+    /// Checks that an incremental read stays at its revision despite concurrent compactions. It may
+    /// fail only if the store is replaced by one that has compacted that revision.
     fn read_across_compaction(&mut self) {
         let is_long = |it: &RangeRequest| self.model.range(it).is_ok_and(|found| found.count > 1);
         let mut drawn = (0..10).map(|_| self.draw.range(self.model.revision));
@@ -209,8 +209,8 @@ impl Trial {
         }
     }
 
-    /// All ranges of a transaction show the revision at which it has begun. Only if its store is replaced by one that has given up
-    /// this revision, or one that it names, it may begin anew or be refused.
+    /// Checks that all ranges of a transaction see the revision at which it began. It may restart
+    /// or fail only if the store is replaced by one that has compacted a revision that it needs.
     fn txn_across_compaction(&mut self) {
         let ranges: Vec<_> = (0..3).map(|_| self.draw.range(self.model.revision)).collect();
         let success =
@@ -232,7 +232,7 @@ impl Trial {
         assert!(wanted.contains(&answer), "{answer:?} is none of {wanted:?}: {txn:?}");
     }
 
-    /// The same for a hash: it tells of the moment at which it was begun.
+    /// Checks that an incremental HashKV reflects the state at its start.
     fn hash_across_compaction(&mut self) {
         let (current, compacted) = (self.model.revision, self.model.mark.unwrap_or(-1));
         let hash = self.model.hash_kv(current);
@@ -251,8 +251,9 @@ impl Trial {
         expect_eq!(found, KvHash { hash, revision: current, compacted, current });
     }
 
-    /// Returns whether the store is another one than at the beginning of a read. Like that of a snapshot, it knows of no
-    /// reader, and may lack any part of the history.
+    /// Changes or replaces the store, and returns whether it has been replaced since the read
+    /// began. Like an installed snapshot, the replacement knows of no readers, and may lack any
+    /// part of the history.
     fn disturb_or_replace(&mut self, is_replaced: bool) -> bool {
         if !self.draw.one_in(6) {
             self.disturb();
@@ -290,7 +291,7 @@ impl Trial {
         self.copy = DiskCopy::of(&mut self.sweeping.store, RECENT);
     }
 
-    /// A store that does not know yet that its disk has something keeps it in memory.
+    /// Evicts old versions. A store must keep those that it does not yet know to be in the backend.
     fn archive(&mut self) {
         let disk_is_known = self.draw.one_in(2);
         self.sweeping.flush();
@@ -405,7 +406,7 @@ fn check_hash(store: &Store, model: &Model, revision: i64, budget: usize) {
     expect_eq!(found, wanted, "at {revision}");
 }
 
-/// A history on few keys.
+/// Runs a random history on a few keys.
 pub fn run(seed: u64, commands: u64) -> Seen {
     let mut trial = Trial::new(seed, &["a", "aa", "b", "c", "d/e"]);
     trial.run(commands);

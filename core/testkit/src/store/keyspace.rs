@@ -1,8 +1,7 @@
-//! The store against a model that is too simple to be wrong: a list of all that ever happened.
+//! Puts, deletes and ranges, compared with a reference model that lists every change.
 //!
-//! Random commands go to both; after each, random reads with every option must agree, in one step
-//! and in many. At random moments the rows are flushed, and the store that is loaded from the disk
-//! must be the one that wrote it.
+//! After each random command, random reads with every option must agree, both in one step and
+//! incrementally. At random moments the store is flushed and reloaded, and must be unchanged.
 
 use bytes::Bytes;
 use prost::Message;
@@ -18,7 +17,7 @@ use crate::store::harness::{
 };
 use crate::store::model::Model;
 
-/// What the model answers to a command.
+/// Applies a command to the model, and returns the expected response.
 fn expect(model: &mut Model, action: &Action) -> Result<Response, Refusal> {
     match action {
         Action::Put(put) => model.put(put).map(Response::Put),
@@ -59,7 +58,7 @@ fn compare_reads(node: &Node, model: &Model, draw: &mut Draw, reads: u64) {
     expect_eq!(node.store.revision(), model.revision);
 }
 
-/// Goes on with the store as a restart would find it.
+/// Reloads the store from its backend, and checks that it is unchanged.
 pub fn restart(node: &mut Node) {
     node.flush();
     let loaded = load(&node.disk).unwrap();
@@ -96,7 +95,7 @@ pub fn run(seed: u64, keys: Vec<Bytes>, commands: u64, reads: u64) {
     check_rows(&node, &model);
 }
 
-/// On the disk is the past, in order, as any protobuf library encodes it.
+/// Checks that the backend holds the history in order, in standard protobuf encoding.
 fn check_rows(node: &Node, model: &Model) {
     let rows = node.disk.iter().filter(|(key, _)| key[0] == b'k');
     for ((_, value), (_, _, key, pair)) in rows.zip(&model.past) {
@@ -105,7 +104,8 @@ fn check_rows(node: &Node, model: &Model) {
     }
 }
 
-/// Few keys, so that they live and die often; prefixes of each other and odd bytes among them.
+/// A small key set, so that keys are often deleted and recreated. It includes shared prefixes and
+/// extreme bytes.
 fn few() -> Vec<Bytes> {
     let keys: [&[u8]; 12] = [
         b"a",
@@ -124,7 +124,7 @@ fn few() -> Vec<Bytes> {
     keys.iter().map(|key| Bytes::from_static(key)).collect()
 }
 
-/// Commands on few keys.
+/// Runs the world on a small key set.
 pub fn run_on_few(seed: u64, commands: u64, reads: u64) {
     run(seed, few(), commands, reads);
 }

@@ -1,4 +1,4 @@
-//! Leases in the store: against a simple model, over restarts, and against damaged rows.
+//! Leases in the store, compared with a reference model across restarts.
 
 use std::collections::BTreeMap;
 
@@ -36,8 +36,7 @@ pub fn put_with(key: &str, lease: i64) -> Action {
     Action::Put(PutRequest { lease, ..put(key, "value") })
 }
 
-/// Leases as the rules speak of them: when granted, for how long, what is left; and what each key
-/// of the store is attached to.
+/// The grant index, TTL and checkpointed remaining TTL of each lease, and the lease of each key.
 #[derive(Default)]
 struct Model {
     leases: BTreeMap<i64, (u64, i64, Option<i64>)>,
@@ -88,11 +87,11 @@ fn assert_equal(node: &Node, model: &Model) {
     }
 }
 
-/// One random command, in the store and in the model.
+/// Applies one random command to the store and the model.
 fn step(node: &mut Node, model: &mut Model, random: &mut Random) {
     let (id, key) = (*pick(random, &IDS), *pick(random, &KEYS));
     let known = model.leases.get(&id).copied();
-    // Mostly the grant that is in force; sometimes an earlier one.
+    // Usually the current grant, and sometimes an earlier one.
     let since = known.map_or(3, |(since, ..)| since - random.below(4) / 3);
     let meant = known.filter(|known| known.0 == since);
     match random.below(9) {
@@ -155,7 +154,7 @@ fn step(node: &mut Node, model: &mut Model, random: &mut Random) {
     }
 }
 
-/// Leases and their keys, beside the model and over restarts.
+/// Runs one seed.
 pub fn world(seed: u64) {
     let (mut node, mut model) = (Node::new(), Model::new());
     let mut random = Random::new(seed);

@@ -1,4 +1,5 @@
-//! Hundreds of keys that come and go in runs, so that the pages of the index split and join while the past is read.
+//! Creates and deletes runs of keys, so that index pages split and merge while old revisions are
+//! read.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,7 @@ fn key(number: u64) -> String {
     format!("k{number:03}")
 }
 
-/// Every count of keys, at any revision that is left, is that of a model.
+/// Checks key counts against a model at every retained revision.
 pub fn world(seed: u64) {
     let (mut random, mut node) = (Random::new(seed), Node::new());
     // The keys of each revision, from 0.

@@ -1,8 +1,7 @@
-//! How much memory a pair takes: everything that the store keeps, counted by the allocator.
+//! Measures the store's memory per key-value with a counting allocator.
 //!
-//! The bound: a pair of 276 bytes may take at most 400. A size-class allocator
-//! rounds up, so requests are counted rounded too (to 16 bytes up to 128, then to quarters of a
-//! power of two, as mimalloc does).
+//! A key-value of 276 bytes may use at most 400. Allocations are also counted as mimalloc rounds
+//! them: to 16 bytes up to 128, then to quarters of a power of two.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::Arc;
@@ -45,7 +44,7 @@ fn rounded(size: usize) -> usize {
     size.next_multiple_of(grain)
 }
 
-/// Bytes per pair, as requested and as a size-class allocator rounds them.
+/// Returns the bytes per key-value, both as requested and rounded to size classes.
 fn per_pair(pairs: u64, key: impl Fn(u64) -> String) -> (usize, usize) {
     let before = (REQUESTED.load(Ordering::Relaxed), ROUNDED.load(Ordering::Relaxed));
     let mut store = Store::new();
@@ -54,15 +53,15 @@ fn per_pair(pairs: u64, key: impl Fn(u64) -> String) -> (usize, usize) {
         let put = PutRequest { key: key(index).into(), value, ..Default::default() };
         store.apply(&[entry(index, Some(Action::Put(put)))]);
     }
-    expect_eq!(store.keys() as u64, pairs, "every key is another one");
+    expect_eq!(store.keys() as u64, pairs, "the keys are distinct");
     let after = (REQUESTED.load(Ordering::Relaxed), ROUNDED.load(Ordering::Relaxed));
     let share = |after: usize, before: usize| (after - before) / pairs as usize;
     (share(after.0, before.0), share(after.1, before.1))
 }
 
-/// Holds so many pairs to the bound; `benches/memory.rs` does it with a million.
+/// Checks the memory bound with this many keys. `benches/memory.rs` uses a million.
 pub fn measure(pairs: u64) {
-    // A bijection that scatters: no key twice, no order.
+    // A bijection that yields distinct keys in scattered order.
     let scattered = |n: u64| format!("/registry/{:010}", n * 7_368_787 % 4_294_967_291);
     let mut random = Random::new(1);
     let seed = random.below(u64::MAX);
@@ -83,8 +82,8 @@ pub fn measure(pairs: u64) {
     measure_deleted();
 }
 
-/// Holds replaced pairs to taking 270 bytes less once they are only on the disk: what is known of the row stays,
-/// and one key for all pairs that had it.
+/// Checks that evicting an overwritten version frees at least 270 bytes. Only its metadata stays in
+/// memory, with one copy of the key for all versions.
 fn measure_replaced(changes: u64) {
     let keys = 100;
     let mut node = Node::new();
@@ -100,7 +99,7 @@ fn measure_replaced(changes: u64) {
     assert!(freed >= 270, "{freed} bytes less a pair of 276");
 }
 
-/// Holds large pairs to leaving the memory when they are deleted or replaced, though by few and small records.
+/// Checks that large values are evicted once deleted or overwritten, even by a few small records.
 fn measure_deleted() {
     let (mut node, copy) = (Node::new(), Arc::new(DiskCopy::default()));
     node.store.archive_in(Arc::clone(&copy) as _, Recent { changes: 1000, bytes: 100_000 });

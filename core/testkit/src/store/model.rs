@@ -1,4 +1,4 @@
-//! A key space that is too simple to be wrong: a list of all that ever happened.
+//! The reference model of the keyspace: a plain list of all changes.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,20 +16,20 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::{KeyRange, Refusal};
 
-/// One change: its main and sub revision, the key, the pair if there is one.
+/// A change: its main and sub revision, the key, and the new key-value (`None` for a delete).
 pub type Change = (i64, u64, Bytes, Option<KeyValue>);
 
-/// Everything that ever happened, oldest first.
+/// The complete history, oldest first.
 #[derive(Clone)]
 pub struct Model {
     pub revision: i64,
     pub mark: Option<i64>,
     pub past: Vec<Change>,
-    /// The transaction that is under way has written something.
+    /// Whether the current transaction has written anything.
     wrote: bool,
 }
 
-/// Which lists a transaction takes.
+/// The branches that a transaction takes.
 struct Path {
     succeeded: bool,
     nested: Vec<Path>,
@@ -229,7 +229,7 @@ impl Model {
         TxnResponse { header, succeeded: path.succeeded, responses }
     }
 
-    /// The changes that are in force at a revision.
+    /// Returns the changes that are the live versions at `revision`.
     fn in_force(&self, revision: i64) -> Vec<&Change> {
         let mut newest = BTreeMap::new();
         for change in self.past.iter().filter(|change| change.0 <= revision) {
@@ -238,7 +238,7 @@ impl Model {
         newest.into_values().filter(|change| change.3.is_some()).collect()
     }
 
-    /// HashKV by its definition (KV-32).
+    /// Computes HashKV from its definition (KV-32).
     pub fn hash_kv(&self, revision: i64) -> u32 {
         let (mark, in_force) = (self.mark.unwrap_or(-1), self.in_force(revision));
         let stays = if in_force.is_empty() { self.in_force(mark) } else { in_force };
@@ -258,7 +258,7 @@ impl Model {
         crc32c::crc32c(&bytes)
     }
 
-    /// What stays when removal has caught up (KV-25).
+    /// Returns the changes that remain once compaction has finished (KV-25).
     pub fn settled(&self) -> Vec<&Change> {
         let mark = self.mark.unwrap_or(0);
         let in_force = self.in_force(mark);
@@ -292,7 +292,7 @@ fn holds(compare: &Compare, kv: &KeyValue) -> bool {
     }
 }
 
-/// Equal pairs stay in key order.
+/// Compares by the sort target. Ties stay in key order.
 fn order(wish: &RangeRequest, a: &KeyValue, b: &KeyValue) -> Ordering {
     use quorate_core::api::etcdserverpb::range_request::SortTarget;
     let up = match wish.sort_target() {
@@ -305,7 +305,7 @@ fn order(wish: &RangeRequest, a: &KeyValue, b: &KeyValue) -> Ordering {
     if wish.sort_order() == SortOrder::Descend { up.reverse() } else { up }
 }
 
-/// Whether a list changes a key twice, key by key (TX-8). The keys of puts are among `keys`.
+/// Returns whether a branch changes a key twice (TX-8). `keys` must include every key that is put.
 pub fn repeats(list: &[RequestOp], keys: &[Bytes]) -> bool {
     let lists_of = |op: &RequestOp| match &op.request {
         Some(Op::RequestTxn(nested)) => vec![nested.success.clone(), nested.failure.clone()],

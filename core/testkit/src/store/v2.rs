@@ -1,5 +1,4 @@
-//! The keys of API version 2 in the store: what each change does, who hears of it, and that a restart finds
-//! all of it again.
+//! Checks that the v2 keyspace survives restarts after random changes.
 
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::v2_change::Change;
@@ -28,7 +27,7 @@ fn any(random: &mut Random) -> (String, Change) {
         dir: random.below(6) == 0,
         exists: flag(random).then(|| flag(random)),
         previous_index: if flag(random) { random.below(50) } else { 0 },
-        // Few moments, so that several keys have the same one, and a key gets its own again.
+        // Few distinct times, so that keys share an expiration or get the same one again.
         expiration: flag(random).then(|| random.below(10).cast_signed()),
         refresh: flag(random),
         ..V2Put::default()
@@ -45,7 +44,7 @@ fn any(random: &mut Random) -> (String, Change) {
     (path, change)
 }
 
-/// Changes, and now and then a restart, which must find all of it.
+/// Applies random changes, and occasionally checks that a reloaded store is identical.
 pub fn world(seed: u64) {
     let (mut random, mut node) = (Random::new(seed), Node::new());
     for _ in 0..100 {

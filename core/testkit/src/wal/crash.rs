@@ -1,7 +1,7 @@
-//! Power loss and process death between any two operations and inside, over and over.
+//! Repeated crashes and power losses, between and during any file operations.
 //!
-//! After each start the log must be exactly what the last receipt covers, or exactly that and the
-//! one plan that was under way: nothing less, nothing that was never written, no half of a plan.
+//! After each restart, the WAL must hold exactly the acknowledged writes, optionally followed by
+//! the whole batch that was in progress.
 
 use std::collections::BTreeMap;
 
@@ -11,27 +11,27 @@ use quorate_core::wal::{FileOp, Found, Layout, Preallocation, Recovered, Wal, Wr
 use crate::wal::disk::Disk;
 use crate::wal::model::{Model, Wildness, creation, layout};
 
-/// What a sweep must have seen to count as one.
+/// How often each scenario occurred.
 pub type Counts = BTreeMap<&'static str, u64>;
 
-/// One life after another of one member.
+/// The successive processes of one member.
 struct Run {
     random: Random,
     layout: Layout,
     wild: Wildness,
     disk: Disk,
-    /// What the last receipt covers; nothing before the log was completed.
+    /// The acknowledged state, or `None` until the WAL has been created.
     receipted: Option<Model>,
-    /// What the plan under way would make of it.
+    /// The state after the plan in progress.
     planned: Option<Model>,
-    /// Whether a disk may fail to sync, and the process die of it.
+    /// Whether an fsync can fail, which kills the process.
     failing: bool,
-    /// What the helper is at, and how many operations of it are done.
+    /// The helper's preallocation in progress, and the number of its completed operations.
     ahead: Option<(Preallocation, usize)>,
     counts: Counts,
 }
 
-/// How executing operations ended.
+/// Whether the process survived a list of operations.
 #[derive(PartialEq)]
 enum Outcome {
     Done,
@@ -62,7 +62,7 @@ impl Run {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    /// Starts, works and dies, a number of times.
+    /// Repeatedly starts the process, writes, and crashes.
     fn live(&mut self, lives: u64) {
         for _ in 0..lives {
             let outcome = match self.start() {
@@ -119,7 +119,8 @@ impl Run {
         Outcome::Done
     }
 
-    /// A disk that has just failed is likely to fail again: half of the syncs that clear a torn batch do.
+    /// Runs the repairs. A disk that has just failed is likely to fail again, so half of the fsyncs
+    /// that clear a torn batch fail.
     fn repair(&mut self, log: &Recovered) -> Outcome {
         let sync = log.repairs.iter().position(|op| matches!(op, FileOp::Sync { .. }));
         match sync.filter(|_| self.failing && log.torn > 0 && self.random.below(2) == 0) {
@@ -166,7 +167,7 @@ impl Run {
         self.execute(&removals)
     }
 
-    /// The log waits if it must, and hears what became of its next file.
+    /// Waits for the next segment if necessary, and reports a finished preallocation to the WAL.
     fn hear_of_next_file(&mut self, wal: &mut Wal, writes: &[Write]) {
         if wal.must_wait(writes) {
             self.count("plans that waited for the helper");
@@ -180,7 +181,7 @@ impl Run {
         }
     }
 
-    /// The helper's next operation. Returns whether there was one.
+    /// Runs the helper's next operation. Returns whether there was one.
     fn preallocate(&mut self) -> bool {
         let Some((order, done)) = &mut self.ahead else { return false };
         let Some(op) = order.ops.get(*done) else { return false };
@@ -189,7 +190,7 @@ impl Run {
         true
     }
 
-    /// The helper dies with the process, between two operations or inside one.
+    /// Kills the helper with the process, between or during its operations.
     fn leave_preallocation(&mut self) {
         let Some((order, done)) = self.ahead.take() else { return };
         if let Some(op) = order.ops.get(done) {
@@ -238,7 +239,7 @@ impl Run {
         Outcome::Done
     }
 
-    /// Where to die: anywhere, or where it hurts, between the beginning of a write and its sync.
+    /// Picks a crash point, if any: anywhere, or between the start of a write and its fsync.
     fn deadline(&mut self, ops: &[FileOp]) -> Option<u64> {
         let write = ops.iter().position(|op| matches!(op, FileOp::Write { .. }));
         match self.random.below(16) {
@@ -264,7 +265,7 @@ impl Run {
     }
 }
 
-/// Some lives of a member, which die of what they do to its disk.
+/// Runs one member through a series of crashes.
 pub fn live(seed: u64, failing: bool) -> Counts {
     let mut run = Run::new(seed, failing);
     run.live(12);

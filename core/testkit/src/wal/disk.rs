@@ -1,5 +1,5 @@
-//! A disk with a page cache. At a power loss each sector that was not synced is old or new on its
-//! own, and each change of the directory that was not synced is kept or lost on its own.
+//! A simulated disk with a page cache. On power loss, each unsynced sector and each unsynced
+//! directory change is independently kept or lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +20,9 @@ pub struct Disk {
 struct File {
     /// What a read sees.
     cached: Vec<u8>,
-    /// What a power loss cannot take.
+    /// What survives a power loss.
     durable: Vec<u8>,
-    /// Sectors on their way. A failed sync empties it without making anything durable.
+    /// The sectors awaiting writeback. A failed fsync clears this without making them durable.
     dirty: BTreeSet<usize>,
 }
 
@@ -55,8 +55,8 @@ impl Disk {
         ops.iter().for_each(|op| self.run(op));
     }
 
-    /// The process dies inside an operation: a write stops at some sector, anything else is
-    /// done or not.
+    /// Simulates a crash during `op`. A write stops at a random sector; other operations are
+    /// atomic.
     pub fn run_partly(&mut self, op: &FileOp, random: &mut Random) {
         narrate!("crash during {op}");
         if let FileOp::Write { name, offset, bytes } = op {
@@ -67,7 +67,7 @@ impl Disk {
         }
     }
 
-    /// A sync fails: the page cache calls its pages clean, and they are not on the disk.
+    /// Simulates a failed fsync, which marks the pages clean without writing them.
     pub fn fail_sync(&mut self, name: &str) {
         narrate!("fsync of {name} fails");
         self.file(name).dirty.clear();
@@ -89,7 +89,7 @@ impl Disk {
         &self.files[&self.names[name]].cached
     }
 
-    /// What rot or an operator does: at once, past cache and sync.
+    /// Replaces a file durably, bypassing the cache, as corruption or an operator would.
     pub fn replace(&mut self, name: &str, bytes: Vec<u8>) {
         self.run(&FileOp::Create { name: name.to_string(), size: 0, filled: true });
         let file = self.file(name);
@@ -160,7 +160,7 @@ impl Change {
 }
 
 impl File {
-    /// Only what is dirty is written: what a failed sync has left behind is not.
+    /// Writes only dirty sectors, so data dropped by a failed fsync never becomes durable.
     fn sync(&mut self) {
         self.durable.resize(self.cached.len(), 0);
         for sector in std::mem::take(&mut self.dirty) {
@@ -174,7 +174,7 @@ impl File {
             self.cached = self.durable.clone();
             return;
         }
-        // A size that was not synced may be any.
+        // An unsynced file may have grown by any number of sectors.
         let most = (self.cached.len() - self.durable.len()) / SECTOR;
         let grown = usize::try_from(random.below(most as u64 + 1)).unwrap() * SECTOR;
         let mut content = self.durable.clone();
@@ -203,7 +203,7 @@ impl ReadDisk for Disk {
     type Error = String;
 
     fn list(&self) -> Result<Vec<String>, String> {
-        // In no order, as directories are.
+        // Directory listings are not sorted.
         Ok(self.names.keys().rev().cloned().collect())
     }
 

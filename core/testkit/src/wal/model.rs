@@ -1,4 +1,4 @@
-//! What the log must remember, kept the plain way, and random writes for it.
+//! The reference model of the WAL, and a generator of random writes.
 
 use std::sync::OnceLock;
 
@@ -18,7 +18,7 @@ pub const IDENTITY: Identity = Identity { cluster: ClusterId(0xc1), member: Node
 /// More writes than a process makes in a small world.
 const WRITES: u64 = 2000;
 
-/// A log as values.
+/// The logical contents of a WAL.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Model {
     pub hard: HardState,
@@ -26,12 +26,12 @@ pub struct Model {
     pub entries: Vec<Entry>,
 }
 
-/// How wild the writes are.
+/// The sizes of generated entries.
 #[derive(Clone, Copy)]
 pub struct Wildness {
-    /// Largest command of an ordinary entry.
+    /// The maximum command size of an ordinary entry.
     pub command: u64,
-    /// Now and then an entry of so many zero bytes.
+    /// The size of the occasional all-zero entry.
     pub zeros: usize,
 }
 
@@ -65,7 +65,7 @@ pub fn creation(layout: Layout) -> Vec<FileOp> {
     ops
 }
 
-/// A log with its founding entry, opened.
+/// Creates and opens a WAL that holds the bootstrap entry.
 pub fn founded(layout: Layout) -> (Disk, Wal) {
     let mut disk = Disk::default();
     disk.run_all(&creation(layout));
@@ -73,8 +73,8 @@ pub fn founded(layout: Layout) -> (Disk, Wal) {
     (disk, wal)
 }
 
-/// The receipt for a write. Only a planner of a log makes receipts, and all of a number are equal: so these are from a
-/// log that holds nothing else.
+/// Returns the receipt for write `number`. Only a WAL can create receipts, and those with the same
+/// number are equal, so these come from a scratch WAL.
 pub fn receipt(number: u64) -> Receipt {
     static RECEIPTS: OnceLock<Vec<Receipt>> = OnceLock::new();
     let receipts = RECEIPTS.get_or_init(|| {
@@ -85,7 +85,7 @@ pub fn receipt(number: u64) -> Receipt {
     receipts[number as usize - 1]
 }
 
-/// Recovers and repairs.
+/// Recovers the WAL and runs its repairs.
 pub fn reopen(disk: &mut Disk, layout: Layout) -> Recovered {
     narrate!("recover from {:?}", disk.names());
     let log = found(recover(disk, layout)).expect("a log was made here");
@@ -100,7 +100,7 @@ pub fn found(found: Result<Found, Damage>) -> Option<Recovered> {
     }
 }
 
-/// Plans, executes all of it, takes the receipt.
+/// Plans and executes the writes, and checks the receipt.
 pub fn run(disk: &mut Disk, wal: &mut Wal, writes: &[Write]) -> Vec<FileOp> {
     let mut ops = Vec::new();
     for write in writes {
@@ -112,7 +112,7 @@ pub fn run(disk: &mut Disk, wal: &mut Wal, writes: &[Write]) -> Vec<FileOp> {
     ops
 }
 
-/// A log that has grown by fewer than `most` random writes.
+/// Builds a WAL from fewer than the given number of random writes.
 pub fn grown(layout: Layout, seed: u64, most: u64, wild: Wildness) -> Disk {
     let mut random = Random::new(seed);
     let (mut disk, mut wal) = founded(layout);
@@ -138,7 +138,7 @@ impl Model {
         self.entries.last().map_or(self.base, Entry::id)
     }
 
-    /// The entry at an index, the base included.
+    /// Returns the ID of the entry at `index`, which may be the base.
     pub fn at(&self, index: Index) -> Option<LogId> {
         match index.0.checked_sub(self.base.index.0)? {
             0 => Some(self.base),
@@ -146,7 +146,7 @@ impl Model {
         }
     }
 
-    /// Whether it has an entry, or has discarded that place.
+    /// Returns whether the log contains the entry, or has discarded its index.
     pub fn covers(&self, id: LogId) -> bool {
         id.index < self.base.index || self.at(id.index) == Some(id)
     }
@@ -164,7 +164,7 @@ impl Model {
         self.entries.extend(write.entries.iter().cloned());
     }
 
-    /// A write that a member could ask for next.
+    /// Generates a valid next write.
     pub fn invent(&self, number: u64, wild: Wildness, random: &mut Random) -> Write {
         let hard = self.invent_hard(random);
         let discard = self.invent_mark(hard, random);
@@ -187,13 +187,13 @@ impl Model {
     fn invent_mark(&self, hard: HardState, random: &mut Random) -> Option<LogId> {
         let kept = self.entries.len() as u64;
         match random.below(50) {
-            // Of an entry that is there, or of old.
+            // An existing entry, or the current base.
             0 | 1 if kept > 0 => {
                 Some(self.entries[usize::try_from(random.below(kept)).unwrap()].id())
             }
             2 => Some(self.last()).filter(|last| last.index.0 > 0),
             3 => Some(self.base).filter(|base| base.index.0 > 0),
-            // Of a snapshot from beyond the log, or one that the log contradicts.
+            // A snapshot beyond the log, or one that conflicts with it.
             4 => Some(id(self.last().index.0 + 1 + random.below(9), hard.term.0)),
             5 if kept > 0 => Some(id(self.base.index.0 + 1 + random.below(kept), hard.term.0)),
             _ => None,

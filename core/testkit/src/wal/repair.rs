@@ -1,5 +1,5 @@
-//! Damaged logs are mended: nothing that was promised is forgotten, whatever is damaged and whenever a
-//! crash comes.
+//! Repairs corrupted WALs. No acknowledged entry may be lost silently, whatever is corrupted and
+//! whenever a crash interrupts the repair.
 
 use quorate_core::random::Random;
 use quorate_core::types::{HardState, LogId};
@@ -10,7 +10,7 @@ use crate::wal::model::{IDENTITY, Model, Wildness, entry, founded, hard, reopen,
 
 const WILD: Wildness = Wildness { command: 700, zeros: 3000 };
 
-/// A log, and every state that it has had.
+/// A WAL, and all of its past states.
 struct Past {
     layout: Layout,
     disk: Disk,
@@ -36,7 +36,7 @@ impl Past {
         self.states.last().unwrap()
     }
 
-    /// How far the store may be: all up to the base is in it, and nothing that is not in the log.
+    /// Picks a position for the store, between the base and the end of the log.
     fn stored(&self, random: &mut Random) -> LogId {
         let model = self.model();
         let ids: Vec<LogId> =
@@ -44,7 +44,7 @@ impl Past {
         ids[usize::try_from(random.below(ids.len() as u64)).unwrap()]
     }
 
-    /// Whether these entries stood behind `base` at some time.
+    /// Returns whether the recovered entries followed their base in some past state.
     fn was(&self, log: &Recovered) -> bool {
         self.states.iter().any(|model| {
             let known =
@@ -55,10 +55,10 @@ impl Past {
     }
 }
 
-/// Damages a file. Returns its name.
+/// Corrupts a random file, and returns its name.
 fn damage(disk: &mut Disk, random: &mut Random) -> String {
     let mut names = disk.names();
-    names.retain(|name| !name.contains("promised")); // Without it, nobody could know.
+    names.retain(|name| !name.contains("promised")); // Its loss would be undetectable.
     let name = names[usize::try_from(random.below(names.len() as u64)).unwrap()].clone();
     let mut bytes = disk.bytes(&name).to_vec();
     let written = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) as u64 + 1;
@@ -79,7 +79,7 @@ fn damage(disk: &mut Disk, random: &mut Random) -> String {
             bytes[at..end].iter_mut().for_each(|byte| *byte ^= 0x5a);
             disk.replace(&name, bytes);
         }
-        // What was written there went to another place.
+        // A misdirected write.
         4 => {
             let (from, to) = (at / SECTOR * SECTOR, bytes.len() / SECTOR);
             let to = to.min(at / SECTOR + 1 + usize::try_from(random.below(4)).unwrap()) * SECTOR;
@@ -103,7 +103,7 @@ fn damage(disk: &mut Disk, random: &mut Random) -> String {
     name
 }
 
-/// Mends a log, with crashes. None if it is beyond repair.
+/// Repairs a WAL, with crashes. Returns `None` if it cannot be repaired.
 fn repair(past: &Past, disk: &mut Disk, stored: LogId, random: &mut Random) -> Option<Recovered> {
     loop {
         let damage = match recover(disk, past.layout) {
@@ -131,7 +131,7 @@ fn repair(past: &Past, disk: &mut Disk, stored: LogId, random: &mut Random) -> O
     }
 }
 
-/// Damages a log, and sees what becomes of it. Returns that, unless the damage has no effect.
+/// Corrupts and repairs a WAL. Returns the outcome, or `None` if no repair was triggered.
 pub fn world(seed: u64) -> Option<&'static str> {
     let mut random = Random::new(seed);
     let past = Past::new(&mut random);
@@ -144,7 +144,8 @@ pub fn world(seed: u64) -> Option<&'static str> {
         add_draft(&mut disk, &newest, past.layout);
     }
     if let Ok(Found::Log(log)) = recover(&disk, past.layout) {
-        // Nothing reads those bytes. Or the newest file is gone without a trace, or the newest batch is, as if it had been torn.
+        // Either those bytes are unused, or the newest file vanished without a trace, or the newest
+        // batch looks torn.
         let states = past.states.iter().rev().map(|state| *state == Model::of(&log));
         let (is_newest, is_gone) = (damaged == newest, !disk.names().contains(&newest));
         let missing = states.take_while(|is| !is).count();
@@ -187,7 +188,7 @@ pub fn world(seed: u64) -> Option<&'static str> {
     Some(outcome)
 }
 
-/// The segment behind the newest one was made ahead.
+/// Adds a preallocated segment after the newest one.
 fn add_draft(disk: &mut Disk, newest: &str, layout: Layout) {
     let next = u64::from_str_radix(newest.trim_end_matches(".wal"), 16).unwrap() + 1;
     let (name, size) = (format!("{next:016x}.tmp"), layout.segment_size);
@@ -198,8 +199,8 @@ fn is_damaged(disk: &Disk, layout: Layout) -> bool {
     matches!(recover(disk, layout), Err(Damage::Broken { .. } | Damage::Missing { .. }))
 }
 
-/// The member has got nothing back when its log is damaged once more: what it had promised before the first time
-/// still counts.
+/// Corrupts the WAL again before the lost entries are replicated. The first loss must still be
+/// remembered.
 fn damage_again(past: &Past, mut disk: Disk, stored: LogId, random: &mut Random) {
     damage(&mut disk, random);
     if !is_damaged(&disk, past.layout) {
@@ -209,15 +210,15 @@ fn damage_again(past: &Past, mut disk: Disk, stored: LogId, random: &mut Random)
     assert_knows_all(past, &log);
 }
 
-/// What the member had promised is in its log, or it knows that it is not.
+/// Asserts that the acknowledged entries are either in the log or recorded as lost.
 fn assert_knows_all(past: &Past, log: &Recovered) {
     let last = log.entries.last().map_or(log.base, |entry| entry.id());
     let knows = log.promised.unwrap_or(last);
     assert!(knows.is_as_recent_as(past.model().last()), "{knows} is all that it knows of");
 }
 
-/// The log is about to be mended again when the disk gives back what it could not read. What the log had lost
-/// before that is still known, also when it has gone on in other files.
+/// Makes a corrupted file readable again in the middle of a second repair. The earlier loss must
+/// still be remembered, even after the WAL moves on to new segments.
 fn damage_for_a_while(past: &Past, mut disk: Disk, stored: LogId, random: &mut Random) {
     let whole = disk.clone();
     let name = damage(&mut disk, random);
@@ -236,8 +237,8 @@ fn damage_for_a_while(past: &Past, mut disk: Disk, stored: LogId, random: &mut R
     vote_often(past, &mut disk, log, 0);
 }
 
-/// The mended log gets so many terms that its first file is full, and goes if it holds no entry. What
-/// the member lacks is still known.
+/// Writes new terms until the first segment is full, and is removed if it has no entries. The
+/// record of lost entries must survive.
 fn vote_often(past: &Past, disk: &mut Disk, mut log: Recovered, seed: u64) -> Recovered {
     let (promised, term) = (log.promised, log.hard.term.0);
     for number in 1..=past.layout.segment_size / SECTOR as u64 {
@@ -248,7 +249,7 @@ fn vote_often(past: &Past, disk: &mut Disk, mut log: Recovered, seed: u64) -> Re
     log
 }
 
-/// A leader sends what is missing: then nothing is left of the damage.
+/// Appends a new leader's entry, after which no trace of the corruption may remain.
 fn go_on(past: &Past, disk: &mut Disk, mut log: Recovered, seed: u64) {
     let last = log.entries.last().map_or(log.base, |entry| entry.id());
     let term = log.hard.term.next();

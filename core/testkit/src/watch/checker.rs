@@ -1,9 +1,9 @@
-//! A client that knows the truth: each message of its stream is held against the ledger.
+//! Checks each message of a watch stream against the ledger.
 //!
-//! Checked for each watcher, by the names that the promises have (WA-11): *filter*, *ordered*,
-//! *unique* and *reliable* (what was read is exactly the beginning of what should be), *atomic*,
-//! *bookmarkable*, *resumable* (from any revision), *is-create*, *prev-kv*; and *fragment*,
-//! *cancel*, *compaction*. A failure names the one that is broken.
+//! For each watcher, it checks the guarantees of WA-11: *filter*, *ordered*, *unique*, *reliable*
+//! (the events read are a prefix of those expected), *atomic*, *bookmarkable*, *resumable* (from
+//! any revision), *is-create* and *prev-kv*. It also checks *fragment*, *cancel* and *compaction*.
+//! A failure names the violated guarantee.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,20 +17,21 @@ use quorate_core::watch::Message;
 use crate::watch::harness::SETTINGS;
 use crate::watch::ledger::Ledger;
 
-/// One stream's client.
+/// The checker for one stream.
 #[derive(Default)]
 pub struct Judge {
-    /// Asked and not answered, with the revision of that moment.
+    /// The create requests awaiting a response, each with the revision at which it was sent.
     asked: VecDeque<(WatchCreateRequest, i64)>,
     pub watchers: BTreeMap<i64, Watcher>,
-    /// Watchers that were cancelled, and why.
+    /// The canceled watchers, with their final responses.
     pub gone: Vec<(i64, WatchResponse)>,
-    /// The ids that the server must not choose: it has chosen them, or ended their watchers (WA-3).
+    /// The IDs that the server must not assign, because it has assigned them before or canceled
+    /// their watchers (WA-3).
     spent: BTreeSet<i64>,
     pub counts: Counts,
 }
 
-/// What was seen, so that a run can show that it has seen it.
+/// Coverage counters.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Counts {
     pub events: usize,
@@ -45,13 +46,13 @@ pub struct Counts {
 pub struct Watcher {
     request: WatchCreateRequest,
     start: i64,
-    /// The last event that was read: main and sub.
+    /// The main and sub revision of the last event read.
     last: (i64, usize),
     /// How many events were read.
     read: usize,
-    /// No event up to here may follow.
+    /// The latest progress revision. All later events must be above it.
     bookmark: i64,
-    /// A message was cut, and its rest has not come.
+    /// Whether more fragments of a message are outstanding.
     cut: bool,
 }
 
@@ -60,7 +61,7 @@ impl Judge {
         self.asked.push_back((request, now));
     }
 
-    /// What is known when a message is sent: it must not know the future.
+    /// Checks a message's header at the time that it is sent.
     pub fn note_sent(&mut self, message: &Message, ledger: &Ledger) {
         let response = message.response();
         let header = response.header.unwrap();
@@ -157,7 +158,7 @@ impl Judge {
         watcher.check_border(response, message, ledger);
     }
 
-    /// Everything that should be told was.
+    /// Asserts that every response and event has been delivered.
     pub fn has_all(&self, ledger: &Ledger) {
         assert!(self.asked.is_empty(), "created: {} have no answer", self.asked.len());
         for (id, watcher) in &self.watchers {
@@ -169,7 +170,7 @@ impl Judge {
 }
 
 impl Watcher {
-    /// What it should be told, with the place in its transaction.
+    /// Returns the events that it must receive, each with its index in its transaction.
     fn expected<'a>(&'a self, ledger: &'a Ledger) -> impl Iterator<Item = (usize, &'a Written)> {
         let WatchCreateRequest { key, range_end, filters, .. } = &self.request;
         let key = if key.is_empty() { &[0] } else { &key[..] };
@@ -217,7 +218,7 @@ impl Watcher {
         assert!(absent || event.prev_kv == before, "prev-kv: {:?}", event.prev_kv);
     }
 
-    /// A message ends where a revision ends, unless it says that it is cut.
+    /// Checks that a message ends at a revision boundary, unless it is a fragment.
     fn check_border(&mut self, response: &WatchResponse, message: &Message, ledger: &Ledger) {
         let next = self.expected(ledger).nth(self.read).map(|(_, change)| change.at.main);
         if !response.fragment {

@@ -1,9 +1,9 @@
-//! A hub beside a ledger, with clients that read their streams when they like.
+//! Connects a watch hub to a ledger, and to clients that read at their own pace.
 //!
 //! ```text
-//!   ledger --transact--> unpublished --publish--> Watching --> streams --read--> judges
+//!   ledger --transact--> unpublished --publish--> hub --> streams --read--> checkers
 //! ```
-//! The ledger may be ahead of what was published, as a store is.
+//! Like a real store, the ledger may be ahead of what has been published.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,7 +19,7 @@ use crate::narration::brief;
 use crate::watch::checker::Judge;
 use crate::watch::ledger::{Ledger, Op};
 
-/// Small enough that everything happens.
+/// Limits small enough that tests reach all of them.
 pub const SETTINGS: Settings = Settings {
     cluster: ClusterId(0xc),
     member: NodeId(0xe),
@@ -40,21 +40,21 @@ pub const SETTINGS: Settings = Settings {
 pub struct Rig {
     pub ledger: Ledger,
     pub watching: Watching,
-    /// Happened and not published.
+    /// Changes that the hub has not received yet.
     unpublished: Vec<Written>,
     pub streams: BTreeMap<StreamId, Stream>,
-    /// Whether somebody is catching up.
+    /// Whether a watcher is still catching up.
     pub more: bool,
-    /// The most that ever waited in one stream, less the last message of events.
+    /// The largest backlog of any stream in bytes, excluding the last event message.
     pub fullest: usize,
 }
 
-/// A stream as its client sees it.
+/// The client side of a stream.
 #[derive(Default)]
 pub struct Stream {
-    /// Sent and not read.
+    /// The unread messages.
     pub waiting: VecDeque<Message>,
-    /// What it makes of what it has read.
+    /// Checks the messages as they are read.
     pub judge: Judge,
     pub ended: Option<Ending>,
 }
@@ -95,7 +95,7 @@ impl Rig {
         }
     }
 
-    /// Lets the hub catch up by one piece.
+    /// Runs one catch-up step of the hub.
     pub fn catch_up(&mut self) {
         self.input(WatchInput::Tick(Ticks(0)));
     }
@@ -120,20 +120,20 @@ impl Rig {
         self.input(WatchInput::Cancel(StreamId(stream), WatchId(watch)));
     }
 
-    /// A transaction that is not published yet.
+    /// Applies a transaction without publishing it.
     pub fn transact(&mut self, ops: &[Op]) {
         let written = self.ledger.transact(ops);
         narrate!("revision {}: {}", self.ledger.current(), brief(&ops));
         self.unpublished.extend(written);
     }
 
-    /// Publishes what happened, up to some revision.
+    /// Publishes the changes up to `revision`.
     pub fn publish_to(&mut self, revision: i64) {
         let revision = revision.min(self.ledger.current());
         let later = self.unpublished.partition_point(|change| change.at.main <= revision);
         let changes: Vec<Written> = self.unpublished.drain(..later).collect();
         let revision = revision.max(self.watching.hub().published());
-        // A mark ahead of what is published here is not known here yet.
+        // The hub cannot know of a compaction beyond the published revision.
         let compacted = if self.ledger.mark <= revision { self.ledger.mark } else { 0 };
         self.input(WatchInput::Published { changes, revision, compacted });
     }
@@ -142,20 +142,20 @@ impl Rig {
         self.publish_to(i64::MAX);
     }
 
-    /// A transaction, published at once.
+    /// Puts a key and publishes the change.
     pub fn put(&mut self, key: &'static str, value: &str) {
         self.transact(&[Op::Put(key, value.to_owned())]);
         self.publish();
     }
 
-    /// What happened and was not published comes as a snapshot.
+    /// Replaces the unpublished changes with a snapshot installation.
     pub fn install(&mut self) {
         self.unpublished.clear();
         let (revision, compacted) = (self.ledger.current(), self.ledger.mark);
         self.input(WatchInput::Installed { revision, compacted });
     }
 
-    /// A client reads one message.
+    /// Reads and checks the next message of a stream.
     pub fn read(&mut self, stream: u64) -> Option<Message> {
         let id = StreamId(stream);
         let open = self.streams.get_mut(&id)?;
@@ -167,7 +167,7 @@ impl Rig {
         Some(message)
     }
 
-    /// A client reads all that there is, and the hub catches up meanwhile. Returns it as text.
+    /// Reads a stream until the hub has caught up, and returns the messages as text.
     pub fn read_all(&mut self, stream: u64) -> Vec<String> {
         let mut told = Vec::new();
         loop {
@@ -181,7 +181,7 @@ impl Rig {
         }
     }
 
-    /// Everybody reads everything, and nothing may be missing then.
+    /// Drains all streams, and asserts that no event is missing.
     pub fn settle(&mut self) {
         narrate!("writes stop, and all clients read their remaining responses");
         self.publish();
@@ -189,15 +189,15 @@ impl Rig {
         for _ in 0..2 {
             streams.iter().for_each(|stream| drop(self.read_all(*stream)));
         }
-        expect_eq!(self.watching.hub().counts().slow, 0, "somebody is still behind");
-        // Who asks and asks, and reads nothing, is turned away.
+        expect_eq!(self.watching.hub().counts().slow, 0, "a watcher is still lagging");
+        // The hub may have closed streams that sent requests without reading.
         for stream in self.streams.values().filter(|stream| stream.ended.is_none()) {
             stream.judge.has_all(&self.ledger);
         }
     }
 }
 
-/// A request for one key, or for `[key, end)`.
+/// Builds a request for one key, or for `[key, end)`.
 pub fn watch(key: &str, end: &str) -> WatchCreateRequest {
     WatchCreateRequest {
         key: key.as_bytes().to_vec().into(),
@@ -206,7 +206,7 @@ pub fn watch(key: &str, end: &str) -> WatchCreateRequest {
     }
 }
 
-/// The same from a revision on.
+/// Like `watch`, with a start revision.
 pub fn watch_from(key: &str, end: &str, start_revision: i64) -> WatchCreateRequest {
     WatchCreateRequest { start_revision, ..watch(key, end) }
 }

@@ -1,6 +1,7 @@
-//! A hub that sleeps for as long as it says, while streams come and go and the leader is lost and found.
+//! A hub that sleeps until its reported deadline, while streams open and close and the leader comes
+//! and goes.
 //!
-//! In a simulated cluster its next input is never far, and hides a deadline that it has not told.
+//! In a simulated cluster, frequent inputs would hide a deadline that the hub fails to report.
 
 use quorate_core::api::Subject;
 use quorate_core::api::etcdserverpb::WatchCreateRequest;
@@ -11,7 +12,8 @@ use quorate_core::watch::{StreamId, WatchInput};
 use crate::faults::one_in;
 use crate::watch::harness::{Rig, SETTINGS, Stream, watch};
 
-/// Nothing falls due before the end of a rest. Returns how many streams have ended for want of a leader.
+/// Checks that nothing becomes due before the reported deadline. Returns how many streams were
+/// closed for lack of a leader.
 pub fn world(seed: u64) -> usize {
     let (mut random, mut rig, mut ended) = (Random::new(seed), Rig::new(SETTINGS), 0);
     for number in 0..60 {

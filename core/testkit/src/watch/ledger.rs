@@ -1,7 +1,7 @@
-//! A history of keys in the simplest form: all of it, and a mark below which it is gone.
+//! A minimal key history: every change, and a compact revision.
 //!
-//! It is the store's side of the hub and the judge's truth at once. The real store is held against
-//! the same promises in its own tests; here its past may be whatever a test wants.
+//! It serves both as the hub's store and as the checker's source of truth, and lets a test
+//! construct any history. The real store is checked against the same guarantees in its own tests.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,16 +18,16 @@ pub enum Op {
     Delete(&'static str),
 }
 
-/// All changes, the pairs of this moment, and the compact mark.
+/// All changes, the current key-values, and the compact revision.
 #[derive(Debug, Default)]
 pub struct Ledger {
     pub changes: Vec<Written>,
     pub mark: i64,
-    /// How many pieces of history the hub has asked for.
+    /// The number of history reads by the hub.
     pub reads: Cell<usize>,
-    /// How many changes that has given.
+    /// The number of changes that those reads returned.
     pub given: Cell<usize>,
-    /// Whether a piece may end before its budget, as it does where pairs are large.
+    /// Whether a read may stop short of its budget, as it does with large values.
     pub has_short_pieces: bool,
     pairs: BTreeMap<&'static str, KeyValue>,
 }
@@ -37,7 +37,7 @@ impl Ledger {
         self.changes.last().map_or(1, |change| change.at.main)
     }
 
-    /// One transaction; deletes of keys that are not there do nothing. Returns what it changed.
+    /// Applies a transaction, and returns its changes. Deleting a missing key has no effect.
     pub fn transact(&mut self, ops: &[Op]) -> Vec<Written> {
         let main = self.current() + 1;
         let (mut written, mut touched) = (Vec::new(), BTreeSet::new());
@@ -84,13 +84,13 @@ impl Ledger {
         record
     }
 
-    /// The changes of some revisions.
+    /// Returns the changes in the revisions `from..=to`.
     pub fn between(&self, from: i64, to: i64) -> impl Iterator<Item = &Written> {
         let begin = self.changes.partition_point(|change| change.at.main < from);
         self.changes[begin..].iter().take_while(move |change| change.at.main <= to)
     }
 
-    /// The pair of a key just before a revision, whatever the mark.
+    /// Returns the version of `key` just before revision `main`, ignoring compaction.
     pub fn before(&self, key: &[u8], main: i64) -> Option<KeyValue> {
         let older = self.between(0, main - 1).filter(|change| change.record.key() == key);
         let newest = older.last()?;

@@ -1,5 +1,5 @@
-//! Everything at random: transactions, compactions, snapshots, watchers of every kind, clients
-//! that read slowly or not at all; judged message by message, and at the end nothing is missing.
+//! Random transactions, compactions, snapshots and watchers, with clients that read slowly or not
+//! at all. Every message is checked, and no event may be missing at the end.
 
 use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::random::Random;
@@ -20,7 +20,7 @@ struct Play {
     created: u64,
 }
 
-/// Plays one seed and says what happened in it.
+/// Runs one seed, and returns its coverage counters.
 pub fn play(seed: u64) -> Counts {
     let mut random = Random::new(seed);
     let (all_queues, least_queue) = ([usize::MAX, 1500][random.below(2) as usize], 100);
@@ -130,7 +130,7 @@ impl Play {
         narrate!("compact at revision {}", self.rig.ledger.mark);
     }
 
-    /// Streams without watchers come or go, and with them a part of the room of the others.
+    /// Opens or closes idle streams, which changes the queue capacity left for the others.
     fn crowd(&mut self) {
         for stream in STREAMS..STREAMS + 8 {
             match self.rig.streams.remove(&StreamId(stream)) {
@@ -140,7 +140,7 @@ impl Play {
         }
     }
 
-    /// Most clients stay.
+    /// Occasionally closes and reopens a stream.
     fn reopen(&mut self, stream: u64) {
         if self.random.below(20) == 0 {
             self.rig.input(WatchInput::Close(StreamId(stream)));

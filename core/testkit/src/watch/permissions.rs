@@ -1,13 +1,12 @@
-//! Watchers whose users gain and lose rights, at a hub that is behind its store (AU-6, AU-7).
+//! Watchers whose users gain and lose permissions, on a hub that lags its store (AU-6, AU-7).
 //!
 //! ```text
 //!   store: puts, grants, revocations --+--> inbox --any number at a time--> hub --> streams
 //!   clients: new watchers -------------+
 //! ```
-//! A new watcher is checked by the store's present state. From then on it hears all puts of its key until its user loses
-//! the right, and then it ends. The hub may skip a loss that is made good already: the user can read all of the past then.
-//!
-//! Not here: what a right covers (`tests/suite/store/users.rs`), the order of events and slow clients (`model.rs`).
+//! A new watcher is authorized against the store's current state. It then receives every put of its
+//! key, and is canceled when its user loses read permission. The hub may skip a revocation that has
+//! already been reversed, because the user can then read the whole history anyway.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -29,7 +28,7 @@ const KEYS: [&str; 2] = ["a", "b"];
 
 type Pairs = BTreeSet<(&'static str, &'static str)>;
 
-/// Who may read what.
+/// The reference model of read permissions.
 struct Rights {
     are_checked: bool,
     roles_of_users: Pairs,
@@ -41,9 +40,10 @@ struct Rights {
 struct Watcher {
     user: &'static str,
     key: &'static str,
-    /// Whether the hub has taken its request.
+    /// Whether the hub has processed its create request.
     has_begun: bool,
-    /// The puts of its key since then: all, and those until its user last had the right.
+    /// The puts of its key since then: in total, and up to the last time that its user had
+    /// permission.
     puts: usize,
     readable: usize,
     has_lacked_right: bool,
@@ -69,7 +69,7 @@ impl Rights {
         !self.are_checked || ROLES.into_iter().any(gives)
     }
 
-    /// Turns something on or off. Returns the command that does the same.
+    /// Toggles a role, a permission or auth itself. Returns the equivalent command.
     fn change(&mut self, random: &mut Random) -> Action {
         let [user, role, key] = [USERS, ROLES, KEYS].map(|names| *pick(random, &names));
         let turn = |pairs: &mut Pairs, pair| !pairs.remove(&pair) && pairs.insert(pair);
@@ -109,7 +109,7 @@ impl World {
         world
     }
 
-    /// Applies a command, and tells the hub of it as the apply thread does.
+    /// Applies a command, and notifies the hub as the apply thread does.
     fn apply(&mut self, action: Action) {
         let effects = self.node.run_as(certificate("root"), action);
         let (changes, revision) = (effects.events, self.node.store.revision());
@@ -153,7 +153,7 @@ impl World {
         self.watchers.push(Watcher { user, key, ..Watcher::default() });
     }
 
-    /// The hub takes some of its inputs.
+    /// Passes a limited number of queued inputs to the hub.
     fn drain(&mut self, most: usize) {
         let mut inputs: VecDeque<_> = self.inbox.drain(..most.min(self.inbox.len())).collect();
         for input in &inputs {
@@ -168,13 +168,16 @@ impl World {
             let watcher = &mut self.watchers[stream.0 as usize];
             watcher.heard += message.segments().len();
             watcher.has_ended |= message.head().canceled;
-            assert!(watcher.heard <= watcher.readable, "it hears too much: {watcher:?}");
-            assert!(watcher.has_lacked_right || !watcher.has_ended, "it ends: {watcher:?}");
+            assert!(watcher.heard <= watcher.readable, "unauthorized events: {watcher:?}");
+            assert!(
+                watcher.has_lacked_right || !watcher.has_ended,
+                "wrongly canceled: {watcher:?}"
+            );
         }
     }
 }
 
-/// Returns how many watchers have heard something and were ended.
+/// Runs one seed. Returns how many watchers received events and were then canceled.
 pub fn world(seed: u64) -> usize {
     let mut world = World::new(seed);
     for _ in 0..60 {

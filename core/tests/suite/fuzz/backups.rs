@@ -1,4 +1,4 @@
-//! Backups: files of etcd's database, whoever wrote them.
+//! Fuzzes backup files in etcd's database format.
 
 use bytes::Bytes;
 use quorate_core::store::{BackupStep, Database, Restoration, Store, Summary};
@@ -7,7 +7,7 @@ use quorate_reached::fuzz::Fuzz;
 use super::rows::{stores, use_it};
 
 const PAGE: usize = 4096;
-/// Where the first two pages say how the file is made, and the checksum behind that.
+/// The metadata in each of the first two pages. Its checksum follows.
 const META: std::ops::Range<usize> = 16..72;
 
 fn written(store: &Store) -> Vec<u8> {
@@ -16,13 +16,13 @@ fn written(store: &Store) -> Vec<u8> {
         match backup.step(store, usize::MAX) {
             BackupStep::Counting => {}
             BackupStep::Part(part, _) => file.extend(part),
-            BackupStep::Replaced => panic!("nobody has replaced it"),
+            BackupStep::Replaced => panic!("the store was not replaced"),
             BackupStep::Done => return file,
         }
     }
 }
 
-/// Leaves out the zeros at the end of each page: its length, then its content.
+/// Encodes each page as its length and content, without trailing zeros.
 fn packed(file: &[u8]) -> Vec<u8> {
     let page = |page: &[u8]| {
         let len = page.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
@@ -54,7 +54,7 @@ fn fuzz_backups() {
     let files: Vec<Vec<u8>> = stores().iter().map(|node| written(&node.store)).collect();
     assert!(files.iter().all(|file| unpacked(&packed(file)) == *file));
     let seeds = files.iter().map(|file| packed(file));
-    // Two bytes may stand for a page.
+    // Two input bytes can expand to a whole page.
     let fuzz = Fuzz::new("backups").seeds(seeds).memory(20_000).tried(8000);
     fuzz.run(|input| {
         let Ok(database) = Database::open(Bytes::from(unpacked(input))) else { return };

@@ -1,4 +1,4 @@
-//! The files of the write-ahead log: read, repaired, continued, or mended.
+//! Fuzzes WAL recovery and repair.
 
 use quorate_core::types::{HardState, Index, LogId};
 use quorate_core::wal::{Damage, Found, Layout, Recovered, SECTOR, mend, owner, recover};
@@ -12,8 +12,8 @@ const SEGMENT: usize = 2048;
 const LAYOUT: Layout = Layout { segment_size: SEGMENT as u64, planted: None };
 const PROMISED: &str = "promised.wal";
 
-/// An input is the files of a log, one behind the other. A rest that is no whole segment is the file with
-/// what was promised.
+/// Splits an input into WAL segments. A trailing sector may be `promised.wal`, the record of lost
+/// entries.
 fn files(input: &[u8], are_forged: bool) -> Disk {
     let mut disk = Disk::default();
     for (at, bytes) in input.chunks(SEGMENT).enumerate() {
@@ -33,7 +33,7 @@ fn files(input: &[u8], are_forged: bool) -> Disk {
     disk
 }
 
-/// Logs with and without damage, and one that was mended and lacks entries.
+/// Returns the seeds: intact WALs, and repaired ones that have lost entries.
 fn logs() -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     for seed in 0..12 {
@@ -70,7 +70,7 @@ fn fuzz_log() {
     });
 }
 
-/// What was read is there after the repairs, too, and takes another entry.
+/// Checks that the recovered log is unchanged by its repairs, and accepts another entry.
 fn go_on(disk: &mut Disk, log: &Recovered) {
     disk.run_all(&log.repairs);
     let before = Model::of(log);
@@ -84,7 +84,7 @@ fn go_on(disk: &mut Disk, log: &Recovered) {
     assert_eq!(reopen(disk, LAYOUT).entries.last(), Some(&next));
 }
 
-/// A damaged log stays as it is, or a sound one takes its place.
+/// Checks that a corrupted WAL is either left alone or replaced by a valid one.
 fn mend_it(disk: &mut Disk, damage: &Damage) {
     assert!(!damage.to_string().is_empty());
     if let Ok(mending) = mend(disk, LAYOUT, LogId::default(), damage) {

@@ -1,4 +1,4 @@
-//! What other members send: messages, and commands of their clients for the log.
+//! Fuzzes peer messages and forwarded commands.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -20,7 +20,7 @@ use quorate_testkit::single_member::Alone;
 use quorate_testkit::store::generator::Draw;
 use quorate_testkit::store::harness::{configuration, publish};
 
-/// One of each kind.
+/// Returns the seed messages.
 fn messages() -> Vec<Vec<u8>> {
     let entry = |index| wire::LogEntry { index, term: 2, command: Bytes::from("command") };
     let part = wire::Snapshot {
@@ -70,7 +70,7 @@ fn messages() -> Vec<Vec<u8>> {
     all.into_iter().map(|message| envelope(message).encode_to_vec()).collect()
 }
 
-/// The same with the right sum over the part of a snapshot, if it is one.
+/// Fixes the checksum if the input is a snapshot chunk.
 fn summed(input: &[u8]) -> Option<Vec<u8>> {
     let mut envelope = wire::Envelope::decode(input).ok()?;
     let (Wire::Snapshot(part) | Wire::State(part)) = envelope.message.as_mut()? else {
@@ -97,7 +97,8 @@ fn fuzz_messages() {
     });
 }
 
-/// Commands of all kinds, each behind its length. The first ones give the later ones something to do.
+/// Returns length-prefixed sequences of commands of all kinds. Earlier commands set up state for
+/// later ones.
 fn commands() -> Vec<Vec<u8>> {
     let mut draw = Draw { random: Random::new(3), keys: ["a", "b", "c"].map(Bytes::from).into() };
     let put =
@@ -138,10 +139,10 @@ fn commands() -> Vec<Vec<u8>> {
     all
 }
 
-/// What a leader takes into its log from another member, all members can apply.
+/// Any forwarded command that a leader appends must be safe to apply.
 #[test]
 fn fuzz_commands() {
-    // The log, the store and the answers hold what a command holds, and each its own copy.
+    // The log, the store and the responses each hold their own copy of a command.
     Fuzz::new("commands").seeds(commands()).tried(8000).memory(2000).run(|input| {
         let _ = (requester_of(input), changes_members(input), publishes(input));
         let Alone { mut member, mut store, .. } = leader();

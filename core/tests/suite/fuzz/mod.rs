@@ -1,8 +1,8 @@
-//! Whatever foreign bytes the core reads: no panic, no endless loop, memory in proportion to the input, and
-//! what was read is written as it was.
+//! Fuzzes the core's parsers: they must not panic or hang, must use memory proportional to the
+//! input, and must round-trip.
 //!
-//! `make fuzz` searches for inputs that say otherwise; `cargo test` tries some. Sums that chance would never
-//! hit are put right before the input is read: who wants to do harm can do that, too.
+//! `make fuzz` searches for failing inputs; `cargo test` tries a fixed set. Checksums are fixed up
+//! before parsing, because random mutation would never match them, but an attacker can.
 
 mod backups;
 mod log;

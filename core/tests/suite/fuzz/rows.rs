@@ -1,4 +1,4 @@
-//! The rows of the key space, as a start reads them, and as a snapshot brings them.
+//! Fuzzes the loading of keyspace rows, from the backend and from snapshots.
 
 use bytes::Bytes;
 use crc32c::crc32c_append;
@@ -20,7 +20,7 @@ use quorate_testkit::store::harness::{
 const CLUSTER: ClusterId = ClusterId(1);
 const POSITION: &[u8] = b"a";
 
-/// A store that has rows of all kinds.
+/// Returns a store with rows of all kinds.
 pub fn filled() -> Node {
     let mut node = Node::new();
     node.run(configuration(&[1, 2, 3]));
@@ -52,7 +52,7 @@ pub fn filled() -> Node {
     node
 }
 
-/// The same after a compaction that is half done, and one that is done, and with users that are checked.
+/// Returns three such stores: uncompacted, partly compacted, and fully compacted with auth enabled.
 pub fn stores() -> Vec<Node> {
     let all = [(0, false), (1, false), (100, true)].map(|(swept, is_checked)| {
         let mut node = filled();
@@ -70,7 +70,7 @@ pub fn stores() -> Vec<Node> {
     all.into()
 }
 
-/// Each row is the length of its key, that of its value, and both.
+/// Encodes each row as key length, value length, key and value.
 fn joined(disk: &Disk) -> Vec<u8> {
     let row = |(key, value): (&Vec<u8>, &Vec<u8>)| {
         [&[key.len() as u8, value.len() as u8], &key[..], &value[..]].concat()
@@ -89,7 +89,7 @@ fn split(mut input: &[u8]) -> Disk {
     disk
 }
 
-/// Makes the sums in the position row right.
+/// Fixes the checksums in the position row.
 fn sum_up(disk: &mut Disk) {
     let others = || disk.iter().filter(|(key, _)| *key != POSITION);
     let sum = others().fold(0, |sum: u64, (key, value)| {
@@ -122,14 +122,14 @@ fn fuzz_rows() {
     });
 }
 
-/// A store from foreign rows is read, sent to another member, and changed in every way.
+/// Reads, snapshots and modifies a store that was loaded from fuzzed rows.
 pub fn use_it(mut store: Store) {
     read(&store, &all()).unwrap();
     let sent = parts(&store);
     let mut reader = Reader::new(CLUSTER, Loader::new());
     sent.iter().for_each(|part| reader.part(part).unwrap());
     let arrived = reader.finish(store.applied()).unwrap();
-    assert_eq!(arrived.full_hash(), store.full_hash(), "another store arrives than was sent");
+    assert_eq!(arrived.full_hash(), store.full_hash(), "the snapshot differs from the store");
     let revision = store.revision();
     for action in [
         Action::Put(put("a", "new")),
@@ -155,8 +155,7 @@ fn parts(store: &Store) -> Vec<Bytes> {
     parts.into_iter().map(|part| part.bytes).collect()
 }
 
-/// Makes the sums of a snapshot right: that of its header, and those of its parts, each of which goes on
-/// from the one before it.
+/// Fixes a snapshot's header checksum and its chained block checksums.
 fn sum_up_parts(bytes: &mut [u8]) {
     const HEADER: usize = 56;
     if bytes.len() < HEADER {

@@ -1,4 +1,5 @@
-//! Small texts: what a directory remembers, names of files, entries of a registry, versions, paths.
+//! Fuzzes small text formats: the identity file, file names, discovery entries, versions and v2
+//! paths.
 
 use quorate_core::discovery::{Answer, Entry, Input, Output, Question, Registration};
 use quorate_core::snap::SnapshotFiles;
@@ -22,7 +23,7 @@ fn written(roster: &Roster) -> Vec<u8> {
     disk.read(startup::FILE).unwrap().into()
 }
 
-/// The text up to its checksum, with the right one.
+/// Replaces the checksum line with a valid one.
 fn summed(text: &[u8]) -> Vec<u8> {
     let words = b"\nchecksum ";
     let end = text.windows(words.len()).rposition(|part| part == words).unwrap_or(text.len());
@@ -71,7 +72,7 @@ fn fuzz_names() {
     });
 }
 
-/// A registry answers with any entries and any size: the first line is the size, the others are entries.
+/// The first line of the input is the cluster size, and the others are registry entries.
 #[test]
 fn fuzz_registry() {
     let seeds = [
@@ -91,7 +92,7 @@ fn fuzz_registry() {
         let (own, value) = ("own".into(), "own=http://own:1".into());
         let (mut member, mut out) = (Registration::new(own, value, Ticks(500)), Vec::new());
         member.step(Input::Tick(Ticks(1)), &mut out);
-        // It may ask without end, as the registry never changes.
+        // The registry never changes, so the member may poll forever.
         for _ in 0..10 {
             let Some(Output::Ask(number, question)) = out.pop() else { return };
             let answer = match question {

@@ -1,14 +1,10 @@
-//! Locks and elections on one store that answers at once: who asks for what, and who is told what.
+//! Transcripts of Lock and Election calls against one synchronous store.
 //!
 //! ```text
-//!   a     contends for a lock, with lease 10; b with 11, c with 12
-//!   run   everybody goes on until he waits for a change, or has been told something
+//!   a, b, c   contenders, with the leases 10, 11 and 12
+//!   run       every call runs until it waits for an event or returns
 //! ```
-//! Each test is the whole conversation: a call that asks too often, in the wrong order or for the wrong key
-//! differs.
-//!
-//! Not here: calls in any order (`world.rs`); members that fail and clients that are paused, which the simulator
-//! has (`sim/src/workloads/locks/`).
+//! Each test compares the whole transcript, so any extra, reordered or wrong request fails it.
 
 mod world;
 
@@ -20,12 +16,12 @@ use quorate_core::api::{Failure, Unavailable};
 use quorate_core::lock::{Next, Request, Work};
 use quorate_testkit::lock::harness::Room;
 
-/// Compares what was asked and told with these lines.
+/// Runs all calls, and compares the transcript with `lines`.
 fn says(room: &mut Room, lines: &[&str]) {
     assert_eq!(room.run().lines().collect::<Vec<_>>(), lines);
 }
 
-/// Each waits for the one before it, and asks only when that one has gone.
+/// Each waiter watches its predecessor, and reads again only when that key is deleted.
 #[test]
 fn a_lock_is_handed_on_in_the_order_of_asking() {
     let mut room = Room::new();
@@ -63,7 +59,7 @@ fn a_lock_is_handed_on_in_the_order_of_asking() {
     );
 }
 
-/// The one behind him then waits for the one before him.
+/// Its successor then waits for its predecessor.
 #[test]
 fn who_gives_up_leaves_the_queue() {
     let mut room = Room::new();
@@ -78,7 +74,8 @@ fn who_gives_up_leaves_the_queue() {
     says(&mut room, &["c: read l/c, read the last up to 3", "c is told: l/c is yours"]);
 }
 
-/// Without a leader nothing is deleted. A key that stays would get the lock for nobody.
+/// The delete fails without a leader. A leftover key would acquire the lock with no client to use
+/// it.
 #[test]
 fn who_gives_up_while_there_is_no_leader_asks_again() {
     let mut room = Room::new();
@@ -100,7 +97,7 @@ fn who_gives_up_while_there_is_no_leader_asks_again() {
     says(&mut room, &["b: delete l/b if it may"]);
 }
 
-/// A client repeats its call: it keeps its place, whichever call is answered.
+/// A client that retries keeps its queue position, whichever call completes.
 #[test]
 fn a_repeated_call_takes_no_second_place() {
     let mut room = Room::new();
@@ -170,7 +167,6 @@ fn calls_with_one_lease_put_their_key_twice_at_most() {
     assert!(puts <= 40 && granted == 20, "{puts} puts, {granted} granted");
 }
 
-/// Whoever has lost his lease has lost his place.
 #[test]
 fn a_lease_that_ends_takes_the_place_along() {
     let mut room = Room::new();
@@ -192,7 +188,7 @@ fn a_lease_that_ends_takes_the_place_along() {
     );
 }
 
-/// A repeated call has put the key of an earlier one again, so that one must take its place anew.
+/// A retried call has overwritten the key, so the earlier call must put it again.
 #[test]
 fn a_lease_that_ends_just_before_its_turn_is_no_other_failure() {
     let mut room = Room::new();
@@ -204,8 +200,8 @@ fn a_lease_that_ends_just_before_its_turn_is_no_other_failure() {
     room.run();
     room.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 10 })).unwrap();
     let mut b = room.calls.remove("b").unwrap();
-    assert!(room.go_on("b", &mut b), "it hears that nobody is before it");
-    assert!(room.go_on("b", &mut b), "and looks");
+    assert!(room.go_on("b", &mut b), "it sees its predecessor's deletion");
+    assert!(room.go_on("b", &mut b), "it reads the queue");
     room.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 11 })).unwrap();
     room.calls.insert("b", b);
     says(
@@ -220,7 +216,7 @@ fn a_lease_that_ends_just_before_its_turn_is_no_other_failure() {
     );
 }
 
-/// He leaves nothing behind.
+/// The waiter also deletes its key.
 #[test]
 fn who_waits_is_told_when_his_member_stops() {
     let mut room = Room::new();
@@ -242,7 +238,7 @@ fn who_waits_is_told_when_his_member_stops() {
     );
 }
 
-/// A call without a lease gets one of its own, and takes it along when it gives up.
+/// A call without a lease grants its own, and revokes it when canceled.
 #[test]
 fn a_call_without_a_lease_makes_one() {
     let mut room = Room::new();
@@ -261,7 +257,7 @@ fn a_call_without_a_lease_makes_one() {
     says(&mut room, &["b: revoke 99"]);
 }
 
-/// An observer hears of each leader and each of its values, and only a leader can speak.
+/// An observer receives each leader and each of its values, and only the leader can proclaim.
 #[test]
 fn an_election_is_observed() {
     let mut room = Room::new();

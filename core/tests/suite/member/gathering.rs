@@ -1,4 +1,4 @@
-//! Proposals wait for the write under way, and those of a crowd a moment longer.
+//! Proposal batching: proposals wait for the WAL write in progress, and slightly longer under load.
 
 use std::time::Duration;
 
@@ -18,14 +18,14 @@ fn proposals_wait_for_the_write_under_way_and_those_of_a_crowd_a_moment_longer()
     let mut gathering = Gathering::new(2, MOMENT);
     assert_eq!(gathering.wait(at(0)), None, "nothing was written yet");
 
-    // It campaigns, and must write that down.
+    // The member campaigns, and must persist its vote.
     let writes = consensus.drain([Input::Tick(Ticks(1000))]).writes;
     assert!(!writes.is_empty());
     gathering.note_writes(&writes, 1, at(10));
     assert_eq!(gathering.wait(at(5000)), Some(Wait::Receipt), "however long that takes");
     let receipt = Input::Persisted(wal.plan(&writes, &mut Vec::new()).synced());
     gathering.note_inputs(std::slice::from_ref(&receipt));
-    assert_eq!(gathering.wait(at(20)), None, "one client is no crowd");
+    assert_eq!(gathering.wait(at(20)), None, "a single client is not delayed");
 
     let writes = consensus.drain([receipt]).writes;
     assert!(!writes.is_empty(), "the leader of one begins its term with an entry");

@@ -1,4 +1,4 @@
-//! Leases in a member that leads itself: its answers, and what they cost the log.
+//! Leases on a single member: its responses, and the log entries that they cost.
 
 use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::LeaseGrantRequest;
@@ -7,7 +7,7 @@ use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
 use quorate_core::types::{LeaseId, LeaseLife, Seconds, Ticks};
 use quorate_testkit::single_member::{Alone, id};
 
-/// One of some voters; if there is no other, it leads.
+/// Starts the first of `voters` members. A sole voter becomes leader.
 fn started(voters: u64) -> Alone {
     let mut alone = Alone::new(voters);
     alone.pass(1);
@@ -27,7 +27,7 @@ fn lives(alone: &Alone, id: i64) -> bool {
     alone.store.leases().any(|(other, _)| other == LeaseId(id))
 }
 
-/// The answer to a renewal: all of the TTL is left.
+/// Returns the expected response to a renewal, with the full TTL remaining.
 fn renewed(n: u64, ttl: i64) -> Output {
     Output::Lease(id(n), Some(LeaseLife { granted: Seconds(ttl), left: Seconds(ttl) }))
 }
@@ -49,8 +49,8 @@ fn a_lease_lives_its_ttl_and_ends_within_half_a_second_of_it() {
     assert_eq!(alone.told, [renewed(2, 2), Output::Lease(id(3), None)]);
 }
 
-/// The driver hands in waiting inputs before the ticks of a pause. A renewal that came during the
-/// pause is judged by the time after it, and so is a grant that was applied meanwhile.
+/// After a process pause, the driver delivers queued inputs before the elapsed ticks. Renewals and
+/// grants from the pause must still use the time after it.
 #[test]
 fn a_pause_counts_for_renewals_and_grants_alike() {
     let mut alone = started(1);
@@ -81,9 +81,8 @@ fn without_a_leader_a_lease_call_ends_with_no_leader() {
     assert_eq!(alone.told, refused);
 }
 
-/// A deadline is not replicated (LE-3): renewals and the time that passes write nothing, however
-/// many leases there are. And if all of them end in the same moment, the log takes a thousand a
-/// second (LE-4).
+/// Deadlines are not replicated (LE-3), so neither renewals nor elapsed time write to the log. If
+/// many leases expire together, a thousand per second are revoked (LE-4).
 #[test]
 fn leases_cost_the_log_an_entry_for_the_grant_and_one_for_the_end() {
     const LEASES: usize = 10_000;

@@ -1,4 +1,4 @@
-//! What a follower commits while its log ends with entries that are not the leader's.
+//! The commit index of a follower whose log has a stale tail.
 
 use bytes::Bytes;
 use quorate_core::member::Input;
@@ -13,7 +13,7 @@ fn append(term: u64, prev: LogId, entries: &[u64], commit: Index) -> Input {
     Input::Receive(Envelope { from: NodeId(term), to: NodeId(1), term: Term(term), message })
 }
 
-/// The commit index of an append counts up to the last entry that is known to be equal (paper, figure 2).
+/// A follower commits only up to the last entry known to match the leader's log (Figure 2).
 #[test]
 fn only_entries_that_the_leader_has_are_committed() {
     let mut follower = Alone::new(3);
@@ -21,7 +21,7 @@ fn only_entries_that_the_leader_has_are_committed() {
     follower.take_in([append(2, base, &[base.index.0 + 1, base.index.0 + 2], base.index)]);
     let first = LogId { index: base.index.next(), term: Term(2) };
     assert_eq!(follower.member.view().last.index, first.index.next());
-    // The leader of term 3 has another entry behind the first one, and a quorum has that, too.
+    // The leader of term 3 has committed a different entry after the first one.
     follower.take_in([append(3, first, &[], first.index.next())]);
     assert_eq!(follower.member.view().commit, first.index);
 }

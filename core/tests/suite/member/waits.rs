@@ -1,5 +1,5 @@
-//! What a member waits for the store with: only then a driver must hand in at once that something
-//! was applied.
+//! When a member waits for the store, and what it retains meanwhile. Only a waiting member needs
+//! immediate apply notifications from its driver.
 
 use bytes::Bytes;
 use quorate_core::api::Unavailable;
@@ -14,7 +14,7 @@ use quorate_testkit::single_member::{Alone, id};
 fn only_a_read_makes_a_leader_wait_for_the_store() {
     let mut alone = Alone::new(1);
     (0..1000).for_each(|_| alone.take_in([Input::Tick(Ticks(1))]));
-    assert!(alone.member.awaits_store(), "its reign begins when its first entry is applied");
+    assert!(alone.member.awaits_store(), "a new leader waits for its first entry");
     alone.apply();
     assert!(!alone.member.awaits_store());
 
@@ -22,7 +22,7 @@ fn only_a_read_makes_a_leader_wait_for_the_store() {
     let put = alone.call(|id| request::put(id, put, MAX_REQUEST_BYTES).unwrap());
     alone.take_in([put]);
     assert_eq!(alone.committed.len(), 1, "it is committed");
-    assert!(!alone.member.awaits_store(), "whoever put is answered by the store");
+    assert!(!alone.member.awaits_store(), "the store responds to a put");
 
     let read = alone.call(|_| Request::Read);
     alone.take_in([read]);
@@ -80,7 +80,7 @@ fn an_answered_request_leaves_nothing_behind_after_the_next_tick() {
     assert_eq!(alone.member.under_way().next(), None);
 }
 
-/// A disk that stands still does not fill the memory.
+/// A stalled disk must not exhaust memory.
 #[test]
 fn only_so_many_bytes_wait_for_the_disk() {
     let mut alone = Alone::new(1);
@@ -88,11 +88,11 @@ fn only_so_many_bytes_wait_for_the_disk() {
     assert_eq!(large_puts_taken(&mut alone), 8, "256 MiB");
     alone.member.handle(Input::Tick(Ticks(100_000)));
     alone.member.flush(&mut Vec::new());
-    assert_eq!(alone.member.view().pending, 0, "their time is over");
+    assert_eq!(alone.member.view().pending, 0, "they have timed out");
     assert_eq!(large_puts_taken(&mut alone), 0, "they are still in the log");
 }
 
-/// Their clients may have given up long ago, and made room for others.
+/// Their clients may have canceled long ago, freeing capacity for further requests.
 #[test]
 fn only_so_many_bytes_wait_for_a_leader_and_only_until_their_time_is_over() {
     let mut leaderless = Alone::new(3);
@@ -102,7 +102,7 @@ fn only_so_many_bytes_wait_for_a_leader_and_only_until_their_time_is_over() {
     }
 }
 
-/// How many puts of 32 MiB a member takes, of which none is written.
+/// Returns how many 32 MiB puts a member accepts while none is persisted.
 fn large_puts_taken(alone: &mut Alone) -> usize {
     let put = PutRequest { value: vec![0; 32 << 20].into(), ..Default::default() };
     let put = request::put(id(1), PutRequest { key: "key".into(), ..put }, usize::MAX).unwrap();

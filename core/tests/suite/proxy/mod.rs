@@ -1,4 +1,4 @@
-//! The proxy's decisions beside the obvious naive answer: a client that talks to the member itself.
+//! The proxy, compared with a client that connects directly to a member.
 
 mod cache;
 mod endpoints;

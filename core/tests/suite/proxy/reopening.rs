@@ -1,4 +1,4 @@
-//! Lost streams come back, unless clients want to know.
+//! How the proxy reopens lost streams and maintains its registration.
 
 use quorate_core::proxy::{Registration, Reopening, Step, StreamEnd};
 use quorate_core::types::{LeaseId, Ticks};

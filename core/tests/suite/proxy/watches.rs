@@ -25,7 +25,7 @@ fn a_thousand_new_watches_become_one_watcher() {
         // Others write meanwhile, so that each watch begins at another revision.
         world.member.put(b"z");
         if id % 50 == 0 {
-            // The connection is lost with whatever is under way.
+            // The connection is lost, with all messages in flight.
             (0..id / 50 % 7).for_each(|_| world.work());
             (0..2).for_each(|_| world.change_connection());
         }
@@ -81,7 +81,7 @@ fn a_watch_in_the_future_keeps_progress_from_its_own_client_alone() {
     assert_eq!(waiting, [true, false, false]);
 }
 
-/// As clients do that have listed the keys.
+/// This is the list-then-watch pattern.
 #[test]
 fn watches_from_the_next_revision_join_the_watcher_of_the_first() {
     let mut world = World::new(1);
@@ -123,7 +123,8 @@ fn the_id_of_a_compacted_watch_is_not_chosen_for_another() {
     assert_eq!(world.clients[&stream].watches.keys().collect::<Vec<_>>(), [&0, &2]);
 }
 
-/// A watch from revision 2 that was told of progress up to 21; then the member is lost, and another one says this.
+/// Sets up a watch from revision 2 with progress up to 21, and reconnects. Returns the proxy's
+/// outputs for the new member's responses.
 fn after_a_restart(said: &[WatchResponse]) -> Vec<WatchOutput> {
     let (mut proxy, stream, mut out) = (Watches::default(), StreamId(1), Vec::new());
     let at = |revision| Some(ResponseHeader { revision, ..Default::default() });
@@ -160,7 +161,7 @@ fn a_watch_outlives_a_compaction_of_what_its_client_was_told_to_have() {
         let created = WatchResponse { created: true, ..about.clone() };
         after_a_restart(&[created, WatchResponse { canceled: true, compact_revision, ..about }])
     };
-    let [WatchOutput::Ask(ask)] = &compacted(22)[..] else { panic!("it does not go on") };
+    let [WatchOutput::Ask(ask)] = &compacted(22)[..] else { panic!("the watch is not resumed") };
     assert!(
         matches!(&ask.request_union, Some(RequestUnion::CreateRequest(it)) if it.start_revision == 22)
     );

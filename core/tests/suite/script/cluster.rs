@@ -1,10 +1,8 @@
-//! Members side by side, and the wire between them.
+//! The members of a scripted cluster, and the network between them.
 //!
-//! Messages wait on the wire in the order of sending until a command delivers, drops, repeats or
-//! delays them. Which ones it means can be narrowed down: to a receiver (`n2`), a sender
-//! (`from n1`), a kind (`append`), the how manieth of those (`3`). It must mean some message.
-//!
-//! Not here: what a member does by itself (`node.rs`).
+//! Messages are queued in send order until a command delivers, drops, duplicates or delays them. A
+//! command can select by recipient (`n2`), sender (`from n1`), kind (`append`) and position (`3`).
+//! A selector must match at least one message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -20,23 +18,23 @@ use super::{Words, number, with_names};
 pub struct Cluster {
     nodes: BTreeMap<NodeId, Node>,
     wire: Vec<Envelope>,
-    /// Messages that are late.
+    /// Delayed messages.
     held: Vec<Envelope>,
     /// The side of a partition that a node is on.
     sides: BTreeMap<NodeId, usize>,
     lines: Vec<String>,
-    /// How its members are set up.
+    /// The configuration shared by all members.
     config: Option<Config>,
 }
 
 impl Cluster {
-    /// What was caused since this was asked last.
+    /// Returns the output since the last call.
     pub fn report(&mut self) -> String {
         let lines = take(&mut self.lines);
         if lines.is_empty() { "(nothing)".to_string() } else { lines.join("\n") }
     }
 
-    /// Carries out one command.
+    /// Runs one command.
     pub fn run(&mut self, command: &str) -> Result<(), String> {
         let mut words = Words::of(command);
         match words.next()? {
@@ -136,8 +134,8 @@ impl Cluster {
         Ok(self.wire.extract_if(.., |_| chosen.contains(&at.next().unwrap_or(0))).collect())
     }
 
-    /// Changes the last bit of parts of snapshots: what their sender read is not what it had
-    /// written.
+    /// Flips a bit in the last byte of the selected snapshot chunks, as if the sender had read
+    /// corrupted data.
     fn spoil(&mut self, words: &mut Words<'_>) -> Result<(), String> {
         for at in self.chosen(words)? {
             let Message::Snapshot { chunk, .. } = &mut self.wire[at].message else {
@@ -150,7 +148,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The places of the messages that are meant.
+    /// Returns the indexes of the messages that the selectors match.
     fn chosen(&self, words: &mut Words<'_>) -> Result<Vec<usize>, String> {
         let narrowed = !words.0.is_empty();
         let mut chosen: Vec<usize> = (0..self.wire.len()).collect();
@@ -173,7 +171,7 @@ impl Cluster {
         if missed { Err("no such message is on the wire".to_string()) } else { Ok(chosen) }
     }
 
-    /// Puts nodes on a side of their own. What is under way across the cut is lost.
+    /// Partitions `nodes` from the others, and drops the messages in flight across the partition.
     fn cut_off(&mut self, nodes: &[NodeId]) {
         let side = self.sides.values().max().map_or(1, |side| side + 1);
         self.sides.extend(nodes.iter().map(|node| (*node, side)));
@@ -181,7 +179,7 @@ impl Cluster {
         self.wire.retain(|envelope| sides.get(&envelope.from) == sides.get(&envelope.to));
     }
 
-    /// Delivers, syncs, applies and carries until nothing is left to do.
+    /// Repeats `deliver`, `sync`, `apply` and `carry` until there is no more output.
     fn stabilize(&mut self) -> Result<(), String> {
         let mut before = None;
         while before != Some(self.lines.len()) {
@@ -194,7 +192,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Has a node do something, notes what it said and puts on the wire what it sent.
+    /// Runs `act` on a node, then collects its output and queues its messages.
     fn with<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node) -> T) -> Result<T, String> {
         let node = self.nodes.get_mut(&id).ok_or(with_names(&format!("there is no {id}")))?;
         let result = act(node);

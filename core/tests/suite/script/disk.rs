@@ -1,11 +1,10 @@
-//! The files of a member in the hands of a script, and what may become of them.
+//! The in-memory files of a scripted member.
 //!
 //! ```text
-//!   plan --execute--> files                      a sync: every sector is there
-//!        --tear-----> files, with holes          the power goes: some sectors are zero
-//!                     files --rot--> files       years pass: a bit is another
+//!   execute   a completed fsync: every sector is written
+//!   tear      a power loss: only some sectors are written
+//!   rot       corruption: one bit flips
 //! ```
-//! Not here: when (`node.rs`).
 
 use std::collections::BTreeMap;
 
@@ -19,7 +18,7 @@ pub const LAYOUT: Layout = Layout { segment_size: 1 << 16, planted: None };
 pub struct Disk(BTreeMap<String, Vec<u8>>);
 
 impl Disk {
-    /// A file, as it is.
+    /// Returns a file's contents, which are empty if it does not exist.
     pub fn file(&self, name: &str) -> &[u8] {
         self.0.get(name).map_or(&[], Vec::as_slice)
     }
@@ -43,8 +42,8 @@ impl Disk {
         }
     }
 
-    /// The power goes while a plan that only writes is carried out: of each write only those
-    /// sectors get onto the disk, counted from 1.
+    /// Simulates a power loss during a plan of writes. Only the `kept` sectors of each write,
+    /// numbered from 1, reach the disk.
     pub fn tear(&mut self, plan: Vec<FileOp>, kept: &[usize]) -> Result<(), String> {
         for operation in plan {
             match operation {
@@ -71,7 +70,7 @@ impl Disk {
         }
     }
 
-    /// In the newest segment of the log, a bit of a sector is another, counted from 1.
+    /// Flips a bit in a sector, numbered from 1, of the newest WAL segment.
     pub fn rot(&mut self, sector: usize) -> Result<(), String> {
         let newest = self.0.values_mut().next_back();
         let middle = sector.checked_sub(1).map(|sectors| sectors * SECTOR + SECTOR / 2);
@@ -80,7 +79,7 @@ impl Disk {
         Ok(())
     }
 
-    /// What a start reads.
+    /// Recovers the WAL, as a restart would.
     pub fn recover(&self) -> Result<Recovered, Damage> {
         match wal::recover(self, LAYOUT)? {
             Found::Log(recovered) => Ok(recovered),

@@ -1,18 +1,15 @@
-//! The language of the traces: how a file is read, and how its transcript is made anew.
+//! The interpreter for golden traces, which runs a file's commands and regenerates its output.
 //!
 //! ```text
-//! # A paragraph of comments.                                      kept as it is
+//! # A block of comments.                               copied
 //!
-//! # Comments and                                                  kept as they are
-//! cluster n1 n2 n3   # commands,
+//! cluster n1 n2 n3   # Commands.                       copied and run
 //! campaign n1
-//! ----                                                            a rule,
-//! n1: send n1 -> n2 @2 request-pre-vote last=1@1                  and what the commands caused,
-//!                                                                 up to a blank line: made anew
+//! ----                                                 separator
+//! n1: send n1 -> n2 @2 request-pre-vote last=1@1       output up to a blank line: regenerated
 //! ```
-//! `traces/README.md` explains the commands. Those about the wire and the cluster are in
-//! `cluster.rs`, those that a member carries out itself in `node.rs` and `snapshots.rs`, those
-//! about its watchers in `watch.rs`.
+//! `traces/README.md` explains the commands. Network and cluster commands are in `cluster.rs`,
+//! member commands in `node.rs` and `snapshots.rs`, and watch commands in `watch.rs`.
 
 mod cluster;
 mod disk;
@@ -32,11 +29,10 @@ use quorate_core::types::NodeId;
 use cluster::Cluster;
 
 const RULE: &str = "----";
-/// Nodes print in hex, and "a1" stands nowhere else in a line: so it can become "n1" in all lines.
+/// Node IDs print in hex, and "a1" appears nowhere else in a line, so it can be replaced with "n1".
 const FIRST_NODE: u64 = 0xa0;
 
-/// Runs the commands of a trace. Returns the whole file as it should be, or the number of the line
-/// that is wrong, and why.
+/// Runs a trace. Returns the regenerated file, or the failing line number and the error.
 pub fn replay(text: &str) -> Result<String, (usize, String)> {
     let at = Cell::new(0);
     let outcome = catch_unwind(AssertUnwindSafe(|| transcribe(text, &at)));
@@ -62,7 +58,7 @@ fn transcribe(text: &str, at: &Cell<usize>) -> Result<String, String> {
         }
         if has_commands {
             transcript += &format!("{RULE}\n{}\n", cluster.report());
-            // The lines that stood there so far are either the same, or out of date.
+            // Skip the old output.
             lines.by_ref().take_while(|(line, _)| !line.is_empty()).for_each(drop);
         }
         transcript += "\n";
@@ -85,7 +81,7 @@ fn number<T: FromStr>(word: &str) -> Result<T, String> {
     word.parse().map_err(|_| format!("{word:?} is no such number"))
 }
 
-/// The words of a command that were not read yet.
+/// The unparsed words of a command.
 #[derive(Clone)]
 struct Words<'a>(VecDeque<&'a str>);
 
@@ -98,7 +94,7 @@ impl<'a> Words<'a> {
         self.0.pop_front().ok_or("a word is missing".to_string())
     }
 
-    /// The next word, if it is a node.
+    /// Consumes the next word if it names a node.
     fn node(&mut self) -> Option<NodeId> {
         let n: u64 = self.0.front()?.strip_prefix('n')?.parse().ok()?;
         let word = self.0.pop_front_if(|_| (1..10).contains(&n));
@@ -109,18 +105,18 @@ impl<'a> Words<'a> {
         std::iter::from_fn(|| self.node()).collect()
     }
 
-    /// The next word as a number, or what is meant without one.
+    /// Parses the next word as a number, or returns `default` if there is none.
     fn count(&mut self, default: usize) -> Result<usize, String> {
         self.next().map_or(Ok(default), number)
     }
 
-    /// The value of `name=value`.
+    /// Parses `name=value`, and returns the value.
     fn after(&mut self, name: &str) -> Result<&'a str, String> {
         let value = self.next()?.strip_prefix(name).and_then(|word| word.strip_prefix('='));
         value.ok_or(format!("{name}=.. is missing"))
     }
 
-    /// The next word as a key or value: `x*9` is nine x.
+    /// Parses a key or value. `x*9` stands for nine `x` bytes.
     fn bytes(&mut self) -> Result<Bytes, String> {
         let word = self.next()?;
         match word.strip_prefix("x*") {

@@ -1,13 +1,12 @@
-//! One member in the hands of a script. What the server's threads do by themselves happens here on
-//! command: the log's thread is `sync`, the applier is `apply`, the storage thread is `store`; of
-//! snapshots see `snapshots.rs`.
+//! A scripted member. Commands replace the server's threads: `sync` is the WAL thread, `apply` the
+//! apply thread, and `store` the storage thread. Snapshots are in `snapshots.rs`.
 //!
 //! ```text
-//!   take_in --> Member --> writes --sync--> Wal::plan --> Disk --> receipt --> Member
-//!                      --> apply --apply--> Store --> answers, applied --> Member
+//!   inputs --> Member --> writes  --sync--> Wal::plan --> Disk --> receipt --> Member
+//!                     --> entries --apply--> Store --> responses, applied --> Member
 //! ```
-//! A write becomes durable in `sync` and nowhere else. `crash` keeps the disk and what `store` kept
-//! of the key space; all else is gone.
+//! A write becomes durable only in `sync`. `crash` keeps only the disk, and the keyspace as of the
+//! last `store`.
 
 mod history;
 mod lease;
@@ -36,41 +35,41 @@ use super::snapshots::{self, Snapshots};
 use super::watch::{self, Watches};
 use super::{Words, number};
 
-/// Nobody is sent away for lack of room.
+/// Large enough that no request is rejected.
 const ROOM: WaitLimits = WaitLimits { calls: 1000, bytes: 1 << 30 };
 
 /// A member, its disk and its store.
 pub struct Node {
-    /// For the transcript.
+    /// Output for the transcript.
     pub lines: Vec<String>,
-    /// For the wire.
+    /// Outgoing messages.
     pub sends: Vec<Envelope>,
     config: Config,
     member: Member,
     wal: Wal,
     disk: Disk,
-    /// Handed over, and not durable.
+    /// WAL writes that are not durable yet.
     writes: Vec<Write>,
-    /// Handed over, and not applied.
+    /// Committed entries that are not applied yet.
     committed: Vec<Entry>,
     store: Store,
-    /// The store's durable copy.
+    /// The state in the backend.
     stored: Store,
-    /// All rows that the store gave out, in order, and how many of them are in its copy.
+    /// All rows that the store has emitted, in order, and how many of them are in the backend.
     rows: Vec<Row>,
     stored_rows: usize,
-    /// Answers that wait for removal to be durable.
+    /// Responses that wait for a physical compaction to be durable.
     held: Held,
     snapshots: Snapshots,
-    /// Who waits, with the key that was asked for.
+    /// The pending requests, each with its key.
     waiters: Waiters<Bytes>,
-    /// Whether consensus has answered anybody in this life: reads may be local from then on.
+    /// Whether consensus has completed a request since this boot. After that, reads may be local.
     served: bool,
     watches: Watches,
 }
 
 impl Node {
-    /// A new member of a new cluster.
+    /// Creates an initial member of a new cluster.
     pub fn found(config: Config, voters: &BTreeSet<NodeId>) -> Self {
         let member = |id: &NodeId| etcdserverpb::Member { id: id.0, ..Default::default() };
         let command = request::found(voters.iter().map(member).collect());
@@ -82,7 +81,7 @@ impl Node {
         Self::start(config, disk, (Store::new(), Vec::new()), Disk::default(), None)
     }
 
-    /// A member that was added to a cluster, before it has heard of anything.
+    /// Creates an empty member that joins an existing cluster.
     pub fn join(config: Config) -> Self {
         let (mut disk, mut plan) = (Disk::default(), Vec::new());
         let identity = Identity { cluster: config.cluster, member: config.id };
@@ -91,7 +90,8 @@ impl Node {
         Self::start(config, disk, (Store::new(), Vec::new()), Disk::default(), None)
     }
 
-    /// `others`: whom a member without its store may ask.
+    /// Starts a member from its disks. A member that has lost its store gets the peers to fetch it
+    /// from.
     fn start(
         config: Config,
         mut disk: Disk,
@@ -131,7 +131,7 @@ impl Node {
         }
     }
 
-    /// Carries out one command.
+    /// Runs one command.
     pub fn run(&mut self, verb: &str, words: &mut Words<'_>) -> Result<(), String> {
         match verb {
             "given" => self.given(words)?,
@@ -220,7 +220,7 @@ impl Node {
         Ok(())
     }
 
-    /// Gives a new member a past: its term, and the term of each entry of its log.
+    /// Initializes a new member with a term, and the term of each log entry.
     fn given(&mut self, words: &mut Words<'_>) -> Result<(), String> {
         let term = Term(number(words.after("term")?)?);
         let mut entries = Vec::new();
@@ -228,13 +228,13 @@ impl Node {
             let (index, term) = (Index(index), Term(number(text)?));
             entries.push(Entry { index, term, command: Bytes::new() });
         }
-        entries.remove(0); // Every log begins with the founding entry, in term 1.
+        entries.remove(0); // Every log already has the bootstrap entry, in term 1.
         let hard = HardState { term, vote: None };
         self.make_durable(&[Write { number: 1, hard, entries, discard: None }]);
         self.crash()
     }
 
-    /// The power goes, and comes back.
+    /// Simulates a power loss and a restart.
     fn crash(&mut self) -> Result<(), String> {
         self.restart(None)
     }
@@ -251,7 +251,7 @@ impl Node {
         Ok(())
     }
 
-    /// The power goes while all waiting writes are written at once, and comes back.
+    /// Simulates a power loss while all pending writes are written as one batch, and restarts.
     fn tear(&mut self, words: &mut Words<'_>) -> Result<(), String> {
         let kept = words.next()?.split(',').map(number).collect::<Result<Vec<usize>, _>>()?;
         let mut plan = Vec::new();
@@ -264,8 +264,8 @@ impl Node {
         self.crash()
     }
 
-    /// Time passes until the member has lost its patience. A candidate that only asks for its votes
-    /// once more still has some.
+    /// Ticks until the election timeout. A candidate that only resends its vote requests has not
+    /// timed out yet.
     fn campaign(&mut self) -> Result<(), String> {
         let leads = self.member.view().leader == Some(self.config.id);
         for _ in 0..100 * self.config.election.0 {
@@ -283,11 +283,11 @@ impl Node {
         self.take_in([Input::Tick(Ticks(1))]);
     }
 
-    /// Takes inputs in and lets out what follows, as one step.
+    /// Handles a batch of inputs and their outputs.
     pub fn take_in(&mut self, inputs: impl IntoIterator<Item = Input>) {
         for input in inputs {
             if !matches!(input, Input::Tick(_)) {
-                self.lines.push(input.to_string()); // Of ticks the command tells.
+                self.lines.push(input.to_string()); // Ticks are evident from the command.
             }
             self.member.handle(input);
         }
@@ -311,7 +311,7 @@ impl Node {
         }
     }
 
-    /// The first `most` waiting writes become durable, with one sync.
+    /// Persists the oldest pending writes with one fsync.
     fn sync(&mut self, most: usize) {
         let writes: Vec<Write> = self.writes.drain(..most.min(self.writes.len())).collect();
         if !writes.is_empty() {
@@ -327,7 +327,7 @@ impl Node {
         unsynced.synced()
     }
 
-    /// The store's files are synced.
+    /// Syncs the backend.
     fn keep_store(&mut self) {
         (self.stored, self.stored_rows) = (self.store.clone(), self.rows.len());
         self.removal_is_durable();
@@ -337,7 +337,7 @@ impl Node {
         }
     }
 
-    /// A whole snapshot takes the store's place; so many committed entries reach the store.
+    /// Installs a pending snapshot, then applies a limited number of committed entries.
     fn apply(&mut self, most: usize) {
         if let Some(snapshot) = self.snapshots.install.take() {
             let ready = self.snapshots.take_ready(snapshot);
@@ -374,7 +374,7 @@ impl Node {
         Ok(Input::Request(id, request.map_err(|refusal: Refusal| refusal.to_string())?))
     }
 
-    /// Puts in one transaction.
+    /// Builds one transaction from several puts.
     fn together(&mut self, words: &mut Words<'_>) -> Result<Input, String> {
         let id = self.waiters.id();
         self.waiters.wait(id, 0, Bytes::new()).expect("there is room");
@@ -389,7 +389,7 @@ impl Node {
         Ok(Input::Request(id, request.map_err(|refusal| refusal.to_string())?))
     }
 
-    /// The first answer counts; whoever was told already is told nothing more.
+    /// Completes pending requests. Only the first response to each is delivered.
     fn answer(&mut self, answers: impl IntoIterator<Item = (RequestId, Answer)>) {
         let mut told = Vec::new();
         let answers = answers.into_iter().inspect(|(id, answer)| {
@@ -435,7 +435,7 @@ impl Node {
             Answer::Lease(life) => {
                 return self.lines.push(self.told_of_lease(id, key, *life));
             }
-            Answer::Failed(_) => return, // The line above says it.
+            Answer::Failed(_) => return, // The previous line already shows the error.
         };
         self.lines.push(format!("answer {id} {told}"));
     }
@@ -453,7 +453,6 @@ impl Node {
     }
 }
 
-/// A pair, and what is known of it.
 fn pair(kv: &KeyValue) -> String {
     let KeyValue { key, value, create_revision, mod_revision, version, .. } = kv;
     let (key, value) = (key.escape_ascii(), value.escape_ascii());
@@ -480,7 +479,7 @@ fn view(view: &View) -> String {
          commit={commit} applied={applied} pending={pending} renewed={renewed} expired={expired}{}",
         if *alone { " alone" } else { "" }
     )
-    .replace(" log=0@0..", " last=") // What is usual is not worth a word.
+    .replace(" log=0@0..", " last=") // Omit default values.
     .replace(" pending=0", "")
     .replace(" renewed=0", "")
     .replace(" expired=0", "")

@@ -1,9 +1,9 @@
-//! Snapshots in the hands of a script: the snapshot thread is `carry`, the applier takes a
-//! whole one over in `apply`, and the storage thread makes it the durable copy in `store`.
+//! Snapshots of a scripted member. The script command `carry` runs the snapshot thread, `apply`
+//! installs a complete snapshot, and `store` writes it to the backend.
 //!
 //! ```text
-//!   orders --carry--> Snapshotter --> files --> Input::Captured, Kept
-//!   install --apply--> Store --> Input::Applied --store--> durable copy --> Input::Installed
+//!   tasks --carry--> Snapshotter --> files --> Input::Captured, Kept
+//!   install --apply--> Store --> Input::Applied --store--> backend --> Input::Installed
 //! ```
 
 use std::mem::take;
@@ -18,23 +18,23 @@ use quorate_core::wal::Identity;
 
 use super::disk::Disk;
 
-/// Bytes of rows in a part: small, so that a few pairs make several.
+/// The row bytes per chunk. It is small, so that a few keys need several chunks.
 const PART: usize = 120;
 
-/// What one member does about snapshots.
+/// The snapshot state of one member.
 pub struct Snapshots {
     snapshotter: Snapshotter,
     /// Files as they are after the last sync.
     files: Disk,
     orders: Vec<Order>,
-    /// Handed over, and not in the store.
+    /// A complete snapshot that has not replaced the store yet.
     pub install: Option<LogId>,
-    /// In the store, and not in its durable copy.
+    /// A snapshot that is in the store, but not yet in the backend.
     pub refill: Option<LogId>,
 }
 
 impl Snapshots {
-    /// Of a member that starts with these files.
+    /// Opens the snapshot files of a starting member, and removes incomplete ones.
     pub fn start(identity: Identity, mut files: Disk) -> Self {
         files.execute(SnapshotFiles::drafts(&files).expect("readable files"));
         let snapshot_files = SnapshotFiles::open(&files).expect("readable files");
@@ -42,17 +42,17 @@ impl Snapshots {
         Self { snapshotter, files, orders: Vec::new(), install: None, refill: None }
     }
 
-    /// The files that outlive a crash.
+    /// Takes the files, which survive a crash.
     pub fn files(&mut self) -> Disk {
         take(&mut self.files)
     }
 
-    /// Takes an order.
+    /// Queues a snapshot task.
     pub fn order(&mut self, order: Order) {
         self.orders.push(order);
     }
 
-    /// Carries out what was ordered. Returns the answers.
+    /// Runs the queued tasks, and returns their results.
     pub fn carry(&mut self, store: &Store) -> Vec<Input> {
         take(&mut self.orders)
             .into_iter()
@@ -82,13 +82,13 @@ impl Snapshots {
         answer
     }
 
-    /// The store that a whole snapshot makes.
+    /// Returns the store built from a complete snapshot.
     pub fn take_ready(&mut self, snapshot: LogId) -> Store {
         self.snapshotter.take_ready(snapshot)
     }
 }
 
-/// The store of a member that starts: its durable copy, or the snapshot that was to replace it.
+/// Returns a starting member's store: its backend, or the snapshot that was being installed.
 pub fn open(cluster: ClusterId, files: &Disk, base: LogId, stored: Store) -> Result<Store, String> {
     let snapshot_files = SnapshotFiles::open(files)?;
     match snapshot_files.decide(base, Some(stored.applied()))? {

@@ -1,6 +1,5 @@
-//! The watchers of one member in the hands of a script. What the applier changed waits as news
-//! until the script hands it to the hub; what the hub tells a stream waits until its client takes
-//! it. The history is read as soon as the hub asks.
+//! The watch hub of a scripted member. Applied changes are queued until the `news` command
+//! publishes them, and responses until `take` reads them. History fetches complete immediately.
 //!
 //! ```text
 //!   apply --> news --news--> Hub --> streams --take--> Drained --> Hub
@@ -21,10 +20,10 @@ use quorate_core::watch::{Hub, Message, Settings, StreamId, WatchId, WatchInput,
 
 use super::{Words, number};
 
-/// The commands that are carried out here.
+/// The commands that this module handles.
 pub const VERBS: [&str; 7] = ["news", "skip", "watch", "unwatch", "progress", "take", "quiet"];
 
-/// The hub, and what is on its way to it and from it.
+/// The hub, with its input and output queues.
 pub struct Watches {
     hub: Hub,
     news: Vec<WatchInput>,
@@ -58,17 +57,17 @@ impl Watches {
         watches
     }
 
-    /// Keeps what was applied until the script tells of it.
+    /// Queues applied changes for the next `news` command.
     pub fn applied(&mut self, changes: Vec<Written>, store: &Store) {
         self.news.push(WatchInput::published(changes, store));
     }
 
-    /// Keeps, too, that a snapshot took the store's place.
+    /// Queues a snapshot installation.
     pub fn installed(&mut self, store: &Store) {
         self.news.push(installed(store));
     }
 
-    /// Carries out one command; returns what came of it.
+    /// Runs one command, and returns its output.
     pub fn run(
         &mut self,
         verb: &str,
@@ -132,7 +131,7 @@ impl Watches {
         Ok(())
     }
 
-    /// A client reads the first messages of its stream.
+    /// Reads the oldest messages of a stream.
     fn take(&mut self, stream: StreamId, most: usize, store: &Store) -> Result<(), String> {
         let waiting = self.streams.get_mut(&stream).ok_or("there is no such stream")?;
         let taken = waiting.drain(..most.min(waiting.len()));
@@ -167,7 +166,7 @@ fn installed(store: &Store) -> WatchInput {
     WatchInput::Installed { revision: store.revision(), compacted: store.compact_revision() }
 }
 
-/// An entry that changes no key is no news, unless it compacts.
+/// Returns false for an entry that neither changes a key nor compacts.
 fn is_news(news: &WatchInput) -> bool {
     match news {
         WatchInput::Published { changes, compacted, .. } => !changes.is_empty() || *compacted > 0,
@@ -175,7 +174,7 @@ fn is_news(news: &WatchInput) -> bool {
     }
 }
 
-/// `key`, `first..end` or `first..`, and then what is wished.
+/// Parses `key`, `first..end` or `first..`, followed by watch options.
 fn request(words: &mut Words<'_>) -> Result<WatchCreateRequest, String> {
     let keys = words.next()?;
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());

@@ -1,5 +1,4 @@
-//! Alarms in the store: what they forbid at each position of the log, and what a restart finds; and the
-//! quota, which raises one.
+//! Alarms and the quota: which commands an alarm blocks, and that alarms survive restarts.
 
 use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
@@ -17,7 +16,7 @@ use quorate_testkit::store::harness::{Node, delete, load, outcome, put};
 const NOSPACE: i32 = AlarmType::Nospace as i32;
 const CORRUPT: i32 = AlarmType::Corrupt as i32;
 
-/// Returns the alarms that the answer names.
+/// Activates or deactivates an alarm, and returns the alarms in the response.
 fn change(node: &mut Node, action: AlarmAction, member_id: u64, alarm: i32) -> Vec<AlarmMember> {
     let action = action.into();
     match node.answer(Action::Alarm(AlarmRequest { action, member_id, alarm })).unwrap() {
@@ -38,7 +37,7 @@ fn txn(operation: Op) -> Action {
 #[test]
 fn an_alarm_forbids_so_much_and_no_more_until_it_is_disarmed() {
     let lease = |id| Action::LeaseGrant(LeaseGrantRequest { id, ttl: 9 });
-    // Whether it may happen with no room, and with corrupt data.
+    // Each command, and whether it is allowed under NOSPACE and under CORRUPT.
     let commands = [
         (Action::Put(put("a", "b")), false, false),
         (txn(Op::RequestPut(put("a", "b"))), false, false),
@@ -72,7 +71,7 @@ fn an_alarm_forbids_so_much_and_no_more_until_it_is_disarmed() {
 fn alarms_are_told_kept_and_found_again() {
     let mut node = Node::new();
     let alarm = |member_id, alarm| AlarmMember { member_id, alarm };
-    // As in etcd, one that is raised already is told as well, and unknown kinds are taken.
+    // As in etcd, an already active alarm is reported again, and unknown types are accepted.
     for (action, member, kind, told) in [
         (AlarmAction::Activate, 5, NOSPACE, true),
         (AlarmAction::Activate, 5, NOSPACE, true),

@@ -36,7 +36,7 @@ fn random_histories_of_transactions_and_compactions() {
     assert!(counts.iter().all(|count| *count > 50) && rare.iter().all(|n| *n > 10), "{seen:?}");
 }
 
-/// Many keys: pages of the index and of the records are split, emptied and joined.
+/// With many keys, index and record pages are split, emptied and merged.
 #[test]
 fn what_is_removed_leaves_no_trace_in_a_big_store() {
     let mut node = Node::new();
@@ -69,7 +69,7 @@ fn what_is_removed_leaves_no_trace_in_a_big_store() {
     }
 }
 
-/// A snapshot has taken the store's place between two steps, and holds less history.
+/// Between two steps, a snapshot with less history replaces the store.
 #[test]
 fn what_is_read_in_steps_ends_if_its_store_is_replaced() {
     let (mut before, mut after) = (Node::new(), Node::new());
@@ -94,7 +94,7 @@ fn what_is_read_in_steps_ends_if_its_store_is_replaced() {
     assert_eq!(after.store.hash_kv(0, Some(hashes), 1).err(), compacted);
 }
 
-/// All pairs of the hashed revision are still there, but not those that they have replaced.
+/// The keys at the hashed revision still exist, but their earlier versions do not.
 #[test]
 fn a_hash_ends_if_its_store_is_replaced_by_one_that_lacks_older_history() {
     let (mut before, mut after) = (Node::new(), Node::new());

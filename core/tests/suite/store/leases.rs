@@ -16,7 +16,7 @@ fn leases_and_their_keys_are_those_of_a_simple_model_over_restarts() {
     (0..120).for_each(world);
 }
 
-/// All keys go in one main revision, numbered in key order (LE-6).
+/// The deletes share one main revision, with sub revisions in key order (LE-6).
 #[test]
 fn a_lease_ends_in_one_revision_in_key_order() {
     let mut node = Node::new();
@@ -37,7 +37,7 @@ fn a_lease_ends_in_one_revision_in_key_order() {
     assert!(applied.events.iter().all(|written| written.previous.is_some()));
 }
 
-/// The operations of a transaction attach and detach like those that stand alone (TX-11).
+/// Operations in a transaction attach and detach keys like standalone ones (TX-11).
 #[test]
 fn a_transaction_moves_keys_between_leases() {
     let operation = |request| RequestOp { request: Some(request) };
@@ -72,7 +72,7 @@ fn a_lease_without_keys_ends_without_a_revision() {
     assert_eq!((done.header.unwrap().revision, node.store.revision()), (1, 1));
 }
 
-/// An end or a checkpoint that speaks of an earlier grant of the same id does nothing.
+/// An expiry or checkpoint for an earlier grant of the same ID has no effect.
 #[test]
 fn a_late_entry_does_not_hit_a_lease_that_was_granted_anew() {
     let mut node = Node::new();
@@ -98,7 +98,7 @@ fn a_time_to_live_tells_of_a_lease_that_is_there() {
     let told = node.store.time_to_live(LeaseId(5), life, true);
     assert_eq!((told.id, told.ttl, told.granted_ttl, told.keys.len()), (5, 4, 10, 1));
     assert!(node.store.time_to_live(LeaseId(5), life, false).keys.is_empty());
-    // The leader knows no more of it, or it ended here since the leader answered.
+    // The leader no longer has the lease, or it was revoked locally after the leader responded.
     for (id, life) in [(5, None), (6, life)] {
         let told = node.store.time_to_live(LeaseId(id), life, true);
         assert_eq!((told.id, told.ttl, told.granted_ttl, told.keys.len()), (id, -1, 0, 0));
@@ -109,7 +109,7 @@ fn lease_key(id: i64) -> Vec<u8> {
     [b"l", &id.to_be_bytes()[..]].concat()
 }
 
-/// A table with one lease, one key attached to it, and a checkpoint.
+/// Returns a backend with one lease, one attached key, and a checkpoint.
 fn table() -> Disk {
     let mut node = Node::new();
     node.run(grant(5, 10));
@@ -161,7 +161,7 @@ fn every_flipped_bit_of_a_lease_is_found() {
     }
 }
 
-/// What a store tells consensus at start is what its log would have told.
+/// At startup, the store reports to consensus the same state that replaying its log would.
 #[test]
 fn the_facts_of_a_loaded_store_are_all_there_is() {
     let mut node = Node::new();

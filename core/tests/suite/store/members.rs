@@ -1,4 +1,4 @@
-//! Which changes of the members are refused, and with which of etcd's texts (CL-5 to CL-11).
+//! Which membership changes are rejected, and with which of etcd's errors (CL-5 to CL-11).
 
 use Refusal::{LearnerNotReady, MemberNotFound, NotEnoughStarted, NotLearner, Unhealthy};
 use quorate_core::api::Refusal;
@@ -30,12 +30,13 @@ fn add(id: u64, is_learner: bool) -> Change {
     Change::Add(Member { id, peer_ur_ls, is_learner, ..Member::default() })
 }
 
-/// What the client is told at once. Whoever removes a voter is answered once that counts no more.
+/// Applies a change and returns its immediate result. A voter's removal gets its response only once
+/// it takes effect.
 fn told(node: &mut Node, change: MemberChange) -> Result<(), Refusal> {
     match &node.run(Action::MemberChange(change)).answers[..] {
         [] => Ok(()),
         [(_, Answer::Applied(outcome))] => outcome.clone().map(drop),
-        other => panic!("one asked: {other:?}"),
+        other => panic!("expected one response: {other:?}"),
     }
 }
 
@@ -44,7 +45,7 @@ fn change(change: Change, strict: bool, heard: &[u64]) -> MemberChange {
     MemberChange { change: Some(change), strict, most_learners: 1, heard, in_step: vec![LEARNER] }
 }
 
-/// By that the others know a member that comes back with an empty disk.
+/// Peers use this to detect a member that returns with an empty disk.
 #[test]
 fn who_was_ready_once_has_published() {
     let node = cluster(3, 2);
@@ -52,20 +53,21 @@ fn who_was_ready_once_has_published() {
     assert_eq!(published, [true, true, false, false]);
 }
 
-/// What could leave the cluster without a quorum is refused, unless that check is switched off.
+/// A change that could cost the quorum is rejected, unless the strict check is disabled.
 #[test]
 fn strict_changes_keep_a_quorum() {
     for (voters, started, heard, what, wanted) in [
-        // With a fourth voter, which has not started, three must have.
+        // The fourth voter has not started, so the other three must have.
         (3, 3, &[1, 2, 3][..], add(4, false), Ok(())),
         (3, 2, &[1, 2, 3], add(4, false), Err(NotEnoughStarted)),
         (3, 3, &[1, 2], add(4, false), Err(Unhealthy)),
-        // Whoever is alone may get a second one.
+        // A single member may add a second one.
         (1, 1, &[1], add(4, false), Ok(())),
         (1, 0, &[1], add(4, false), Err(NotEnoughStarted)),
         (2, 2, &[1, 2], add(4, false), Ok(())),
         (2, 2, &[1], add(4, false), Err(Unhealthy)),
-        // Of those that stay, a majority must have started, and be heard if the one that goes is.
+        // A majority of the remaining voters must have started, and must be reachable if the
+        // removed one is.
         (3, 3, &[1, 2, 3], Change::Remove(3), Ok(())),
         (3, 2, &[1, 2], Change::Remove(3), Ok(())),
         (3, 2, &[1, 2, 3], Change::Remove(2), Err(NotEnoughStarted)),
@@ -89,7 +91,7 @@ fn strict_changes_keep_a_quorum() {
     }
 }
 
-/// Some changes make no sense, strict or not.
+/// These checks apply with or without the strict check.
 #[test]
 fn changes_of_the_wrong_member_are_refused() {
     let update = |id, of: u64| {
@@ -114,7 +116,7 @@ fn changes_of_the_wrong_member_are_refused() {
     assert_eq!(told(&mut cluster(3, 3), early), Err(LearnerNotReady));
 }
 
-/// `--force-new-cluster`: the others must not be heard if they come back.
+/// After `--force-new-cluster`, the other members must be rejected if they return.
 #[test]
 fn whoever_goes_on_alone_has_removed_all_others() {
     let mut node = cluster(3, 3);

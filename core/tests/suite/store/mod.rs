@@ -1,4 +1,4 @@
-//! The key space: its rules one by one, whole histories of it beside models, and its rows on a disk.
+//! The keyspace: individual rules, random histories compared with models, and backend rows.
 
 mod alarms;
 mod cache;

@@ -9,7 +9,7 @@ use quorate_core::random::Random;
 use quorate_testkit::store::harness::{Node, pick};
 use quorate_testkit::store::keyspace::{restart, run, run_on_few};
 
-/// Enough keys to split pages on several levels, in a shape that has much in common.
+/// Returns enough keys to split pages on several levels, with long shared prefixes.
 fn many(random: &mut Random) -> Vec<Bytes> {
     let key = |random: &mut Random| {
         let (area, name) = (random.below(9), random.below(100_000));
@@ -35,7 +35,7 @@ fn random_commands_on_some_hundred_keys() {
     }
 }
 
-/// Keys as long as pages and longer: every page splits by its text, inner ones too.
+/// Keys as long as a page or longer make both leaf and inner pages split by size.
 #[test]
 fn random_commands_on_long_keys() {
     let long = |n: u64| Bytes::from(format!("{}{n}", "k".repeat(6000 * (n as usize % 4))));
@@ -53,7 +53,8 @@ fn tens_of_thousands_of_keys_in_three_orders() {
     }
 }
 
-/// Too many keys to ask the slow model about each: an ordered map stands in for the present.
+/// Compares the current revision with an ordered map, because the model is too slow for this many
+/// keys.
 fn big(keys: &[Bytes], random: &mut Random) {
     let mut node = Node::new();
     let mut now = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! The way to the disk and back: every batch boundary is a whole store, and every damage is found.
+//! Persisting and loading the store: every batch boundary is a consistent state, and all corruption
+//! is detected.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use quorate_testkit::store::harness::{
     Disk, Node, all, configuration, delete, entry, keys, load, pick, publish, put, read, write,
 };
 
-/// A log that holds everything: members, lives and deaths, refusals, no-ops, a wide delete.
+/// Generates a log with membership entries, puts, deletes, rejected commands and no-ops.
 fn lively(seed: u64, entries: u64) -> Vec<Option<Action>> {
     let mut random = Random::new(seed);
     let mut log = vec![Some(configuration(&[1, 2, 3])), None, Some(publish(2, "two"))];
@@ -35,7 +36,7 @@ fn lively(seed: u64, entries: u64) -> Vec<Option<Action>> {
     log
 }
 
-/// A disk after each entry, with the store as it was.
+/// Returns the backend and the store after each entry.
 fn boundaries(seed: u64, entries: u64) -> Vec<(Disk, Store)> {
     let (mut store, mut image, mut disk) = (Store::new(), Image::new(None), Disk::new());
     let mut all = Vec::new();
@@ -70,7 +71,7 @@ fn every_batch_boundary_is_the_store_after_one_entry() {
     }
 }
 
-/// A crash loses the last batches; the log brings them back (KV-31).
+/// A crash loses the last batches, and replaying the log restores them (KV-31).
 #[test]
 fn a_replay_from_any_boundary_ends_in_the_same_store() {
     let log = lively(9, 60);
@@ -198,7 +199,6 @@ fn rows_out_of_order_or_twice_are_found() {
     }
 }
 
-/// Whatever comes, the loader answers and never panics.
 #[test]
 fn foreign_rows_never_panic() {
     let table = table();
@@ -230,7 +230,7 @@ fn record_key(main: i64, sub: u64, mark: &str) -> Vec<u8> {
 
 type Foreign<'a> = (Vec<u8>, &'a [u8]);
 
-/// A table of three puts whose records are given here, so that one can be wrong.
+/// Loads `rows` after the position row of a store with three puts, and returns the first error.
 fn complaint(rows: &[Foreign<'_>]) -> String {
     let mut node = Node::new();
     for key in ["x", "y", "z"] {
@@ -270,7 +270,8 @@ fn damage_names_the_row_and_what_is_wrong() {
     }
 }
 
-/// A pair and a tombstone of one revision have different keys, and are in order.
+/// A put and a tombstone with the same revision have different row keys, so the order check alone
+/// passes.
 #[test]
 fn a_revision_twice_is_damage_even_below_the_mark() {
     let mut node = Node::new();
@@ -299,15 +300,15 @@ fn a_table_from_another_version_is_refused_by_name() {
     assert!(found.to_string().ends_with("has an unsupported format version"));
 }
 
-/// Writes the checksum behind a position that was changed.
+/// Recomputes the checksum of a modified position row.
 fn sealed(mut position: Vec<u8>) -> Vec<u8> {
     position.truncate(72);
     position.extend(crc32c::crc32c(&position).to_be_bytes());
     position
 }
 
-/// What every step of removal leaves on the disk loads, shows the same, and can be taken from
-/// there.
+/// After every compaction step, the backend loads, serves the same reads, and can resume the
+/// compaction.
 #[test]
 fn a_table_loads_after_every_step_of_removal() {
     for mark in 1..=34 {
@@ -343,7 +344,7 @@ fn a_table_loads_after_every_step_of_removal() {
     }
 }
 
-/// Where removal says that it has been, nothing may be left.
+/// No obsolete record may remain below the recorded compaction progress.
 #[test]
 fn what_removal_must_have_taken_is_damage() {
     for is_dead in [true, false] {
@@ -366,7 +367,7 @@ fn what_removal_must_have_taken_is_damage() {
     }
 }
 
-/// Removal takes the oldest first: what is left of a key has no hole, not even below the mark.
+/// Compaction removes the oldest versions first, so the remaining versions of a key are contiguous.
 #[test]
 fn a_hole_in_the_life_of_a_key_is_damage_even_below_the_mark() {
     let mut node = Node::new();
@@ -383,7 +384,7 @@ fn a_hole_in_the_life_of_a_key_is_damage_even_below_the_mark() {
     assert!(found.ends_with("is inconsistent with the previous record of the same key"));
     node.disk.remove(&record_key(2, 0, ""));
     let found = load(&node.disk).unwrap_err().to_string();
-    assert!(found.contains("stored digest"), "the rest could be, were it not for the sum: {found}");
+    assert!(found.contains("stored digest"), "only the digest detects this: {found}");
 }
 
 #[test]
@@ -394,8 +395,8 @@ fn a_normal_binary_holds_no_planted_bug() {
     assert_eq!([image.take(&store).len(), image.take(&store).len()], [1, 1]);
 }
 
-/// A crash between the two batches leaves an applied index that is ahead of the data: the entries
-/// between are skipped for ever, and nothing at start can tell (etcd #13766).
+/// A crash between the two batches leaves the applied index ahead of the data. The entries in
+/// between are skipped forever, and startup cannot detect it (etcd #13766).
 #[test]
 #[cfg(planted)]
 fn the_planted_bug_skips_entries_after_a_crash() {

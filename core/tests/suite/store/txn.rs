@@ -1,4 +1,4 @@
-//! Every refusal of a transaction and of a compaction, and the corners where etcd has its own mind.
+//! Every error of transactions and compactions, and etcd's edge cases.
 
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -55,7 +55,8 @@ fn tx_8_a_key_changes_once_in_a_list() {
         (vec![deletes("c", "a"), puts("b")], Ok(())),
         (vec![deletes("a", ""), deletes("a", "c"), deletes("b", end)], Ok(())),
         (vec![deletes("c", "x"), deletes("a", "d"), puts("m")], clash),
-        // Both lists of a nested one count, with this list and with siblings, in any order.
+        // Both branches of a nested transaction conflict with the parent branch and with siblings,
+        // in any order.
         (vec![nested(vec![puts("a")], vec![puts("a")])], Ok(())),
         (vec![nested(vec![puts("a")], vec![deletes("a", "")])], Ok(())),
         (vec![nested(vec![puts("a")], vec![]), puts("a")], clash),
@@ -75,7 +76,7 @@ fn tx_8_a_key_changes_once_in_a_list() {
         assert_eq!(check_txn(&of_failure, MAX_TXN_OPS), wanted, "{of_failure:?}");
         assert_eq!(check_txn(&then(list.clone()), MAX_TXN_OPS), wanted, "{list:?}");
     }
-    // The two lists of one transaction may name the same key.
+    // The two branches of one transaction may use the same key.
     let both = TxnRequest { success: vec![puts("a")], failure: vec![puts("a")], compare: vec![] };
     assert_eq!(check_txn(&both, MAX_TXN_OPS), Ok(()));
 }
@@ -166,7 +167,7 @@ fn tx_11_a_refused_transaction_changes_nothing() {
         (vec![puts("b"), at(-1)], Refusal::Compacted),
         (vec![puts("b"), at(5)], Refusal::FutureRevision),
         (vec![puts("b"), nested(vec![puts("c"), at(5)], vec![])], Refusal::FutureRevision),
-        // The first operation that is refused decides.
+        // The first invalid operation determines the error.
         (vec![puts("b"), at(5), leased.clone()], Refusal::FutureRevision),
         (vec![puts("b"), leased, at(5)], Refusal::LeaseNotFound),
         (vec![op(Op::RequestPut(both))], Refusal::KeyNotFound),
@@ -177,7 +178,7 @@ fn tx_11_a_refused_transaction_changes_nothing() {
         assert!(applied.rows.is_empty() && applied.events.is_empty(), "{list:?}");
         assert_eq!((node.store.revision(), node.store.keys()), (4, 1));
     }
-    // At the mark, and in the list that is not taken, nothing is wrong.
+    // The compact revision itself is readable, and the branch that is not taken is not checked.
     assert!(node.txn(then(vec![puts("b"), at(3), at(4), at(0)])).is_ok());
     let never = vec![compare(CompareTarget::Version as i32, 1, "a", Some(TargetUnion::Version(9)))];
     let txn = TxnRequest { compare: never, success: vec![at(99)], failure: vec![puts("c")] };
@@ -195,7 +196,7 @@ fn tx_5_and_6_what_is_missing_compares_as_zero_and_a_missing_value_never() {
         let txn = TxnRequest { compare: vec![compare], ..Default::default() };
         let read = harness::read_txn(&node.store, &txn, 1).unwrap().succeeded;
         let written = TxnRequest { failure: vec![nested(vec![], vec![])], ..txn };
-        assert_eq!(node.txn(written).unwrap().succeeded, read, "in the log as beside it");
+        assert_eq!(node.txn(written).unwrap().succeeded, read, "read and write paths agree");
         read
     };
     for result in results {
@@ -206,11 +207,11 @@ fn tx_5_and_6_what_is_missing_compares_as_zero_and_a_missing_value_never() {
         }
         assert_eq!(holds(compare(value, result, "a", None)), equal, "wants the empty value");
     }
-    // A value for another target counts as none; unknown numbers as etcd takes them.
+    // An operand for another target is treated as absent. Unknown enum values behave as in etcd.
     assert!(holds(compare(0, greater, "a", Some(TargetUnion::Value("9".into())))));
     assert!(holds(compare(9, 0, "a", None)) && !holds(compare(9, greater, "a", None)));
     assert!(holds(compare(0, 9, "a", Some(TargetUnion::Version(77)))));
-    // TX-7: every key of the range; none at all is like one that is missing.
+    // TX-7: every key in the range must match, and an empty range is like a missing key.
     let range = |key: &str, end: &str, result| {
         let range_end = Bytes::copy_from_slice(end.as_bytes());
         Compare { range_end, ..compare(0, result, key, Some(TargetUnion::Version(1))) }
@@ -219,7 +220,7 @@ fn tx_5_and_6_what_is_missing_compares_as_zero_and_a_missing_value_never() {
     assert!(holds(range("b", "a", not_equal)));
 }
 
-/// A put, and `times` times `times` ranges of a key with a MiB.
+/// Builds a transaction with `times * times` reads of a 1 MiB value, followed by a put.
 fn put_and_ranges(times: usize) -> (Node, TxnRequest) {
     let mut node = Node::new();
     node.put("large", &"x".repeat(1 << 20));
@@ -276,7 +277,6 @@ fn kv_27_the_mark_of_a_new_store_is_none() {
     assert!(node.get("a").is_some());
 }
 
-/// Whoever asks for a physical compaction is told when a synced batch says that it is done.
 #[test]
 fn kv_26_a_physical_compaction_is_answered_when_removal_is_durable() {
     let mut store = Store::new();
@@ -291,7 +291,7 @@ fn kv_26_a_physical_compaction_is_answered_when_removal_is_durable() {
     let entries: Vec<_> = (1..).zip(actions).map(|(n, action)| entry(n, Some(action))).collect();
     let mut effects = store.apply(&entries);
     let answered = effects.answers.iter().map(|(id, _)| id.n).collect::<Vec<_>>();
-    assert_eq!(answered, [1, 2, 5], "what cannot be is said at once");
+    assert_eq!(answered, [1, 2, 5], "a future revision fails immediately");
     assert!(!effects.held.would_release(store.removed()));
     assert_eq!(store.sweep(100).left, Left::Nothing);
     assert!(effects.held.would_release(store.removed()) && effects.held.release().is_empty());

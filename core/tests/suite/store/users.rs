@@ -97,7 +97,7 @@ fn each_change_has_its_refusals_and_its_auth_revision() {
     assert!(as_root(&mut node, enable()).is_ok(), "twice is no error");
     as_root(&mut node, disable()).unwrap();
     assert_eq!(node.store.auth().revision(), 13);
-    assert!(node.answer(delete_user("root")).is_ok(), "nobody is checked");
+    assert!(node.answer(delete_user("root")).is_ok(), "auth is disabled");
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn all_of_a_transaction_and_the_keys_of_its_leases_are_checked() {
     assert!(as_ann(&mut node, revoke()).is_ok());
 }
 
-/// Only then the hub checks the watchers of a user.
+/// The hub rechecks a user's watchers only after such a change.
 #[test]
 fn rights_are_kept_until_a_role_of_that_user_changes() {
     let ann = Subject::User(Login { user: "ann".into(), revision: None });
@@ -202,7 +202,7 @@ fn rights_are_kept_until_a_role_of_that_user_changes() {
     assert_eq!([disable(), enable(), delete_user("ann")].map(keeps), [true, false, false]);
 }
 
-/// Nothing gets into the log for that, so the router alone can refuse it.
+/// A leadership transfer has no log entry, so only the router can reject it.
 #[test]
 fn only_root_moves_leadership() {
     let node = checked();
@@ -241,7 +241,7 @@ fn a_key_of_a_lease_at_the_end_of_a_permitted_range_is_outside_of_it() {
     }
 }
 
-/// The leader's answer comes with a store that is as recent as a read index would make it.
+/// After the leader's response, the store is as current as a ReadIndex round would make it.
 #[test]
 fn a_question_about_a_lease_is_refused_without_another_round() {
     let node = checked();

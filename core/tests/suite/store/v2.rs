@@ -16,7 +16,7 @@ fn put(value: &str) -> V2Put {
     V2Put { value: value.into(), ..V2Put::default() }
 }
 
-/// An event in short: `set /a=1 (3) was 0 (2)`.
+/// Formats a response as its action, node and previous node, or as its error.
 fn short(answer: &V2Answer) -> String {
     let about = |node: &V2Node| {
         let value = node.value.as_ref().map(|value| format!("={value}")).unwrap_or_default();
@@ -35,7 +35,7 @@ fn short(answer: &V2Answer) -> String {
     }
 }
 
-/// What happened is remembered for those who wait, and must not fill the store.
+/// The event history that is kept for waiters must not fill the store.
 #[test]
 fn large_values_leave_a_short_history() {
     let mut node = Node::new();
@@ -98,7 +98,7 @@ fn each_change_does_what_etcd_does() {
         assert_eq!(answer.index, node.store.v2_index());
     }
     assert_eq!(short(&node.store.v2_get("/a", false)), "V2_GET /a/ 1<1");
-    assert_eq!(node.store.keys(), 0, "they are apart from all other keys");
+    assert_eq!(node.store.keys(), 0, "v2 keys are separate from v3 keys");
     assert_eq!(node.store.revision(), 1);
 }
 
@@ -136,11 +136,11 @@ fn whoever_waits_misses_nothing() {
         ("/a/b", false, 1, "V2_SET /a/b=1 1<1"),
         ("/a", false, 1, "V2_DELETE /a/ 1<5 was /a/ 1<1"),
         ("/a", true, 1, "V2_SET /a/b=1 1<1"),
-        // Neither a hidden key nor a refreshed one.
+        // Hidden keys and refreshes are skipped.
         ("/a", true, 2, "V2_DELETE /a/ 1<5 was /a/ 1<1"),
         ("/a/_h", true, 2, "V2_SET /a/_h/c=2 2<2"),
         ("/", true, 2, "V2_SET /ab=4 4<4"),
-        // It is gone with its directory.
+        // The key was deleted with its directory.
         ("/a/b", false, 2, "V2_DELETE /a/ 1<5 was /a/ 1<1"),
         ("/a/b", false, 6, "nothing"),
         ("/a/b", false, 0, "nothing"),
@@ -158,7 +158,7 @@ fn whoever_waits_misses_nothing() {
     assert_eq!(short(&late), gone);
 }
 
-/// What he has looked at need not be kept for him.
+/// Events that a waiter has already scanned need not be retained for it.
 #[test]
 fn whoever_waits_may_wait_longer_than_history_is_kept() {
     let mut node = Node::new();
@@ -194,7 +194,7 @@ fn keys_end_in_order_and_a_hundred_at_a_time() {
     assert_eq!(short(&first), "V2_EXPIRE /t/148 149<152 was /t/148= 149<149");
 }
 
-/// Else nobody could change or delete it.
+/// Such a key could never be changed or deleted.
 #[test]
 fn no_key_is_appended_beyond_the_limits_of_a_path() {
     let refusal = |path: String| {
@@ -255,7 +255,7 @@ fn damaged_rows_are_refused() {
     }
 }
 
-/// The event of a change holds two values, and must fit a part of a snapshot.
+/// An event holds both the old and the new value, and must fit in a snapshot chunk.
 #[test]
 fn a_value_may_take_half_of_the_largest_request() {
     let is_proposed = |bytes| {

@@ -1,5 +1,5 @@
-//! The version of the cluster in the store: who may change it, what it costs those who know no versions,
-//! and what a restart finds.
+//! The cluster version in the store: its transitions, its persistence, and compatibility with the
+//! first release.
 
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, TxnRequest};
 use quorate_core::api::wire::command::Action;
@@ -78,7 +78,7 @@ fn a_downgrade_that_is_not_possible_changes_nothing() {
     assert_eq!((info.enabled, info.target_version.as_str()), (true, "3.5.0"));
 }
 
-/// Members of different releases compare it, so it must stay what it is.
+/// Members of different releases compare this hash, so it must be stable.
 #[test]
 fn the_rolling_hash_of_a_history_never_changes() {
     let mut node = Node::new();

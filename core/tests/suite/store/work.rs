@@ -1,4 +1,4 @@
-//! What reads of the past cost: steps of a budget, and records from the disk.
+//! The cost of historical reads, in budgeted steps and in records read from the backend.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,7 +15,7 @@ fn key(number: i64) -> String {
     format!("k{number:05}")
 }
 
-/// A store in which a few keys were added, replaced and deleted after the revision that comes with it.
+/// Returns a store, and a revision after which a few keys were added, overwritten and deleted.
 fn changed_here_and_there() -> (Node, i64) {
     let mut node = Node::new();
     (0..KEYS).for_each(|number| _ = node.put(&key(number), "v"));
@@ -37,7 +37,7 @@ fn a_page_at_an_older_revision_visits_only_the_leaves_that_have_changed_since() 
             Step::More(more) => cursor = Some(more),
         }
         steps += 1;
-        // What changes between two steps changes no count, whether it was counted already or not.
+        // Writes between steps must not affect the count, on either side of the cursor.
         node.delete(&key(200 + steps), "");
         node.put(&format!("k18000/{steps}"), "v");
         assert!(steps < 20, "all keys are visited");
@@ -69,7 +69,8 @@ fn a_step_through_large_changes_ends_after_a_kib_for_each_of_its_budget() {
     assert_eq!(steps, [5, 3]);
 }
 
-/// A store in which 20 values of 10 kB were replaced after the revision that comes with it, as a start finds it.
+/// Returns a restarted store, its backend, and a revision after which 20 values of 10 kB were
+/// overwritten.
 fn started_again() -> (Store, Arc<DiskCopy>, i64) {
     let mut node = Node::new();
     (0..20).for_each(|number| _ = node.put(&key(number), &"v".repeat(10_000)));

@@ -44,7 +44,7 @@ fn no_crash_loses_or_invents_anything() {
     }
 }
 
-/// The cache keeps what a failed sync did not write, and shows it to the next process.
+/// After a failed fsync, the next process still reads the unwritten data from the page cache.
 #[test]
 fn what_a_failed_sync_left_in_the_cache_is_made_durable_before_it_counts() {
     let counts = sweep(100_000..101_000, true);
@@ -58,7 +58,8 @@ fn no_crash_of_many_loses_or_invents_anything() {
     sweep(1_100_000..1_150_000, true);
 }
 
-/// Each mixture of old and new sectors, without chance: also up to the very end of a segment.
+/// Tries every combination of written and unwritten sectors, including a batch that ends the
+/// segment.
 #[test]
 fn only_a_batch_of_which_every_sector_came_counts() {
     for (segment, full) in [(4096, false), (512 * 6, true)] {
@@ -84,7 +85,7 @@ fn only_a_batch_of_which_every_sector_came_counts() {
             }
             assert_eq!(Model::of(&log), model, "sectors {mask:04b}");
             assert_eq!(log.torn, if mask == 0 || mask == 15 { 0 } else { 2048 });
-            // It stays cut, whatever comes behind it.
+            // A torn batch stays discarded after later writes.
             let other = write(1, hard(5, Some(2)), Vec::new());
             run(&mut disk, &mut log.wal, std::slice::from_ref(&other));
             model.apply(&other);
@@ -93,7 +94,8 @@ fn only_a_batch_of_which_every_sector_came_counts() {
     }
 }
 
-/// Every single point of a founding, and of the one after it, which finds the first one's draft.
+/// Interrupts WAL creation at every point, and likewise a second attempt that finds the first one's
+/// temporary file.
 #[test]
 fn a_founding_that_was_cut_short_leaves_nothing_or_all() {
     let ops = creation(layout(4096));

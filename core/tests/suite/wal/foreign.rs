@@ -1,4 +1,4 @@
-//! Bytes that this program never wrote: garbage, forgeries with right sums, strangers' files.
+//! Invalid WAL contents: garbage, forgeries with valid checksums, and other members' files.
 
 use bytes::Bytes;
 use quorate_core::random::Random;
@@ -64,7 +64,7 @@ fn forgeries_with_right_sums_never_panic() {
         let name = &names[pick(&mut random, names.len())];
         let mut bytes = disk.bytes(name).to_vec();
         for _ in 0..=random.below(3) {
-            // The first hundred bytes of a sector hold what lengths and places there are.
+            // Lengths and positions are in roughly the first hundred bytes of a sector.
             let at = pick(&mut random, bytes.len() / SECTOR) * SECTOR + pick(&mut random, 112);
             bytes[at] = [0, 1, 255, u8::try_from(random.below(256)).unwrap()][pick(&mut random, 4)];
         }
@@ -87,7 +87,7 @@ fn forgeries_with_right_sums_never_panic() {
     assert!(refused > 1000 && taken > 100);
 }
 
-/// A batch of three sectors behind one of one, as `record.rs` draws them.
+/// Offsets in a three-sector batch that follows a one-sector batch. `record.rs` shows the layout.
 const BATCH: usize = 1024;
 const COUNT: usize = BATCH + 16 + 4;
 const FLAGS: usize = BATCH + 16 + 8;
@@ -228,7 +228,7 @@ fn a_segment_under_another_name_is_refused() {
     assert_eq!(recover(&disk, LAYOUT).err(), Some(expected));
 }
 
-/// Somebody has put back one of the two, and not the other.
+/// An operator has restored only one of the two from a copy.
 #[test]
 fn a_log_and_a_store_that_do_not_fit_are_refused() {
     let (mut disk, mut wal) = founded(LAYOUT);
@@ -306,7 +306,7 @@ fn a_disk_that_does_not_answer_is_no_empty_disk() {
     assert_eq!(damage.as_deref(), Some(expected));
 }
 
-/// A planner must not be made to promise more than `u64` holds by a forged last index.
+/// A forged last index must not overflow `u64` in the planner.
 #[test]
 fn a_log_at_the_end_of_numbers_is_read() {
     let (mut disk, mut wal) = founded(LAYOUT);
@@ -317,7 +317,8 @@ fn a_log_at_the_end_of_numbers_is_read() {
     assert_eq!(log.base, last);
 }
 
-/// No file is made without room for its first batch, and nothing is mended that begins so.
+/// Every segment is created with space for its first batch. A smaller one is neither read nor
+/// repaired.
 #[test]
 fn a_segment_that_is_too_small_for_a_batch_is_refused() {
     const SIZE: usize = 40;

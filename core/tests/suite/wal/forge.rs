@@ -1,9 +1,9 @@
-//! Segments that somebody has changed, and not by accident: all sums are right.
+//! Gives a deliberately modified segment valid checksums.
 
 use crc32c::{crc32c, crc32c_append};
 use quorate_core::wal::SECTOR;
 
-/// Makes all sums and links of a segment right again.
+/// Recomputes all checksums of a segment, and the chain between its batches.
 pub fn forge(bytes: &mut [u8]) {
     let seed = crc32c(&bytes[..508]);
     bytes[508..512].copy_from_slice(&seed.to_le_bytes());

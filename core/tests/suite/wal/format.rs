@@ -1,9 +1,9 @@
-//! The bytes on disk, held fast: a change here is a new format version.
+//! Pins the on-disk format. Any change here requires a new format version.
 
 use quorate_core::wal::{FileOp, Write};
 use quorate_testkit::wal::model::{creation, entry, founded, hard, id, layout, run};
 
-/// CRC32C bit by bit, to owe nothing to the library.
+/// A bitwise CRC32C that is independent of the library.
 fn crc32c(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(!0, |crc, byte| {
         (0..8).fold(crc ^ u32::from(*byte), |crc, _| {
@@ -12,7 +12,7 @@ fn crc32c(bytes: &[u8]) -> u32 {
     })
 }
 
-/// Sixteen bytes a line; lines of zeros are left out.
+/// Formats a hex dump with 16 bytes per line, omitting all-zero lines.
 fn dump(bytes: &[u8]) -> String {
     let mut text = String::new();
     for (line, chunk) in bytes.chunks(16).enumerate().filter(|(_, chunk)| **chunk != [0; 16]) {
@@ -103,7 +103,7 @@ fn the_sums_are_crc32c() {
     let header = crc32c(&bytes[..508]).to_le_bytes();
     assert_eq!(bytes[508..512], header);
     assert_eq!(bytes[528..532], header, "the chain begins with the header's sum");
-    // Two runs of one CRC are one run over both: seed with the header, then place, then sector.
+    // A chained CRC equals one CRC over the concatenation: header, offset, then sector.
     let mut summed = bytes[..508].to_vec();
     summed.extend(512_u64.to_le_bytes());
     summed.extend(&bytes[516..1024]);

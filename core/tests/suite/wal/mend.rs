@@ -16,7 +16,7 @@ fn a_damaged_log_is_mended_or_refused_and_never_forgets_a_promise() {
     assert!(counts.values().all(|count| *count > 200) && counts.len() == 3, "{counts:?}");
 }
 
-/// The store is that of another member, or the newest file of the log is gone.
+/// Either the backend belongs to another member, or the newest segment is missing.
 #[test]
 fn a_log_is_not_mended_if_its_store_has_entries_that_were_never_in_it() {
     let layout = Layout { segment_size: 1024, planted: None };

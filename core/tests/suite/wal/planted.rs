@@ -1,4 +1,4 @@
-//! The planted bug: a torn batch, taken for a good one. It must show, and must not panic here.
+//! The planted bug that accepts a torn batch. It must be observable, without making the WAL panic.
 
 use quorate_core::planted::Bug;
 use quorate_core::random::Random;
@@ -8,7 +8,7 @@ use quorate_testkit::wal::model::{Model, Wildness, entry, founded, hard, reopen,
 
 const LAYOUT: Layout = Layout { segment_size: 16_384, planted: None };
 
-/// A write to an open segment of which only some sectors come, chosen by their number.
+/// Writes only the selected sectors of a batch to the open segment.
 fn tear(disk: &mut Disk, wal: &mut Wal, torn: Write, mut comes: impl FnMut(usize) -> bool) {
     let mut ops = Vec::new();
     let _ = wal.plan(&[torn], &mut ops);
@@ -37,7 +37,7 @@ fn a_planted_build_takes_a_torn_batch_for_a_good_one() {
     assert_eq!(reopen(&mut disk, LAYOUT).entries.len(), 5);
 }
 
-/// Whatever it makes of the remains, it makes the same of them at every start.
+/// Every restart must interpret the torn data in the same way.
 #[test]
 fn a_planted_build_goes_on_from_any_torn_batch() {
     Bug::activate(Some(Bug::TornTailAccepted));

@@ -1,7 +1,7 @@
-//! Bits that change at rest. What was receipted is never silently lost: start-up refuses.
+//! Corruption at rest. Acknowledged writes are never lost silently: recovery fails instead.
 //!
-//! Bytes without effect are exactly those that lie, in a segment which has a successor, behind
-//! the place where that successor says it ended. Nothing is ever read there.
+//! The only bytes that do not matter are those after the end of a closed segment, as recorded in
+//! its successor's header. They are never read.
 
 use std::fmt::Display;
 use std::ops::Range;
@@ -15,17 +15,17 @@ use quorate_testkit::wal::model::{
 
 const LAYOUT: Layout = Layout { segment_size: 4096, planted: None };
 
-/// A log with all that can be in one, and what it remembers.
+/// A sample WAL and its expected contents.
 struct Log {
     disk: Disk,
     model: Model,
-    /// Bytes that nothing reads, by file.
+    /// The unused byte range of each closed segment.
     dead: Vec<(String, Range<usize>)>,
-    /// What is left if the newest batch, which no other follows, is cut off.
+    /// The contents if the newest batch is discarded as torn.
     without_newest: Option<Model>,
 }
 
-/// One writer for all logs: keeps disk, planner and model together.
+/// Builds sample WALs, keeping the disk, the planner and the model in sync.
 struct Author {
     disk: Disk,
     wal: Wal,
@@ -61,7 +61,7 @@ impl Author {
         self.model.apply(write);
     }
 
-    /// A batch of which only these sectors reach the disk, then a restart.
+    /// Writes only the `kept` sectors of a batch.
     fn tear(&mut self, write: &Write, kept: &[usize]) {
         for op in self.plan(write) {
             let FileOp::Write { name, offset, bytes } = op else { break };
@@ -80,8 +80,8 @@ impl Author {
         (self.wal, self.number) = (log.wal, 0);
     }
 
-    /// Version 04b6cfd leaves the remains of a torn batch where they are, and goes on in a new
-    /// segment. So the next write has to be one that does not fit.
+    /// Restarts like version 04b6cfd, which left a torn batch in place and continued in a new
+    /// segment. The next write must therefore be too large for the current one.
     fn restart_as_04b6cfd(&mut self) {
         let log = found(recover(&self.disk, LAYOUT)).unwrap();
         let clears = |op: &&FileOp| matches!(op, FileOp::Write { bytes, .. } if bytes.iter().all(|byte| *byte == 0));
@@ -96,7 +96,7 @@ impl Author {
     }
 }
 
-/// What the headers say about where their predecessors ended.
+/// Returns the unused range of each closed segment, from its successor's header.
 fn dead(disk: &Disk) -> Vec<(String, Range<usize>)> {
     let names = disk.names();
     let ended = |name: &str| {
@@ -119,7 +119,7 @@ fn plain() -> Log {
     author.done()
 }
 
-/// Several segments: a torn tail that was cut, a truncation, a mark, an outsized batch.
+/// Several segments, with a torn batch, a truncation, a discard and an oversized batch.
 fn long() -> Log {
     let mut author = Author::new();
     let first = author.next(2, Some(2), &[30, 700, 10]);
@@ -142,7 +142,7 @@ fn long() -> Log {
     author.done()
 }
 
-/// The newest batch is torn and was never receipted.
+/// The newest batch is torn and was never acknowledged.
 fn torn() -> Log {
     let mut author = Author::new();
     let first = author.next(2, Some(2), &[30]);
@@ -163,7 +163,7 @@ fn brimful() -> Log {
     let last = author.next(1, Some(1), &[1200]);
     author.run(&last);
     assert_eq!(author.disk.names().len(), 3);
-    // The newest batch is the first of its segment: it is never taken for torn.
+    // The first batch of a segment is never treated as torn.
     Log { without_newest: None, ..author.done() }
 }
 
@@ -205,10 +205,10 @@ impl Log {
         assert_eq!(Model::of(&log), self.model, "{what}");
     }
 
-    /// Refused, unless only bytes that nothing reads were changed.
+    /// Asserts that recovery fails, unless only unused bytes were changed.
     fn check(&self, disk: &Disk, name: &str, what: &dyn Display) {
         let (was, is) = (self.disk.bytes(name), disk.bytes(name));
-        // A dead range reaches to the end of its file.
+        // An unused range extends to the end of its file.
         if (0..was.len()).find(|at| was[*at] != is[*at]).is_none_or(|at| self.is_dead(name, at)) {
             self.check_unharmed(disk, what);
         } else {
@@ -258,8 +258,7 @@ fn every_flipped_bit_of_a_full_log_is_noticed() {
 
 #[test]
 fn every_flipped_bit_of_a_long_log_is_noticed_but_behind_the_end_of_a_closed_segment() {
-    // Behind its end lie: of the torn segment its remains and what is blank, of those before a
-    // batch that did not fit what is blank.
+    // The unused bytes are the torn batch, and the blank tails of the closed segments.
     let log = long();
     let sizes = log.dead.iter().map(|(_, range)| range.len()).collect::<Vec<_>>();
     let (live, dead) = flip_every_bit(&log);
@@ -292,8 +291,8 @@ fn every_byte_of_ones_and_every_overwritten_range_is_noticed() {
     }
 }
 
-/// The one case that no log can decide: of the newest batch, durable or not, whole sectors are
-/// blank. It is cut, and told.
+/// Blank sectors in the newest batch cannot be distinguished from a torn write, even if the batch
+/// was durable. It is discarded, and that is reported.
 #[test]
 fn a_blanked_sector_is_noticed_unless_it_is_of_the_newest_batch() {
     for (title, log) in all() {
@@ -385,8 +384,7 @@ fn a_missing_segment_is_named() {
     }
 }
 
-/// A newest segment that is gone without a trace cannot be missed. A draft of its successor is a
-/// trace.
+/// The loss of the newest segment is undetectable, unless its successor was preallocated.
 #[test]
 fn a_draft_tells_of_a_missing_newest_segment() {
     let log = long();
@@ -437,7 +435,7 @@ fn an_older_copy_of_a_closed_segment_is_refused() {
     log.check_refused(&disk, "0000000000000002.wal", &"an older copy");
 }
 
-/// Two copies of a member that went on apart: every file is good, and they do not belong together.
+/// Returns two diverged copies of one member. Every file is valid, but they cannot be mixed.
 fn diverged() -> (Author, Author) {
     let (mut one, mut other) = (Author::new(), Author::new());
     for (author, value) in [(&mut one, b"this"), (&mut other, b"that")] {

@@ -1,4 +1,4 @@
-//! A hub that has its turn now and then, beside a store that changes all the time.
+//! The backlog between a busy store and a hub that runs only occasionally.
 
 use std::collections::VecDeque;
 
@@ -17,13 +17,13 @@ use quorate_testkit::watch::harness::{SETTINGS, watch};
 const LIMIT: usize = 5000;
 const VALUE: usize = 100;
 
-/// A driver, as there is one in the server and one in the simulator.
+/// A minimal version of the server's and the simulator's drivers.
 struct Driver {
     store: Store,
     backlog: Backlog,
     watching: Watching,
     inputs: VecDeque<WatchInput>,
-    /// Revisions that the client was told of, in the order of the messages.
+    /// The revisions that the client has received, in order.
     told: Vec<i64>,
 }
 
@@ -46,7 +46,7 @@ impl Driver {
         self.inputs.extend(self.backlog.hand_over(effects.events, &self.store));
     }
 
-    /// One turn of the hub; whether there is more to do.
+    /// Runs the hub once, and returns whether work remains.
     fn turn(&mut self) -> bool {
         let dispatch = self.watching.drain(&mut self.inputs, &self.store);
         for (_, message) in dispatch.messages {

@@ -17,7 +17,7 @@ fn every_watcher_is_told_what_it_was_promised() {
         all.previous += counts.previous;
         all.together += counts.together;
     }
-    // What never happened was not tested.
+    // Make sure that every scenario was exercised.
     let Counts { events, progress, fragments, compacted, canceled, previous, together } = all;
     for count in [events, progress, fragments, compacted, canceled, previous, together] {
         assert!(count > 500, "too little of something happened: {all:?}");

@@ -1,12 +1,12 @@
-//! The bugs of the past, put back one at a time: the model must find each, by the promise that it
-//! breaks.
+//! Enables each planted watch bug in turn. The model must detect it, and name the violated
+//! guarantee.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate_core::planted::Bug;
 use quorate_testkit::watch::model::play;
 
-/// Each bug, and the words with which the judge may complain.
+/// Each bug, and the guarantees that the checker may report for it.
 const BUGS: [(Bug, &[&str]); 11] = [
     (Bug::ProgressOvertakesEvents, &["bookmarkable"]),
     (Bug::InstallRepeatsTheLast, &["unique", "bookmarkable"]),

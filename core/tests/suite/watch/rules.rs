@@ -1,4 +1,4 @@
-//! One rule at a time, told as the client reads it.
+//! One test per watch rule, in terms of the messages that the client reads.
 
 use bytes::Bytes;
 use prost::Message;
@@ -48,7 +48,7 @@ fn ids_are_picked_or_chosen_and_never_picked_twice() {
     rig.settle();
 }
 
-/// A client that asks and asks and reads nothing is left; one that reads may go on asking.
+/// A client that reads its responses may keep sending requests.
 #[test]
 fn who_asks_without_reading_is_left() {
     let full = |rig: &mut Rig| {
@@ -94,7 +94,7 @@ fn a_range_without_keys_is_refused_and_an_empty_key_is_the_smallest() {
 #[test]
 fn from_now_on_means_the_stores_now() {
     let mut rig = rig();
-    // The store is ahead of what is published: 5 has happened when the watcher is created.
+    // Revision 5 is applied but not yet published when the watcher is created.
     rig.transact(&[Op::Put("a", "known".into())]);
     rig.create(1, watch("a", ""));
     rig.publish();
@@ -124,7 +124,8 @@ fn a_start_below_the_mark_ends_and_one_at_the_mark_does_not() {
             "created watch=0 revision=4",
             "canceled watch=0 revision=0 compacted=3",
             "created watch=1 revision=4",
-            // At the mark there is no pair before; behind it there is, though it is older.
+            // An event at the compact revision has no previous value. Later ones do, even if that
+            // value is older.
             "events watch=1 revision=4, 3 put b=two, 4 put a=three (was one @2)",
         ]
     );
@@ -152,7 +153,7 @@ fn what_no_filter_lets_through_is_not_a_message() {
     rig.settle();
 }
 
-/// The bytes are those that any protobuf library writes, and those who want the same share them.
+/// The encoding is standard protobuf, and watchers with the same options share its bytes.
 #[test]
 fn an_event_is_encoded_once() {
     let mut rig = rig();
@@ -174,7 +175,7 @@ fn an_event_is_encoded_once() {
         let prev_kv = change.previous.as_ref().map(|record| record.key_value());
         let r#type = i32::from(change.record.kind() == Kind::Tombstone);
         let due = Event { r#type, kv: Some(kv), prev_kv };
-        // Field 11, and then as every library writes it.
+        // The tag of field 11, followed by the standard encoding.
         assert_eq!(event[0], 11 << 3 | 2);
         assert_eq!(event[1..], due.encode_length_delimited_to_vec());
     }
@@ -205,12 +206,12 @@ fn progress_is_told_on_request_if_all_is_told() {
     rig.create(1, watch("a", ""));
     ask(&mut rig);
     assert_eq!(rig.read_all(1), ["created watch=0 revision=4", "progress watch=-1 revision=4"]);
-    // One that has not begun stands in the way of all.
+    // A watcher with a future start blocks progress for the whole stream.
     rig.create(1, watch_from("a", "", 9));
     ask(&mut rig);
     assert_eq!(rig.read_all(1), ["created watch=1 revision=4"]);
     rig.cancel(1, 1);
-    // The store is ahead, but nobody was told.
+    // The store is ahead, but the change is not published yet.
     rig.transact(&[Op::Put("a", "x".into())]);
     ask(&mut rig);
     assert_eq!(rig.read_all(1), ["canceled watch=1 revision=4", "progress watch=-1 revision=4"]);
@@ -252,7 +253,7 @@ fn only_what_is_there_can_be_cancelled() {
     assert_eq!(rig.read_all(1), ["created watch=0 revision=4", "canceled watch=0 revision=4"]);
 }
 
-/// A client that does not read costs a bounded number of bytes and one number, and reads everything
+/// A client that does not read costs only a bounded queue and a resume revision, and catches up
 /// later.
 #[test]
 fn a_slow_client_is_moved_aside_and_loses_nothing() {
@@ -264,7 +265,7 @@ fn a_slow_client_is_moved_aside_and_loses_nothing() {
     }
     for number in 0..1000 {
         rig.put("a", &format!("value {number}"));
-        assert_eq!(rig.read_all(2).len(), 1, "the other is told at once");
+        assert_eq!(rig.read_all(2).len(), 1, "the other stream is not delayed");
         let queued = rig.watching.hub().queued(S).unwrap();
         assert!(queued < SETTINGS.queue + 100, "{queued} bytes wait");
     }
@@ -316,7 +317,8 @@ fn watchers_go_on_when_a_snapshot_is_installed() {
         rig.read_all(1),
         ["events watch=0 revision=6, 5 put a=5, 6 put b=6", "events watch=1 revision=6, 6 put b=6",]
     );
-    // A mark in the new state that is above what was told: nobody knows what lies between.
+    // The snapshot is compacted beyond the last delivered revision, so the events in between are
+    // lost.
     rig.transact(&[Op::Put("a", "7".into())]);
     rig.transact(&[Op::Put("a", "8".into())]);
     rig.ledger.mark = 8;
@@ -332,7 +334,7 @@ fn streams_end_without_a_leader_and_with_the_member() {
     rig.open(2);
     rig.input(WatchInput::Close(id));
     rig.input(WatchInput::Open { stream: id, needs_leader: true, subject: Subject::Anonymous });
-    // Its next round of progress messages is due later than the end.
+    // The next progress notification is due after the no-leader deadline.
     rig.create(1, WatchCreateRequest { progress_notify: true, ..watch("a", "") });
     let leader = |known| WatchInput::Leader { term: Term(3), known };
     for known in [false, true, false] {
@@ -343,7 +345,7 @@ fn streams_end_without_a_leader_and_with_the_member() {
     assert_eq!(rig.watching.hub().rest(), Some(Ticks(1)));
     rig.input(WatchInput::Tick(Ticks(1)));
     assert_eq!(rig.streams[&id].ended, Some(Ending::NoLeader));
-    assert_eq!(rig.streams[&S].ended, None, "who does not ask for a leader needs none");
+    assert_eq!(rig.streams[&S].ended, None, "this stream does not require a leader");
     rig.input(WatchInput::Close(id));
     rig.open(2);
     rig.input(WatchInput::Close(id));
@@ -353,6 +355,6 @@ fn streams_end_without_a_leader_and_with_the_member() {
     assert_eq!(rig.streams[&S].ended, Some(Ending::Stopped));
     rig.open(3);
     assert_eq!(rig.streams[&StreamId(3)].ended, Some(Ending::Stopped), "it came too late");
-    // What had been sent before may be read after the end of the last stream.
+    // Messages sent earlier may still be read after the last stream has closed.
     rig.input(WatchInput::Drained { stream: S, bytes: 1 });
 }

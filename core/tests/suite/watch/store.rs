@@ -1,4 +1,4 @@
-//! The hub beside the real store: what is published, and what is read from the history.
+//! The hub with the real store: live events, and events read from history.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -64,7 +64,7 @@ fn live_and_past_are_told_alike() {
     live = watch_from("k", "l", 1);
     live.prev_kv = true;
     let told = drain(&store, vec![open(2), WatchInput::Create(StreamId(2), live)]);
-    // Read in pieces: the same events.
+    // Reading from history gives the same events.
     let pieces = "s2 created watch=0 revision=6|\
                   s2 events watch=0 revision=6, 2 put k1=a, 4 put k1=b (was a @2), 5 put k2=c, \
                   6 delete k1 (was b @4), 6 delete k2 (was c @5)";
@@ -81,7 +81,8 @@ fn the_disk_is_read_only_for_keys_that_are_watched() {
     node.flush();
     copy.follow(&node.disk, node.store.revision());
     node.store.archive(usize::MAX);
-    // How many puts and previous pairs a watcher is told, and how many reads and records that takes.
+    // Returns the numbers of puts and previous values received, and of backend reads and records
+    // needed.
     let catch_up = |key, prev_kv| {
         let settings =
             Settings { queue: usize::MAX, all_queues: usize::MAX, fetch: 1000, ..SETTINGS };

@@ -1,15 +1,15 @@
-//! How often the hub reads the history: the work is that of watchers plus history, not their product.
+//! The cost of catching up must be proportional to watchers plus history, not to their product.
 
 use quorate_core::watch::Settings;
 use quorate_testkit::watch::harness::{Rig, SETTINGS, watch, watch_from};
 use quorate_testkit::watch::ledger::Op;
 
 const WATCHERS: usize = 300;
-/// The steps that it takes to give each of them a turn.
+/// The number of steps needed to visit every watcher once.
 const TURNS: usize = WATCHERS / SETTINGS.watchers_per_step;
 const REVISIONS: usize = 500;
 
-/// Watchers of a quiet key, which a snapshot has left behind all revisions.
+/// Creates watchers of a rarely written key, which all lag after a snapshot installation.
 fn left_behind() -> Rig {
     let mut rig = Rig::new(Settings { queue: usize::MAX, ..SETTINGS });
     rig.open(1);

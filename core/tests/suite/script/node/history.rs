@@ -1,4 +1,4 @@
-//! Transactions, compaction and the past in the hands of a script.
+//! Script commands for transactions, compaction and key history.
 //!
 //! ```text
 //!   txn n1 if mod(a)=3 value(b)!=x then put(a)=2 get(a) del(b..d) else [ then put(c)=1 ] get(a@2)
@@ -23,7 +23,7 @@ use super::{Node, pair};
 use crate::script::{Words, number};
 
 impl Node {
-    /// Carries out a command about transactions, compaction or the past.
+    /// Runs a transaction, compaction or history command.
     pub fn run_history(&mut self, verb: &str, words: &mut Words<'_>) -> Result<(), String> {
         match verb {
             "txn" => {
@@ -66,7 +66,7 @@ impl Node {
         Ok(())
     }
 
-    /// A client asks, or is refused there and then.
+    /// Submits a request, or prints its validation error.
     fn ask(&mut self, make: impl FnOnce(RequestId) -> Result<Request, Refusal>) {
         let id = self.waiters.id();
         match make(id) {
@@ -78,14 +78,14 @@ impl Node {
         }
     }
 
-    /// Removal is durable so far: who waited for that is told.
+    /// Releases the responses that waited for a physical compaction to be durable.
     pub fn removal_is_durable(&mut self) {
         self.held.synced(self.store.removed());
         let due = self.held.release();
         self.answer(due);
     }
 
-    /// The keys of the records that the store would keep.
+    /// Returns the backend keys of the records that the store retains.
     fn past(&self) -> Vec<Vec<u8>> {
         let mut past = std::collections::BTreeSet::new();
         for row in self.rows.iter().filter(|row| row.key[0] == b'k') {
@@ -98,7 +98,7 @@ impl Node {
     }
 }
 
-/// `2.0`, or `2.0x` for a tombstone.
+/// Formats a record key as `2.0`, or `2.0x` for a tombstone.
 fn name(key: &[u8]) -> String {
     let word = |at: usize| u64::from_be_bytes(key[at..at + 8].try_into().expect("8 bytes"));
     let tombstone = if key.len() > 17 { "x" } else { "" };
@@ -132,7 +132,7 @@ fn txn(words: &mut Words<'_>) -> Result<TxnRequest, String> {
     Ok(txn)
 }
 
-/// The parts of `name(argument)=value`.
+/// Splits `name(argument)=value` into its parts.
 fn parts(word: &str) -> Result<(&str, &str, &str), String> {
     let wrong = || format!("{word:?} is not of the form name(key)..");
     let (name, rest) = word.split_once('(').ok_or_else(wrong)?;
@@ -189,14 +189,14 @@ fn operation(word: &str, words: &mut Words<'_>) -> Result<RequestOp, String> {
     Ok(RequestOp { request: Some(request) })
 }
 
-/// `key`, or `key@revision`.
+/// Parses `key` or `key@revision`.
 pub fn range(word: &str) -> Result<RangeRequest, String> {
     let (key, revision) = word.split_once('@').unwrap_or((word, "0"));
     let (key, revision) = (key.to_owned().into(), number(revision)?);
     Ok(RangeRequest { key, revision, ..Default::default() })
 }
 
-/// What a transaction did. Behind `@` is the revision of an inner header.
+/// Formats a transaction response. `@` precedes the revision of each inner header.
 pub fn told(txn: &TxnResponse) -> String {
     let at = |header: &Option<ResponseHeader>| header.as_ref().map_or(0, |header| header.revision);
     let done = txn.responses.iter().map(|response| match &response.response {

@@ -1,4 +1,4 @@
-//! Leases in the hands of a script. Their ids are small numbers; negative ones are allowed.
+//! Script commands for leases. Lease IDs are small numbers, and may be negative.
 
 use bytes::Bytes;
 use quorate_core::api::Refusal;
@@ -11,7 +11,7 @@ use super::Node;
 use crate::script::{Words, number};
 
 impl Node {
-    /// Carries out a command about leases.
+    /// Runs a lease command.
     pub fn run_lease(&mut self, verb: &str, words: &mut Words<'_>) -> Result<(), String> {
         match verb {
             "grant" | "revoke" | "hold-with" | "renew" | "ttl" => {
@@ -51,13 +51,13 @@ impl Node {
             "renew" => Ok(Request::KeepAlive(lease)),
             _ => Ok(Request::TimeToLive(lease)),
         };
-        // Who asks for a TTL is told of the lease that was asked about.
+        // A TTL request stores its lease ID in the waiter, to build the response.
         let asked = if verb == "ttl" { lease.0.to_be_bytes().to_vec() } else { Vec::new() };
         self.waiters.wait(id, 0, Bytes::from(asked)).expect("there is room");
         Ok(Input::Request(id, request.map_err(|refusal: Refusal| refusal.to_string())?))
     }
 
-    /// What the client gets.
+    /// Formats the response to a keep-alive or TTL request.
     pub fn told_of_lease(&self, id: RequestId, asked: &[u8], life: Option<LeaseLife>) -> String {
         let Ok(lease) = asked.try_into().map(i64::from_be_bytes).map(LeaseId) else {
             let ttl = life.map_or(0, |life| life.granted.0);

@@ -1,4 +1,4 @@
-//! Commands about the members: `add`, `remove`, `promote`, and the list.
+//! Script commands for membership: `add`, `remove`, `promote` and `members`.
 
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::Member;
@@ -44,7 +44,7 @@ impl Node {
     }
 }
 
-/// The members as a line tells them.
+/// Formats the member list on one line.
 pub(super) fn listed(members: &[Member]) -> String {
     let each = members.iter().map(|member| {
         let learner = if member.is_learner { " (learner)" } else { "" };

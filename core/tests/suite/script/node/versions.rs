@@ -1,4 +1,4 @@
-//! Commands about the version of the cluster: `runs`, `downgrade`, and what it is.
+//! Script commands for the cluster version: `hears`, `downgrade` and `version`.
 
 use bytes::Bytes;
 use quorate_core::api::wire::Downgrade;
