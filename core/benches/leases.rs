@@ -10,39 +10,44 @@ use quorate_core::api::etcdserverpb::LeaseGrantRequest;
 use quorate_core::member::Input;
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
 use quorate_core::types::{LeaseId, Seconds};
-use quorate_testkit::single_member::Alone;
+use quorate_testkit::single_member::SingleMember;
 
 const LEASES: i64 = 100_000;
 
 fn main() {
-    let mut alone = Alone::new(1);
-    alone.pass(1);
+    let mut member = SingleMember::new(1);
+    member.pass(1);
     time("100,000 grants", || {
-        in_batches(&mut alone, 1000, |alone, id| {
+        in_batches(&mut member, 1000, |member, id| {
             let grant = LeaseGrantRequest { id, ttl: 60 + id % 60 };
-            alone.call(|id| request::lease_grant(id, grant, Seconds(2), MAX_REQUEST_BYTES).unwrap())
+            member
+                .call(|id| request::lease_grant(id, grant, Seconds(2), MAX_REQUEST_BYTES).unwrap())
         });
     });
-    assert_eq!(alone.store.leases().count(), 100_000);
-    time("5,000 idle ticks", || alone.pass(5000));
+    assert_eq!(member.store.leases().count(), 100_000);
+    time("5,000 idle ticks", || member.pass(5000));
     time("100,000 renewals", || {
-        in_batches(&mut alone, 100, |alone, id| alone.call(|_| Request::KeepAlive(LeaseId(id))));
+        in_batches(&mut member, 100, |member, id| member.call(|_| Request::KeepAlive(LeaseId(id))));
     });
-    assert_eq!(alone.told.len(), 100_000);
-    time("100,000 ends in 30,000 ticks", || alone.pass(30_000));
-    assert_eq!(alone.store.leases().count(), 0);
+    assert_eq!(member.told.len(), 100_000);
+    time("100,000 ends in 30,000 ticks", || member.pass(30_000));
+    assert_eq!(member.store.leases().count(), 0);
 }
 
 /// Makes one call per lease, in batches of `size`.
-fn in_batches(alone: &mut Alone, size: i64, call: impl Fn(&mut Alone, i64) -> Input) {
+fn in_batches(
+    member: &mut SingleMember,
+    size: i64,
+    call: impl Fn(&mut SingleMember, i64) -> Input,
+) {
     for first in (1..=LEASES).step_by(size as usize) {
-        let calls: Vec<Input> = (first..first + size).map(|id| call(alone, id)).collect();
-        alone.run(calls);
+        let calls: Vec<Input> = (first..first + size).map(|id| call(member, id)).collect();
+        member.run(calls);
     }
 }
 
-fn time(what: &str, work: impl FnOnce()) {
+fn time(label: &str, work: impl FnOnce()) {
     let start = Instant::now();
     work();
-    println!("{what}: {:?}", start.elapsed());
+    println!("{label}: {:?}", start.elapsed());
 }

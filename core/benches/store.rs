@@ -32,15 +32,20 @@ fn put(n: u64) -> Entry {
     entry(n, Some(Action::Put(PutRequest { key, value, ..Default::default() })))
 }
 
-fn report(what: &str, mut times: Vec<Duration>, each: u64) {
+fn report(label: &str, mut times: Vec<Duration>, items: u64) {
     times.sort();
-    let nanos = |place: usize| times[place].as_nanos() as u64 / each;
+    let nanos = |index: usize| times[index].as_nanos() as u64 / items;
     let (tenth, median) = (nanos(times.len() / 10), nanos(times.len() / 2));
-    println!("{what:.<56} a tenth within {tenth:>7} ns, half {median:>7} ns");
+    println!("{label:.<56} a tenth within {tenth:>7} ns, half {median:>7} ns");
 }
 
 /// Times each call separately, excluding its preparation.
-fn each<T, R>(what: &str, calls: u64, prepare: impl Fn(u64) -> T, mut work: impl FnMut(T) -> R) {
+fn time_calls<T, R>(
+    label: &str,
+    calls: u64,
+    prepare: impl Fn(u64) -> T,
+    mut work: impl FnMut(T) -> R,
+) {
     let one_call = |n: u64| {
         let input = prepare(n);
         let start = Instant::now();
@@ -49,31 +54,31 @@ fn each<T, R>(what: &str, calls: u64, prepare: impl Fn(u64) -> T, mut work: impl
         drop(output);
         time
     };
-    report(what, (1..=calls).map(one_call).collect(), 1);
+    report(label, (1..=calls).map(one_call).collect(), 1);
 }
 
-fn whole(what: &str, each: u64, mut work: impl FnMut()) {
+fn time_rounds(label: &str, items: u64, mut work: impl FnMut()) {
     let one_round = |_| {
         let start = Instant::now();
         work();
         start.elapsed()
     };
-    report(what, (0..5).map(one_round).collect(), each);
+    report(label, (0..5).map(one_round).collect(), items);
 }
 
 fn main() {
     let mut store = Store::new();
     let mut image = Image::new(None);
-    each("an empty measurement", SAMPLE, |n| n, |n| n);
+    time_calls("an empty measurement", SAMPLE, |n| n, |n| n);
     let mut fill = |entry| {
         image.push(store.apply(from_ref(&entry)).rows);
         entry
     };
-    each("put of a new key, up to 900,000", KEYS / 10 * 9, put, &mut fill);
-    each("put of a new key, up to 1,000,000", KEYS / 10, |n| put(KEYS / 10 * 9 + n), fill);
+    time_calls("put of a new key, up to 900,000", KEYS / 10 * 9, put, &mut fill);
+    time_calls("put of a new key, up to 1,000,000", KEYS / 10, |n| put(KEYS / 10 * 9 + n), fill);
     let mut table = image.take(&store).remove(0).rows;
     table.sort_by(|a, b| a.key.cmp(&b.key));
-    each(
+    time_calls(
         "put of one of a million keys",
         SAMPLE,
         |n| put(KEYS + n),
@@ -81,15 +86,15 @@ fn main() {
     );
     let get = |n: u64| one(&key(n * 104_729));
     let count = |n: u64| RangeRequest { count_only: true, ..get(n) };
-    each("count of one key", SAMPLE, count, |get| (read(&store, &get).unwrap(), get));
-    each("get", SAMPLE, get, |get| (read(&store, &get).unwrap(), get));
-    whole("range of everything, per key", KEYS, || {
+    time_calls("count of one key", SAMPLE, count, |get| (read(&store, &get).unwrap(), get));
+    time_calls("get", SAMPLE, get, |get| (read(&store, &get).unwrap(), get));
+    time_rounds("range of everything, per key", KEYS, || {
         assert_eq!(read_in_steps(&store, &all(), 1000).unwrap().kvs.len() as u64, KEYS);
     });
     let pages = |store: &Store| {
         let (mut cursor, mut bytes) = (None, Vec::new());
         loop {
-            match store.find(&all(), cursor.take(), 1000).unwrap() {
+            match store.range_records(&all(), cursor.take(), 1000).unwrap() {
                 Step::More(more) => cursor = Some(more),
                 Step::Done(mut found) => {
                     let header = ResponseHeader::default();
@@ -100,29 +105,29 @@ fn main() {
             }
         }
     };
-    whole("find everything and encode it, per key", KEYS, || {
+    time_rounds("find everything and encode it, per key", KEYS, || {
         black_box(pages(&store));
     });
-    whole("range of everything as messages, encoded, per key", KEYS, || {
+    time_rounds("range of everything as messages, encoded, per key", KEYS, || {
         black_box(read_in_steps(&store, &all(), 1000).unwrap().encode_to_vec().len());
     });
-    whole("range with limit 500, per key", 1000 * 500, || {
+    time_rounds("range with limit 500, per key", 1000 * 500, || {
         for n in 0..1000 {
             let page = RangeRequest { key: key(n).into(), limit: 500, ..all() };
             black_box(read(&store, &page).unwrap());
         }
     });
-    whole("count of everything", 1, || {
+    time_rounds("count of everything", 1, || {
         black_box(read(&store, &RangeRequest { count_only: true, ..all() }).unwrap());
     });
-    whole("count at an old revision, per key", KEYS, || {
+    time_rounds("count at an old revision, per key", KEYS, || {
         let past = RangeRequest { count_only: true, revision: KEYS as i64, ..all() };
         black_box(read(&store, &past).unwrap());
     });
-    whole("full hash, per record", KEYS + SAMPLE, || {
+    time_rounds("full hash, per record", KEYS + SAMPLE, || {
         black_box(store.full_hash());
     });
-    whole("load, per row", KEYS, || {
+    time_rounds("load, per row", KEYS, || {
         let mut loader = Loader::new();
         for row in &table {
             loader.row(&row.key, row.value.as_deref().unwrap()).unwrap();

@@ -6,7 +6,7 @@
 use std::time::Instant;
 
 use quorate_core::wal::Write;
-use quorate_testkit::wal::model::{entry, founded, hard, layout, reopen, run, write};
+use quorate_testkit::wal::model::{bootstrapped, entry, hard, layout, reopen, run, write};
 
 const ROUNDS: u64 = 400;
 
@@ -23,7 +23,7 @@ fn writes(count: u64, round: u64, command: &[u8]) -> Vec<Write> {
 
 fn nanoseconds_per_entry() {
     for count in [1, 16, 256] {
-        let (_, mut wal) = founded(layout(16 << 20));
+        let (_, mut wal) = bootstrapped(layout(16 << 20));
         let (mut spent, mut ops) = (0, Vec::new());
         for round in 0..ROUNDS {
             let writes = writes(count, round, &[b'x'; 300]);
@@ -39,7 +39,7 @@ fn nanoseconds_per_entry() {
 }
 
 fn milliseconds_to_recover() {
-    let (mut disk, mut wal) = founded(layout(16 << 20));
+    let (mut disk, mut wal) = bootstrapped(layout(16 << 20));
     for round in 0..ROUNDS {
         run(&mut disk, &mut wal, &writes(256, round, &[b'x'; 300]));
     }

@@ -11,14 +11,14 @@ use quorate_core::api::Subject;
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::store::{Record, Revision, Store, Written};
 use quorate_core::types::Ticks;
-use quorate_core::watch::{Hub, Settings, StreamId, WatchInput, Watching};
+use quorate_core::watch::{Hub, Settings, StreamId, WatchActor, WatchInput};
 use quorate_testkit::watch::harness::{SETTINGS, watch};
 
-const ROOMY: Settings =
+const UNLIMITED: Settings =
     Settings { queue: usize::MAX, message: 1 << 18, progress: Ticks(60_000), ..SETTINGS };
 
 fn change(main: i64, key: &str) -> Written {
-    let pair = KeyValue {
+    let kv = KeyValue {
         key: key.as_bytes().to_vec().into(),
         create_revision: main,
         mod_revision: main,
@@ -26,14 +26,14 @@ fn change(main: i64, key: &str) -> Written {
         value: vec![7; 256].into(),
         lease: 0,
     };
-    let record = Record::parse(&pair.encode_to_vec()).unwrap();
+    let record = Record::parse(&kv.encode_to_vec()).unwrap();
     Written { at: Revision { main, sub: 0 }, record, previous: None }
 }
 
 /// Creates a watcher on each `key(n)`, then publishes `changes` single changes to those keys.
 fn measure(name: &str, watchers: u64, changes: u64, key: impl Fn(u64) -> (String, String)) {
     let store = Store::new();
-    let mut watching = Watching::new(Hub::new(ROOMY, 1, 0));
+    let mut watching = WatchActor::new(Hub::new(UNLIMITED, 1, 0));
     let mut inputs = VecDeque::new();
     for stream in 0..10 {
         inputs.push_back(WatchInput::Open {

@@ -26,19 +26,19 @@
 mod actor;
 mod admission;
 mod batching;
-mod border;
 mod disks;
 mod forwards;
 mod inbox;
+mod interface;
 mod lease;
 mod membership;
-mod moves;
 mod pending;
 mod proposals;
 mod publish;
 mod reads;
 mod ready;
 mod shutdown;
+mod transfer;
 mod versions;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -56,27 +56,29 @@ use crate::types::{ClusterId, LogId, NodeId, RequestId, Seconds, Term, Ticks};
 pub use actor::{Consensus, Round, install};
 use admission::Admission;
 pub use admission::FORWARDS;
-pub use batching::{Gathering, Urgency, Wait};
-pub use border::{Input, Output};
+pub use batching::{Batcher, Urgency, Wait};
 use disks::DiskMonitor;
 pub use disks::{DiskOutput, DiskReport, RESUME_BYTES, SpaceState};
 pub use inbox::{Dropped, INBOX_BYTES, Inbox};
+pub use interface::{Input, Output};
 use lease::Leases;
 use membership::Membership;
-use moves::{Goal, Moves};
 use pending::PendingRequests;
-use proposals::{Pending, Repetitions};
+use proposals::{Pending, ResendBudget};
 pub use publish::{Publish, PublishInput, PublishStep};
 use reads::Reads;
-pub use shutdown::{LastCalls, Resign, ResignInput, ResignStep, Resigned};
+pub use shutdown::{RequestDrain, Resign, ResignInput, ResignStep, Resigned};
+use transfer::{Goal, Transfers};
 use versions::Versions;
+
+pub use crate::compat::renamed::member::*;
 
 /// Back-pressure: committed entries that wait to be applied (semantics KV-35).
 const MAX_UNAPPLIED: u64 = 5000;
 /// Back-pressure: bytes that wait for a quorum.
 const MAX_UNCOMMITTED_BYTES: u64 = 256 << 20;
 /// The retry interval for requests to the leader. ReadIndex retries start sooner (KV-21).
-const ASK_AGAIN: Ticks = Ticks::from_millis(500);
+const RETRY_INTERVAL: Ticks = Ticks::from_millis(500);
 
 /// A member's identity, timing and limits.
 #[derive(Clone, Copy, Debug)]
@@ -121,24 +123,24 @@ pub struct Member {
     pending: PendingRequests,
     deadlines: VecDeque<(Ticks, u64)>,
     unsent: BTreeMap<u64, Bytes>,
-    repetitions: Repetitions,
+    resends: ResendBudget,
     reads: Reads,
     leases: Leases,
-    moves: Moves,
+    transfers: Transfers,
     membership: Membership,
     versions: Versions,
     disks: DiskMonitor,
-    election: Ticks,
+    election_timeout: Ticks,
     admission: Admission,
     /// The latest term whose leader returned a forwarded command, and has therefore stepped down.
     ended_term: Term,
     /// The term of the last entry passed to the store.
-    handed_term: Term,
+    delivered_term: Term,
     /// Forwarded commands that were admitted during a leadership transfer.
-    held: VecDeque<(NodeId, Term, Bytes)>,
+    held_forwards: VecDeque<(NodeId, Term, Bytes)>,
     /// The term and leader at the last flush.
-    led_by: (Term, Option<NodeId>),
-    changes: u64,
+    last_leader: (Term, Option<NodeId>),
+    leader_changes: u64,
     /// The pending `CatchUp` request.
     catching_up: Option<u64>,
     replies: Vec<Output>,
@@ -188,20 +190,20 @@ impl Member {
             pending: PendingRequests::default(),
             deadlines: VecDeque::new(),
             unsent: BTreeMap::new(),
-            repetitions: Repetitions::default(),
+            resends: ResendBudget::default(),
             reads: Reads::new(config.heartbeat),
             leases,
-            moves: Moves::default(),
+            transfers: Transfers::default(),
             membership: Membership::default(),
             versions: Versions::default(),
             disks: DiskMonitor::new(config.heartbeat, config.election),
-            election: config.election,
+            election_timeout: config.election,
             admission: Admission::new(config.forwards),
             ended_term: Term(0),
-            handed_term: Term(0),
-            held: VecDeque::new(),
-            led_by: (Term(0), None),
-            changes: 0,
+            delivered_term: Term(0),
+            held_forwards: VecDeque::new(),
+            last_leader: (Term(0), None),
+            leader_changes: 0,
             catching_up: None,
             replies: Vec::new(),
         }
@@ -227,9 +229,9 @@ impl Member {
             }
             Input::Applied { id, facts } => {
                 self.raft.applied(id.index);
-                self.learn_of_members(&facts);
-                self.versions.learn(&facts);
-                self.leases.learn(facts);
+                self.update_members(&facts);
+                self.versions.on_applied(&facts);
+                self.leases.on_applied(facts);
             }
             Input::Stored(index) => self.raft.checkpointed(index),
             Input::Captured { outgoing, chunk } => self.raft.chunk_read(outgoing, chunk),
@@ -253,30 +255,31 @@ impl Member {
     pub fn flush(&mut self, out: &mut Vec<Output>) {
         loop {
             let first = out.len();
-            self.notice_leader();
+            self.check_leader_change();
             self.release_held();
             self.send_unsent();
-            self.ask();
+            self.request_read_index();
             self.process_leases();
-            self.steer_membership();
+            self.reconcile_membership();
             self.raft.flush(out);
             let confirmed = self.raft.confirmed_reads();
             let round_is_due = !confirmed.is_empty() && self.raft.has_readers();
             for (reader, index) in confirmed {
                 match reader {
-                    Reader::Own { round } => self.reads.answered(round, index),
+                    Reader::Own { round } => self.reads.confirmed(round, index),
                     Reader::Leases { round } => self.leases.confirmed(round, index),
                     Reader::Peer { .. } => {}
                 }
             }
-            let again = self.learn_of_handed(&out[first..]);
-            let more = again || round_is_due || self.reads.wants_to_ask() || self.has_lease_work();
+            let has_retries = self.track_committed(&out[first..]);
+            let more =
+                has_retries || round_is_due || self.reads.is_request_due() || self.has_lease_work();
             if !more || self.raft.leader_id().is_none() {
                 break;
             }
         }
         self.release_reads(out);
-        self.answer_moves();
+        self.complete_transfers();
         out.append(&mut self.replies);
     }
 
@@ -300,18 +303,18 @@ impl Member {
 
     /// Returns a label and a count for each kind of unfinished work. Anything left once the cluster
     /// is idle is a leak.
-    pub fn under_way(&self) -> impl Iterator<Item = (&'static str, usize)> {
-        let (asked, to_answer, parked) = self.leases.open();
+    pub fn in_flight(&self) -> impl Iterator<Item = (&'static str, usize)> {
+        let (lease_calls, leader_calls, parked) = self.leases.pending_counts();
         let own = [
             ("requests", self.pending.len()),
             ("bytes of requests", self.pending.bytes() as usize),
             ("deadlines of requests", self.deadlines.len()),
             ("proposals", self.unsent.len()),
-            ("forwards that wait for a change of leader", self.held.len()),
-            ("reads", self.reads.open()),
-            ("changes of leader that somebody waits for", self.moves.open()),
-            ("calls about leases", asked),
-            ("calls about leases that the leader is to answer", to_answer),
+            ("forwards that wait for a change of leader", self.held_forwards.len()),
+            ("reads", self.reads.pending_count()),
+            ("changes of leader that somebody waits for", self.transfers.pending_count()),
+            ("calls about leases", lease_calls),
+            ("calls about leases that the leader is to answer", leader_calls),
             ("renewals that wait for an entry", parked),
         ];
         own.into_iter().chain(self.raft.under_way()).filter(|(_, count)| *count > 0)
@@ -333,14 +336,14 @@ impl Member {
             && (deadline <= self.now || !self.pending.contains(n))
         {
             self.deadlines.pop_front();
-            self.give_up(n);
+            self.time_out(n);
         }
-        self.forward_again();
-        self.reads.repeat_late(self.now);
+        self.resend_forwards();
+        self.reads.retry_overdue(self.now);
         self.retry_lease_requests();
         self.leases.drop_timed_out_calls(self.now, self.timeout);
-        self.end_farewells();
-        self.look_at_releases();
+        self.expire_removed_members();
+        self.check_cluster_version();
     }
 
     fn on_receive(&mut self, envelope: Envelope) {
@@ -352,14 +355,14 @@ impl Member {
             Message::Forward { command } => self.on_forward(envelope.from, envelope.term, command),
             Message::Returned { term, command } => self.on_returned(term, command),
             Message::ReadIndex { boot, round, index } if boot == self.boot => {
-                self.reads.answered(round, index); // Stale rounds are ignored.
+                self.reads.confirmed(round, index); // Stale rounds are ignored.
             }
             Message::ReadIndex { .. } => {}
             Message::AskLeases { boot, questions } => {
-                self.on_ask_leases(envelope.from, envelope.term, boot, &questions);
+                self.on_lease_requests(envelope.from, envelope.term, boot, &questions);
             }
             Message::TellLeases { boot, index, answers } if boot == self.boot => {
-                self.on_tell_leases(index, &answers);
+                self.on_lease_responses(index, &answers);
             }
             Message::TellLeases { .. } => {}
             message => self.raft.step(Envelope { message, ..envelope }),
@@ -375,22 +378,22 @@ impl Member {
             self.replies.push(Output::Reply(id, Unavailable::NoLeader));
             return;
         }
-        if matches!(&request, Request::Propose(command) if self.refuses(command)) {
+        if matches!(&request, Request::Propose(command) if self.should_reject(command)) {
             self.replies.push(Output::Reply(id, Unavailable::TooManyRequests));
             return;
         }
         if !matches!(request, Request::CatchUp) {
             self.deadlines.push_back((Ticks(self.now.0 + self.timeout.0), id.n));
         }
-        self.pending.insert(id.n, Pending::new(self.changes, &request));
+        self.pending.insert(id.n, Pending::new(self.leader_changes, &request));
         match request {
             Request::Propose(command) => _ = self.unsent.insert(id.n, command),
-            Request::Read => self.reads.arrived(id.n),
+            Request::Read => self.reads.enqueue(id.n),
             Request::CatchUp => self.on_catch_up(id.n),
-            Request::KeepAlive(lease) => self.leases.arrived(id.n, lease, true),
-            Request::TimeToLive(lease) => self.leases.arrived(id.n, lease, false),
-            Request::MoveLeader(target) => self.on_move(id.n, Goal::To(target)),
-            Request::Resign => self.on_move(id.n, Goal::Away),
+            Request::KeepAlive(lease) => self.leases.enqueue(id.n, lease, true),
+            Request::TimeToLive(lease) => self.leases.enqueue(id.n, lease, false),
+            Request::MoveLeader(target) => self.on_transfer_request(id.n, Goal::To(target)),
+            Request::Resign => self.on_transfer_request(id.n, Goal::Away),
         }
         self.send_unsent();
     }
@@ -399,8 +402,8 @@ impl Member {
     /// was overwritten.
     fn has_applied_all_until(&self, written: LogId) -> bool {
         let applied = self.raft.last_applied();
-        let is_under_way = written.index > applied && self.raft.node().log().contains(written);
-        !is_under_way && self.raft.noop_index().is_some_and(|own| applied >= own)
+        let is_pending = written.index > applied && self.raft.node().log().contains(written);
+        !is_pending && self.raft.noop_index().is_some_and(|own| applied >= own)
     }
 
     /// Whether to reject a proposal because of overload (KV-35).
@@ -408,7 +411,7 @@ impl Member {
     /// The member's own publish command is exempt: it is required for readiness, and the store may
     /// lag for as long as clients write. There is only one at a time. That cannot be verified for a
     /// peer, so forwarded commands are never exempt.
-    fn refuses(&self, command: &[u8]) -> bool {
+    fn should_reject(&self, command: &[u8]) -> bool {
         self.is_overloaded() && !publishes(command)
     }
 
@@ -422,13 +425,13 @@ impl Member {
 
     /// Handles a change of term or leader. Reads that await the previous leader's read index fail
     /// (KV-21).
-    fn notice_leader(&mut self) {
-        let led_by = (self.raft.current_term(), self.raft.leader_id());
-        if led_by == self.led_by {
+    fn check_leader_change(&mut self) {
+        let current = (self.raft.current_term(), self.raft.leader_id());
+        if current == self.last_leader {
             return;
         }
-        self.led_by = led_by;
-        self.changes += 1;
+        self.last_leader = current;
+        self.leader_changes += 1;
         if self.raft.is_leader() {
             self.admission.lead(self.raft.current_term());
         }
@@ -441,9 +444,9 @@ impl Member {
         }
     }
 
-    fn ask(&mut self) {
+    fn request_read_index(&mut self) {
         let Some(leader) = self.raft.leader_id() else { return };
-        let Some(round) = self.reads.ask(self.now) else { return };
+        let Some(round) = self.reads.take_request(self.now) else { return };
         if leader == self.raft.id() {
             self.raft.read_index(Reader::Own { round });
         } else {
@@ -452,7 +455,7 @@ impl Member {
     }
 
     fn release_reads(&mut self, out: &mut Vec<Output>) {
-        for n in self.reads.readable(self.raft.last_applied()) {
+        for n in self.reads.take_readable(self.raft.last_applied()) {
             if self.pending.remove(n).is_some() {
                 out.push(Output::Readable(self.id(n)));
             }
@@ -460,24 +463,24 @@ impl Member {
     }
 
     /// Fails request `n` with a timeout error, if it is still pending.
-    fn give_up(&mut self, n: u64) {
+    fn time_out(&mut self, n: u64) {
         let Some(pending) = self.pending.remove(n) else { return };
         if pending.is_read {
             self.reads.forget(n);
         }
         self.unsent.remove(&n);
-        let why = if self.leases.forget(n) {
+        let error = if self.leases.forget(n) {
             self.raft.leader_id().map_or(Unavailable::NoLeader, |_| Unavailable::Timeout) // LE-10
-        } else if self.moves.forget(n) {
+        } else if self.transfers.forget(n) {
             Unavailable::HandoverTimeout
         } else if !pending.is_read && pending.proposed.is_none() {
             Unavailable::NeverProposed
-        } else if pending.proposed.is_some() && pending.changes != self.changes {
+        } else if pending.proposed.is_some() && pending.leader_changes != self.leader_changes {
             Unavailable::TimeoutLeaderLost
         } else {
             Unavailable::Timeout
         };
-        self.replies.push(Output::Reply(self.id(n), why));
+        self.replies.push(Output::Reply(self.id(n), error));
     }
 
     fn id(&self, n: u64) -> RequestId {

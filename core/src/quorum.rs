@@ -37,12 +37,12 @@ impl Configuration {
     #[must_use]
     pub fn in_command(command: &Bytes) -> Option<Self> {
         let begins = |tag: [u8; 2]| command.starts_with(&tag);
-        if !begins(FOUNDING) && !begins(VOTERS) {
+        if !begins(BOOTSTRAP_TAG) && !begins(VOTERS_TAG) {
             return None;
         }
         match Command::decode(command.clone()).ok()?.action? {
-            Action::Configuration(founding) => {
-                let voters = founding.members.iter().filter(|member| !member.is_learner);
+            Action::Configuration(initial) => {
+                let voters = initial.members.iter().filter(|member| !member.is_learner);
                 Some(Self::of(voters.map(|member| NodeId(member.id))))
             }
             Action::Voters(voters) => Some(Self::from(&voters)),
@@ -89,8 +89,8 @@ impl Quorum for Configuration {
 }
 
 /// The encoded tags of `configuration` and `voters` in `log.proto`.
-const FOUNDING: [u8; 2] = [0xa2, 0x01];
-const VOTERS: [u8; 2] = [0xd2, 0x01];
+const BOOTSTRAP_TAG: [u8; 2] = [0xa2, 0x01];
+const VOTERS_TAG: [u8; 2] = [0xd2, 0x01];
 
 impl From<&Voters> for Configuration {
     fn from(wire: &Voters) -> Self {

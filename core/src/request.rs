@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  put, delete, txn, ..  --check--> Command, encoded once --> Request::Propose --> Member --> log
-//!  range, read-only txn  --check--> Request::Read --> Member --> Answer::Readable --> Store
+//!  range, read-only txn  --check--> Request::Read --> Member --> Readable ----------> Store
 //!                        serializable: straight to the store
 //! ```
 //! Consensus treats a command as opaque bytes. Each command gets an allocation of its exact size,
@@ -35,6 +35,7 @@ use crate::types::{LeaseId, LeaseLife, NodeId, RequestId, Seconds};
 pub use self::cost::{cost, kept_bytes};
 pub use self::txn::{MAX_TXN_DEPTH, MAX_TXN_OPS, TxnKind, check_txn, check_txn_at, txn_kind};
 pub(crate) use self::txn::{may_repeat_keys, txn_level};
+pub use crate::compat::renamed::request::*;
 
 /// etcd's default for `max-request-bytes`: 1.5 MiB.
 pub const MAX_REQUEST_BYTES: usize = 1_572_864;
@@ -55,7 +56,7 @@ const V2_CHANGE_BYTES: usize = LARGEST_REQUEST_BYTES / 2;
 
 /// The maximum encoded size of a member, which is mostly its peer URLs. The whole member list must
 /// fit in one row, and in one response to a joining member.
-const MEMBER_BYTES: usize = 16 << 10;
+const MAX_MEMBER_BYTES: usize = 16 << 10;
 
 /// The longest TTL that may be granted (LE-2).
 pub const MAX_TTL: Seconds = Seconds(9_000_000_000);
@@ -113,7 +114,7 @@ pub enum Request {
 
 /// The result of a [`Request`].
 #[derive(Clone, PartialEq, Debug)]
-pub enum Answer {
+pub enum RequestOutcome {
     /// The member is ready to serve clients.
     Ready,
     /// The store is recent enough for the linearizable read.
@@ -240,7 +241,7 @@ pub fn compact(
 /// Encodes the first command of a new cluster's log. It is identical on all initial members, and
 /// has no request ID.
 #[must_use]
-pub fn found(members: Vec<etcdserverpb::Member>) -> Bytes {
+pub fn bootstrap_command(members: Vec<etcdserverpb::Member>) -> Bytes {
     let action = Some(Action::Configuration(Configuration { members, ..Configuration::default() }));
     Bytes::from(Command { member: 0, boot: 0, n: 0, caller: None, action }.encode_to_vec())
 }
@@ -326,7 +327,7 @@ fn is_too_long(action: &Action) -> bool {
     }
     matches!(action, Action::MemberChange(MemberChange {
         change: Some(member_change::Change::Add(member) | member_change::Change::Update(member)), ..
-    }) if member.encoded_len() > MEMBER_BYTES)
+    }) if member.encoded_len() > MAX_MEMBER_BYTES)
 }
 
 fn check_put(put: &PutRequest) -> Result<(), Refusal> {
@@ -352,7 +353,7 @@ fn check_grant(grant: &LeaseGrantRequest) -> Result<(), Refusal> {
 /// Checks that no plaintext password or unhashed token enters the log. Client errors are detected
 /// at apply time, because the permission check must come first.
 fn check_auth(command: &AuthCommand) -> Result<(), Refusal> {
-    let sound = match &command.change {
+    let is_valid = match &command.change {
         Some(Change::UserAdd(add)) => add.password.is_empty(),
         Some(Change::UserChangePassword(change)) => change.password.is_empty(),
         Some(Change::LogIn(log_in)) => log_in.token.len() == 32,
@@ -369,7 +370,7 @@ fn check_auth(command: &AuthCommand) -> Result<(), Refusal> {
         ) => true,
         None => false,
     };
-    if sound { Ok(()) } else { Err(Refusal::InvalidAuthManagement) }
+    if is_valid { Ok(()) } else { Err(Refusal::InvalidAuthManagement) }
 }
 
 /// Checks that an added or updated member has peer URLs. Their syntax is validated where the

@@ -28,11 +28,11 @@
 //!   call is never denied based on state older than the call.
 
 mod access;
+mod capacity;
 mod keep_alive;
 mod login;
 mod reading;
 mod response;
-mod room;
 mod route;
 mod stage;
 mod waiters;
@@ -52,11 +52,12 @@ use crate::api::{Credentials, Method, TokenId, Unavailable};
 use crate::request::{RequestLimits, TxnKind, check_txn, txn_kind};
 use crate::types::{LeaseId, NodeId, Seconds};
 
+pub use self::capacity::{DEFAULT_QUOTA, DiskSpace, QuotaHistory, WriteCapacity, quota};
 pub use self::keep_alive::{KeepAliveLimits, KeepAlives, KeptAlive};
 pub use self::response::Response;
-pub use self::room::{DiskRoom, Past, Room, USUAL_QUOTA, quota};
 pub use self::route::{Next, Route};
 pub use self::waiters::{WaitLimits, Waiters};
+pub use crate::compat::renamed::router::*;
 #[allow(deprecated)]
 pub use crate::compat::response_budget::{Reservation, ResponseBudget};
 pub use crate::limits::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
@@ -242,7 +243,7 @@ impl Call {
     pub fn admission(&self, state: MemberState) -> Admission {
         let MemberState { ready, led, outdated, learner, versions } = state;
         match self.caller {
-            Caller::System if outdated && self.request.is_new() => {
+            Caller::System if outdated && self.request.needs_newer_release() => {
                 Admission::Refuse(Unavailable::OldMember)
             }
             Caller::System => Admission::Enter,
@@ -258,7 +259,7 @@ impl Call {
             Caller::Client { needs_leader: true, .. } if !led => {
                 Admission::Refuse(Unavailable::NoLeader)
             }
-            Caller::Client { .. } if outdated && self.request.is_new() => {
+            Caller::Client { .. } if outdated && self.request.needs_newer_release() => {
                 Admission::Refuse(Unavailable::OldMember)
             }
             Caller::Client { .. } if self.request.needs_versions() => {
@@ -272,7 +273,7 @@ impl Call {
 impl Request {
     /// Whether release 0.1.0 cannot apply the command: it changes auth, alarms or membership, or
     /// exceeds that release's fixed limits.
-    fn is_new(&self) -> bool {
+    fn needs_newer_release(&self) -> bool {
         let RequestLimits { bytes, txn_ops } = RequestLimits::USUAL;
         if let Self::Txn(txn) = self {
             let is_long = || check_txn(txn, txn_ops) != check_txn(txn, usize::MAX);
@@ -288,7 +289,7 @@ impl Request {
     #[must_use]
     pub fn needs_versions(&self) -> bool {
         let enable = DowngradeAction::Enable as i32;
-        matches!(self, Self::Downgrade(ask) if ask.action == enable)
+        matches!(self, Self::Downgrade(request) if request.action == enable)
             || matches!(self, Self::V2Change(_))
     }
 

@@ -30,13 +30,14 @@ use core::fmt;
 
 pub use quorate_raft::{Chunk, IncomingId, OutgoingId};
 
+pub use crate::compat::renamed::snap::*;
 use crate::quorum::Configuration;
 use crate::types::{Index, LogId, NodeId, Term};
 use crate::wal::{FileOp, ReadDisk};
 
 /// A received chunk to store.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Piece {
+pub struct ReceivedChunk {
     /// The transfer. Its chunks arrive in order and without gaps.
     pub incoming: IncomingId,
     /// The sender.
@@ -47,7 +48,7 @@ pub struct Piece {
 
 /// The result of storing a received chunk.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Kept {
+pub enum ChunkResult {
     /// The chunk was written. Holds the bytes received so far, which need not be durable.
     Part(u64),
     /// The snapshot is complete, verified, and durable under its final name. Holds its membership.
@@ -58,14 +59,14 @@ pub enum Kept {
 
 /// The disk space available for a snapshot, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SnapshotRoom {
+pub struct SnapshotSpace {
     /// The free space.
     pub free: u64,
     /// The size of the current backend, which is deleted before the new one is written.
     pub store: u64,
 }
 
-impl SnapshotRoom {
+impl SnapshotSpace {
     /// Unlimited space.
     pub const ENDLESS: Self = Self { free: u64::MAX, store: 0 };
 
@@ -74,18 +75,18 @@ impl SnapshotRoom {
     /// backend.
     #[must_use]
     pub fn lacks(self, chunk: &Chunk) -> Option<u64> {
-        let whole = chunk.total.max(chunk.end());
-        let copy = room_for_tables(whole).saturating_sub(self.store);
-        let needed = (whole - chunk.offset).saturating_add(copy);
+        let total = chunk.total.max(chunk.end());
+        let backend = space_for_tables(total).saturating_sub(self.store);
+        let needed = (total - chunk.offset).saturating_add(backend);
         (needed > self.free).then(|| needed - self.free)
     }
 }
 
 /// Returns the disk space needed to write `records` bytes as tables, including indexes, a journal
 /// and concurrent WAL growth. The overhead, about 32 MiB in practice, is below the minimum disk
-/// reserve (`router/room.rs`).
+/// reserve (`router/capacity.rs`).
 #[must_use]
-pub fn room_for_tables(records: u64) -> u64 {
+pub fn space_for_tables(records: u64) -> u64 {
     records.saturating_add(records.min(56 << 20))
 }
 
@@ -112,7 +113,7 @@ pub enum Order {
         arrived: bool,
     },
     /// Store a received chunk ([`SnapshotFiles::keep`]).
-    Keep(Piece),
+    Keep(ReceivedChunk),
     /// Delete a received snapshot ([`SnapshotFiles::forget`]).
     Forget(LogId),
 }
@@ -143,19 +144,21 @@ pub enum Clearing {
 /// The files of received snapshots, and the operations on them.
 #[derive(Debug, Default)]
 pub struct SnapshotFiles {
-    draft: Option<LogId>,
-    whole: BTreeSet<Place>,
+    partial: Option<LogId>,
+    complete: BTreeSet<Position>,
 }
 
 /// A `LogId` that sorts by index.
-type Place = (Index, Term);
+type Position = (Index, Term);
 
 impl fmt::Display for Order {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Capture { outgoing, offset, .. } => write!(f, "capture {outgoing} from {offset}"),
             Self::Release { outgoing, .. } => write!(f, "release {outgoing}"),
-            Self::Keep(Piece { incoming, chunk, .. }) => write!(f, "keep {incoming}: {chunk}"),
+            Self::Keep(ReceivedChunk { incoming, chunk, .. }) => {
+                write!(f, "keep {incoming}: {chunk}")
+            }
             Self::Forget(snapshot) => write!(f, "forget {snapshot}"),
         }
     }
@@ -164,18 +167,19 @@ impl fmt::Display for Order {
 impl SnapshotFiles {
     /// Lists the complete snapshots that earlier runs left.
     pub fn open<D: ReadDisk>(disk: &D) -> Result<Self, String> {
-        let whole = list(disk, Form::Whole)?.map(|(snapshot, _)| (snapshot.index, snapshot.term));
-        Ok(Self { whole: whole.collect(), ..Self::default() })
+        let whole =
+            list(disk, Form::Complete)?.map(|(snapshot, _)| (snapshot.index, snapshot.term));
+        Ok(Self { complete: whole.collect(), ..Self::default() })
     }
 
     /// Returns the complete snapshots.
     pub fn newest_first(&self) -> impl Iterator<Item = LogId> {
-        self.whole.iter().rev().map(|&(index, term)| LogId { index, term })
+        self.complete.iter().rev().map(|&(index, term)| LogId { index, term })
     }
 
     /// Returns the operations that delete incomplete snapshots.
     pub fn drafts<D: ReadDisk>(disk: &D) -> Result<Vec<FileOp>, String> {
-        Ok(list(disk, Form::Draft)?.map(|(_, name)| FileOp::Remove { name }).collect())
+        Ok(list(disk, Form::Partial)?.map(|(_, name)| FileOp::Remove { name }).collect())
     }
 
     /// Decides how a member starts whose log begins after `base`. `stored` is the backend's last
@@ -185,8 +189,8 @@ impl SnapshotFiles {
         if stored.index >= base.index {
             return Ok(Opening::UseStore);
         }
-        if self.whole.contains(&(base.index, base.term)) {
-            return Ok(Opening::Install { snapshot: base, name: name(base, Form::Whole) });
+        if self.complete.contains(&(base.index, base.term)) {
+            return Ok(Opening::Install { snapshot: base, name: name(base, Form::Complete) });
         }
         Err(format!(
             "the backend ends at entry {stored}, the WAL begins after entry {base}, and there is \
@@ -198,24 +202,24 @@ impl SnapshotFiles {
     /// Plans the writing of a chunk. Chunks must arrive in order. The first creates the file and
     /// deletes any earlier partial one, and the last syncs and renames it.
     pub fn keep(&mut self, chunk: &Chunk, out: &mut Vec<FileOp>) {
-        let draft = name(chunk.snapshot, Form::Draft);
+        let draft = name(chunk.snapshot, Form::Partial);
         if chunk.offset == 0 {
-            self.drop_draft(out);
+            self.remove_partial(out);
             out.push(FileOp::Create { name: draft.clone(), size: 0, filled: true });
-            self.draft = Some(chunk.snapshot);
+            self.partial = Some(chunk.snapshot);
         }
-        assert_eq!(self.draft, Some(chunk.snapshot), "{chunk} arrived before the first chunk");
+        assert_eq!(self.partial, Some(chunk.snapshot), "{chunk} arrived before the first chunk");
         let (offset, bytes) = (chunk.offset, chunk.bytes.clone());
         out.push(FileOp::Write { name: draft.clone(), offset, bytes });
         if chunk.last {
-            self.draft = None;
-            self.whole.insert((chunk.snapshot.index, chunk.snapshot.term));
+            self.partial = None;
+            self.complete.insert((chunk.snapshot.index, chunk.snapshot.term));
             out.extend([
                 FileOp::Sync { name: draft.clone() },
                 // Without this, the rename could become durable before the creation, and move the
                 // draft of an earlier run.
                 FileOp::SyncDir,
-                FileOp::Rename { from: draft, to: name(chunk.snapshot, Form::Whole) },
+                FileOp::Rename { from: draft, to: name(chunk.snapshot, Form::Complete) },
                 FileOp::SyncDir,
             ]);
         }
@@ -223,11 +227,11 @@ impl SnapshotFiles {
 
     /// Plans the deletion of a partial or complete snapshot.
     pub fn forget(&mut self, snapshot: LogId, out: &mut Vec<FileOp>) {
-        if self.draft == Some(snapshot) {
-            self.drop_draft(out);
+        if self.partial == Some(snapshot) {
+            self.remove_partial(out);
         }
-        if self.whole.remove(&(snapshot.index, snapshot.term)) {
-            out.push(FileOp::Remove { name: name(snapshot, Form::Whole) });
+        if self.complete.remove(&(snapshot.index, snapshot.term)) {
+            out.push(FileOp::Remove { name: name(snapshot, Form::Complete) });
             out.push(FileOp::SyncDir);
         }
     }
@@ -236,18 +240,18 @@ impl SnapshotFiles {
     /// is synced first, because a killed process may not have done so.
     pub fn clear(&mut self) -> Vec<Clearing> {
         let mut files = Vec::new();
-        self.drop_draft(&mut files);
-        let first = (!self.whole.is_empty()).then_some(Clearing::SyncStore);
-        while let Some((index, term)) = self.whole.pop_first() {
-            files.push(FileOp::Remove { name: name(LogId { index, term }, Form::Whole) });
+        self.remove_partial(&mut files);
+        let first = (!self.complete.is_empty()).then_some(Clearing::SyncStore);
+        while let Some((index, term)) = self.complete.pop_first() {
+            files.push(FileOp::Remove { name: name(LogId { index, term }, Form::Complete) });
             files.push(FileOp::SyncDir);
         }
         first.into_iter().chain(files.into_iter().map(Clearing::Execute)).collect()
     }
 
-    fn drop_draft(&mut self, out: &mut Vec<FileOp>) {
-        if let Some(draft) = self.draft.take() {
-            out.push(FileOp::Remove { name: name(draft, Form::Draft) });
+    fn remove_partial(&mut self, out: &mut Vec<FileOp>) {
+        if let Some(draft) = self.partial.take() {
+            out.push(FileOp::Remove { name: name(draft, Form::Partial) });
         }
     }
 }
@@ -255,13 +259,13 @@ impl SnapshotFiles {
 /// Returns the file name of a complete snapshot.
 #[must_use]
 pub fn file_name(snapshot: LogId) -> String {
-    name(snapshot, Form::Whole)
+    name(snapshot, Form::Complete)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Form {
-    Draft,
-    Whole,
+    Partial,
+    Complete,
 }
 
 /// Lists the snapshots of one form, with their file names.
@@ -275,8 +279,8 @@ fn list<D: ReadDisk>(
 
 fn name(snapshot: LogId, form: Form) -> String {
     let ending = match form {
-        Form::Draft => "tmp",
-        Form::Whole => "snap",
+        Form::Partial => "tmp",
+        Form::Complete => "snap",
     };
     format!("{:016x}-{:016x}.{ending}", snapshot.index.0, snapshot.term.0)
 }
@@ -286,11 +290,12 @@ fn parse(text: &str) -> Option<(LogId, Form)> {
     let number = |digits: Option<&str>| digits.and_then(|hex| u64::from_str_radix(hex, 16).ok());
     let snapshot =
         LogId { index: Index(number(text.get(..16))?), term: Term(number(text.get(17..33))?) };
-    let form = [Form::Draft, Form::Whole].into_iter().find(|form| name(snapshot, *form) == text)?;
+    let form =
+        [Form::Partial, Form::Complete].into_iter().find(|form| name(snapshot, *form) == text)?;
     Some((snapshot, form))
 }
 
-impl fmt::Display for Kept {
+impl fmt::Display for ChunkResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Part(end) => write!(f, "{end} bytes"),

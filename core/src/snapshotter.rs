@@ -15,9 +15,12 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::task::Poll;
 
+pub use crate::compat::renamed::snapshotter::*;
 use crate::member::Input;
 use crate::planted::Bug;
-use crate::snap::{Chunk, IncomingId, Kept, OutgoingId, Piece, SnapshotFiles, SnapshotRoom};
+use crate::snap::{
+    Chunk, ChunkResult, IncomingId, OutgoingId, ReceivedChunk, SnapshotFiles, SnapshotSpace,
+};
 use crate::store::{Capture, Damage, Loader, Reader, Recent, Store, Values};
 use crate::types::{ClusterId, LogId};
 use crate::wal::{FileOp, Identity};
@@ -27,7 +30,7 @@ use crate::wal::{FileOp, Identity};
 pub struct Snapshotter {
     cluster: ClusterId,
     /// The bytes of rows per chunk.
-    budget: usize,
+    chunk_bytes: usize,
     snapshot_files: SnapshotFiles,
     captures: BTreeMap<OutgoingId, Capture>,
     /// The snapshot being received, and the reader that builds a store from it.
@@ -41,24 +44,24 @@ pub struct Snapshotter {
 /// A result that is valid once the file operations planned with it have succeeded.
 #[derive(Debug)]
 #[must_use = "execute the operations, then call done()"]
-pub struct Unkept {
+pub struct PendingChunk {
     incoming: IncomingId,
-    kept: Kept,
+    kept: ChunkResult,
 }
 
 /// The reason why a snapshot was rejected.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum SnapshotRefusal {
+pub enum SnapshotRejection {
     /// The snapshot is corrupt.
     Damaged(Damage),
     /// The disk is short of this many bytes.
     NoRoom(u64),
 }
 
-impl fmt::Display for SnapshotRefusal {
+impl fmt::Display for SnapshotRejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Damaged(damage) => damage.fmt(f),
+            Self::Damaged(error) => error.fmt(f),
             Self::NoRoom(bytes) => {
                 write!(f, "not enough disk space: free {} MiB more", bytes.div_ceil(1 << 20))
             }
@@ -66,7 +69,7 @@ impl fmt::Display for SnapshotRefusal {
     }
 }
 
-impl Unkept {
+impl PendingChunk {
     /// Returns the input for consensus. Call it once every operation has succeeded.
     pub fn done(self) -> Input {
         Input::Kept { incoming: self.incoming, kept: self.kept }
@@ -74,19 +77,19 @@ impl Unkept {
 }
 
 impl Snapshotter {
-    /// Creates a snapshotter with the files that earlier runs left. Each chunk holds `budget` bytes
-    /// of rows.
+    /// Creates a snapshotter with the files that earlier runs left. Each chunk holds `chunk_bytes`
+    /// bytes of rows.
     #[must_use]
     pub fn new(
         identity: Identity,
-        budget: usize,
+        chunk_bytes: usize,
         snapshot_files: SnapshotFiles,
         _: Option<Bug>,
     ) -> Self {
         let (captures, incoming, ready) = (BTreeMap::new(), None, None);
         Self {
             cluster: identity.cluster,
-            budget,
+            chunk_bytes,
             snapshot_files,
             captures,
             incoming,
@@ -122,7 +125,9 @@ impl Snapshotter {
             return None;
         }
         assert_eq!(capture.offset(), offset, "chunks are captured in order");
-        let Poll::Ready(chunk) = capture.next_with(store, self.budget, values) else { return None };
+        let Poll::Ready(chunk) = capture.next_with(store, self.chunk_bytes, values) else {
+            return None;
+        };
         if chunk.last {
             // A slow receiver must not block the removal of compacted history.
             self.release(outgoing);
@@ -150,27 +155,28 @@ impl Snapshotter {
     /// Verifies a received chunk, and plans its write. Also returns the reason if it is rejected.
     pub fn keep(
         &mut self,
-        piece: &Piece,
-        room: SnapshotRoom,
+        received: &ReceivedChunk,
+        space: SnapshotSpace,
         out: &mut Vec<FileOp>,
-    ) -> (Unkept, Option<SnapshotRefusal>) {
-        let Piece { incoming, chunk, .. } = piece;
-        let read = if let Some(bytes) = room.lacks(chunk) {
+    ) -> (PendingChunk, Option<SnapshotRejection>) {
+        let ReceivedChunk { incoming, chunk, .. } = received;
+        let read = if let Some(bytes) = space.lacks(chunk) {
             self.incoming = None;
-            Err(SnapshotRefusal::NoRoom(bytes))
+            Err(SnapshotRejection::NoRoom(bytes))
         } else {
-            self.read(*incoming, chunk).map_err(SnapshotRefusal::Damaged)
+            self.read(*incoming, chunk).map_err(SnapshotRejection::Damaged)
         };
-        let (kept, why) = match read {
+        let (kept, error) = match read {
             Ok(()) => {
                 self.snapshot_files.keep(chunk, out);
-                let whole = self.ready.as_ref().filter(|_| chunk.last);
-                let whole = whole.map(|(_, store)| Kept::Whole(store.configuration().clone()));
-                (whole.unwrap_or(Kept::Part(chunk.end())), None)
+                let complete = self.ready.as_ref().filter(|_| chunk.last);
+                let complete =
+                    complete.map(|(_, store)| ChunkResult::Whole(store.configuration().clone()));
+                (complete.unwrap_or(ChunkResult::Part(chunk.end())), None)
             }
-            Err(why) => (Kept::Refused, Some(why)),
+            Err(error) => (ChunkResult::Refused, Some(error)),
         };
-        (Unkept { incoming: *incoming, kept }, why)
+        (PendingChunk { incoming: *incoming, kept }, error)
     }
 
     fn read(&mut self, incoming: IncomingId, chunk: &Chunk) -> Result<(), Damage> {
@@ -199,9 +205,9 @@ impl Snapshotter {
                 self.ready = Some((chunk.snapshot, store));
                 Ok(())
             }
-            Err(damage) => {
+            Err(error) => {
                 self.incoming = None;
-                Err(damage)
+                Err(error)
             }
         }
     }

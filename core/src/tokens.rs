@@ -18,7 +18,7 @@ use crate::api::{Login, TokenId};
 use crate::types::Ticks;
 
 /// The interval between removals of expired tokens.
-const SWEEP: Ticks = Ticks::from_millis(10_000);
+const SWEEP_INTERVAL: Ticks = Ticks::from_millis(10_000);
 
 /// The tokens that a member knows.
 #[derive(Debug)]
@@ -39,14 +39,14 @@ impl Tokens {
     /// Creates an empty table whose tokens expire after `ttl` of inactivity.
     #[must_use]
     pub fn new(ttl: Ticks) -> Self {
-        Self { ttl, now: Ticks(0), next_sweep: SWEEP, known: BTreeMap::new() }
+        Self { ttl, now: Ticks(0), next_sweep: SWEEP_INTERVAL, known: BTreeMap::new() }
     }
 
     /// Advances the clock, and periodically removes expired tokens.
     pub fn tick(&mut self, ticks: Ticks) {
         self.now.0 += ticks.0;
         if self.next_sweep <= self.now {
-            self.next_sweep = Ticks(self.now.0 + SWEEP.0);
+            self.next_sweep = Ticks(self.now.0 + SWEEP_INTERVAL.0);
             self.known.retain(|_, session| self.now < session.deadline);
         }
     }
@@ -60,7 +60,7 @@ impl Tokens {
     }
 
     /// Returns the user of a valid token, and restarts its TTL.
-    pub fn find(&mut self, token: &TokenId) -> Option<Login> {
+    pub fn authenticate(&mut self, token: &TokenId) -> Option<Login> {
         let now = self.now;
         let session = self.known.get_mut(token).filter(|session| now < session.deadline)?;
         session.deadline = Ticks(now.0 + self.ttl.0);

@@ -19,6 +19,7 @@ use alloc::string::String;
 use core::fmt;
 
 use crate::api::{Refusal, Unavailable, wire};
+pub use crate::compat::renamed::version::*;
 use crate::types::NodeId;
 
 /// An etcd release, such as 3.6.
@@ -54,7 +55,7 @@ pub struct Releases(BTreeMap<NodeId, Option<Release>>);
 
 /// A member's release is older than the cluster version. `Display` includes the remedy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TooEarly {
+pub struct ReleaseTooOld {
     /// The member's release.
     pub runs: Release,
     /// The version of the cluster.
@@ -72,16 +73,16 @@ impl Release {
         let bare = text.split(['-', '+']).next()?;
         let mut numbers = bare.split('.').map(number);
         let release = Self { major: numbers.next()??, minor: numbers.next()?? };
-        let is_whole = match numbers.next() {
+        let is_valid = match numbers.next() {
             Some(patch) => patch.is_some() && numbers.next().is_none(),
             None => bare == text,
         };
-        is_whole.then_some(release)
+        is_valid.then_some(release)
     }
 
     /// Formats the release with patch version 0, as in `3.6.0`.
     #[must_use]
-    pub fn whole(self) -> String {
+    pub fn to_semver(self) -> String {
         format!("{self}.0")
     }
 
@@ -111,7 +112,7 @@ impl ClusterVersion {
 
     /// Returns the version that results when the members run these releases.
     #[must_use]
-    pub fn among(self, members: Running) -> Self {
+    pub fn updated_for(self, members: Running) -> Self {
         let Running { earliest, latest } = members;
         match self.target {
             // Only the release directly after the target can serve the downgraded cluster.
@@ -127,9 +128,9 @@ impl ClusterVersion {
     }
 
     /// Checks whether a member that `runs` this release may participate.
-    pub fn admit(&self, runs: Release) -> Result<(), TooEarly> {
+    pub fn admit(&self, runs: Release) -> Result<(), ReleaseTooOld> {
         let cluster = self.release;
-        if runs < cluster { Err(TooEarly { runs, cluster }) } else { Ok(()) }
+        if runs < cluster { Err(ReleaseTooOld { runs, cluster }) } else { Ok(()) }
     }
 }
 
@@ -144,11 +145,11 @@ impl Releases {
     pub fn running(
         &self,
         members: impl Iterator<Item = NodeId>,
-        is_heard: impl Fn(NodeId) -> bool,
+        is_active: impl Fn(NodeId) -> bool,
     ) -> Option<Running> {
         let mut all = None;
         for member in members {
-            let release = self.0.get(&member).copied().flatten().filter(|_| is_heard(member))?;
+            let release = self.0.get(&member).copied().flatten().filter(|_| is_active(member))?;
             let Running { earliest, latest } =
                 all.unwrap_or(Running { earliest: release, latest: release });
             all = Some(Running { earliest: earliest.min(release), latest: latest.max(release) });
@@ -185,7 +186,7 @@ impl fmt::Display for ClusterVersion {
     }
 }
 
-impl fmt::Display for TooEarly {
+impl fmt::Display for ReleaseTooOld {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { runs, cluster } = self;
         write!(
@@ -249,11 +250,11 @@ mod tests {
     }
 
     #[test]
-    fn it_follows_the_members_up_and_goes_back_only_to_the_target() {
+    fn version_rises_with_the_members_and_falls_only_to_a_downgrade_target() {
         let after = |version, target: Option<u64>, earliest, latest| {
             let before = ClusterVersion { release: release(version), target: target.map(release) };
             let members = Running { earliest: release(earliest), latest: release(latest) };
-            let ClusterVersion { release, target } = before.among(members);
+            let ClusterVersion { release, target } = before.updated_for(members);
             (release.minor, target.map(|target| target.minor))
         };
         for (version, target, earliest, latest, expected) in [
@@ -285,16 +286,16 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_too_early_is_told_what_to_do() {
+    fn error_for_an_old_release_names_the_remedy() {
         let cluster = ClusterVersion { release: release(8), target: None };
         assert_eq!(cluster.admit(release(8)), Ok(()));
         assert_eq!(cluster.admit(release(9)), Ok(()));
-        let why = |minor| cluster.admit(release(minor)).unwrap_err().to_string();
+        let error = |minor| cluster.admit(release(minor)).unwrap_err().to_string();
         assert_eq!(
-            why(7),
+            error(7),
             "a member of version 3.7 cannot join a cluster of version 3.8: start it with version \
              3.8 or later, or downgrade the cluster first: quorate ctl downgrade enable 3.7"
         );
-        assert!(why(6).ends_with("start it with version 3.8 or later"), "{}", why(6));
+        assert!(error(6).ends_with("start it with version 3.8 or later"), "{}", error(6));
     }
 }

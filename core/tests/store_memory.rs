@@ -6,6 +6,6 @@ use quorate_testkit::store::memory::{Counting, measure};
 static ALLOCATOR: Counting = Counting;
 
 #[test]
-fn a_pair_takes_at_most_400_bytes() {
+fn a_key_value_takes_at_most_400_bytes() {
     measure(100_000);
 }

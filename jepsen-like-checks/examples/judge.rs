@@ -20,26 +20,26 @@ fn main() -> ExitCode {
     let (search, file) = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [file] if file != "--wgl" => (false, file),
         ["--wgl", file] | [file, "--wgl"] => (true, file),
-        _ => return cannot("usage: judge [--wgl] FILE"),
+        _ => return fail("usage: judge [--wgl] FILE"),
     };
     let read = File::open(file).map_err(|error| error.to_string());
     let read = read
         .and_then(|input| History::read(BufReader::new(input)).map_err(|error| error.to_string()));
     let history = match read {
         Ok(history) => history,
-        Err(error) => return cannot(&format!("{file}: {error}")),
+        Err(error) => return fail(&format!("{file}: {error}")),
     };
     if search {
         let verdict = wgl::judge(&history, Budget::default());
-        return say(format_args!("{verdict}\n"), code(&verdict));
+        return print_result(format_args!("{verdict}\n"), exit_code(&verdict));
     }
     match examine_all(&history, Bounds::default()) {
-        Ok(report) => say(format_args!("{report}\n"), code(&report.report.order)),
-        Err(finding) => say(explain_any(&history, &finding), ExitCode::from(1)),
+        Ok(report) => print_result(format_args!("{report}\n"), exit_code(&report.report.order)),
+        Err(finding) => print_result(explain_any(&history, &finding), ExitCode::from(1)),
     }
 }
 
-fn code(verdict: &Verdict) -> ExitCode {
+fn exit_code(verdict: &Verdict) -> ExitCode {
     match verdict {
         Verdict::Linearizable(_) => ExitCode::SUCCESS,
         Verdict::Illegal(_) => ExitCode::from(1),
@@ -48,15 +48,15 @@ fn code(verdict: &Verdict) -> ExitCode {
 }
 
 /// Prints `text` and returns `code`. A broken pipe, as with `| head`, is not an error.
-fn say(text: impl Display, code: ExitCode) -> ExitCode {
+fn print_result(text: impl Display, code: ExitCode) -> ExitCode {
     let mut out = io::stdout().lock();
     match write!(out, "{text}").and_then(|()| out.flush()) {
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => cannot(&error.to_string()),
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => fail(&error.to_string()),
         Ok(()) | Err(_) => code,
     }
 }
 
-fn cannot(why: &str) -> ExitCode {
-    eprintln!("{why}");
+fn fail(reason: &str) -> ExitCode {
+    eprintln!("{reason}");
     ExitCode::from(2)
 }

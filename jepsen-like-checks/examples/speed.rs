@@ -29,13 +29,20 @@ fn main() {
         deletes: 100,
         ranges: 10,
         serializable: 100,
-        refused: 5,
+        rejected: 5,
         values: u64::MAX,
         pause: 50,
         ..Shape::default()
     };
     let seed = number(1);
-    let mixed = Shape { txns: 150, leases: 50, expiries: 5, told: 1000, compactions: 1, ..plain };
+    let mixed = Shape {
+        txns: 150,
+        leases: 50,
+        expiries: 5,
+        recorded_expiries: 1000,
+        compactions: 1,
+        ..plain
+    };
     for (name, shape) in [("plain", plain), ("mixed", mixed)] {
         measure(name, shape, seed);
     }
@@ -44,21 +51,21 @@ fn main() {
 fn measure(name: &str, shape: Shape, seed: u64) {
     let history = generate::history(shape, seed);
     println!("{name}, seed {seed}: {shape:?}");
-    println!("history generated; peak memory: {} MiB", resident().unwrap_or(0));
+    println!("history generated; peak memory: {} MiB", peak_memory_mib().unwrap_or(0));
     for _ in 0..3 {
-        let (start, before) = (Instant::now(), on_processors());
+        let (start, before) = (Instant::now(), cpu_seconds());
         let verdict = guided::judge(&history, Budget::default());
         let seconds = start.elapsed().as_secs_f64();
-        let busy = on_processors().zip(before).map_or(seconds, |(after, before)| after - before);
+        let busy = cpu_seconds().zip(before).map_or(seconds, |(after, before)| after - before);
         let speed = history.operations().len() as f64 / seconds;
         println!("{seconds:.3} s elapsed, {busy:.3} s CPU, {speed:.0} operations/s: {verdict}");
     }
-    println!("peak memory: {} MiB", resident().unwrap_or(0));
+    println!("peak memory: {} MiB", peak_memory_mib().unwrap_or(0));
 }
 
 /// Returns the CPU time of all threads, including exited ones, in seconds. Linux reports
 /// hundredths.
-fn on_processors() -> Option<f64> {
+fn cpu_seconds() -> Option<f64> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     // The command name may contain any character, so count the fields after it.
     let (_, numbers) = stat.rsplit_once(')')?;
@@ -69,7 +76,7 @@ fn on_processors() -> Option<f64> {
 }
 
 /// Returns the peak resident memory of this process, in MiB.
-fn resident() -> Option<u64> {
+fn peak_memory_mib() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find(|line| line.starts_with("VmHWM:"))?;
     let kib: u64 = line.split_whitespace().nth(1)?.parse().ok()?;

@@ -102,8 +102,8 @@ pub struct Explanation<F = Finding> {
 /// Explains a violation that was found in `history`.
 #[must_use]
 pub fn explain(history: &History, finding: &Finding) -> Explanation {
-    let (prefix, until, finding) = prefix::shortest(history, finding, again);
-    let facts = facts::of(&prefix, &finding);
+    let (prefix, until, finding) = prefix::shortest(history, finding, recheck);
+    let facts = facts::of_finding(&prefix, &finding);
     let table = rows::table(&prefix, Topic::of(&prefix, &finding));
     Explanation { finding, until, kept: (size(&prefix), size(history)), facts, table }
 }
@@ -132,7 +132,7 @@ fn size(history: &History) -> usize {
 }
 
 /// Runs the checker that produced `finding` on another history.
-fn again(history: &History, finding: &Finding) -> Option<Finding> {
+fn recheck(history: &History, finding: &Finding) -> Option<Finding> {
     match finding {
         Finding::Order(_) => match crate::judge(history) {
             Verdict::Illegal(rejection) => Some(Finding::Order(rejection)),
@@ -148,18 +148,18 @@ fn again(history: &History, finding: &Finding) -> Option<Finding> {
 
 impl<F> fmt::Display for Explanation<F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (kept, of) = self.kept;
+        let (kept, total) = self.kept;
         // Programs written against 0.1.0 match this prefix (tests/released).
         writeln!(f, "It cannot be: {}.", self.facts.title)?;
         writeln!(f)?;
         for (mark, fact) in ["A", "B"].iter().zip(&self.facts.facts) {
             writeln!(f, "  ({mark}) {fact}.")?;
         }
-        writeln!(f, "  {}.", self.facts.why)?;
+        writeln!(f, "  {}.", self.facts.reason)?;
         writeln!(f)?;
         writeln!(
             f,
-            "Shortest failing prefix of the history: up to {} us, {kept} of {of} operations and \
+            "Shortest failing prefix of the history: up to {} us, {kept} of {total} operations and \
              watches.",
             self.until.0,
         )?;

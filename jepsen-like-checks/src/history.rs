@@ -35,6 +35,7 @@ use serde::{Deserialize, Serialize};
 
 mod bytes;
 mod check;
+mod display;
 mod exchange;
 mod json;
 mod lease;
@@ -44,7 +45,6 @@ mod range;
 mod record;
 mod txn;
 mod watch;
-mod words;
 
 pub use bytes::ByteString;
 pub use check::Malformed;
@@ -174,10 +174,10 @@ impl History {
     /// Returns the index of the first record that is malformed or has a duplicate number.
     pub fn of(records: impl IntoIterator<Item = Record>) -> Result<Self, (usize, Malformed)> {
         let mut history = Self::default();
-        let mut used = Used::default();
-        for (place, record) in records.into_iter().enumerate() {
+        let mut used = SeenIds::default();
+        for (index, record) in records.into_iter().enumerate() {
             let checked = used.check(&record).and_then(|()| check::record(&record));
-            checked.map_err(|malformed| (place, malformed))?;
+            checked.map_err(|malformed| (index, malformed))?;
             match record {
                 Record::Operation(operation) => history.operations.push(operation),
                 Record::Watch(watch) => history.watches.push(watch),
@@ -251,13 +251,13 @@ impl History {
 
 /// Detects duplicate operation numbers, watch numbers and revealed revisions.
 #[derive(Default)]
-struct Used {
+struct SeenIds {
     operations: HashSet<OpNumber>,
     watches: HashSet<WatchNumber>,
     revealed: HashSet<Revision>,
 }
 
-impl Used {
+impl SeenIds {
     fn check(&mut self, record: &Record) -> Result<(), Malformed> {
         match record {
             Record::Operation(Operation { number, .. }) if !self.operations.insert(*number) => {

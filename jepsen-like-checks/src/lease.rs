@@ -34,7 +34,7 @@ mod evidence;
 mod removal;
 mod vanished;
 
-use evidence::{Begun, Evidence, Latest, Restart, Restarts, Statement};
+use evidence::{ByInvocation, Evidence, LatestBefore, Restart, Restarts, Statement};
 
 /// Tolerances for clock drift and expiry latency.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,23 +62,25 @@ impl Default for Bounds {
 impl Bounds {
     /// Returns the earliest time at which a lease that was requested at `from` may expire.
     fn earliest(self, from: Micros, ttl: i64) -> Micros {
-        let real = seconds(ttl).saturating_mul(1000) / (1000 + u128::from(self.fast));
+        let real = ttl_micros(ttl).saturating_mul(1000) / (1000 + u128::from(self.fast));
         let at = u128::from(from.0) + real;
-        narrow(at.saturating_sub(u128::from(self.step.0)))
+        saturating_micros(at.saturating_sub(u128::from(self.step.0)))
     }
 
     /// Returns the time by which a lease must have expired if it was last renewed at `from`.
     fn latest(self, from: Micros, ttl: i64) -> Micros {
-        let real = seconds(ttl).saturating_mul(1000 + u128::from(self.slow)) / 1000;
-        narrow(u128::from(from.0) + real + u128::from(self.step.0) + u128::from(self.end.0))
+        let real = ttl_micros(ttl).saturating_mul(1000 + u128::from(self.slow)) / 1000;
+        saturating_micros(
+            u128::from(from.0) + real + u128::from(self.step.0) + u128::from(self.end.0),
+        )
     }
 }
 
-fn seconds(ttl: i64) -> u128 {
+fn ttl_micros(ttl: i64) -> u128 {
     u128::from(u64::try_from(ttl).unwrap_or(0)) * 1_000_000
 }
 
-fn narrow(at: u128) -> Micros {
+fn saturating_micros(at: u128) -> Micros {
     Micros(u64::try_from(at).unwrap_or(u64::MAX))
 }
 
@@ -190,8 +192,12 @@ pub fn check(history: &History, bounds: Bounds) -> Result<Counters, Box<Fault>> 
     let mut counters = Counters::default();
     for (lease, evidence) in evidence::of_leases(history) {
         counters.leases += 1;
-        let check =
-            LeaseCheck { lease, evidence: &evidence, grants: Begun::of(&evidence.grants), bounds };
+        let check = LeaseCheck {
+            lease,
+            evidence: &evidence,
+            grants: ByInvocation::of(&evidence.grants),
+            bounds,
+        };
         check.check_not_early(&mut counters)?;
         check.check_not_renewed(&mut counters)?;
         check.check_not_overdue(history, &mut counters)?;
@@ -205,7 +211,7 @@ pub fn check(history: &History, bounds: Bounds) -> Result<Counters, Box<Fault>> 
 struct LeaseCheck<'e, 'h> {
     lease: Lease,
     evidence: &'e Evidence<'h>,
-    grants: Begun<'e, 'h>,
+    grants: ByInvocation<'e, 'h>,
     bounds: Bounds,
 }
 
@@ -223,26 +229,27 @@ impl LeaseCheck<'_, '_> {
 
     /// Checks that the lease does not disappear before its TTL has elapsed, unless it was revoked.
     fn check_not_early(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
-        let acknowledged = Latest::of(&self.evidence.acknowledged);
-        let revokes = Begun::of(&self.evidence.revokes);
-        let check_time = |given, death| self.check_time(given, death, &revokes);
-        let renewals = Begun::of(self.evidence.acknowledged.iter().filter(|given| given.renewal));
-        for death in self.evidence.deaths.iter().filter(|death| !death.revoke) {
-            if let Some(given) = acknowledged.before(death) {
-                counters.deaths += usize::from(check_time(given, death)?);
+        let acknowledged = LatestBefore::of(&self.evidence.acknowledged);
+        let revokes = ByInvocation::of(&self.evidence.revokes);
+        let check_time = |refresh, removal| self.check_time(refresh, removal, &revokes);
+        let renewals =
+            ByInvocation::of(self.evidence.acknowledged.iter().filter(|refresh| refresh.renewal));
+        for removal in self.evidence.removals.iter().filter(|removal| !removal.revoke) {
+            if let Some(refresh) = acknowledged.before(removal) {
+                counters.deaths += usize::from(check_time(refresh, removal)?);
             }
             // A concurrent renewal succeeded, so it must have taken effect before the removal.
-            if let Some(renewal) = renewals.before_end_of(death).next()
-                && !renewal.ended_before(death)
-                && !self.grants.any_between(death, renewal)
+            if let Some(renewal) = renewals.before_end_of(removal).next()
+                && !renewal.ended_before(removal)
+                && !self.grants.any_between(removal, renewal)
             {
-                check_time(renewal, death)?;
+                check_time(renewal, removal)?;
             }
         }
         // A grant proves that the previous lease with this ID was removed.
-        for grant in self.evidence.acknowledged.iter().filter(|given| !given.renewal) {
-            if let Some(given) = acknowledged.before(grant) {
-                check_time(given, grant)?;
+        for grant in self.evidence.acknowledged.iter().filter(|refresh| !refresh.renewal) {
+            if let Some(refresh) = acknowledged.before(grant) {
+                check_time(refresh, grant)?;
             }
         }
         Ok(())
@@ -252,38 +259,38 @@ impl LeaseCheck<'_, '_> {
     /// false if a revocation could explain the removal.
     fn check_time(
         &self,
-        given: &Statement<'_>,
-        death: &Statement<'_>,
-        revokes: &Begun<'_, '_>,
+        refresh: &Statement<'_>,
+        removal: &Statement<'_>,
+        revokes: &ByInvocation<'_, '_>,
     ) -> Result<bool, Box<Fault>> {
-        if revokes.any_between(given, death) {
+        if revokes.any_between(refresh, removal) {
             return Ok(false);
         }
-        let earliest = self.bounds.earliest(given.invoked, given.ttl);
-        if death.returned.is_some_and(|returned| returned < earliest) {
+        let earliest = self.bounds.earliest(refresh.invoked, refresh.ttl);
+        if removal.returned.is_some_and(|returned| returned < earliest) {
             let what = format!(
                 "its TTL was {} s, so it must not expire before {} us",
-                given.ttl, earliest.0
+                refresh.ttl, earliest.0
             );
-            return Err(self.fault(Rule::EndedEarly, given, death, what));
+            return Err(self.fault(Rule::EndedEarly, refresh, removal, what));
         }
         Ok(true)
     }
 
     /// Checks that a removed lease is not renewed, unless it was granted again.
     fn check_not_renewed(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
-        let deaths = Latest::of(&self.evidence.deaths);
-        for renewal in self.evidence.acknowledged.iter().filter(|given| given.renewal) {
-            let Some(death) = deaths.before(renewal) else { continue };
-            if self.grants.any_between(death, renewal) {
+        let removals = LatestBefore::of(&self.evidence.removals);
+        for renewal in self.evidence.acknowledged.iter().filter(|refresh| refresh.renewal) {
+            let Some(removal) = removals.before(renewal) else { continue };
+            if self.grants.any_between(removal, renewal) {
                 continue;
             }
             counters.renewals += 1;
             let what = "it was renewed after it had expired or been revoked".to_owned();
-            return Err(self.fault(Rule::RenewedDead, death, renewal, what));
+            return Err(self.fault(Rule::RenewedDead, removal, renewal, what));
         }
         counters.renewals +=
-            self.evidence.acknowledged.iter().filter(|given| given.renewal).count();
+            self.evidence.acknowledged.iter().filter(|refresh| refresh.renewal).count();
         Ok(())
     }
 
@@ -294,22 +301,23 @@ impl LeaseCheck<'_, '_> {
         counters: &mut Counters,
     ) -> Result<(), Box<Fault>> {
         let restarts = Restarts::of(&self.evidence.attempts);
-        let at_last = restarts.before(Micros(u64::MAX));
-        counters.overdue += at_last.map_or(0, |last| self.deadlines(history, last).count());
-        for sign in &self.evidence.alive {
+        let final_restart = restarts.before(Micros(u64::MAX));
+        counters.overdue += final_restart.map_or(0, |last| self.deadlines(history, last).count());
+        for observation in &self.evidence.alive {
             // A later renewal cannot revive an expired lease, but a grant can.
-            let Some(restart) = restarts.before(sign.invoked) else { continue };
+            let Some(restart) = restarts.before(observation.invoked) else { continue };
             let Some(deadline) = self.deadlines(history, restart).min() else { continue };
             counters.lives += 1;
-            let is_meanwhile =
-                |grant: &Statement<'_>| grant.invoked >= sign.invoked && !sign.ended_before(grant);
-            if sign.invoked > deadline && !self.evidence.grants.iter().any(is_meanwhile) {
+            let is_concurrent = |grant: &Statement<'_>| {
+                grant.invoked >= observation.invoked && !observation.ended_before(grant)
+            };
+            if observation.invoked > deadline && !self.evidence.grants.iter().any(is_concurrent) {
                 let what = format!(
                     "its TTL was {} s, it was not renewed, and the cluster was healthy, so it \
                      must expire by {} us",
                     restart.ttl, deadline.0,
                 );
-                return Err(self.fault(Rule::Overdue, restart.last, sign, what));
+                return Err(self.fault(Rule::Overdue, restart.last, observation, what));
             }
         }
         Ok(())
@@ -332,15 +340,15 @@ impl LeaseCheck<'_, '_> {
     /// Checks that after the lease's removal, no read returns an attached key and no put attaches
     /// one.
     fn check_no_key_left(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
-        let deaths = Latest::of(&self.evidence.deaths);
+        let removals = LatestBefore::of(&self.evidence.removals);
         for read in &self.evidence.reads {
-            let Some(death) = deaths.before(read) else { continue };
-            if self.grants.any_between(death, read) {
+            let Some(removal) = removals.before(read) else { continue };
+            if self.grants.any_between(removal, read) {
                 continue;
             }
             let what = "an attached key still existed after the lease had expired or been revoked"
                 .to_owned();
-            return Err(self.fault(Rule::KeyLeft, death, read, what));
+            return Err(self.fault(Rule::KeyLeft, removal, read, what));
         }
         counters.reads += self.evidence.reads.len();
         Ok(())

@@ -23,18 +23,18 @@
 //! # Choosing a checker
 //!
 //! * [`examine_all`] checks linearizability, watches, leases and locks, and reports how much it
-//! checked. [`examine`] omits locks.
+//!   checked. [`examine`] omits locks.
 //! * [`judge`] checks session guarantees (`revision`), and then runs the [guided
-//! checker](linearizable::guided). That derives the order from the revisions in the responses, and
-//! checks a million operations in about a second.
+//!   checker](linearizable::guided). That derives the order from the revisions in the responses, and
+//!   checks a million operations in about a second.
 //! * [`linearizable::wgl`] is an independent cross-check. It searches for an order by backtracking,
-//! so it is slow, and gives up when many operations overlap.
+//!   so it is slow, and gives up when many operations overlap.
 //! * [`watch::check`] checks each watch guarantee.
 //! * [`lease::check`] checks that leases expire neither early nor late, and that their keys are
-//! deleted.
+//!   deleted.
 //! * [`lock::check`] checks mutual exclusion, and that no write succeeds under a lost lock.
 //! * [`revision::endpoints`] checks members that serve serializable reads, if the history records
-//! their restarts.
+//!   their restarts.
 //!
 //! A [`Verdict`] is linearizable (with counters), illegal (with the conflicting operations), or
 //! unknown if the checker gave up. For any violation, [`explain`] finds the shortest failing prefix
@@ -61,6 +61,7 @@
 
 #![forbid(unsafe_code)]
 
+mod compat;
 pub mod explain;
 pub mod history;
 pub mod lease;

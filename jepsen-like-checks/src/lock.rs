@@ -112,7 +112,7 @@ pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
     let changes = ProvenChanges::new(history);
     let operations: BTreeMap<OpNumber, &Operation> =
         history.operations().iter().map(|operation| (operation.number, operation)).collect();
-    let (ends, shown) = (Ends::of(history), last_shown(history));
+    let (ends, last_reads) = (LeaseRemovals::of(history), find_last_reads(history));
     let mut names: BTreeMap<&[u8], Vec<&HeldLock>> = BTreeMap::new();
     for lock in history.locks() {
         counters.locks += 1;
@@ -122,16 +122,16 @@ pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
     }
     for locks in names.values_mut() {
         locks.sort_by_key(|lock| lock.created);
-        check_name(locks, &operations, (&changes, &shown), &mut counters)?;
+        check_holders(locks, &operations, (&changes, &last_reads), &mut counters)?;
     }
     Ok(counters)
 }
 
 /// Checks each holder of one lock against the earliest acquisition with a higher fencing token.
-fn check_name(
+fn check_holders(
     locks: &[&HeldLock],
     operations: &BTreeMap<OpNumber, &Operation>,
-    (changes, shown): (&ProvenChanges<'_>, &Shown<'_>),
+    (changes, last_reads): (&ProvenChanges<'_>, &LastReads<'_>),
     counters: &mut Counters,
 ) -> Result<(), Box<Fault>> {
     let mut next: Option<&HeldLock> = None;
@@ -140,7 +140,7 @@ fn check_name(
         for (lock, next) in holders.iter().filter_map(|lock| Some((*lock, next?))) {
             check_holder(lock, next, operations, counters)?;
             check_removed(lock, next, changes)?;
-            check_not_shown(lock, next, shown)?;
+            check_not_read_later(lock, next, last_reads)?;
         }
         let first = holders.iter().copied().chain(next).min_by_key(|lock| lock.revision);
         next = first;
@@ -171,9 +171,9 @@ fn check_holder(
         );
         return Err(fault(Rule::OneHolder, lock, witness(next), witness(lock), what));
     }
-    let relying = lock.operations.iter().filter_map(|number| operations.get(number));
+    let guarded = lock.operations.iter().filter_map(|number| operations.get(number));
     for (operation, wrote) in
-        relying.filter_map(|operation| Some((operation, operation.response()?.made()?)))
+        guarded.filter_map(|operation| Some((operation, operation.response()?.written_revision()?)))
     {
         counters.fenced += 1;
         if wrote > next.revision {
@@ -208,13 +208,13 @@ fn check_removed(
     changes: &ProvenChanges<'_>,
 ) -> Result<(), Box<Fault>> {
     let created = changes.of_revision(lock.created);
-    let is_shown = created.is_some_and(|proven| changes_key(proven, lock, EventKind::Put));
+    let is_put_known = created.is_some_and(|proven| changes_key(proven, lock, EventKind::Put));
     let keeps_key = |revision| {
         changes.of_revision(Revision(revision)).is_some_and(|proven| {
-            proven.whole.is_some() && !changes_key(proven, lock, EventKind::Delete)
+            proven.proof_of_completeness.is_some() && !changes_key(proven, lock, EventKind::Delete)
         })
     };
-    if !is_shown || !(after(lock.revision).0..=next.revision.0).all(keeps_key) {
+    if !is_put_known || !(after(lock.revision).0..=next.revision.0).all(keeps_key) {
         return Ok(());
     }
     let what = format!(
@@ -225,31 +225,36 @@ fn check_removed(
 }
 
 /// The latest read that returned each lock key, by key and create revision.
-type Shown<'h> = BTreeMap<(&'h [u8], Revision), Option<(Revision, &'h Operation)>>;
+type LastReads<'h> = BTreeMap<(&'h [u8], Revision), Option<(Revision, &'h Operation)>>;
 
-fn last_shown(history: &History) -> Shown<'_> {
-    let mut shown: Shown<'_> =
+fn find_last_reads(history: &History) -> LastReads<'_> {
+    let mut last_reads: LastReads<'_> =
         history.locks().iter().map(|lock| ((&lock.key[..], lock.created), None)).collect();
     let parts = history.operations().iter().flat_map(|it| it.parts().map(move |part| (it, part)));
     for (operation, part) in parts {
-        let (Exchange::Range(asked, told), Some(response)) = (part, operation.response()) else {
+        let (Exchange::Range(request, result), Some(response)) = (part, operation.response())
+        else {
             continue;
         };
         // A transaction may remove the key after it has read it.
-        let before = response.made().map(|made| Revision(made.0.saturating_sub(1)));
-        let at = asked.revision.or(before).unwrap_or(response.revision());
-        for pair in &told.kvs {
-            if let Some(last) = shown.get_mut(&(&pair.key[..], pair.create_revision)) {
+        let before = response.written_revision().map(|made| Revision(made.0.saturating_sub(1)));
+        let at = request.revision.or(before).unwrap_or(response.revision());
+        for kv in &result.kvs {
+            if let Some(last) = last_reads.get_mut(&(&kv.key[..], kv.create_revision)) {
                 *last = last.filter(|(newest, _)| *newest >= at).or(Some((at, operation)));
             }
         }
     }
-    shown
+    last_reads
 }
 
 /// Checks that no read returns the lock's key at or after the next acquisition.
-fn check_not_shown(lock: &HeldLock, next: &HeldLock, shown: &Shown<'_>) -> Result<(), Box<Fault>> {
-    let last = shown[&(&lock.key[..], lock.created)];
+fn check_not_read_later(
+    lock: &HeldLock,
+    next: &HeldLock,
+    last_reads: &LastReads<'_>,
+) -> Result<(), Box<Fault>> {
+    let last = last_reads[&(&lock.key[..], lock.created)];
     let Some((at, read)) = last.filter(|(at, _)| *at >= next.revision) else { return Ok(()) };
     let what = format!(
         "the key of token {} still existed at revision {}, but token {} had acquired the lock at \
@@ -289,9 +294,9 @@ fn witness(lock: &HeldLock) -> Witness {
 }
 
 /// The revisions at which each lease expired or was revoked.
-struct Ends(BTreeMap<Lease, Vec<(Revision, Witness)>>);
+struct LeaseRemovals(BTreeMap<Lease, Vec<(Revision, Witness)>>);
 
-impl Ends {
+impl LeaseRemovals {
     fn of(history: &History) -> Self {
         let mut all: BTreeMap<Lease, Vec<(Revision, Witness)>> = BTreeMap::new();
         for end in history.lease_ends() {
@@ -299,10 +304,10 @@ impl Ends {
             all.entry(end.lease).or_default().extend(known);
         }
         for operation in history.operations() {
-            if let (Request::LeaseRevoke(revoke), Some(Response::LeaseRevoke(told))) =
+            if let (Request::LeaseRevoke(revoke), Some(Response::LeaseRevoke(result))) =
                 (&operation.request, operation.response())
             {
-                let end = (told.revision, Witness::from(operation));
+                let end = (result.revision, Witness::from(operation));
                 all.entry(revoke.lease).or_default().push(end);
             }
         }

@@ -59,7 +59,7 @@ pub fn endpoints(history: &History) -> Result<usize, Box<Rejection>> {
 }
 
 /// A successful operation.
-struct Answer<'h> {
+struct Completed<'h> {
     operation: &'h Operation,
     returned: Micros,
     revision: Revision,
@@ -67,43 +67,45 @@ struct Answer<'h> {
 
 /// Compares each operation with the highest revision that had returned before its invocation.
 fn sweep(operations: &[&Operation], scope: Scope) -> Result<usize, Box<Rejection>> {
-    let mut begins: Vec<Answer<'_>> = operations.iter().filter_map(|op| answer(op)).collect();
-    let mut ends: Vec<&Answer<'_>> = Vec::with_capacity(begins.len());
-    begins.sort_by_key(|answer| (answer.operation.invoked, answer.operation.number));
-    ends.extend(&begins);
-    ends.sort_by_key(|answer| (answer.returned, answer.operation.number));
-    let mut ends = ends.into_iter().peekable();
-    let mut highest: Option<&Answer<'_>> = None;
-    let mut held = 0;
-    for later in &begins {
-        while let Some(over) = ends.next_if(|over| is_before(over, later, scope)) {
-            if highest.is_none_or(|highest| highest.revision < over.revision) {
-                highest = Some(over);
+    let mut by_invocation: Vec<Completed<'_>> =
+        operations.iter().filter_map(|op| as_completed(op)).collect();
+    let mut by_return: Vec<&Completed<'_>> = Vec::with_capacity(by_invocation.len());
+    by_invocation
+        .sort_by_key(|completed| (completed.operation.invoked, completed.operation.number));
+    by_return.extend(&by_invocation);
+    by_return.sort_by_key(|completed| (completed.returned, completed.operation.number));
+    let mut by_return = by_return.into_iter().peekable();
+    let mut highest: Option<&Completed<'_>> = None;
+    let mut compared = 0;
+    for later in &by_invocation {
+        while let Some(finished) = by_return.next_if(|finished| is_before(finished, later, scope)) {
+            if highest.is_none_or(|highest| highest.revision < finished.revision) {
+                highest = Some(finished);
             }
         }
-        let lags = scope != Scope::Endpoint && later.operation.request.is_serializable();
-        let Some(earlier) = highest.filter(|_| !lags) else { continue };
-        held += 1;
+        let may_be_stale = scope != Scope::Endpoint && later.operation.request.is_serializable();
+        let Some(earlier) = highest.filter(|_| !may_be_stale) else { continue };
+        compared += 1;
         if later.revision < earlier.revision {
             let (earlier, later) =
                 (Witness::from(earlier.operation), Witness::from(later.operation));
             return Err(OrderFault::RevisionWentBack { scope, earlier, later }.into());
         }
     }
-    Ok(held)
+    Ok(compared)
 }
 
-fn answer(operation: &Operation) -> Option<Answer<'_>> {
+fn as_completed(operation: &Operation) -> Option<Completed<'_>> {
     let revision = operation.response().map(Response::revision)?;
-    Some(Answer { operation, returned: operation.returned()?, revision })
+    Some(Completed { operation, returned: operation.returned()?, revision })
 }
 
 /// Whether `one` returned before `other` was invoked. Within a session, operation numbers break
 /// ties.
-fn is_before(one: &Answer<'_>, other: &Answer<'_>, scope: Scope) -> bool {
-    let begun: (Micros, OpNumber) = (other.operation.invoked, other.operation.number);
+fn is_before(one: &Completed<'_>, other: &Completed<'_>, scope: Scope) -> bool {
+    let invoked: (Micros, OpNumber) = (other.operation.invoked, other.operation.number);
     match scope {
-        Scope::Session => (one.returned, one.operation.number) < begun,
-        Scope::RealTime | Scope::Endpoint => one.returned < begun.0,
+        Scope::Session => (one.returned, one.operation.number) < invoked,
+        Scope::RealTime | Scope::Endpoint => one.returned < invoked.0,
     }
 }

@@ -15,10 +15,10 @@ pub(crate) struct SuffixMin<K, V>(Vec<(K, V)>);
 impl<K: Ord, V: Ord + Copy> SuffixMin<K, V> {
     pub(crate) fn of(mut pairs: Vec<(K, V)>) -> Self {
         pairs.sort_unstable();
-        let mut least = None;
+        let mut min = None;
         for (_, value) in pairs.iter_mut().rev() {
-            *value = least.map_or(*value, |least| (*value).min(least));
-            least = Some(*value);
+            *value = min.map_or(*value, |min| (*value).min(min));
+            min = Some(*value);
         }
         Self(pairs)
     }
@@ -33,7 +33,7 @@ impl<K: Ord, V: Ord + Copy> SuffixMin<K, V> {
         self.at(self.0.partition_point(|(other, _)| other <= key))
     }
 
-    fn at(&self, place: usize) -> Option<V> {
-        self.0.get(place).map(|(_, least)| *least)
+    fn at(&self, index: usize) -> Option<V> {
+        self.0.get(index).map(|(_, min)| *min)
     }
 }

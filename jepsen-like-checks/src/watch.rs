@@ -231,9 +231,9 @@ pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
     if history.watches().is_empty() {
         return Ok(counters);
     }
-    let watches = messages::all(history, &mut counters)?;
+    let watches = messages::check_all(history, &mut counters)?;
     let proven_changes = ProvenChanges::new(history);
-    (counters.revisions_known, counters.revisions_unknown) = proven_changes.extent();
+    (counters.revisions_known, counters.revisions_unknown) = proven_changes.coverage();
     let past = against_past::Past::new(&proven_changes);
     for checked in &watches {
         against_changes::check(checked, &proven_changes, &mut counters)?;

@@ -13,7 +13,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed={PROTO}");
     let clients = protox::compile(["rpc.proto"], [PROTO])?;
     // Clients keep tonic's codec, so that tests check ours against it.
-    messages_of_core().build_server(false).compile_fds(clients)?;
+    builder_with_core_types().build_server(false).compile_fds(clients)?;
     let services = protox::compile(["rpc.proto", "lock.proto", "election.proto"], [PROTO])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     println!("cargo::rerun-if-changed=proto");
@@ -23,7 +23,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("schema.rs"), schema::tables(&[&services])?)?;
     let server = out.join("server");
     std::fs::create_dir_all(&server)?;
-    messages_of_core()
+    builder_with_core_types()
         .out_dir(server)
         .build_client(false)
         .codec_path("crate::grpc::codec::Codec")
@@ -63,7 +63,7 @@ fn list_methods(services: &[&FileDescriptorSet]) -> String {
     )
 }
 
-fn messages_of_core() -> Builder {
+fn builder_with_core_types() -> Builder {
     tonic_prost_build::configure()
         .extern_path(".etcdserverpb", "::quorate_core::api::etcdserverpb")
         .extern_path(".v3lockpb", "::quorate_core::api::v3lockpb")

@@ -15,9 +15,9 @@ DOORS=(
   'quorate_core::member::Member::handle'
   'quorate_core::member::Member::flush'
   'quorate_core::wal::plan::Wal::plan'
-  'quorate_core::store::apply::*::act'
-  'quorate_core::watch::actor::Watching::step'
-  'quorate_core::router::route::Route::look_within'
+  'quorate_core::store::apply::*::dispatch'
+  'quorate_core::watch::actor::WatchActor::step'
+  'quorate_core::router::route::Route::read_store_within'
 )
 DIR=$(mktemp -d)
 trap 'rm -rf "$DIR"' EXIT

@@ -34,23 +34,23 @@ use quorate_common::metrics::process::page_faults;
 use quorate_common::platform;
 
 /// The store size from which huge pages are enabled.
-const LARGE: u64 = 512 << 20;
+const LARGE_STORE_BYTES: u64 = 512 << 20;
 
 /// The allocator's default delay, in milliseconds. It keeps freed memory four times as long.
-const SECOND: c_long = 1000;
+const PURGE_DELAY_MS: c_long = 1000;
 /// A thread with more pages than this in a size class reclaims no others.
-const OWN_PAGES: c_long = 1;
+const MAX_RECLAIMED_PAGES: c_long = 1;
 /// How often page faults are counted.
-const LOOK: Duration = Duration::from_millis(250);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// This many page faults per sample cost 5% of a CPU.
 const MANY_FAULTS: u64 = 5000;
 /// The number of samples for which freed memory is kept after a burst of faults.
-const KEEPING: u32 = 40;
+const RETENTION_SAMPLES: u32 = 40;
 
 /// Whether huge pages are allowed.
 static HUGE_PAGES: AtomicBool = AtomicBool::new(true);
 /// Whether the parent process disabled huge pages. If so, they stay disabled.
-static INHERITS_BAN: AtomicBool = AtomicBool::new(false);
+static DISABLED_BY_PARENT: AtomicBool = AtomicBool::new(false);
 
 /// Disables huge pages before `main`. Otherwise the runtime's early allocations would pin two of
 /// them.
@@ -60,7 +60,7 @@ static INHERITS_BAN: AtomicBool = AtomicBool::new(false);
 #[used]
 static BEFORE_MAIN: extern "C" fn() = {
     extern "C" fn forbid() {
-        INHERITS_BAN.store(platform::huge_pages_are_disabled(), Ordering::Relaxed);
+        DISABLED_BY_PARENT.store(platform::huge_pages_are_disabled(), Ordering::Relaxed);
         allow_huge_pages(false);
     }
     forbid
@@ -68,7 +68,7 @@ static BEFORE_MAIN: extern "C" fn() = {
 
 /// Enables or disables huge pages for future allocations, including those of child processes.
 pub fn allow_huge_pages(allowed: bool) {
-    let is_banned = INHERITS_BAN.load(Ordering::Relaxed);
+    let is_banned = DISABLED_BY_PARENT.load(Ordering::Relaxed);
     let allowed = allowed && !is_banned;
     if HUGE_PAGES.swap(allowed, Ordering::Relaxed) != allowed && !is_banned {
         // This fails if the kernel has no huge pages.
@@ -77,36 +77,36 @@ pub fn allow_huge_pages(allowed: bool) {
 }
 
 /// Enables huge pages only if the store is large.
-pub fn choose_pages(store: u64) {
-    allow_huge_pages(store >= LARGE);
+pub fn choose_pages(store_bytes: u64) {
+    allow_huge_pages(store_bytes >= LARGE_STORE_BYTES);
 }
 
 /// Starts the thread that returns freed memory to the kernel. It runs until the process exits.
 pub fn return_freed_memory() -> Result<(), String> {
-    set_option(mi_option_page_max_reclaim, OWN_PAGES);
+    set_option(mi_option_page_max_reclaim, MAX_RECLAIMED_PAGES);
     let thread = thread::Builder::new().name("allocator".to_owned()).spawn(run);
     thread.map(drop).map_err(|error| format!("cannot start the allocator thread: {error}"))
 }
 
 fn run() {
-    let is_given = env::var_os("MIMALLOC_PURGE_DELAY").is_some();
+    let has_fixed_delay = env::var_os("MIMALLOC_PURGE_DELAY").is_some();
     let mut faults = Faults::default();
     // SAFETY: any thread may call this. For a thread that has not, `mi_collect` does nothing.
     unsafe { mi_thread_init() };
     loop {
-        if is_given {
+        if has_fixed_delay {
             collect(false);
         } else {
-            let were_many = page_faults().is_none_or(|total| faults.look(total));
-            keep_freed_memory(were_many || HUGE_PAGES.load(Ordering::Relaxed));
+            let has_many_faults = page_faults().is_none_or(|total| faults.sample(total));
+            keep_freed_memory(has_many_faults || HUGE_PAGES.load(Ordering::Relaxed));
         }
-        thread::sleep(LOOK);
+        thread::sleep(SAMPLE_INTERVAL);
     }
 }
 
 /// Selects delayed or immediate purging, and purges whatever is due.
 fn keep_freed_memory(keeps: bool) {
-    set_option(mi_option_purge_delay, SECOND); // With no delay, `collect` skips retained memory.
+    set_option(mi_option_purge_delay, PURGE_DELAY_MS); // With no delay, `collect` skips retained memory.
     collect(!keeps);
     if !keeps {
         set_option(mi_option_purge_delay, 0);
@@ -131,15 +131,19 @@ struct Faults {
     /// The process's page faults at the last sample.
     total: u64,
     /// The number of samples for which the last burst remains recent.
-    looks: u32,
+    remaining_samples: u32,
 }
 
 impl Faults {
     /// Records a sample, and returns whether there was a recent burst.
-    fn look(&mut self, total: u64) -> bool {
+    fn sample(&mut self, total: u64) -> bool {
         let new = total.saturating_sub(std::mem::replace(&mut self.total, total));
-        self.looks = if new >= MANY_FAULTS { KEEPING } else { self.looks.saturating_sub(1) };
-        self.looks > 0
+        self.remaining_samples = if new >= MANY_FAULTS {
+            RETENTION_SAMPLES
+        } else {
+            self.remaining_samples.saturating_sub(1)
+        };
+        self.remaining_samples > 0
     }
 }
 
@@ -153,24 +157,24 @@ mod tests {
     fn the_delay_is_a_second_until_it_is_switched() {
         // SAFETY: no other test sets an option.
         let delay = || unsafe { mi_option_get(mi_option_purge_delay) };
-        assert!(delay() == SECOND || env::var_os("MIMALLOC_PURGE_DELAY").is_some());
-        for (keeps, expected) in [(false, 0), (true, SECOND)] {
+        assert!(delay() == PURGE_DELAY_MS || env::var_os("MIMALLOC_PURGE_DELAY").is_some());
+        for (keeps, expected) in [(false, 0), (true, PURGE_DELAY_MS)] {
             keep_freed_memory(keeps);
             assert_eq!(delay(), expected);
         }
     }
 
     #[test]
-    fn many_faults_count_for_a_while_and_few_do_not_add_up() {
+    fn fault_burst_expires_and_small_counts_do_not_accumulate() {
         let (mut faults, mut total) = (Faults::default(), 0);
-        let mut look = |new| {
+        let mut sample = |new| {
             total += new;
-            faults.look(total)
+            faults.sample(total)
         };
-        assert!((0..3).all(|_| !look(MANY_FAULTS - 1)));
-        assert!(look(MANY_FAULTS));
-        assert!((1..KEEPING).all(|_| look(0)));
-        assert!(!look(0));
+        assert!((0..3).all(|_| !sample(MANY_FAULTS - 1)));
+        assert!(sample(MANY_FAULTS));
+        assert!((1..RETENTION_SAMPLES).all(|_| sample(0)));
+        assert!(!sample(0));
     }
 
     #[test]

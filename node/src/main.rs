@@ -52,14 +52,14 @@ type Run = fn(&[OsString]) -> ExitCode;
 
 /// Selects a tool by the binary's name or the first argument, and returns it with its arguments.
 /// `None` selects the server.
-fn tool<'a>(program: &OsStr, line: &'a [OsString]) -> Option<(Run, &'a [OsString])> {
+fn tool<'a>(program: &OsStr, args: &'a [OsString]) -> Option<(Run, &'a [OsString])> {
     match Path::new(program).file_name().and_then(OsStr::to_str) {
-        Some("etcdctl") => return Some((ctl::run, line)),
-        Some("etcdutl") => return Some((run_utl, line)),
+        Some("etcdctl") => return Some((ctl::run, args)),
+        Some("etcdutl") => return Some((run_utl, args)),
         Some(_) | None => {}
     }
-    let (word, rest) = line.split_first()?;
-    let run = match word.to_str()? {
+    let (subcommand, rest) = args.split_first()?;
+    let run = match subcommand.to_str()? {
         "ctl" => ctl::run,
         "utl" => run_utl,
         "bench" => bench::run,
@@ -71,7 +71,7 @@ fn tool<'a>(program: &OsStr, line: &'a [OsString]) -> Option<(Run, &'a [OsString
 }
 
 /// The offline tools stream their data, so huge pages would be much of their memory.
-fn run_utl(line: &[OsString]) -> ExitCode {
+fn run_utl(args: &[OsString]) -> ExitCode {
     allocator::allow_huge_pages(false);
-    utl::run(line)
+    utl::run(args)
 }

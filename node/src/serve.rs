@@ -14,8 +14,8 @@ use quorate_server::{Error, ErrorKind, Server};
 use crate::allocator;
 
 /// Runs the server with this command line.
-pub fn run(line: &[OsString]) -> ExitCode {
-    match read(line) {
+pub fn run(args: &[OsString]) -> ExitCode {
+    match read(args) {
         Ok(Task::Print(text)) => {
             print!("{text}");
             ExitCode::SUCCESS
@@ -23,16 +23,16 @@ pub fn run(line: &[OsString]) -> ExitCode {
         Ok(Task::Serve(config)) => finish(serve(*config)),
         Ok(Task::CheckMigration(config)) => finish(dry_run(&config)),
         Ok(Task::Proxy(config)) => finish(quorate_proxy::legacy::run(&config)),
-        Err(misuse) => {
-            to_stderr!("quorate: {}", misuse.text);
-            ExitCode::from(misuse.code)
+        Err(usage_error) => {
+            to_stderr!("quorate: {}", usage_error.text);
+            ExitCode::from(usage_error.code)
         }
     }
 }
 
 fn finish(served: Result<(), String>) -> ExitCode {
     let Err(error) = served else { return ExitCode::SUCCESS };
-    logging::say_why(error);
+    logging::report_fatal(error);
     ExitCode::FAILURE
 }
 
@@ -55,7 +55,7 @@ fn dry_run(config: &MemberConfig) -> Result<(), String> {
     logging::start(&logging::LogConfig { level, outputs, ..config.log.clone() })?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let report = runtime.map_err(|error| error.to_string())?.block_on(check_migration(config));
-    print!("{}", report.map_err(|why| format!("the migration is blocked: {why}"))?);
+    print!("{}", report.map_err(|reason| format!("the migration is blocked: {reason}"))?);
     Ok(())
 }
 
@@ -93,7 +93,7 @@ fn exit_on_failure(error: &Error) {
         tracing::info!("{error}");
         exit(0);
     }
-    logging::say_why(error);
+    logging::report_fatal(error);
     exit(1);
 }
 

@@ -24,7 +24,7 @@ use tempfile::TempDir;
 mod ports;
 
 /// Generous, for slow and shared machines.
-const SOON: Duration = Duration::from_secs(30);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The peer ports that all released clusters use. A test holds the lock while its members run.
 static PEER_PORTS: Mutex<[(&str, u16); 3]> = Mutex::new([("a", 27581), ("b", 27583), ("c", 27585)]);
@@ -42,7 +42,7 @@ struct Member {
 }
 
 impl Member {
-    fn new(name: &str, peer: u16, list: &str) -> Self {
+    fn new(name: &str, peer: u16, initial_cluster: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let url = format!("http://127.0.0.1:{}", free_port());
         let flags = [
@@ -52,7 +52,7 @@ impl Member {
             format!("--advertise-client-urls={url}"),
             format!("--listen-peer-urls=http://127.0.0.1:{peer}"),
             format!("--initial-advertise-peer-urls=http://127.0.0.1:{peer}"),
-            format!("--initial-cluster={list}"),
+            format!("--initial-cluster={initial_cluster}"),
         ];
         Self { flags: flags.to_vec(), url, user: None, process: None, directory }
     }
@@ -63,8 +63,8 @@ impl Member {
     }
 
     /// Creates a member from the archived data directory of a released version.
-    fn released(name: &str, peer: u16, list: &str, archive: &str) -> Self {
-        let member = Self::new(name, peer, list);
+    fn released(name: &str, peer: u16, initial_cluster: &str, archive: &str) -> Self {
+        let member = Self::new(name, peer, initial_cluster);
         let data = member.directory.path().join("data");
         fs::create_dir(&data).unwrap();
         let mut tar = Command::new("tar");
@@ -83,7 +83,7 @@ impl Member {
     fn wait_ready(&self) {
         let begin = Instant::now();
         while !self.log().contains("ready to serve client requests") {
-            assert!(begin.elapsed() < SOON, "{}", self.log());
+            assert!(begin.elapsed() < STARTUP_TIMEOUT, "{}", self.log());
             sleep(Duration::from_millis(5));
         }
     }
@@ -118,7 +118,7 @@ impl Member {
     }
 
     /// Returns the number of WAL files and their total size.
-    fn log_files(&self) -> (usize, u64) {
+    fn wal_files(&self) -> (usize, u64) {
         let files = fs::read_dir(self.directory.path().join("data/member/wal")).unwrap();
         let sizes: Vec<u64> = files.map(|file| file.unwrap().metadata().unwrap().len()).collect();
         (sizes.len(), sizes.iter().sum())
@@ -142,39 +142,39 @@ fn released(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name)
 }
 
-fn sum(bytes: &[u8]) -> String {
+fn sha256_hex(bytes: &[u8]) -> String {
     digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Compares a member's keyspace and member list with the `.txt` manifest next to its archive.
 #[track_caller]
-fn assert_holds(member: &Member, told: &str) {
-    assert_has_keyspace(member, told);
-    let told = fs::read_to_string(released(told)).unwrap();
+fn assert_matches_manifest(member: &Member, manifest: &str) {
+    assert_has_keyspace(member, manifest);
+    let manifest = fs::read_to_string(released(manifest)).unwrap();
     let members = member.ctl(&["member", "list"]);
     // Client URLs change with every start.
     let without_client_url = |line: &str| {
         let fields: Vec<_> = line.split(", ").collect();
         [&fields[..4], &fields[5..]].concat().join(", ")
     };
-    let expected = told.lines().skip_while(|line| !line.starts_with("members:")).skip(1);
+    let expected = manifest.lines().skip_while(|line| !line.starts_with("members:")).skip(1);
     let expected = expected.map(without_client_url);
     assert!(members.lines().map(without_client_url).eq(expected), "{members}");
 }
 
 /// Compares only the keyspace, since a restore replaces the members.
 #[track_caller]
-fn assert_has_keyspace(member: &Member, told: &str) {
-    let told = fs::read_to_string(released(told)).unwrap();
+fn assert_has_keyspace(member: &Member, manifest: &str) {
+    let manifest = fs::read_to_string(released(manifest)).unwrap();
     let after = |words: &str| {
-        let found = told.lines().find_map(|line| line.strip_prefix(words));
+        let found = manifest.lines().find_map(|line| line.strip_prefix(words));
         found.unwrap_or_else(|| panic!("the manifest lacks {words}")).trim()
     };
     let newest = member.try_ctl(&["get", "", "--prefix"]).unwrap();
-    assert_eq!(sum(&newest), after("sha256 of 'get \"\" --prefix'"));
+    assert_eq!(sha256_hex(&newest), after("sha256 of 'get \"\" --prefix'"));
     let (revision, older) = after("sha256 of 'get \"\" --prefix --rev=").split_once("' ").unwrap();
     assert_eq!(
-        sum(&member.try_ctl(&["get", "", "--prefix", "--rev", revision]).unwrap()),
+        sha256_hex(&member.try_ctl(&["get", "", "--prefix", "--rev", revision]).unwrap()),
         older.trim()
     );
     let hash = member.ctl(&["endpoint", "hashkv", "--rev", after("revision")]);
@@ -183,12 +183,13 @@ fn assert_has_keyspace(member: &Member, told: &str) {
 }
 
 #[test]
-fn a_killed_member_of_format_1_opens_whole_and_goes_on() {
-    let list = "one=http://127.0.0.1:27580";
-    let mut member = Member::released("one", 27580, list, "format-1/one-member-killed.tar.gz");
+fn killed_member_of_format_1_opens_intact_and_accepts_writes() {
+    let initial_cluster = "one=http://127.0.0.1:27580";
+    let mut member =
+        Member::released("one", 27580, initial_cluster, "format-1/one-member-killed.tar.gz");
     for _ in 0..2 {
         member.run();
-        assert_holds(&member, "format-1/one-member.txt");
+        assert_matches_manifest(&member, "format-1/one-member.txt");
         member.kill();
     }
     member.run();
@@ -196,15 +197,21 @@ fn a_killed_member_of_format_1_opens_whole_and_goes_on() {
 }
 
 #[test]
-fn three_members_of_format_1_open_whole_and_go_on() {
+fn three_members_of_format_1_open_intact_and_accept_writes() {
     let ports = PEER_PORTS.lock();
-    let list = ports.map(|(name, port)| format!("{name}=http://127.0.0.1:{port}")).join(",");
+    let initial_cluster =
+        ports.map(|(name, port)| format!("{name}=http://127.0.0.1:{port}")).join(",");
     let mut members = ports.map(|(name, port)| {
-        Member::released(name, port, &list, &format!("format-1/three-members-{name}.tar.gz"))
+        Member::released(
+            name,
+            port,
+            &initial_cluster,
+            &format!("format-1/three-members-{name}.tar.gz"),
+        )
     });
     members.iter_mut().for_each(Member::start);
     members.iter().for_each(Member::wait_ready);
-    members.iter().for_each(|member| assert_holds(member, "format-1/three-members.txt"));
+    members.iter().for_each(|member| assert_matches_manifest(member, "format-1/three-members.txt"));
     members[0].ctl(&["put", "next", "1"]);
 }
 
@@ -236,11 +243,11 @@ fn assert_is_backup_of_grown_cluster(backup: &Path) {
 
 #[test]
 fn a_grown_cluster_of_6e98bee4_opens_with_all_its_data() {
-    let (ports, mut list) = (PEER_PORTS.lock(), Vec::new());
+    let (ports, mut initial_cluster) = (PEER_PORTS.lock(), Vec::new());
     let mut members = ports.map(|(name, port)| {
-        list.push(format!("{name}=http://127.0.0.1:{port}"));
+        initial_cluster.push(format!("{name}=http://127.0.0.1:{port}"));
         let archive = format!("format-1-6e98bee4/grown-{name}.tar.gz");
-        let mut member = Member::released(name, port, &list.join(","), &archive);
+        let mut member = Member::released(name, port, &initial_cluster.join(","), &archive);
         member.flags.push("--enable-v2".to_owned());
         member.user = Some("root:example");
         member
@@ -254,7 +261,7 @@ fn a_grown_cluster_of_6e98bee4_opens_with_all_its_data() {
     members.iter_mut().for_each(Member::start);
     members.iter().for_each(Member::wait_ready);
     for voter in &mut members[..2] {
-        assert_holds(voter, GROWN);
+        assert_matches_manifest(voter, GROWN);
         assert_has_compaction_and_users(voter);
         let mut v2 = TcpStream::connect(voter.url.trim_start_matches("http://")).unwrap();
         let root = "Authorization: Basic cm9vdDpleGFtcGxl";
@@ -269,9 +276,15 @@ fn a_grown_cluster_of_6e98bee4_opens_with_all_its_data() {
 #[test]
 fn a_migrated_cluster_of_format_2_opens_and_moves_its_fences() {
     let ports = PEER_PORTS.lock();
-    let list = ports.map(|(name, port)| format!("{name}=http://127.0.0.1:{port}")).join(",");
+    let initial_cluster =
+        ports.map(|(name, port)| format!("{name}=http://127.0.0.1:{port}")).join(",");
     let mut members = ports.map(|(name, port)| {
-        Member::released(name, port, &list, &format!("format-2-a81a244a/migrated-{name}.tar.gz"))
+        Member::released(
+            name,
+            port,
+            &initial_cluster,
+            &format!("format-2-a81a244a/migrated-{name}.tar.gz"),
+        )
     });
     let expected = fs::read_to_string(released("format-2-a81a244a/migrated.txt")).unwrap();
     let lease = expected.split_once("lease ").unwrap().1.split_once(' ').unwrap().0;
@@ -280,7 +293,7 @@ fn a_migrated_cluster_of_format_2_opens_and_moves_its_fences() {
         members.iter().for_each(Member::wait_ready);
         for member in &members {
             for revision in ["--rev=0", "--rev=40"] {
-                let sum = sum(&member.try_ctl(&["get", "", "--prefix", revision]).unwrap());
+                let sum = sha256_hex(&member.try_ctl(&["get", "", "--prefix", revision]).unwrap());
                 assert!(expected.contains(&format!("{revision}: {sum}\n")), "{revision}");
             }
             let hash = member.ctl(&["endpoint", "hashkv"]);
@@ -289,7 +302,7 @@ fn a_migrated_cluster_of_format_2_opens_and_moves_its_fences() {
             assert!(member.ctl(&["lease", "timetolive", lease, "--keys"]).contains("[app/leased]"));
             let begin = Instant::now();
             while member.directory.path().join("data/proxy").exists() {
-                assert!(begin.elapsed() < SOON, "{}", member.log());
+                assert!(begin.elapsed() < STARTUP_TIMEOUT, "{}", member.log());
                 sleep(Duration::from_millis(5));
             }
         }
@@ -308,7 +321,7 @@ fn a_backup_of_6e98bee4_is_restored() {
 /// Each batch fills most of a WAL segment, so the next one is needed before it has been
 /// preallocated.
 #[test]
-fn large_values_that_came_fast_are_there_after_a_kill() {
+fn burst_of_large_values_survives_a_kill() {
     let mut member = Member::single();
     member.run();
     let keys = |member: &Member| member.ctl(&["get", "", "--prefix", "--keys-only"]);
@@ -326,13 +339,13 @@ fn large_values_that_came_fast_are_there_after_a_kill() {
 }
 
 #[test]
-fn starts_take_no_disk() {
+fn restarts_do_not_grow_the_wal() {
     let mut member = Member::single();
     let mut first = None;
     for n in 0..4 {
         member.run();
         member.ctl(&["put", "key", &n.to_string()]);
         member.kill();
-        assert_eq!(*first.get_or_insert_with(|| member.log_files()), member.log_files());
+        assert_eq!(*first.get_or_insert_with(|| member.wal_files()), member.wal_files());
     }
 }

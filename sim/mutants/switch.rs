@@ -3,7 +3,7 @@
 //! `QUORATE_MUTANT=7` enables mutant 7. `QUORATE_REACHED=file` enables none, and appends a line
 //! `<thread> 7` when a thread first reaches mutant 7. Test threads are named after their tests.
 //!
-//! `weave.rs` adds this module to the Raft crate in a copy of the workspace.
+//! `instrument.rs` adds this module to the Raft crate in a copy of the workspace.
 
 extern crate std;
 

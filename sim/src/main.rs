@@ -92,10 +92,10 @@ impl From<PlanError> for CliError {
 }
 
 /// Whether the command passed, or why it could not run.
-type Answer = Result<bool, CliError>;
+type CliResult = Result<bool, CliError>;
 
 fn main() -> ExitCode {
-    let answer = match Cli::parse().command {
+    let result = match Cli::parse().command {
         Command::Run(args) => cli::run::run_one(&args),
         Command::Sweep(args) => cli::sweep::run_many(&args),
         Command::Bugs(hunts) => cli::bugs::hunt_all(&hunts),
@@ -110,11 +110,11 @@ fn main() -> ExitCode {
             cli::sweep::print_hashes(&seeds, engine, generator.value)
         }
     };
-    match answer {
+    match result {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(1),
-        Err(CliError(why)) => {
-            eprintln!("error: {why}");
+        Err(CliError(reason)) => {
+            eprintln!("error: {reason}");
             ExitCode::from(2)
         }
     }
@@ -137,13 +137,13 @@ fn check_build(engine: Engine, planted: Option<Bug>) -> Result<(), CliError> {
     Ok(())
 }
 
-fn file_error(file: &Path, why: &dyn Display) -> CliError {
-    CliError(format!("{}: {why}", file.display()))
+fn file_error(file: &Path, reason: &dyn Display) -> CliError {
+    CliError(format!("{}: {reason}", file.display()))
 }
 
 /// Returns a progress bar, which is shown only on a terminal.
-fn progress(length: u64, what: &'static str) -> ProgressBar {
-    let bar = ProgressBar::new(length).with_message(what);
+fn progress(length: u64, label: &'static str) -> ProgressBar {
+    let bar = ProgressBar::new(length).with_message(label);
     let style = "{msg} [{bar:40}] {pos}/{len} {per_sec} {eta} left";
     if let Ok(style) = ProgressStyle::with_template(style) {
         bar.set_style(style);

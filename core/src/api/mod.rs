@@ -4,16 +4,16 @@
 //! clients expect. Where the wire format uses sentinels (a range end of one zero byte, a negative
 //! limit), the rest of the core uses a typed view.
 
+mod error;
 mod method;
 mod range;
-mod refusal;
 mod response;
 mod subject;
 mod v2;
 
+pub use error::{Code, Failure, Refusal, Unavailable};
 pub use method::{METHODS, Method, Right};
 pub use range::KeyRange;
-pub use refusal::{Code, Failure, Refusal, Unavailable};
 pub use response::{Header, Response, field_len, short_header};
 pub use subject::{Credentials, Login, Subject, TokenId};
 pub use v2::{V2Answer, V2Reason, V2Refusal, v2_path};

@@ -44,7 +44,7 @@ impl<'a> KeyRange<'a> {
 
     /// Returns the remainder of the range, starting at `next`.
     #[must_use]
-    pub fn going_on_at<'b>(self, next: &'b [u8]) -> KeyRange<'b>
+    pub fn resume_at<'b>(self, next: &'b [u8]) -> KeyRange<'b>
     where
         'a: 'b,
     {

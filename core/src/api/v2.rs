@@ -19,7 +19,7 @@ impl V2Answer {
     /// Returns the index at which a watch that started at `since` resumes. A `since` of 0 means the
     /// next change. Advancing lets the history drop the events that were already scanned.
     #[must_use]
-    pub fn go_on(&self, since: u64) -> u64 {
+    pub fn next_watch_index(&self, since: u64) -> u64 {
         match &self.outcome {
             Ok(Some(V2Event { node: Some(node), .. })) => node.modified + 1,
             _ => since.max(self.index + 1),
@@ -57,7 +57,7 @@ impl V2Reason {
         self as u16
     }
 
-    pub(crate) fn about(self, cause: impl Into<String>) -> V2Refusal {
+    pub(crate) fn with_cause(self, cause: impl Into<String>) -> V2Refusal {
         V2Refusal { reason: self, cause: cause.into() }
     }
 }

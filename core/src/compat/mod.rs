@@ -7,12 +7,13 @@
 pub mod actors;
 #[allow(deprecated)]
 pub mod raft;
+pub mod renamed;
 #[allow(deprecated)]
 pub mod response_budget;
 
 use alloc::vec::Vec;
 
-use crate::maintenance::Comparison;
+use crate::maintenance::HashCheck;
 use crate::planted::Bug;
 use crate::quorum::majority_value;
 use crate::snap::SnapshotFiles;
@@ -85,7 +86,7 @@ impl SnapshotFiles {
     }
 }
 
-impl Comparison {
+impl HashCheck {
     /// Returns `self` unchanged.
     #[deprecated(since = "0.4.0", note = "it has no effect")]
     #[must_use]

@@ -11,7 +11,7 @@ use crate::entry::Entry;
 use crate::planted::Bug;
 use crate::quorum::Configuration;
 use crate::raft::{Envelope, Message, Raft, Reader};
-use crate::snap::{Chunk, IncomingId, Kept, OutgoingId};
+use crate::snap::{Chunk, ChunkResult, IncomingId, OutgoingId};
 use crate::types::{Index, LogId, NodeId, Term};
 
 /// Defines methods that call a method of `$owner`, reached through `$path`.
@@ -47,7 +47,7 @@ impl Raft {
         hand_over(target: NodeId) = transfer_leadership, "use `Raft::transfer_leadership`";
         cut_off(node: NodeId) = report_unreachable, "use `Raft::report_unreachable`";
         receive(envelope: Envelope) = step, "use `Raft::step`";
-        kept(id: IncomingId, kept: Kept) = chunk_written, "use `Raft::chunk_written`";
+        kept(id: IncomingId, kept: ChunkResult) = chunk_written, "use `Raft::chunk_written`";
         take_confirmed() -> Vec<(Reader, Index)> = confirmed_reads, "use `Raft::confirmed_reads`";
     }
 

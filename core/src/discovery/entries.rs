@@ -12,7 +12,7 @@ use core::fmt;
 
 /// The maximum cluster size for discovery. Real clusters have three, five or seven members, so a
 /// size above this is a mistake.
-pub const MOST_MEMBERS: usize = 100;
+pub const MAX_MEMBERS: usize = 100;
 
 /// One member in a registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -27,7 +27,7 @@ pub struct Entry {
 
 /// The state of this member's registration.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Standing {
+pub enum RegistrationStatus {
     /// The member is not registered, and the cluster is not full.
     Missing,
     /// The member is registered, but others are missing. Holds the number of registered members.
@@ -72,15 +72,19 @@ impl Entry {
 }
 
 /// Parses and validates the cluster size.
-pub fn size(text: Option<&str>) -> Result<usize, Refusal> {
+pub fn parse_size(text: Option<&str>) -> Result<usize, Refusal> {
     let text = text.ok_or(Refusal::NoSize)?;
     let size = text.trim().parse().ok();
-    size.filter(|size| (1..=MOST_MEMBERS).contains(size))
+    size.filter(|size| (1..=MAX_MEMBERS).contains(size))
         .ok_or_else(|| Refusal::BadSize(text.chars().take(40).collect()))
 }
 
 /// Returns the status of `own` in a cluster of `size` members.
-pub fn standing(mut entries: Vec<Entry>, own: &Entry, size: usize) -> Result<Standing, Refusal> {
+pub fn registration_status(
+    mut entries: Vec<Entry>,
+    own: &Entry,
+    size: usize,
+) -> Result<RegistrationStatus, Refusal> {
     // As in etcd, malformed entries are ignored.
     entries.retain(|entry| entry.value.contains('='));
     entries.sort_by(|a, b| (a.created, &a.id).cmp(&(b.created, &b.id)));
@@ -99,9 +103,9 @@ pub fn standing(mut entries: Vec<Entry>, own: &Entry, size: usize) -> Result<Sta
     let candidate = found.is_none().then_some(own);
     check_names(entries.iter().chain(candidate))?;
     Ok(match found {
-        None => Standing::Missing,
-        Some(_) if entries.len() < size => Standing::Waiting(entries.len()),
-        Some(_) => Standing::Complete(values()),
+        None => RegistrationStatus::Missing,
+        Some(_) if entries.len() < size => RegistrationStatus::Waiting(entries.len()),
+        Some(_) => RegistrationStatus::Complete(values()),
     })
 }
 
@@ -125,7 +129,7 @@ impl fmt::Display for Refusal {
         match self {
             Self::NoSize => f.write_str("the cluster size is not set"),
             Self::BadSize(text) => {
-                write!(f, "the cluster size is \"{text}\", but must be 1 to {MOST_MEMBERS}")
+                write!(f, "the cluster size is \"{text}\", but must be 1 to {MAX_MEMBERS}")
             }
             Self::Full(members) => {
                 write!(f, "the cluster is full: {}", members.join(", "))
@@ -135,7 +139,7 @@ impl fmt::Display for Refusal {
             }
             Self::OtherValue(value) => write!(f, "this member is already registered as {value}"),
             Self::SeveralMembers(value) => write!(f, "one entry lists several members: {value}"),
-            Self::Refused(why) => f.write_str(why),
+            Self::Refused(reason) => f.write_str(reason),
         }
     }
 }

@@ -20,6 +20,9 @@ mod entries;
 mod records;
 mod registry;
 
-pub use self::entries::{Entry, MOST_MEMBERS, Refusal};
-pub use self::records::{Address, Mismatch, founders, own_among};
-pub use self::registry::{Answer, Input, Output, PAUSES, Question, Registration, WAIT};
+pub use self::entries::{Entry, MAX_MEMBERS, Refusal};
+pub use self::records::{Address, Mismatch, initial_members, own_index};
+pub use self::registry::{
+    Input, Output, PAUSES, Registration, RegistryRequest, RegistryResponse, WAIT,
+};
+pub use crate::compat::renamed::discovery::*;

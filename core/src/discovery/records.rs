@@ -44,34 +44,36 @@ pub enum Mismatch {
 /// Returns the sorted, deduplicated members in `records`. For a host listed both with and without
 /// TLS, the record that matches `is_secure` is used.
 #[must_use]
-pub fn founders(records: Vec<Address>, is_secure: bool) -> Vec<Address> {
-    let mut founders = records;
-    founders.sort_by(|a, b| {
+pub fn initial_members(records: Vec<Address>, is_secure: bool) -> Vec<Address> {
+    let mut members = records;
+    members.sort_by(|a, b| {
         let key = |it: &Address| (it.port, it.is_secure != is_secure);
         a.host.cmp(&b.host).then(key(a).cmp(&key(b)))
     });
-    founders.dedup_by(|later, first| (&later.host, later.port) == (&first.host, first.port));
-    founders
+    members.dedup_by(|later, first| (&later.host, later.port) == (&first.host, first.port));
+    members
 }
 
 /// Returns the index of the member with the peer addresses `own`.
-pub fn own_among(founders: &[Address], own: &[Address]) -> Result<usize, Mismatch> {
-    let named = |it: &Address| own.iter().any(|own| (&own.host, own.port) == (&it.host, it.port));
-    let shares = |it: &Address, own: &Address| it.places.iter().any(|at| own.places.contains(at));
-    let placed = |it: &Address| own.iter().any(|own| shares(it, own));
-    let which = |is_own: &dyn Fn(&Address) -> bool| -> Vec<usize> {
-        (0..founders.len()).filter(|at| is_own(&founders[*at])).collect()
+pub fn own_index(members: &[Address], own: &[Address]) -> Result<usize, Mismatch> {
+    let same_host =
+        |it: &Address| own.iter().any(|own| (&own.host, own.port) == (&it.host, it.port));
+    let share_address =
+        |it: &Address, own: &Address| it.places.iter().any(|at| own.places.contains(at));
+    let same_address = |it: &Address| own.iter().any(|own| share_address(it, own));
+    let matching = |is_own: &dyn Fn(&Address) -> bool| -> Vec<usize> {
+        (0..members.len()).filter(|at| is_own(&members[*at])).collect()
     };
     // Prefer a match by host name, because several names may resolve to one address.
-    let found = Some(which(&named)).filter(|found| !found.is_empty());
-    match found.unwrap_or_else(|| which(&placed))[..] {
+    let found = Some(matching(&same_host)).filter(|found| !found.is_empty());
+    match found.unwrap_or_else(|| matching(&same_address))[..] {
         [] => Err(Mismatch::Missing),
-        [one] if own.iter().all(|own| own.is_secure != founders[one].is_secure) => {
-            Err(Mismatch::Scheme(founders[one].clone()))
+        [one] if own.iter().all(|own| own.is_secure != members[one].is_secure) => {
+            Err(Mismatch::Scheme(members[one].clone()))
         }
         [one] => Ok(one),
         ref several => {
-            Err(Mismatch::Several(several.iter().map(|at| founders[*at].clone()).collect()))
+            Err(Mismatch::Several(several.iter().map(|at| members[*at].clone()).collect()))
         }
     }
 }

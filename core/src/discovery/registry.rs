@@ -19,7 +19,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::entries::{self, Entry, Refusal, Standing};
+use super::entries::{self, Entry, Refusal, RegistrationStatus};
 use crate::types::Ticks;
 
 /// The initial and maximum backoff after a failed request. The backoff doubles with each failure.
@@ -28,11 +28,11 @@ pub const PAUSES: (Ticks, Ticks) = (Ticks(50), Ticks(1600));
 pub const WAIT: Ticks = Ticks(3000);
 /// The delay between a change notification and the next read. It batches members that start
 /// together, and prevents a busy loop on spurious notifications.
-const GATHERING: Ticks = Ticks(5);
+const DEBOUNCE: Ticks = Ticks(5);
 
 /// A request to the registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Question {
+pub enum RegistryRequest {
     /// Gets the cluster size.
     Size,
     /// Lists all entries.
@@ -45,7 +45,7 @@ pub enum Question {
 
 /// The result of a registry request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Answer {
+pub enum RegistryResponse {
     /// The size, as text, if there is one.
     Size(Option<String>),
     /// All entries, as of this revision.
@@ -66,14 +66,14 @@ pub enum Input {
     /// Time passes.
     Tick(Ticks),
     /// The response to the request with this number.
-    Answered(u64, Answer),
+    Answered(u64, RegistryResponse),
 }
 
 /// An action for the driver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Output {
     /// Send this numbered request. It supersedes all earlier ones.
-    Ask(u64, Question),
+    Ask(u64, RegistryRequest),
     /// Log the number of registered members and the cluster size.
     Waiting(usize, usize),
     /// Log an error and the delay until the retry.
@@ -88,9 +88,9 @@ pub enum Output {
 #[derive(Clone, Debug)]
 pub struct Registration {
     own: Entry,
-    patience: Ticks,
+    request_timeout: Ticks,
     /// The number of the latest request.
-    asked: u64,
+    last_request: u64,
     size: usize,
     failures: u32,
     /// Whether the registry has accepted the entry, but not listed it yet.
@@ -103,29 +103,37 @@ enum Stage {
     /// Waiting for this long before the next request.
     Pause(Ticks),
     /// A request is in flight, and times out after this long.
-    Asked(Question, Ticks),
-    Over,
+    InFlight(RegistryRequest, Ticks),
+    Done,
 }
 
 impl Registration {
     /// Creates the registration of the member with this ID and value. The first tick sends the
     /// first request.
     #[must_use]
-    pub fn new(id: String, value: String, patience: Ticks) -> Self {
+    pub fn new(id: String, value: String, request_timeout: Ticks) -> Self {
         let own = Entry { id, value, created: 0 };
         let stage = Stage::Pause(Ticks(0));
-        Self { own, patience, asked: 0, size: 0, failures: 0, is_registered: false, stage }
+        Self {
+            own,
+            request_timeout,
+            last_request: 0,
+            size: 0,
+            failures: 0,
+            is_registered: false,
+            stage,
+        }
     }
 
     /// Consumes one input; appends to `out` what the driver must do, in order.
     pub fn step(&mut self, input: Input, out: &mut Vec<Output>) {
         match input {
             Input::Tick(ticks) => self.tick(ticks, out),
-            Input::Answered(number, answer) => {
-                let stage = core::mem::replace(&mut self.stage, Stage::Over);
+            Input::Answered(number, response) => {
+                let stage = core::mem::replace(&mut self.stage, Stage::Done);
                 match stage {
-                    Stage::Asked(question, _) if number == self.asked => {
-                        self.answered(&question, answer, out);
+                    Stage::InFlight(request, _) if number == self.last_request => {
+                        self.on_response(&request, response, out);
                     }
                     // Ignore the response to a superseded request.
                     stage => self.stage = stage,
@@ -135,91 +143,110 @@ impl Registration {
     }
 
     fn tick(&mut self, ticks: Ticks, out: &mut Vec<Output>) {
-        let (Stage::Pause(left) | Stage::Asked(_, left)) = &mut self.stage else { return };
+        let (Stage::Pause(left) | Stage::InFlight(_, left)) = &mut self.stage else { return };
         left.0 = left.0.saturating_sub(ticks.0);
         if left.0 > 0 {
             return;
         }
         match &self.stage {
-            Stage::Asked(Question::Size | Question::Entries | Question::Register(_), _) => {
-                let late = format!("no response within {} s", self.patience.0.div_ceil(100));
-                self.pause(late, out);
+            Stage::InFlight(
+                RegistryRequest::Size | RegistryRequest::Entries | RegistryRequest::Register(_),
+                _,
+            ) => {
+                let reason =
+                    format!("no response within {} s", self.request_timeout.0.div_ceil(100));
+                self.back_off(reason, out);
             }
-            Stage::Pause(_) | Stage::Asked(Question::Changes(_), _) => {
-                self.ask(Question::Size, out);
+            Stage::Pause(_) | Stage::InFlight(RegistryRequest::Changes(_), _) => {
+                self.send(RegistryRequest::Size, out);
             }
-            Stage::Over => {}
+            Stage::Done => {}
         }
     }
 
-    fn answered(&mut self, question: &Question, answer: Answer, out: &mut Vec<Output>) {
-        match (question, answer) {
-            (_, Answer::Refused(why)) => self.end(Err(Refusal::Refused(why)), out),
-            (_, Answer::Failed(why)) => self.pause(why, out),
-            (Question::Size, Answer::Size(text)) => match entries::size(text.as_deref()) {
-                Ok(size) => {
-                    self.size = size;
-                    self.ask(Question::Entries, out);
-                }
-                Err(refusal) => self.end(Err(refusal), out),
-            },
-            (Question::Entries, Answer::Entries(entries, revision)) => {
-                match entries::standing(entries, &self.own, self.size) {
-                    Ok(standing) => self.stands(standing, revision, out),
-                    Err(refusal) => self.end(Err(refusal), out),
+    fn on_response(
+        &mut self,
+        request: &RegistryRequest,
+        response: RegistryResponse,
+        out: &mut Vec<Output>,
+    ) {
+        match (request, response) {
+            (_, RegistryResponse::Refused(reason)) => {
+                self.finish(Err(Refusal::Refused(reason)), out);
+            }
+            (_, RegistryResponse::Failed(reason)) => self.back_off(reason, out),
+            (RegistryRequest::Size, RegistryResponse::Size(text)) => {
+                match entries::parse_size(text.as_deref()) {
+                    Ok(size) => {
+                        self.size = size;
+                        self.send(RegistryRequest::Entries, out);
+                    }
+                    Err(error) => self.finish(Err(error), out),
                 }
             }
-            (Question::Register(_), Answer::Registered) => {
+            (RegistryRequest::Entries, RegistryResponse::Entries(entries, revision)) => {
+                match entries::registration_status(entries, &self.own, self.size) {
+                    Ok(status) => self.on_status(status, revision, out),
+                    Err(error) => self.finish(Err(error), out),
+                }
+            }
+            (RegistryRequest::Register(_), RegistryResponse::Registered) => {
                 self.is_registered = true;
-                self.ask(Question::Size, out);
+                self.send(RegistryRequest::Size, out);
             }
-            (Question::Changes(_), Answer::Changed) => self.stage = Stage::Pause(GATHERING),
-            (question, answer) => panic!("{answer:?} is no answer to {question:?}"),
+            (RegistryRequest::Changes(_), RegistryResponse::Changed) => {
+                self.stage = Stage::Pause(DEBOUNCE);
+            }
+            (request, response) => panic!("{response:?} is no answer to {request:?}"),
         }
     }
 
-    fn stands(&mut self, standing: Standing, revision: u64, out: &mut Vec<Output>) {
-        match standing {
+    fn on_status(&mut self, status: RegistrationStatus, revision: u64, out: &mut Vec<Output>) {
+        match status {
             // The entry was removed immediately, or a lagging server responded.
-            Standing::Missing if core::mem::take(&mut self.is_registered) => {
-                self.pause(
+            RegistrationStatus::Missing if core::mem::take(&mut self.is_registered) => {
+                self.back_off(
                     "the service accepted this member's registration, but does not list it"
                         .to_string(),
                     out,
                 );
             }
-            Standing::Missing => self.ask(Question::Register(self.own.clone()), out),
-            Standing::Waiting(there) => {
-                (self.failures, self.is_registered) = (0, false);
-                out.push(Output::Waiting(there, self.size));
-                self.ask(Question::Changes(revision), out);
+            RegistrationStatus::Missing => {
+                self.send(RegistryRequest::Register(self.own.clone()), out);
             }
-            Standing::Complete(founders) => {
-                assert_eq!(founders.len(), self.size, "the initial members fill the cluster");
-                self.end(Ok(founders), out);
+            RegistrationStatus::Waiting(registered) => {
+                (self.failures, self.is_registered) = (0, false);
+                out.push(Output::Waiting(registered, self.size));
+                self.send(RegistryRequest::Changes(revision), out);
+            }
+            RegistrationStatus::Complete(members) => {
+                assert_eq!(members.len(), self.size, "the initial members fill the cluster");
+                self.finish(Ok(members), out);
             }
         }
     }
 
-    fn ask(&mut self, question: Question, out: &mut Vec<Output>) {
-        let patience = match question {
-            Question::Changes(_) => WAIT,
-            Question::Size | Question::Entries | Question::Register(_) => self.patience,
+    fn send(&mut self, request: RegistryRequest, out: &mut Vec<Output>) {
+        let timeout = match request {
+            RegistryRequest::Changes(_) => WAIT,
+            RegistryRequest::Size | RegistryRequest::Entries | RegistryRequest::Register(_) => {
+                self.request_timeout
+            }
         };
-        self.asked += 1;
-        self.stage = Stage::Asked(question.clone(), patience);
-        out.push(Output::Ask(self.asked, question));
+        self.last_request += 1;
+        self.stage = Stage::InFlight(request.clone(), timeout);
+        out.push(Output::Ask(self.last_request, request));
     }
 
-    fn pause(&mut self, why: String, out: &mut Vec<Output>) {
+    fn back_off(&mut self, reason: String, out: &mut Vec<Output>) {
         let pause = Ticks((PAUSES.0.0 << self.failures.min(16)).min(PAUSES.1.0));
         self.failures += 1;
         self.stage = Stage::Pause(pause);
-        out.push(Output::Trouble(why, pause));
+        out.push(Output::Trouble(reason, pause));
     }
 
-    fn end(&mut self, result: Result<Vec<String>, Refusal>, out: &mut Vec<Output>) {
-        self.stage = Stage::Over;
+    fn finish(&mut self, result: Result<Vec<String>, Refusal>, out: &mut Vec<Output>) {
+        self.stage = Stage::Done;
         out.push(result.map_or_else(Output::Refused, Output::Found));
     }
 }

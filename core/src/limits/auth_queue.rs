@@ -21,18 +21,18 @@ use crate::digest::Digest;
 use crate::types::Ticks;
 
 /// The initial and maximum backoff after a wrong password. etcdctl allows 2 s for authentication.
-const PAUSES: (Ticks, Ticks) = (Ticks::from_millis(100), Ticks::from_millis(1000));
+const BACKOFF: (Ticks, Ticks) = (Ticks::from_millis(100), Ticks::from_millis(1000));
 /// The queue length that each source may always use. Attempts under backoff drain slowly, so once
 /// the queue is half full, a user with failures gets only one slot.
-const WAITING_EACH: usize = 64;
+const QUEUE_PER_SOURCE: usize = 64;
 /// A source may exceed its queue length while fewer than this many attempts are queued in total.
 /// This allows bursts from many clients behind one proxy.
 const BURST: usize = 1024;
 /// The maximum number of sources with queued attempts.
-const SOURCES: usize = 4096;
+const MAX_SOURCES: usize = 4096;
 /// The maximum number of (source, user) failure records, and their retention after the last
 /// failure.
-const REMEMBERED: (usize, Ticks) = (8192, Ticks::from_millis(600_000));
+const FAILURE_HISTORY: (usize, Ticks) = (8192, Ticks::from_millis(600_000));
 
 /// The IP address or network that an attempt comes from.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -44,14 +44,14 @@ pub struct Attempt(pub u64);
 
 /// The source has too many queued attempts, or there are too many sources.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Crowded;
+pub struct AuthQueueFull;
 
 /// A hash of the user name, whose length is controlled by the client.
 type User = u64;
 
 /// Schedules authentication attempts.
 #[derive(Debug)]
-pub struct LogIns {
+pub struct AuthQueue {
     /// The maximum number of concurrent checks.
     parallel: usize,
     now: Ticks,
@@ -69,7 +69,7 @@ struct Failures {
     until: Ticks,
 }
 
-impl LogIns {
+impl AuthQueue {
     /// Creates an empty queue that runs up to `parallel` checks at once. The limit should leave
     /// most CPUs free for other work.
     #[must_use]
@@ -90,25 +90,30 @@ impl LogIns {
     }
 
     /// Queues an attempt to authenticate as `user`.
-    pub fn arrive(&mut self, attempt: Attempt, source: Source, user: &str) -> Result<(), Crowded> {
+    pub fn arrive(
+        &mut self,
+        attempt: Attempt,
+        source: Source,
+        user: &str,
+    ) -> Result<(), AuthQueueFull> {
         let is_new = !self.waiting.contains_key(&source);
-        if is_new && self.waiting.len() >= SOURCES {
-            return Err(Crowded);
+        if is_new && self.waiting.len() >= MAX_SOURCES {
+            return Err(AuthQueueFull);
         }
         let allows_burst = self.waiting.values().map(VecDeque::len).sum::<usize>() < BURST;
         let queue = self.waiting.entry(source).or_default();
         let mut digest = Digest::new(0);
         digest.bytes(user.as_bytes());
         let user = digest.finish();
-        let was_wrong = self.failures.contains_key(&(source, user));
-        let insists = was_wrong && queue.iter().any(|(_, waiting)| *waiting == user);
-        let limit = match (insists, allows_burst) {
-            (true, _) => WAITING_EACH / 2,
+        let has_failed = self.failures.contains_key(&(source, user));
+        let is_repeated = has_failed && queue.iter().any(|(_, waiting)| *waiting == user);
+        let limit = match (is_repeated, allows_burst) {
+            (true, _) => QUEUE_PER_SOURCE / 2,
             (false, true) => BURST,
-            (false, false) => WAITING_EACH,
+            (false, false) => QUEUE_PER_SOURCE,
         };
         if queue.len() >= limit {
-            return Err(Crowded);
+            return Err(AuthQueueFull);
         }
         queue.push_back((attempt, user));
         Ok(())
@@ -121,12 +126,12 @@ impl LogIns {
         }
         let busy: BTreeSet<Source> = self.running.values().map(|(source, _)| *source).collect();
         let last = self.last;
-        let behind = self.waiting.keys().filter(|source| Some(**source) > last);
+        let after = self.waiting.keys().filter(|source| Some(**source) > last);
         let before = self.waiting.keys().filter(|source| Some(**source) <= last);
-        let mut turns = behind.chain(before).filter(|source| !busy.contains(source));
-        let (source, at) = turns.find_map(|source| Some((*source, self.due(*source)?)))?;
+        let mut turns = after.chain(before).filter(|source| !busy.contains(source));
+        let (source, index) = turns.find_map(|source| Some((*source, self.first_due(*source)?)))?;
         let queue = self.waiting.get_mut(&source)?;
-        let (attempt, user) = queue.remove(at)?;
+        let (attempt, user) = queue.remove(index)?;
         if queue.is_empty() {
             self.waiting.remove(&source);
         }
@@ -136,16 +141,16 @@ impl LogIns {
     }
 
     /// Records the result of a check.
-    pub fn finish(&mut self, attempt: Attempt, right: bool) {
+    pub fn finish(&mut self, attempt: Attempt, succeeded: bool) {
         let Some(key) = self.running.remove(&attempt) else { return };
-        if right {
+        if succeeded {
             self.failures.remove(&key);
             return;
         }
-        self.forget();
+        self.evict_failures();
         let before = self.failures.get(&key).map_or(0, |failures| failures.count);
-        let pause = PAUSES.0.0.saturating_mul(1 << before.min(16)).min(PAUSES.1.0);
-        let failures = Failures { count: before + 1, until: Ticks(self.now.0 + pause) };
+        let backoff = BACKOFF.0.0.saturating_mul(1 << before.min(16)).min(BACKOFF.1.0);
+        let failures = Failures { count: before + 1, until: Ticks(self.now.0 + backoff) };
         self.failures.insert(key, failures);
     }
 
@@ -164,7 +169,7 @@ impl LogIns {
 
     /// Returns the time until the backoff of a queued attempt next expires, if any.
     #[must_use]
-    pub fn rest(&self) -> Option<Ticks> {
+    pub fn next_wakeup(&self) -> Option<Ticks> {
         let waiting = self.waiting.iter();
         let waiting =
             waiting.flat_map(|(source, queue)| queue.iter().map(|(_, user)| (*source, *user)));
@@ -174,20 +179,20 @@ impl LogIns {
     }
 
     /// Returns the index of the source's first attempt that is not under backoff.
-    fn due(&self, source: Source) -> Option<usize> {
+    fn first_due(&self, source: Source) -> Option<usize> {
         self.waiting[&source].iter().position(|(_, user)| {
             self.failures.get(&(source, *user)).is_none_or(|failures| failures.until <= self.now)
         })
     }
 
     /// Evicts old failure records if the history is full.
-    fn forget(&mut self) {
-        if self.failures.len() < REMEMBERED.0 {
+    fn evict_failures(&mut self) {
+        if self.failures.len() < FAILURE_HISTORY.0 {
             return;
         }
         let now = self.now;
-        self.failures.retain(|_, failures| now.0 < failures.until.0 + REMEMBERED.1.0);
-        if self.failures.len() >= REMEMBERED.0 {
+        self.failures.retain(|_, failures| now.0 < failures.until.0 + FAILURE_HISTORY.1.0);
+        if self.failures.len() >= FAILURE_HISTORY.0 {
             let oldest = self.failures.iter().min_by_key(|(_, failures)| failures.until);
             if let Some(key) = oldest.map(|(key, _)| *key) {
                 self.failures.remove(&key);

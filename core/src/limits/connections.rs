@@ -19,18 +19,18 @@ use crate::types::Ticks;
 
 /// Descriptors reserved for the WAL (including removed segments), snapshots, the store's journals,
 /// listeners, outgoing connections and the runtime.
-const OWN: usize = 80;
+const RESERVED: usize = 80;
 /// Descriptors that the store keeps open for its tables: a quarter, within these bounds.
 const STORE: (usize, usize) = (16, 900);
-/// The number of tables that a merge may open out of `OWN`.
-const MERGED: usize = 30;
+/// The number of tables that a merge may open out of `RESERVED`.
+const MERGE_TABLES: usize = 30;
 /// The maximum number of concurrent table reads for clients.
 const MAX_READS: usize = 64;
 /// Descriptors for peer connections: an eighth, within these bounds.
 const MEMBERS: (usize, usize) = (16, 64);
-const SILENCE: Ticks = Ticks::from_millis(10_000);
+const HANDSHAKE_TIMEOUT: Ticks = Ticks::from_millis(10_000);
 /// The smallest useful share for clients: a member's own tools need some.
-const FEWEST_CLIENTS: usize = 16;
+const MIN_CLIENTS: usize = 16;
 
 /// How the descriptors of a process are divided.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,7 +45,7 @@ pub struct Shares {
 
 /// The file descriptor limit is too low to run a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TooFew {
+pub struct TooFewDescriptors {
     /// The minimum limit.
     pub enough: usize,
 }
@@ -84,19 +84,19 @@ pub struct Full {
 
 impl Shares {
     /// Divides the process's file descriptor limit.
-    pub fn of(limit: usize) -> Result<Self, TooFew> {
+    pub fn of(limit: usize) -> Result<Self, TooFewDescriptors> {
         let shares = Self::divide(limit);
-        if shares.clients >= FEWEST_CLIENTS {
+        if shares.clients >= MIN_CLIENTS {
             return Ok(shares);
         }
-        Err(TooFew { enough: OWN + STORE.0 + MEMBERS.0 + FEWEST_CLIENTS })
+        Err(TooFewDescriptors { enough: RESERVED + STORE.0 + MEMBERS.0 + MIN_CLIENTS })
     }
 
     /// Returns how many tables may await a merge, which opens all of them. A quarter of the store's
     /// share is reserved for this.
     #[must_use]
     pub const fn unmerged_tables(self) -> usize {
-        MERGED + self.store / 4
+        MERGE_TABLES + self.store / 4
     }
 
     /// Returns the maximum number of concurrent table reads for clients. Each may hold an uncached
@@ -113,7 +113,7 @@ impl Shares {
     }
 
     fn divide(limit: usize) -> Self {
-        let rest = limit.saturating_sub(OWN);
+        let rest = limit.saturating_sub(RESERVED);
         let store = (rest / 4).clamp(STORE.0, STORE.1);
         let members = (rest / 8).clamp(MEMBERS.0, MEMBERS.1);
         Self { store, members, clients: rest.saturating_sub(store + members) }
@@ -131,7 +131,7 @@ impl Connections {
     /// Creates a limit of `share` peer connections that await their handshake.
     #[must_use]
     pub fn of_members(share: usize, _: Option<Bug>) -> Self {
-        Self { timeout: Some(SILENCE), ..Self::of_clients(share) }
+        Self { timeout: Some(HANDSHAKE_TIMEOUT), ..Self::of_clients(share) }
     }
 
     /// Admits a connection if there is capacity, or if another can be evicted. Each admitted
@@ -162,7 +162,7 @@ impl Connections {
 
     /// Exempts a connection with a long-running peer request from the timeout. It still occupies
     /// the share, and can be evicted.
-    pub fn stay(&mut self, number: u64) {
+    pub fn exempt_from_timeout(&mut self, number: u64) {
         self.open.entry(number).and_modify(|since| *since = None);
     }
 
@@ -173,10 +173,10 @@ impl Connections {
             return Vec::new();
         }
         let (now, timeout) = (self.now, self.timeout);
-        let late = |since: Option<Ticks>| {
+        let is_expired = |since: Option<Ticks>| {
             since.zip(timeout).is_some_and(|(since, it)| since.0 + it.0 <= now.0)
         };
-        self.open.extract_if(.., |_, since| late(*since)).map(|(number, _)| number).collect()
+        self.open.extract_if(.., |_, since| is_expired(*since)).map(|(number, _)| number).collect()
     }
 
     /// Returns the number of open connections.
@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_limit_leaves_the_member_its_own() {
+    fn shares_exclude_reserved_descriptors() {
         for (limit, expected) in [
             (128, Shares { store: 16, members: 16, clients: 16 }),
             (256, Shares { store: 44, members: 22, clients: 110 }),
@@ -206,8 +206,8 @@ mod tests {
         ] {
             assert_eq!(Shares::of(limit), Ok(expected), "{limit}");
         }
-        assert_eq!(Shares::of(127), Err(TooFew { enough: 128 }));
-        assert_eq!(Shares::of(0), Err(TooFew { enough: 128 }));
+        assert_eq!(Shares::of(127), Err(TooFewDescriptors { enough: 128 }));
+        assert_eq!(Shares::of(0), Err(TooFewDescriptors { enough: 128 }));
     }
 
     #[test]
@@ -215,13 +215,13 @@ mod tests {
         for limit in 128..5000 {
             let shares = Shares::of(limit).unwrap();
             let tables = shares.cached_tables() + shares.table_reads() + shares.unmerged_tables();
-            assert_eq!(OWN - MERGED + tables + shares.members + shares.clients, limit);
+            assert_eq!(RESERVED - MERGE_TABLES + tables + shares.members + shares.clients, limit);
             assert!((4..=MAX_READS).contains(&shares.table_reads()), "{limit}");
         }
     }
 
     #[test]
-    fn clients_that_do_not_fit_are_refused_until_somebody_leaves_and_it_is_said_once() {
+    fn excess_clients_are_rejected_and_reported_once() {
         let mut connections = Connections::of_clients(4);
         let enter = |connections: &mut Connections| connections.enter().map(|it| it.number);
         assert_eq!([(); 4].map(|()| enter(&mut connections)), [Ok(1), Ok(2), Ok(3), Ok(4)]);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn on_the_port_of_members_the_silent_make_room_and_do_not_stay() {
+    fn silent_peer_connections_are_evicted_or_time_out() {
         let mut connections = Connections::of_members(2, None);
         let enter = |connections: &mut Connections| connections.enter().unwrap();
         assert_eq!(enter(&mut connections), Entered { number: 1, instead_of: None });
@@ -248,19 +248,19 @@ mod tests {
         assert_eq!(enter(&mut connections), Entered { number: 3, instead_of: Some(1) });
         connections.leave(1);
         connections.leave(3);
-        assert_eq!(connections.tick(Ticks(SILENCE.0 - 1)), []);
+        assert_eq!(connections.tick(Ticks(HANDSHAKE_TIMEOUT.0 - 1)), []);
         assert_eq!(connections.tick(Ticks(1)), [2]);
         assert_eq!(connections.open(), 0);
     }
 
     #[test]
-    fn a_connection_with_a_long_question_stays_until_its_room_is_needed() {
+    fn connection_exempt_from_timeout_can_be_evicted() {
         let mut connections = Connections::of_members(1, None);
-        let asking = connections.enter().unwrap().number;
-        connections.stay(asking);
-        assert_eq!(connections.tick(Ticks(100 * SILENCE.0)), []);
-        assert_eq!(connections.enter().unwrap().instead_of, Some(asking));
-        connections.stay(asking);
+        let exempt = connections.enter().unwrap().number;
+        connections.exempt_from_timeout(exempt);
+        assert_eq!(connections.tick(Ticks(100 * HANDSHAKE_TIMEOUT.0)), []);
+        assert_eq!(connections.enter().unwrap().instead_of, Some(exempt));
+        connections.exempt_from_timeout(exempt);
         assert_eq!(connections.open(), 1, "what was closed does not come back");
     }
 }

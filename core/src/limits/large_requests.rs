@@ -32,20 +32,20 @@ pub const UNREAD_BYTES: usize = 192 << 20;
 const SMALL: usize = 16 << 10;
 /// The timeout for receiving a large request, which blocks others meanwhile.
 pub const RECEIVING_TIME: Ticks = Ticks::from_millis(30_000);
-const PAUSE: Ticks = Ticks::from_millis(20);
-const PATIENCE: Ticks = Ticks::from_millis(5000);
+const RETRY_INTERVAL: Ticks = Ticks::from_millis(20);
+const ADMISSION_TIMEOUT: Ticks = Ticks::from_millis(5000);
 
 /// The budget for large requests in progress.
 #[derive(Debug)]
-pub struct Receiving {
+pub struct LargeRequests {
     limit: usize,
-    taken: usize,
+    reserved: usize,
     /// The sizes of waiting requests, by ticket number.
     waiting: BTreeMap<u64, usize>,
     last: u64,
 }
 
-/// A waiting or admitted large request. It must be released with [`Receiving::leave`].
+/// A waiting or admitted large request. It must be released with [`LargeRequests::leave`].
 #[derive(Debug)]
 pub struct Ticket {
     number: u64,
@@ -54,7 +54,7 @@ pub struct Ticket {
 
 /// The admission decision for a large request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Room {
+pub enum LargeRequestAdmission {
     /// The request may be read.
     Enter,
     /// Check again after this delay.
@@ -63,16 +63,16 @@ pub enum Room {
     Refuse(Unavailable),
 }
 
-impl Receiving {
+impl LargeRequests {
     /// Creates a budget of `limit` bytes.
     #[must_use]
     pub const fn new(limit: usize) -> Self {
-        Self { limit, taken: 0, waiting: BTreeMap::new(), last: 0 }
+        Self { limit, reserved: 0, waiting: BTreeMap::new(), last: 0 }
     }
 
     /// Whether a request of this size is subject to the budget.
     #[must_use]
-    pub const fn counts(bytes: usize) -> bool {
+    pub const fn is_large(bytes: usize) -> bool {
         bytes > SMALL
     }
 
@@ -89,13 +89,13 @@ impl Receiving {
 
     /// Decides whether a request may be read, given how long it has `waited`.
     #[must_use]
-    pub fn room(&self, ticket: &Ticket, waited: Ticks) -> Room {
+    pub fn admission(&self, ticket: &Ticket, waited: Ticks) -> LargeRequestAdmission {
         if !self.waiting.contains_key(&ticket.number) {
-            Room::Enter
-        } else if waited < PATIENCE {
-            Room::Wait(PAUSE)
+            LargeRequestAdmission::Enter
+        } else if waited < ADMISSION_TIMEOUT {
+            LargeRequestAdmission::Wait(RETRY_INTERVAL)
         } else {
-            Room::Refuse(Unavailable::TooManyRequests)
+            LargeRequestAdmission::Refuse(Unavailable::TooManyRequests)
         }
     }
 
@@ -103,7 +103,8 @@ impl Receiving {
     #[expect(clippy::needless_pass_by_value, reason = "it can leave only once")]
     pub fn leave(&mut self, ticket: Ticket) {
         if self.waiting.remove(&ticket.number).is_none() {
-            self.taken = self.taken.checked_sub(ticket.bytes).expect("the request was admitted");
+            self.reserved =
+                self.reserved.checked_sub(ticket.bytes).expect("the request was admitted");
         }
         self.admit();
     }
@@ -111,9 +112,9 @@ impl Receiving {
     /// Admits waiting requests in arrival order while they fit.
     fn admit(&mut self) {
         while let Some(first) = self.waiting.first_entry()
-            && (self.taken == 0 || self.taken + first.get() <= self.limit)
+            && (self.reserved == 0 || self.reserved + first.get() <= self.limit)
         {
-            self.taken += first.remove();
+            self.reserved += first.remove();
         }
     }
 }
@@ -124,40 +125,50 @@ mod tests {
 
     use super::*;
 
-    const WAIT: Room = Room::Wait(PAUSE);
+    const WAIT: LargeRequestAdmission = LargeRequestAdmission::Wait(RETRY_INTERVAL);
 
-    fn rooms<const N: usize>(all: &Receiving, tickets: [&Ticket; N]) -> [Room; N] {
-        tickets.map(|ticket| all.room(ticket, PAUSE))
+    fn admissions<const N: usize>(
+        requests: &LargeRequests,
+        tickets: [&Ticket; N],
+    ) -> [LargeRequestAdmission; N] {
+        tickets.map(|ticket| requests.admission(ticket, RETRY_INTERVAL))
     }
 
     #[test]
-    fn large_requests_wait_for_each_other_but_not_for_ever() {
-        let mut all = Receiving::new(10_000);
-        assert!(!Receiving::counts(SMALL) && Receiving::counts(SMALL + 1));
-        let [alone, a, b, c] = [50_000, 5000, 5000, 1].map(|bytes| all.arrive(bytes).unwrap());
-        assert_eq!(rooms(&all, [&alone, &a]), [Room::Enter, WAIT]);
-        assert_eq!(all.room(&a, PATIENCE), Room::Refuse(Unavailable::TooManyRequests));
-        all.leave(alone);
-        assert_eq!(rooms(&all, [&a, &b, &c]), [Room::Enter, Room::Enter, WAIT]);
+    fn large_requests_wait_until_admitted_or_timed_out() {
+        let mut requests = LargeRequests::new(10_000);
+        assert!(!LargeRequests::is_large(SMALL) && LargeRequests::is_large(SMALL + 1));
+        let [alone, a, b, c] = [50_000, 5000, 5000, 1].map(|bytes| requests.arrive(bytes).unwrap());
+        assert_eq!(admissions(&requests, [&alone, &a]), [LargeRequestAdmission::Enter, WAIT]);
+        assert_eq!(
+            requests.admission(&a, ADMISSION_TIMEOUT),
+            LargeRequestAdmission::Refuse(Unavailable::TooManyRequests)
+        );
+        requests.leave(alone);
+        assert_eq!(
+            admissions(&requests, [&a, &b, &c]),
+            [LargeRequestAdmission::Enter, LargeRequestAdmission::Enter, WAIT]
+        );
     }
 
     #[test]
-    fn a_later_request_that_would_fit_does_not_pass_an_earlier_one_until_that_leaves() {
-        let mut all = Receiving::new(10_000);
-        let [_admitted, large, small] = [6000, 9000, 4000].map(|bytes| all.arrive(bytes).unwrap());
-        assert_eq!(rooms(&all, [&large, &small]), [WAIT; 2]);
-        all.leave(large);
-        assert_eq!(rooms(&all, [&small]), [Room::Enter]);
+    fn requests_are_admitted_in_arrival_order() {
+        let mut requests = LargeRequests::new(10_000);
+        let [_admitted, large, small] =
+            [6000, 9000, 4000].map(|bytes| requests.arrive(bytes).unwrap());
+        assert_eq!(admissions(&requests, [&large, &small]), [WAIT; 2]);
+        requests.leave(large);
+        assert_eq!(admissions(&requests, [&small]), [LargeRequestAdmission::Enter]);
     }
 
     #[test]
-    fn requests_that_wait_count_with_what_their_clients_can_send() {
-        let mut all = Receiving::new(1);
+    fn each_waiting_request_is_charged_one_window() {
+        let mut requests = LargeRequests::new(1);
         for bytes in [10 * REQUEST_WINDOW, SMALL + 1] {
-            let tickets: Vec<_> = (0..10_000).map_while(|_| all.arrive(bytes).ok()).collect();
+            let tickets: Vec<_> = (0..10_000).map_while(|_| requests.arrive(bytes).ok()).collect();
             assert_eq!(tickets.len(), 1 + UNREAD_BYTES / REQUEST_WINDOW);
-            tickets.into_iter().rev().for_each(|ticket| all.leave(ticket));
-            assert_eq!((all.taken, all.waiting.len()), (0, 0));
+            tickets.into_iter().rev().for_each(|ticket| requests.leave(ticket));
+            assert_eq!((requests.reserved, requests.waiting.len()), (0, 0));
         }
     }
 }

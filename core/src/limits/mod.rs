@@ -6,13 +6,15 @@ mod large_requests;
 mod queue_load;
 mod response_memory;
 
-pub use auth_queue::{Attempt, Crowded, LogIns, Source};
-pub use connections::{Connections, Entered, Full, Shares, TooFew};
+pub use auth_queue::{Attempt, AuthQueue, AuthQueueFull, Source};
+pub use connections::{Connections, Entered, Full, Shares, TooFewDescriptors};
 pub use large_requests::{
-    RECEIVING_BYTES, RECEIVING_TIME, REQUEST_WINDOW, Receiving, Room, Ticket, UNREAD_BYTES,
+    LargeRequestAdmission, LargeRequests, RECEIVING_BYTES, RECEIVING_TIME, REQUEST_WINDOW, Ticket,
+    UNREAD_BYTES,
 };
 pub use queue_load::Load;
 pub use response_memory::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
 
+pub use crate::compat::renamed::limits::*;
 #[allow(deprecated)]
 pub use crate::compat::response_budget::{Reservation, ResponseBudget};

@@ -15,7 +15,7 @@ impl Load {
     }
 
     /// Subtracts a load that was added before.
-    pub(crate) fn take(&mut self, less: Self) {
+    pub(crate) fn subtract(&mut self, less: Self) {
         assert!(less.inputs <= self.inputs && less.bytes <= self.bytes, "{less:?} of {self:?}");
         self.inputs -= less.inputs;
         self.bytes -= less.bytes;

@@ -307,9 +307,9 @@ impl ResponseMemory {
             self.queued.large.iter().filter(|connection| !self.is_blocked(**connection));
         let first_of_each = unblocked.filter_map(|connection| {
             let Connection { held, queues, .. } = &self.connections[connection];
-            let (place, &(id, bytes)) = queues.large.first_key_value()?;
+            let (position, &(id, bytes)) = queues.large.first_key_value()?;
             let exceeds_share = held.large > 0 && held.large + bytes > share;
-            Some((exceeds_share, place, id, bytes))
+            Some((exceeds_share, position, id, bytes))
         });
         first_of_each.min().map(|(.., id, bytes)| (id, bytes))
     }
@@ -331,9 +331,9 @@ impl ResponseMemory {
                 *connection.held.of(bytes, small) -= bytes;
                 *self.total.of(bytes, small) -= bytes;
             }
-            State::Waits(bytes, place) => {
+            State::Waits(bytes, position) => {
                 let queue = connection.queues.of(bytes, small);
-                queue.remove(&place);
+                queue.remove(&position);
                 if queue.is_empty() {
                     self.queued.of(bytes, small).remove(&response.connection);
                 }
@@ -345,8 +345,8 @@ impl ResponseMemory {
                 *connection.held.of(bytes, small) += bytes;
                 *self.total.of(bytes, small) += bytes;
             }
-            State::Waits(bytes, place) => {
-                connection.queues.of(bytes, small).insert(place, (id, bytes));
+            State::Waits(bytes, position) => {
+                connection.queues.of(bytes, small).insert(position, (id, bytes));
                 self.queued.of(bytes, small).insert(response.connection);
                 self.waiting += 1;
             }

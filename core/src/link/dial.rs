@@ -12,7 +12,7 @@ use alloc::format;
 use alloc::string::String;
 use core::ops::Range;
 
-use super::{News, Output};
+use super::{LinkNotice, Output};
 use crate::types::Ticks;
 
 /// The initial and maximum backoff after a failure.
@@ -20,7 +20,7 @@ pub const PAUSES: (Ticks, Ticks) = (Ticks(5), Ticks(100));
 /// The longest pause between two attempts at one address, with prompt redialing.
 const REDIAL: Ticks = Ticks::from_millis(150);
 /// The timeout for the peer's handshake response.
-pub const ANSWER: Ticks = Ticks(300);
+pub const HANDSHAKE_TIMEOUT: Ticks = Ticks(300);
 
 #[derive(Debug)]
 pub(super) struct Dialler {
@@ -32,7 +32,7 @@ pub(super) struct Dialler {
     phase: Phase,
     /// The latest consecutive attempts that were refused while no connection was open.
     refused: Range<u64>,
-    pause: Ticks,
+    backoff: Ticks,
     pub is_prompt: bool,
     /// The last reported failure for each address. Cleared once a connection is stable.
     reported: BTreeMap<usize, String>,
@@ -41,25 +41,25 @@ pub(super) struct Dialler {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
     /// No attempt starts before this time.
-    Resting(Ticks),
+    Backoff(Ticks),
     /// An attempt is in progress. Holds the time at which it connected, if it has.
-    Trying(Option<Ticks>),
+    Dialing(Option<Ticks>),
 }
 
-pub(super) fn no_answer() -> String {
-    format!("no handshake response within {} s", ANSWER.0 / 100)
+pub(super) fn handshake_timeout_reason() -> String {
+    format!("no handshake response within {} s", HANDSHAKE_TIMEOUT.0 / 100)
 }
 
 impl Dialler {
     pub fn new(addresses: usize) -> Self {
-        let (phase, pause) = (Phase::Resting(Ticks(0)), PAUSES.0);
+        let (phase, backoff) = (Phase::Backoff(Ticks(0)), PAUSES.0);
         Self {
             addresses,
             address: 0,
             attempt: 0,
             refused: 0..0,
             phase,
-            pause,
+            backoff,
             is_prompt: false,
             reported: BTreeMap::new(),
         }
@@ -68,20 +68,20 @@ impl Dialler {
     /// Begins the next attempt, if it is time.
     pub fn dial(&mut self, now: Ticks) -> Option<Output> {
         match self.phase {
-            Phase::Resting(until) if until <= now && self.addresses > 0 => {
+            Phase::Backoff(until) if until <= now && self.addresses > 0 => {
                 self.attempt += 1;
-                self.phase = Phase::Trying(None);
+                self.phase = Phase::Dialing(None);
                 Some(Output::Dial { attempt: self.attempt, address: self.address })
             }
-            Phase::Resting(_) | Phase::Trying(_) => None,
+            Phase::Backoff(_) | Phase::Dialing(_) => None,
         }
     }
 
     /// Returns when the next attempt starts, or the current one times out.
     pub fn due(&self) -> Option<Ticks> {
         match self.phase {
-            Phase::Resting(until) => (self.addresses > 0).then_some(until),
-            Phase::Trying(reached) => reached.map(|at| Ticks(at.0 + ANSWER.0)),
+            Phase::Backoff(until) => (self.addresses > 0).then_some(until),
+            Phase::Dialing(reached) => reached.map(|at| Ticks(at.0 + HANDSHAKE_TIMEOUT.0)),
         }
     }
 
@@ -90,7 +90,7 @@ impl Dialler {
     }
 
     pub fn is_busy(&self) -> bool {
-        matches!(self.phase, Phase::Trying(_))
+        matches!(self.phase, Phase::Dialing(_))
     }
 
     /// Whether the peer was last reported as unreachable.
@@ -100,35 +100,36 @@ impl Dialler {
 
     pub fn on_reached(&mut self, attempt: u64, now: Ticks) {
         if self.is_trying(attempt) {
-            self.phase = Phase::Trying(Some(now));
+            self.phase = Phase::Dialing(Some(now));
         }
     }
 
     /// Returns the current attempt if its handshake has timed out.
     pub fn overdue(&self, now: Ticks) -> Option<u64> {
-        let late = matches!(self.phase, Phase::Trying(Some(at)) if now.0 - at.0 >= ANSWER.0);
+        let late =
+            matches!(self.phase, Phase::Dialing(Some(at)) if now.0 - at.0 >= HANDSHAKE_TIMEOUT.0);
         late.then_some(self.attempt)
     }
 
     /// Records a successful handshake. The next attempt still observes the backoff.
     pub fn on_dialled(&mut self, now: Ticks) {
-        self.phase = Phase::Resting(Ticks(now.0 + self.pause.0));
+        self.phase = Phase::Backoff(Ticks(now.0 + self.backoff.0));
     }
 
     /// Resets the backoff once a connection is stable. Returns the event to log, if any.
-    pub fn on_good(&mut self) -> Option<News> {
-        self.pause = PAUSES.0;
-        (!core::mem::take(&mut self.reported).is_empty()).then_some(News::Reached)
+    pub fn on_stable(&mut self) -> Option<LinkNotice> {
+        self.backoff = PAUSES.0;
+        (!core::mem::take(&mut self.reported).is_empty()).then_some(LinkNotice::Reached)
     }
 
     /// Records that an attempt failed, or that its connection closed early. Returns the address and
     /// reason, unless they were already reported.
-    pub fn fail(&mut self, now: Ticks, why: String) -> Option<(usize, String)> {
+    pub fn fail(&mut self, now: Ticks, reason: String) -> Option<(usize, String)> {
         let address = self.address;
         self.address = (address + 1) % self.addresses.max(1);
-        self.rest(now);
-        let before = self.reported.insert(address, why.clone());
-        (before.as_ref() != Some(&why)).then_some((address, why))
+        self.back_off(now);
+        let before = self.reported.insert(address, reason.clone());
+        (before.as_ref() != Some(&reason)).then_some((address, reason))
     }
 
     /// Records that the latest attempt was refused. Returns whether every address has now refused.
@@ -144,25 +145,26 @@ impl Dialler {
     }
 
     /// Schedules the next attempt, and doubles the backoff.
-    pub fn rest(&mut self, now: Ticks) {
+    pub fn back_off(&mut self, now: Ticks) {
         if self.is_prompt {
             // The addresses are tried in turn, so they share the pause.
-            self.pause = self.pause.min(Ticks((REDIAL.0 / self.addresses.max(1) as u64).max(1)));
+            self.backoff =
+                self.backoff.min(Ticks((REDIAL.0 / self.addresses.max(1) as u64).max(1)));
         }
-        self.phase = Phase::Resting(Ticks(now.0 + self.pause.0));
-        self.pause = Ticks(self.pause.0 * 2).min(PAUSES.1);
+        self.phase = Phase::Backoff(Ticks(now.0 + self.backoff.0));
+        self.backoff = Ticks(self.backoff.0 * 2).min(PAUSES.1);
     }
 
     /// Starts over with a new number of addresses, which may be zero.
-    pub fn readdress(&mut self, addresses: usize, now: Ticks) {
-        (self.addresses, self.address, self.pause) = (addresses, 0, PAUSES.0);
+    pub fn set_addresses(&mut self, addresses: usize, now: Ticks) {
+        (self.addresses, self.address, self.backoff) = (addresses, 0, PAUSES.0);
         self.forget_refusals();
-        self.hurry(now);
+        self.dial_soon(now);
     }
 
     /// Shortens the current wait, because the next attempt will probably succeed.
-    pub fn hurry(&mut self, now: Ticks) {
-        if let Phase::Resting(until) = &mut self.phase {
+    pub fn dial_soon(&mut self, now: Ticks) {
+        if let Phase::Backoff(until) = &mut self.phase {
             *until = (*until).min(Ticks(now.0 + PAUSES.0.0));
         }
     }

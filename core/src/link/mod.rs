@@ -24,7 +24,7 @@
 //!   confirmed delivery take precedence.
 //! - A connection is replaced only by a newer one dialed by the same side that has received data. A
 //!   handshake is not enough.
-//! - At most [`MOST`] connections are open.
+//! - At most [`MAX_CONNECTIONS`] connections are open.
 //! - While no dialed connection works, the member redials at most [`PAUSES`]`.1` after the last
 //!   attempt.
 
@@ -41,7 +41,8 @@ use self::dial::Dialler;
 use crate::planted::Bug;
 use crate::types::Ticks;
 
-pub use self::dial::{ANSWER, PAUSES};
+pub use self::dial::{HANDSHAKE_TIMEOUT, PAUSES};
+pub use crate::compat::renamed::link::*;
 
 /// The supported peer protocol versions. Two members use the newest that both support.
 pub const PROTOCOLS: RangeInclusive<u64> = 2..=DISK_REPORTS;
@@ -54,21 +55,21 @@ pub const DISK_REPORTS: u64 = 5;
 /// Whether a member with this protocol version can apply auth commands. An older release can never
 /// get past such an entry, so none may be proposed while it is a member.
 #[must_use]
-pub const fn knows_users(protocol: u64) -> bool {
+pub const fn supports_auth(protocol: u64) -> bool {
     protocol >= TWO_WAY
 }
 
 /// The maximum number of connections to one peer: a current and a draining one in each direction,
 /// and an accepted one that has only completed the handshake.
-pub const MOST: usize = 5;
+pub const MAX_CONNECTIONS: usize = 5;
 
-const BEAT: Ticks = Ticks(100);
+const HEARTBEAT_INTERVAL: Ticks = Ticks(100);
 /// A connection is considered broken if the peer has not confirmed delivery on it for this long.
 const CONFIRMATION_TIMEOUT: Ticks = Ticks(300);
 /// A replaced connection is closed after being idle for this long.
 const DRAIN_TIMEOUT: Ticks = Ticks(200);
 /// A reachable peer that has not dialed back within this time probably cannot.
-const ONE_WAY: Ticks = Ticks(1000);
+const DIAL_BACK_TIMEOUT: Ticks = Ticks(1000);
 
 /// Identifies a connection by its direction and an increasing number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
@@ -119,7 +120,7 @@ pub enum Output {
     /// Close a connection, or give up an attempt. Further inputs about it are not needed.
     Close(ConnectionId),
     /// Log this event.
-    Tell(News),
+    Tell(LinkNotice),
 }
 
 /// A connection-level heartbeat, which tells the receiver on which connections its data arrives.
@@ -134,7 +135,7 @@ pub struct Beat {
 
 /// A connectivity change to log.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum News {
+pub enum LinkNotice {
     /// Dialling fails, for a reason that was not reported yet.
     Unreached {
         /// The index of the address.
@@ -161,9 +162,9 @@ pub struct Link {
     route: Option<ConnectionId>,
     next_beat: Ticks,
     /// Whether it was reported that messages go over the peer's connection only.
-    detour: bool,
+    detour_reported: bool,
     /// Since when the peer has been reachable without dialing back. `None` once that is reported.
-    undialled: Option<Ticks>,
+    one_way_since: Option<Ticks>,
 }
 
 impl Link {
@@ -176,9 +177,9 @@ impl Link {
             dialler: Dialler::new(addresses),
             open: Vec::new(),
             route: None,
-            next_beat: BEAT,
-            detour: false,
-            undialled: Some(Ticks(0)),
+            next_beat: HEARTBEAT_INTERVAL,
+            detour_reported: false,
+            one_way_since: Some(Ticks(0)),
         }
     }
 
@@ -196,21 +197,21 @@ impl Link {
             Input::Tick(ticks) => self.on_tick(ticks, out),
             Input::Reached(attempt) => self.dialler.on_reached(attempt, self.now),
             Input::Dialled(attempt, protocol) => self.on_dialled(attempt, protocol, out),
-            Input::Failed(attempt, why) => {
+            Input::Failed(attempt, reason) => {
                 if self.dialler.is_trying(attempt) {
-                    self.fail(why, out);
+                    self.fail(reason, out);
                 }
             }
             Input::Accepted(number, protocol) => self.on_accepted(number, protocol, out),
             Input::Heard(id) => {
                 // Only the first arrival on a connection can change the route.
-                if !self.on_heard(id) {
+                if !self.on_received(id) {
                     return;
                 }
             }
             Input::Beat(id, beat) => self.on_beat(id, &beat),
-            Input::Addresses(addresses) => self.dialler.readdress(addresses, self.now),
-            Input::Broken(id, why) => self.on_broken(id, why, out),
+            Input::Addresses(addresses) => self.dialler.set_addresses(addresses, self.now),
+            Input::Broken(id, reason) => self.on_broken(id, reason, out),
         }
         self.close_replaced(out);
         self.choose_route(out);
@@ -230,7 +231,7 @@ impl Link {
 
     /// Returns the time until the next timer is due.
     #[must_use]
-    pub fn rest(&self) -> Ticks {
+    pub fn next_wakeup(&self) -> Ticks {
         let dial = if self.is_reached() { None } else { self.dialler.due() };
         let due = dial.map_or(self.next_beat, |dial| dial.min(self.next_beat));
         Ticks(due.0.saturating_sub(self.now.0))
@@ -238,18 +239,18 @@ impl Link {
 
     fn on_tick(&mut self, ticks: Ticks, out: &mut Vec<Output>) {
         // A longer time means that this member was paused, not that the peer was silent.
-        self.now.0 += ticks.0.min(BEAT.0);
+        self.now.0 += ticks.0.min(HEARTBEAT_INTERVAL.0);
         if self.next_beat <= self.now {
-            self.next_beat = Ticks(self.now.0 + BEAT.0);
-            self.beat(out);
+            self.next_beat = Ticks(self.now.0 + HEARTBEAT_INTERVAL.0);
+            self.send_heartbeats(out);
             self.report_conditions(out);
         }
-        if self.open.iter().any(|each| each.is_dialled() && each.is_good(self.now)) {
-            out.extend(self.dialler.on_good().map(Output::Tell));
+        if self.open.iter().any(|conn| conn.is_dialled() && conn.is_stable(self.now)) {
+            out.extend(self.dialler.on_stable().map(Output::Tell));
         }
         if let Some(attempt) = self.dialler.overdue(self.now) {
             out.push(Output::Close(ConnectionId::Dialled(attempt)));
-            self.fail(dial::no_answer(), out);
+            self.fail(dial::handshake_timeout_reason(), out);
         }
         if !self.is_reached() {
             out.extend(self.dialler.dial(self.now));
@@ -259,14 +260,15 @@ impl Link {
     /// Whether an outbound connection has confirmed delivery.
     #[must_use]
     pub fn is_reached(&self) -> bool {
-        self.open.iter().any(|each| each.is_dialled() && each.is_heard(self.now))
+        self.open.iter().any(|conn| conn.is_dialled() && conn.is_confirmed(self.now))
     }
 
-    fn beat(&mut self, out: &mut Vec<Output>) {
-        let heard: Vec<u64> = self.open.iter_mut().filter_map(Connection::take_heard).collect();
-        for each in self.open.iter().filter(|each| each.has_beats() && !self.is_replaced(each)) {
-            let beat = Beat { name: each.name(), heard: heard.clone() };
-            out.push(Output::Beat(each.id, beat));
+    fn send_heartbeats(&mut self, out: &mut Vec<Output>) {
+        let heard: Vec<u64> = self.open.iter_mut().filter_map(Connection::take_ack).collect();
+        for conn in self.open.iter().filter(|conn| conn.has_heartbeats() && !self.is_replaced(conn))
+        {
+            let beat = Beat { name: conn.local_id(), heard: heard.clone() };
+            out.push(Output::Beat(conn.id, beat));
         }
     }
 
@@ -274,16 +276,19 @@ impl Link {
     fn report_conditions(&mut self, out: &mut Vec<Output>) {
         let detour =
             self.dialler.is_failing() && matches!(self.route, Some(ConnectionId::Accepted(_)));
-        if detour && !self.detour {
-            out.push(Output::Tell(News::Detour));
+        if detour && !self.detour_reported {
+            out.push(Output::Tell(LinkNotice::Detour));
         }
-        self.detour = detour;
-        let dialled_by_peer = self.open.iter().any(|each| !each.is_dialled());
+        self.detour_reported = detour;
+        let dialled_by_peer = self.open.iter().any(|conn| !conn.is_dialled());
         if dialled_by_peer || !self.is_reached() {
-            self.undialled = Some(self.now);
-        } else if self.undialled.is_some_and(|since| self.now.0 - since.0 >= ONE_WAY.0) {
-            self.undialled = None;
-            out.push(Output::Tell(News::OneWay));
+            self.one_way_since = Some(self.now);
+        } else if self
+            .one_way_since
+            .is_some_and(|since| self.now.0 - since.0 >= DIAL_BACK_TIMEOUT.0)
+        {
+            self.one_way_since = None;
+            out.push(Output::Tell(LinkNotice::OneWay));
         }
     }
 
@@ -294,63 +299,68 @@ impl Link {
         }
         self.dialler.on_dialled(self.now);
         // The handshake response proves that both directions work.
-        let connection = Connection::heard(id, protocol, self.now);
-        if connection.has_beats() {
+        let connection = Connection::established(id, protocol, self.now);
+        if connection.has_heartbeats() {
             // The other side uses this connection only when something has arrived on it.
-            out.push(Output::Beat(id, Beat { name: connection.name(), heard: Vec::new() }));
+            out.push(Output::Beat(id, Beat { name: connection.local_id(), heard: Vec::new() }));
         }
         self.open.push(connection);
     }
 
     fn on_accepted(&mut self, number: u64, protocol: u64, out: &mut Vec<Output>) {
         let id = ConnectionId::Accepted(number);
-        let only_greeted = |each: &Connection| !each.is_dialled() && !each.has_spoken();
-        for former in self.open.extract_if(.., |each| only_greeted(each)) {
+        let is_handshake_only = |conn: &Connection| !conn.is_dialled() && !conn.has_received();
+        for former in self.open.extract_if(.., |conn| is_handshake_only(conn)) {
             out.push(Output::Close(former.id));
         }
-        self.open.push(Connection::greeted(id, protocol, self.now));
+        self.open.push(Connection::accepted(id, protocol, self.now));
         self.dialler.forget_refusals();
         // A peer that dials is up, so dialling it will probably succeed.
-        self.dialler.hurry(self.now);
+        self.dialler.dial_soon(self.now);
     }
 
     /// Records that data arrived, and returns whether it was the first time.
-    fn on_heard(&mut self, id: ConnectionId) -> bool {
+    fn on_received(&mut self, id: ConnectionId) -> bool {
         let now = self.now;
-        self.open.iter_mut().find(|each| each.id == id).is_some_and(|each| each.on_heard(now))
+        self.open.iter_mut().find(|conn| conn.id == id).is_some_and(|conn| conn.on_received(now))
     }
 
     fn on_beat(&mut self, id: ConnectionId, beat: &Beat) {
         let now = self.now;
-        self.on_heard(id);
-        if let Some(connection) = self.open.iter_mut().find(|each| each.id == id) {
-            connection.peers_name = Some(beat.name);
+        self.on_received(id);
+        if let Some(connection) = self.open.iter_mut().find(|conn| conn.id == id) {
+            connection.remote_id = Some(beat.name);
         }
-        let ours = |each: &&mut Connection| beat.heard.contains(&each.name());
-        self.open.iter_mut().filter(ours).for_each(|each| each.on_answered(now));
+        let ours = |conn: &&mut Connection| beat.heard.contains(&conn.local_id());
+        self.open.iter_mut().filter(ours).for_each(|conn| conn.on_confirmed(now));
     }
 
-    fn on_broken(&mut self, id: ConnectionId, why: String, out: &mut Vec<Output>) {
-        let Some(at) = self.open.iter().position(|each| each.id == id) else { return };
-        let connection = self.open.remove(at);
-        let is_good = connection.is_good(self.now);
+    fn on_broken(&mut self, id: ConnectionId, reason: String, out: &mut Vec<Output>) {
+        let Some(index) = self.open.iter().position(|conn| conn.id == id) else { return };
+        let connection = self.open.remove(index);
+        let is_stable = connection.is_stable(self.now);
         // If two connections end together, one report is enough.
-        let matters = connection.is_dialled() && self.route == Some(id) || self.detour;
+        let should_report =
+            connection.is_dialled() && self.route == Some(id) || self.detour_reported;
         if connection.is_dialled() && !self.is_reached() && !self.dialler.is_busy() {
-            if !is_good {
-                return self.fail(why, out);
+            if !is_stable {
+                return self.fail(reason, out);
             }
-            out.extend(self.dialler.on_good().map(Output::Tell));
-            self.dialler.rest(self.now);
+            out.extend(self.dialler.on_stable().map(Output::Tell));
+            self.dialler.back_off(self.now);
         }
-        if is_good && matters {
-            out.push(Output::Tell(News::Lost(why)));
+        if is_stable && should_report {
+            out.push(Output::Tell(LinkNotice::Lost(reason)));
         }
     }
 
-    fn fail(&mut self, why: String, out: &mut Vec<Output>) {
-        let news = self.dialler.fail(self.now, why);
-        out.extend(news.map(|(address, why)| Output::Tell(News::Unreached { address, why })));
+    fn fail(&mut self, reason: String, out: &mut Vec<Output>) {
+        let report = self.dialler.fail(self.now, reason);
+        out.extend(
+            report.map(|(address, reason)| {
+                Output::Tell(LinkNotice::Unreached { address, why: reason })
+            }),
+        );
     }
 
     /// Whether a newer connection in the same direction has received data.
@@ -360,21 +370,21 @@ impl Link {
 
     /// Closes connections that were replaced, once they carry no more messages.
     fn close_replaced(&mut self, out: &mut Vec<Output>) {
-        let newer = |each: &Connection| self.open.iter().filter(|it| it.replaces(each)).count();
+        let newer = |conn: &Connection| self.open.iter().filter(|it| it.replaces(conn)).count();
         let drained =
-            |each: &Connection| !each.has_beats() || each.is_silent(self.now, DRAIN_TIMEOUT);
+            |conn: &Connection| !conn.has_heartbeats() || conn.is_silent(self.now, DRAIN_TIMEOUT);
         // In each direction, one replaced connection may keep draining.
-        let is_over = |each: &&Connection| newer(each) > 1 || newer(each) == 1 && drained(each);
-        let over: Vec<_> = self.open.iter().filter(is_over).map(|each| each.id).collect();
-        self.open.retain(|each| !over.contains(&each.id));
-        out.extend(over.into_iter().map(Output::Close));
+        let is_obsolete = |conn: &&Connection| newer(conn) > 1 || newer(conn) == 1 && drained(conn);
+        let obsolete: Vec<_> = self.open.iter().filter(is_obsolete).map(|conn| conn.id).collect();
+        self.open.retain(|conn| !obsolete.contains(&conn.id));
+        out.extend(obsolete.into_iter().map(Output::Close));
     }
 
     /// Prefers connections that work, then those that this member has dialled, then the newest.
     fn choose_route(&mut self, out: &mut Vec<Output>) {
-        let usable = self.open.iter().filter(|each| each.listens());
-        let merit = |each: &&Connection| (each.is_heard(self.now), each.id);
-        let best = usable.max_by_key(merit).map(|each| each.id);
+        let usable = self.open.iter().filter(|conn| conn.can_send());
+        let rank = |conn: &&Connection| (conn.is_confirmed(self.now), conn.id);
+        let best = usable.max_by_key(rank).map(|conn| conn.id);
         if best != self.route {
             self.route = best;
             out.push(Output::Route(best));
@@ -382,10 +392,10 @@ impl Link {
     }
 
     fn check_invariants(&self) {
-        assert!(self.open.len() <= MOST, "too many connections: {:?}", self.open);
-        let heard = |each: &&Connection| each.listens() && each.is_heard(self.now);
-        let mut heard = self.open.iter().filter(heard).map(|each| Some(each.id)).peekable();
-        let reliable = heard.peek().is_none() || heard.any(|each| each == self.route);
+        assert!(self.open.len() <= MAX_CONNECTIONS, "too many connections: {:?}", self.open);
+        let heard = |conn: &&Connection| conn.can_send() && conn.is_confirmed(self.now);
+        let mut heard = self.open.iter().filter(heard).map(|conn| Some(conn.id)).peekable();
+        let reliable = heard.peek().is_none() || heard.any(|conn| conn == self.route);
         assert!(reliable, "unconfirmed route: {:?} of {:?}", self.route, self.open);
     }
 }

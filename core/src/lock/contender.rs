@@ -50,7 +50,7 @@ const TTL: i64 = 60;
 
 /// A contender's position in the queue.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Place {
+pub struct QueuePosition {
     /// Its key.
     pub key: Bytes,
     /// The revision that created the key: the fencing token.
@@ -69,11 +69,11 @@ pub struct Contender {
     lease: LeaseId,
     /// Whether the lease was made for this call.
     has_own_lease: bool,
-    place: Option<Place>,
+    position: Option<QueuePosition>,
     /// Whether another call with this lease may have been granted the lock already.
     is_shared: bool,
-    entered: Option<ResponseHeader>,
-    has_given_up: bool,
+    enter_header: Option<ResponseHeader>,
+    is_canceled: bool,
     stage: Stage,
 }
 
@@ -88,10 +88,10 @@ enum Kind {
 enum Stage {
     Grant,
     Enter,
-    Look,
+    Check,
     /// Holds the predecessor's key, and the start revision of the watches.
     Wait(Bytes, i64),
-    Tell(Result<Response, Failure>),
+    Respond(Result<Response, Failure>),
     Leave,
     Done,
 }
@@ -117,10 +117,10 @@ impl Contender {
             name: Bytes::copy_from_slice(name),
             lease,
             has_own_lease,
-            place: None,
+            position: None,
             is_shared: false,
-            entered: None,
-            has_given_up: false,
+            enter_header: None,
+            is_canceled: false,
             stage: if has_own_lease { Stage::Grant } else { Stage::Enter },
         }
     }
@@ -129,70 +129,70 @@ impl Contender {
         match &self.stage {
             Stage::Grant => Next::Call(Request::LeaseGrant(LeaseGrantRequest { ttl: TTL, id: 0 })),
             Stage::Enter => Next::Call(self.enter()),
-            Stage::Look => {
-                let created = self.place.as_ref().map_or(0, |place| place.created);
+            Stage::Check => {
+                let created = self.position.as_ref().map_or(0, |position| position.created);
                 let mut before = keys::newest_before(&self.name, created);
                 before.keys_only = true;
-                let mut own = keys::one(&self.key());
+                let mut own = keys::get(&self.key());
                 own.keys_only = true;
                 Next::Call(keys::read([own, before]))
             }
             Stage::Wait(before, from) => Next::Watch(self.watches(before, *from)),
-            Stage::Tell(result) => Next::Tell(result.clone()),
+            Stage::Respond(result) => Next::Tell(result.clone()),
             Stage::Leave => Next::Call(self.leave()),
             Stage::Done => Next::Done,
         }
     }
 
-    pub fn answered(&mut self, answer: Result<router::Response, CallFailure>) {
-        match (&self.stage, answer) {
-            (Stage::Grant, Ok(response)) => self.got_lease(response),
-            (Stage::Enter, Ok(response)) => self.entered(keys::txn(response)),
-            (Stage::Look, Ok(response)) => self.looked(keys::txn(response)),
+    pub fn on_response(&mut self, result: Result<router::Response, CallFailure>) {
+        match (&self.stage, result) {
+            (Stage::Grant, Ok(response)) => self.on_lease_granted(response),
+            (Stage::Enter, Ok(response)) => self.on_entered(keys::txn(response)),
+            (Stage::Check, Ok(response)) => self.on_checked(keys::txn(response)),
             (Stage::Enter, Err(CallFailure::Refused(Refusal::LeaseNotFound)))
-                if self.place.is_some() =>
+                if self.position.is_some() =>
             {
-                self.stage = Stage::Tell(Err(self.expired()));
+                self.stage = Stage::Respond(Err(self.expired()));
             }
-            (Stage::Look, Err(why)) if takes_time(why) && !self.has_given_up => {}
-            (Stage::Look, Err(_)) if self.has_given_up => self.stage = Stage::Leave,
-            (Stage::Grant | Stage::Enter | Stage::Look, Err(why)) => {
-                self.stage = Stage::Tell(Err(why.into()));
+            (Stage::Check, Err(error)) if is_retryable(error) && !self.is_canceled => {}
+            (Stage::Check, Err(_)) if self.is_canceled => self.stage = Stage::Leave,
+            (Stage::Grant | Stage::Enter | Stage::Check, Err(error)) => {
+                self.stage = Stage::Respond(Err(error.into()));
             }
-            (Stage::Leave, Err(why)) if takes_time(why) => {}
+            (Stage::Leave, Err(error)) if is_retryable(error) => {}
             (Stage::Leave, _) => self.stage = Stage::Done,
-            (stage @ (Stage::Wait(..) | Stage::Tell(_) | Stage::Done), answer) => {
-                panic!("{stage:?} got the answer {answer:?}")
+            (stage @ (Stage::Wait(..) | Stage::Respond(_) | Stage::Done), result) => {
+                panic!("{stage:?} got the answer {result:?}")
             }
         }
     }
 
     /// Rechecks the queue if either key was deleted or a watch was canceled.
-    pub fn watched(&mut self, message: &WatchResponse) {
-        let has_news = message.canceled || !message.events.is_empty();
-        if has_news && matches!(self.stage, Stage::Wait(..)) {
-            self.stage = Stage::Look;
+    pub fn on_watch_response(&mut self, message: &WatchResponse) {
+        let has_changed = message.canceled || !message.events.is_empty();
+        if has_changed && matches!(self.stage, Stage::Wait(..)) {
+            self.stage = Stage::Check;
         }
     }
 
-    pub fn unwatched(&mut self, why: CallFailure) {
-        self.stage = Stage::Tell(Err(why.into()));
+    pub fn on_watch_error(&mut self, error: CallFailure) {
+        self.stage = Stage::Respond(Err(error.into()));
     }
 
-    pub fn told(&mut self, received: bool) {
-        let Stage::Tell(result) = &self.stage else {
+    pub fn on_sent(&mut self, received: bool) {
+        let Stage::Respond(result) = &self.stage else {
             panic!("{:?} has no response to send", self.stage)
         };
         let stays = result.is_ok() && (received || self.is_shared);
         let has_left = matches!(result, Err(Failure::SessionExpired | Failure::NotLeader));
-        let has_nothing = self.place.is_none() || has_left;
+        let has_nothing = self.position.is_none() || has_left;
         let has_lease = self.has_own_lease && self.lease.0 != 0;
         let is_done = stays || (has_nothing && !has_lease);
         self.stage = if is_done { Stage::Done } else { Stage::Leave };
     }
 
     pub fn give_up(&mut self) {
-        self.has_given_up = true;
+        self.is_canceled = true;
         if matches!(self.stage, Stage::Wait(..)) {
             self.stage = Stage::Leave;
         }
@@ -202,46 +202,46 @@ impl Contender {
         matches!(self.stage, Stage::Leave)
     }
 
-    pub fn place(&self) -> Option<Place> {
-        self.place.clone()
+    pub fn position(&self) -> Option<QueuePosition> {
+        self.position.clone()
     }
 
-    fn got_lease(&mut self, response: router::Response) {
+    fn on_lease_granted(&mut self, response: router::Response) {
         let router::Response::Applied(Applied::LeaseGrant(granted)) = response else {
             panic!("a grant got the answer {response:?}")
         };
         self.lease = LeaseId(granted.id);
-        self.stage = if self.has_given_up { Stage::Leave } else { Stage::Enter };
+        self.stage = if self.is_canceled { Stage::Leave } else { Stage::Enter };
     }
 
-    fn entered(&mut self, txn: TxnResponse) {
+    fn on_entered(&mut self, txn: TxnResponse) {
         let revision = keys::revision(&txn.header);
-        let mut parts = keys::pairs(txn.responses);
+        let mut parts = keys::first_kvs(txn.responses);
         let before = parts.next().flatten();
         let is_new = before.is_none();
         let oldest = parts.last().flatten();
         let (key, created) = (self.key(), before.map_or(revision, |own| own.create_revision));
         let is_first = oldest.is_none_or(|oldest| oldest.key == key);
-        self.place = Some(Place { key, created, written: revision, granted: None });
-        self.entered = txn.header;
+        self.position = Some(QueuePosition { key, created, written: revision, granted: None });
+        self.enter_header = txn.header;
         if is_first {
             self.is_shared = !is_new;
             self.grant(txn.header);
         } else {
-            self.stage = if self.has_given_up { Stage::Leave } else { Stage::Look };
+            self.stage = if self.is_canceled { Stage::Leave } else { Stage::Check };
         }
     }
 
-    fn looked(&mut self, txn: TxnResponse) {
-        let Some(Place { created, written, .. }) = self.place else {
+    fn on_checked(&mut self, txn: TxnResponse) {
+        let Some(QueuePosition { created, written, .. }) = self.position else {
             panic!("the queue was checked before the key was put")
         };
-        let mut parts = keys::pairs(txn.responses);
+        let mut parts = keys::first_kvs(txn.responses);
         let (own, before) = (parts.next().flatten(), parts.next().flatten());
         let own = own.filter(|own| own.create_revision == created);
         self.stage = match before {
-            _ if own.is_none() => Stage::Tell(Err(self.expired())),
-            _ if self.has_given_up => Stage::Leave,
+            _ if own.is_none() => Stage::Respond(Err(self.expired())),
+            _ if self.is_canceled => Stage::Leave,
             Some(before) => Stage::Wait(before.key, keys::revision(&txn.header) + 1),
             // Put the key again only once it is the oldest. Otherwise, waiting calls with the same
             // lease would overwrite each other forever.
@@ -251,22 +251,22 @@ impl Contender {
     }
 
     fn grant(&mut self, header: Option<ResponseHeader>) {
-        let Some(place) = &mut self.place else { panic!("a lock without a key") };
-        place.granted = Some(keys::revision(&header));
-        let (key, rev) = (place.key.clone(), place.created);
-        self.stage = Stage::Tell(Ok(match &self.kind {
+        let Some(position) = &mut self.position else { panic!("a lock without a key") };
+        position.granted = Some(keys::revision(&header));
+        let (key, rev) = (position.key.clone(), position.created);
+        self.stage = Stage::Respond(Ok(match &self.kind {
             Kind::Lock => Response::Lock(LockResponse { header, key }),
             Kind::Campaign(_) => {
                 let leader = LeaderKey { name: self.name.clone(), key, rev, lease: self.lease.0 };
                 // As in etcd, the header dates from when the candidate joined the queue.
-                let header = self.entered;
+                let header = self.enter_header;
                 Response::Campaign(CampaignResponse { header, leader: Some(leader) })
             }
         }));
     }
 
     fn key(&self) -> Bytes {
-        keys::own(&self.name, self.lease)
+        keys::contender_key(&self.name, self.lease)
     }
 
     fn enter(&self) -> Request {
@@ -295,8 +295,8 @@ impl Contender {
             return Request::LeaseRevoke(LeaseRevokeRequest { id: self.lease.0 });
         }
         let key = self.key();
-        let written = self.place.as_ref().map_or(0, |place| place.written);
-        keys::only_if(keys::written(&key, written), Op::RequestDeleteRange(keys::delete(&key)))
+        let written = self.position.as_ref().map_or(0, |position| position.written);
+        keys::only_if(keys::modified_at(&key, written), Op::RequestDeleteRange(keys::delete(&key)))
     }
 
     fn expired(&self) -> Failure {
@@ -309,9 +309,9 @@ impl Contender {
 
 /// Whether a request failed for lack of a leader. Such failures are slow, so retries need no
 /// backoff.
-const fn takes_time(why: CallFailure) -> bool {
+const fn is_retryable(error: CallFailure) -> bool {
     matches!(
-        why,
+        error,
         CallFailure::Unavailable(
             Unavailable::Timeout
                 | Unavailable::TimeoutLeaderLost

@@ -24,12 +24,12 @@ impl Failure {
         match self {
             // In etcd, these errors originate outside the service, so they keep their codes.
             Self::Call(CallFailure::Unavailable(
-                why @ (Unavailable::Learner
+                error @ (Unavailable::Learner
                 | Unavailable::NoLeader
                 | Unavailable::NeverProposed
                 | Unavailable::Stopped),
-            )) => why.status(),
-            Self::Call(why) => (Code::Unknown, why.status().1),
+            )) => error.status(),
+            Self::Call(error) => (Code::Unknown, error.status().1),
             Self::SessionExpired => (Code::Unknown, "mutex: session is expired"),
             Self::NotLeader => (Code::Unknown, "election: not leader"),
             Self::NoLeader => (Code::Unknown, "election: no leader"),
@@ -39,7 +39,7 @@ impl Failure {
 }
 
 impl From<CallFailure> for Failure {
-    fn from(why: CallFailure) -> Self {
-        Self::Call(why)
+    fn from(error: CallFailure) -> Self {
+        Self::Call(error)
     }
 }

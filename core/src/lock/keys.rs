@@ -10,7 +10,7 @@ use crate::api::Response as Applied;
 use crate::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::api::etcdserverpb::request_op::Request as Op;
-use crate::api::etcdserverpb::response_op::Response as Told;
+use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader, ResponseOp,
     TxnRequest, TxnResponse,
@@ -20,14 +20,14 @@ use crate::router::{Request, Response};
 use crate::types::LeaseId;
 
 /// Returns the key of the contender with `lease` under `name`.
-pub fn own(name: &[u8], lease: LeaseId) -> Bytes {
+pub fn contender_key(name: &[u8], lease: LeaseId) -> Bytes {
     // As Go prints it: a negative number has a sign.
     let sign = if lease.0 < 0 { "-" } else { "" };
     [name, format!("/{sign}{:x}", lease.0.unsigned_abs()).as_bytes()].concat().into()
 }
 
 /// Returns the `key` and `range_end` that cover all contenders under `name`.
-pub fn under(name: &[u8]) -> (Bytes, Bytes) {
+pub fn prefix_range(name: &[u8]) -> (Bytes, Bytes) {
     // `0` is the byte after `/`.
     ([name, b"/"].concat().into(), [name, b"0"].concat().into())
 }
@@ -43,7 +43,7 @@ pub fn newest_before(name: &[u8], created: i64) -> RangeRequest {
 }
 
 fn by_creation(name: &[u8], order: SortOrder, newest: i64) -> RangeRequest {
-    let (key, range_end) = under(name);
+    let (key, range_end) = prefix_range(name);
     RangeRequest {
         key,
         range_end,
@@ -56,7 +56,7 @@ fn by_creation(name: &[u8], order: SortOrder, newest: i64) -> RangeRequest {
 }
 
 /// Builds a read of one key.
-pub fn one(key: &Bytes) -> RangeRequest {
+pub fn get(key: &Bytes) -> RangeRequest {
     RangeRequest { key: key.clone(), ..RangeRequest::default() }
 }
 
@@ -71,14 +71,14 @@ pub fn read(ranges: impl IntoIterator<Item = RangeRequest>) -> Request {
 pub fn enter(name: &[u8], put: PutRequest, keeps_value: bool) -> Request {
     let steps = |put: PutRequest| {
         let keys_only = |range| Op::RequestRange(RangeRequest { keys_only: true, ..range });
-        [keys_only(one(&put.key)), Op::RequestPut(put), keys_only(oldest(name))]
+        [keys_only(get(&put.key)), Op::RequestPut(put), keys_only(oldest(name))]
             .map(operation)
             .into()
     };
     // A campaign's value appears in only one branch, so that it can use the full request size.
     let (compare, failure) = match keeps_value {
         true => {
-            (vec![created(&put.key, 0)], steps(PutRequest { ignore_value: true, ..put.clone() }))
+            (vec![created_at(&put.key, 0)], steps(PutRequest { ignore_value: true, ..put.clone() }))
         }
         false => (Vec::new(), Vec::new()),
     };
@@ -92,13 +92,13 @@ pub fn only_if(condition: Compare, then: Op) -> Request {
 }
 
 /// Builds a compare on the key's create revision, which is 0 if the key does not exist.
-pub fn created(key: &Bytes, revision: i64) -> Compare {
+pub fn created_at(key: &Bytes, revision: i64) -> Compare {
     let target = TargetUnion::CreateRevision(revision);
     equal(key, CompareTarget::Create, target)
 }
 
 /// Builds a compare on the key's mod revision.
-pub fn written(key: &Bytes, revision: i64) -> Compare {
+pub fn modified_at(key: &Bytes, revision: i64) -> Compare {
     equal(key, CompareTarget::Mod, TargetUnion::ModRevision(revision))
 }
 
@@ -131,12 +131,15 @@ pub fn txn(response: Response) -> TxnResponse {
 }
 
 /// Returns the first key-value of each range response, and `None` for other operations.
-pub fn pairs(responses: Vec<ResponseOp>) -> impl Iterator<Item = Option<KeyValue>> {
+pub fn first_kvs(responses: Vec<ResponseOp>) -> impl Iterator<Item = Option<KeyValue>> {
     responses.into_iter().map(|part| match part.response {
-        Some(Told::ResponseRange(range)) => range.kvs.into_iter().next(),
-        Some(Told::ResponsePut(_) | Told::ResponseDeleteRange(_) | Told::ResponseTxn(_)) | None => {
-            None
-        }
+        Some(OpResponse::ResponseRange(range)) => range.kvs.into_iter().next(),
+        Some(
+            OpResponse::ResponsePut(_)
+            | OpResponse::ResponseDeleteRange(_)
+            | OpResponse::ResponseTxn(_),
+        )
+        | None => None,
     })
 }
 

@@ -16,9 +16,9 @@
 //!           |   Tell  ---> respond to the client ------------------+
 //!           +----------------------- until Done -------------------+
 //! ```
-//! The driver follows [`Work::next`] until it returns `Done`, even after the client disconnects,
-//! because the remaining steps clean up. The services add no commands to the Raft log. The caller
-//! needs permissions for the underlying keys, and keeps its own lease alive.
+//! The driver follows [`LockTask::next`] until it returns `Done`, even after the client
+//! disconnects, because the remaining steps clean up. The services add no commands to the Raft log.
+//! The caller needs permissions for the underlying keys, and keeps its own lease alive.
 //!
 //! Invariants:
 //! - A lock is granted only at a revision at which its key exists and is the oldest.
@@ -48,8 +48,9 @@ use self::contender::Contender;
 use self::observer::Observer;
 use self::once::Once;
 
-pub use self::contender::Place;
+pub use self::contender::QueuePosition;
 pub use self::failure::Failure;
+pub use crate::compat::renamed::lock::*;
 
 /// A Lock or Election request.
 #[derive(Clone, PartialEq, Debug)]
@@ -86,14 +87,15 @@ pub enum Response {
 #[derive(Clone, PartialEq, Debug)]
 pub enum Next {
     /// Wait until the member would admit this request, without executing it. Then call
-    /// [`Work::admitted`], unless the call was canceled.
+    /// [`LockTask::admitted`], unless the call was canceled.
     Admit(router::Request),
     /// Execute this request as the same caller, however long it takes, and pass the result to
-    /// [`Work::answered`].
+    /// [`LockTask::on_response`].
     Call(router::Request),
-    /// Open these watches on a dedicated stream, and pass its messages to [`Work::watched`].
+    /// Open these watches on a dedicated stream, and pass its messages to
+    /// [`LockTask::on_watch_response`].
     Watch(Vec<WatchCreateRequest>),
-    /// Send this result to the client, then call [`Work::told`].
+    /// Send this result to the client, then call [`LockTask::on_sent`].
     Tell(Result<Response, Failure>),
     /// The call is complete.
     Done,
@@ -101,16 +103,16 @@ pub enum Next {
 
 /// The state machine for one Lock or Election call.
 #[derive(Debug)]
-pub struct Work {
+pub struct LockTask {
     kind: Kind,
     admission: Admission,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Admission {
-    Awaited,
-    Over,
-    Withdrawn,
+    Pending,
+    Decided,
+    Canceled,
 }
 
 #[derive(Debug)]
@@ -120,7 +122,7 @@ enum Kind {
     Observer(Observer),
 }
 
-impl Work {
+impl LockTask {
     /// Begins a call.
     #[must_use]
     pub fn new(request: Request, _: Option<Bug>) -> Self {
@@ -133,7 +135,7 @@ impl Work {
             Request::Leader(leader) => Kind::Once(Once::leader(&leader)),
             Request::Resign(resign) => Kind::Once(Once::resign(resign)),
         };
-        Self { kind, admission: Admission::Awaited }
+        Self { kind, admission: Admission::Pending }
     }
 
     /// Returns the next action for the driver.
@@ -145,18 +147,18 @@ impl Work {
             Kind::Observer(observer) => observer.next(),
         };
         match (self.admission, next) {
-            (Admission::Withdrawn, _) => Next::Done,
-            (Admission::Awaited, Next::Call(request)) => Next::Admit(request),
-            (Admission::Awaited | Admission::Over, next) => next,
+            (Admission::Canceled, _) => Next::Done,
+            (Admission::Pending, Next::Call(request)) => Next::Admit(request),
+            (Admission::Pending | Admission::Decided, next) => next,
         }
     }
 
     /// Handles the result of `Next::Admit`.
     pub fn admitted(&mut self, admitted: Result<(), Unavailable>) {
-        assert_eq!(self.admission, Admission::Awaited, "{self:?} does not await admission");
-        self.admission = Admission::Over;
-        if let Err(why) = admitted {
-            self.answered(Err(why.into()));
+        assert_eq!(self.admission, Admission::Pending, "{self:?} does not await admission");
+        self.admission = Admission::Decided;
+        if let Err(error) = admitted {
+            self.on_response(Err(error.into()));
         }
     }
 
@@ -171,47 +173,47 @@ impl Work {
     }
 
     /// Handles the result of a [`Next::Call`].
-    pub fn answered(&mut self, answer: Result<router::Response, CallFailure>) {
+    pub fn on_response(&mut self, result: Result<router::Response, CallFailure>) {
         match &mut self.kind {
-            Kind::Contender(contender) => contender.answered(answer),
-            Kind::Once(once) => once.answered(answer),
-            Kind::Observer(observer) => observer.answered(answer),
+            Kind::Contender(contender) => contender.on_response(result),
+            Kind::Once(once) => once.on_response(result),
+            Kind::Observer(observer) => observer.on_response(result),
         }
     }
 
-    /// Handles a watch response. If [`Work::next`] then returns the same watches, the driver keeps
-    /// their stream, unless one of them was canceled.
-    pub fn watched(&mut self, message: &WatchResponse) {
+    /// Handles a watch response. If [`LockTask::next`] then returns the same watches, the driver
+    /// keeps their stream, unless one of them was canceled.
+    pub fn on_watch_response(&mut self, message: &WatchResponse) {
         match &mut self.kind {
-            Kind::Contender(contender) => contender.watched(message),
-            Kind::Observer(observer) => observer.watched(message),
+            Kind::Contender(contender) => contender.on_watch_response(message),
+            Kind::Observer(observer) => observer.on_watch_response(message),
             Kind::Once(once) => panic!("{once:?} watches nothing"),
         }
     }
 
     /// Handles a watch stream that closed or failed to open.
-    pub fn unwatched(&mut self, why: CallFailure) {
+    pub fn on_watch_error(&mut self, error: CallFailure) {
         match &mut self.kind {
-            Kind::Contender(contender) => contender.unwatched(why),
-            Kind::Observer(observer) => observer.unwatched(why),
+            Kind::Contender(contender) => contender.on_watch_error(error),
+            Kind::Observer(observer) => observer.on_watch_error(error),
             Kind::Once(once) => panic!("{once:?} watches nothing"),
         }
     }
 
     /// Completes a [`Next::Tell`]. `received` is false if the client had disconnected.
-    pub fn told(&mut self, received: bool) {
+    pub fn on_sent(&mut self, received: bool) {
         match &mut self.kind {
-            Kind::Contender(contender) => contender.told(received),
-            Kind::Once(once) => once.told(),
-            Kind::Observer(observer) => observer.told(received),
+            Kind::Contender(contender) => contender.on_sent(received),
+            Kind::Once(once) => once.on_sent(),
+            Kind::Observer(observer) => observer.on_sent(received),
         }
     }
 
     /// Cancels the call after a disconnect or timeout. The result of a request in flight must still
     /// be delivered.
     pub fn give_up(&mut self) {
-        if self.admission == Admission::Awaited {
-            self.admission = Admission::Withdrawn;
+        if self.admission == Admission::Pending {
+            self.admission = Admission::Canceled;
         }
         match &mut self.kind {
             Kind::Contender(contender) => contender.give_up(),
@@ -222,9 +224,9 @@ impl Work {
 
     /// Returns a contender's position in the queue, once its key exists.
     #[must_use]
-    pub fn place(&self) -> Option<Place> {
+    pub fn position(&self) -> Option<QueuePosition> {
         match &self.kind {
-            Kind::Contender(contender) => contender.place(),
+            Kind::Contender(contender) => contender.position(),
             Kind::Once(_) | Kind::Observer(_) => None,
         }
     }

@@ -28,7 +28,7 @@ use crate::router;
 pub struct Observer {
     name: Bytes,
     /// Responses not yet sent to the client.
-    news: VecDeque<Result<Response, Failure>>,
+    pending: VecDeque<Result<Response, Failure>>,
     /// The key and mod revision of the last reported leader.
     last: Option<(Bytes, i64)>,
     stage: Stage,
@@ -36,7 +36,7 @@ pub struct Observer {
 
 #[derive(Debug)]
 enum Stage {
-    Look,
+    Read,
     /// Watching the leader's key from this revision.
     WaitForChange(Bytes, i64),
     /// Watching for the first leader from this revision.
@@ -48,15 +48,15 @@ impl Observer {
     pub fn new(name: &[u8]) -> Self {
         Self {
             name: Bytes::copy_from_slice(name),
-            news: VecDeque::new(),
+            pending: VecDeque::new(),
             last: None,
-            stage: Stage::Look,
+            stage: Stage::Read,
         }
     }
 
     pub fn next(&self) -> Next {
-        if let Some(news) = self.news.front() {
-            return Next::Tell(news.clone());
+        if let Some(response) = self.pending.front() {
+            return Next::Tell(response.clone());
         }
         let watch = |key, range_end, from| {
             Next::Watch(vec![WatchCreateRequest {
@@ -67,42 +67,42 @@ impl Observer {
             }])
         };
         match &self.stage {
-            Stage::Look => Next::Call(keys::read([keys::oldest(&self.name)])),
+            Stage::Read => Next::Call(keys::read([keys::oldest(&self.name)])),
             Stage::WaitForChange(key, from) => watch(key.clone(), Bytes::new(), *from),
             Stage::WaitForLeader(from) => {
-                let (key, end) = keys::under(&self.name);
+                let (key, end) = keys::prefix_range(&self.name);
                 watch(key, end, *from)
             }
             Stage::Done => Next::Done,
         }
     }
 
-    pub fn answered(&mut self, answer: Result<router::Response, CallFailure>) {
+    pub fn on_response(&mut self, result: Result<router::Response, CallFailure>) {
         if self.is_done() {
             return;
         }
-        let txn = match answer {
+        let txn = match result {
             Ok(response) => keys::txn(response),
             Err(CallFailure::Unavailable(Unavailable::LeaderChanged)) => return,
-            Err(why) => return self.fail(why.into()),
+            Err(error) => return self.fail(error.into()),
         };
         let from = keys::revision(&txn.header) + 1;
-        self.stage = match keys::pairs(txn.responses).next().flatten() {
+        self.stage = match keys::first_kvs(txn.responses).next().flatten() {
             Some(leader) => {
                 let key = leader.key.clone();
-                self.tell(txn.header, leader);
+                self.report_leader(txn.header, leader);
                 Stage::WaitForChange(key, from)
             }
             None => Stage::WaitForLeader(from),
         };
     }
 
-    pub fn watched(&mut self, message: &WatchResponse) {
+    pub fn on_watch_response(&mut self, message: &WatchResponse) {
         if self.is_done() {
             return;
         }
         if message.canceled {
-            self.stage = Stage::Look; // Compacted, or a permission was revoked.
+            self.stage = Stage::Read; // Compacted, or a permission was revoked.
             return;
         }
         for (position, event) in message.events.iter().enumerate() {
@@ -115,36 +115,36 @@ impl Observer {
             };
             let is_put = event.r#type() == EventType::Put;
             match &self.stage {
-                Stage::WaitForChange(..) if !is_put => self.stage = Stage::Look,
-                Stage::WaitForChange(..) => self.tell(message.header, kv.clone()),
+                Stage::WaitForChange(..) if !is_put => self.stage = Stage::Read,
+                Stage::WaitForChange(..) => self.report_leader(message.header, kv.clone()),
                 Stage::WaitForLeader(_) if is_put && !is_undone() => {
                     let revision = kv.mod_revision;
                     let header = message.header.map(|header| ResponseHeader { revision, ..header });
-                    self.tell(header, kv.clone());
+                    self.report_leader(header, kv.clone());
                     self.stage = Stage::WaitForChange(kv.key.clone(), revision + 1);
                     return; // The new watch redelivers this key's remaining events.
                 }
                 Stage::WaitForLeader(_) => {}
-                Stage::Look | Stage::Done => return,
+                Stage::Read | Stage::Done => return,
             }
         }
     }
 
-    pub fn unwatched(&mut self, why: CallFailure) {
+    pub fn on_watch_error(&mut self, error: CallFailure) {
         if !self.is_done() {
-            self.fail(why.into());
+            self.fail(error.into());
         }
     }
 
-    pub fn told(&mut self, received: bool) {
-        self.news.pop_front();
+    pub fn on_sent(&mut self, received: bool) {
+        self.pending.pop_front();
         if !received {
             self.give_up();
         }
     }
 
     pub fn give_up(&mut self) {
-        self.news.clear();
+        self.pending.clear();
         self.stage = Stage::Done;
     }
 
@@ -153,16 +153,16 @@ impl Observer {
         matches!(self.stage, Stage::Done)
     }
 
-    fn tell(&mut self, header: Option<ResponseHeader>, kv: KeyValue) {
+    fn report_leader(&mut self, header: Option<ResponseHeader>, kv: KeyValue) {
         let this = Some((kv.key.clone(), kv.mod_revision));
         if this != self.last {
             self.last = this;
-            self.news.push_back(Ok(Response::Leader(LeaderResponse { header, kv: Some(kv) })));
+            self.pending.push_back(Ok(Response::Leader(LeaderResponse { header, kv: Some(kv) })));
         }
     }
 
-    fn fail(&mut self, why: Failure) {
-        self.news.push_back(Err(why));
+    fn fail(&mut self, error: Failure) {
+        self.pending.push_back(Err(error));
         self.stage = Stage::Done;
     }
 }

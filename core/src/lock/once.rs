@@ -21,9 +21,9 @@ use crate::router::{self, Request};
 #[derive(Debug)]
 pub enum Once {
     /// The KV request to execute.
-    Ask(Kind, Box<Request>),
+    Call(Kind, Box<Request>),
     /// The result to send to the client.
-    Tell(Result<Response, Failure>),
+    Respond(Result<Response, Failure>),
     /// Nothing is left to do.
     Done,
 }
@@ -41,53 +41,53 @@ impl Once {
     /// Deletes the lock's key. The request has no revision, so the key may belong to another call
     /// by now.
     pub fn unlock(request: &UnlockRequest) -> Self {
-        Self::ask(Kind::Unlock, Request::DeleteRange(keys::delete(&request.key)))
+        Self::call(Kind::Unlock, Request::DeleteRange(keys::delete(&request.key)))
     }
 
     /// Changes the value of a leader, if it still leads.
     pub fn proclaim(request: ProclaimRequest) -> Self {
         let Some(LeaderKey { key, rev, lease, .. }) = request.leader else {
-            return Self::Tell(Err(Failure::NoLeaderKey));
+            return Self::Respond(Err(Failure::NoLeaderKey));
         };
-        let is_leader = keys::created(&key, rev);
+        let is_leader = keys::created_at(&key, rev);
         let ignore_lease = lease == 0;
         let put =
             PutRequest { key, value: request.value, lease, ignore_lease, ..PutRequest::default() };
-        Self::ask(Kind::Proclaim, keys::only_if(is_leader, Op::RequestPut(put)))
+        Self::call(Kind::Proclaim, keys::only_if(is_leader, Op::RequestPut(put)))
     }
 
     /// Reads the current leader.
     pub fn leader(request: &LeaderRequest) -> Self {
-        Self::ask(Kind::Leader, keys::read([keys::oldest(&request.name)]))
+        Self::call(Kind::Leader, keys::read([keys::oldest(&request.name)]))
     }
 
     /// Deletes the key of a leader, if it still leads.
     pub fn resign(request: ResignRequest) -> Self {
         let Some(LeaderKey { key, rev, .. }) = request.leader else {
-            return Self::Tell(Err(Failure::NoLeaderKey));
+            return Self::Respond(Err(Failure::NoLeaderKey));
         };
         let delete = Op::RequestDeleteRange(keys::delete(&key));
-        Self::ask(Kind::Resign, keys::only_if(keys::created(&key, rev), delete))
+        Self::call(Kind::Resign, keys::only_if(keys::created_at(&key, rev), delete))
     }
 
-    fn ask(kind: Kind, request: Request) -> Self {
-        Self::Ask(kind, Box::new(request))
+    fn call(kind: Kind, request: Request) -> Self {
+        Self::Call(kind, Box::new(request))
     }
 
     pub fn next(&self) -> Next {
         match self {
-            Self::Ask(_, request) => Next::Call((**request).clone()),
-            Self::Tell(result) => Next::Tell(result.clone()),
+            Self::Call(_, request) => Next::Call((**request).clone()),
+            Self::Respond(result) => Next::Tell(result.clone()),
             Self::Done => Next::Done,
         }
     }
 
-    pub fn answered(&mut self, answer: Result<router::Response, CallFailure>) {
-        let Self::Ask(kind, _) = self else { panic!("{self:?} has no request in flight") };
-        *self = Self::Tell(answer.map_err(Failure::Call).and_then(|it| translate(*kind, it)));
+    pub fn on_response(&mut self, result: Result<router::Response, CallFailure>) {
+        let Self::Call(kind, _) = self else { panic!("{self:?} has no request in flight") };
+        *self = Self::Respond(result.map_err(Failure::Call).and_then(|it| translate(*kind, it)));
     }
 
-    pub fn told(&mut self) {
+    pub fn on_sent(&mut self) {
         *self = Self::Done;
     }
 }
@@ -103,7 +103,7 @@ fn translate(kind: Kind, response: router::Response) -> Result<Response, Failure
         Kind::Proclaim => Response::Proclaim(ProclaimResponse { header }),
         Kind::Resign => Response::Resign(ResignResponse { header }),
         Kind::Leader => {
-            let kv = keys::pairs(txn.responses).next().flatten().ok_or(Failure::NoLeader)?;
+            let kv = keys::first_kvs(txn.responses).next().flatten().ok_or(Failure::NoLeader)?;
             Response::Leader(LeaderResponse { header, kv: Some(kv) })
         }
         Kind::Unlock => panic!("a delete got the answer of a transaction"),

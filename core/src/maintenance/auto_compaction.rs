@@ -62,76 +62,95 @@ pub enum CompactionStep {
 #[derive(Debug)]
 pub struct AutoCompaction {
     retention: Retention,
-    interval: Ticks,
-    rest: Ticks,
+    sample_interval: Ticks,
+    until_sample: Ticks,
     /// Sampled revisions. Once it is full, the first is as old as the retention.
     samples: VecDeque<i64>,
-    most: usize,
+    max_samples: usize,
     /// The time since the last compaction, or since the start.
-    since: Ticks,
+    elapsed: Ticks,
     /// The minimum time between compactions.
-    pause: Ticks,
-    last: i64,
-    asked: Option<i64>,
+    period: Ticks,
+    last_compacted: i64,
+    requested: Option<i64>,
 }
 
 impl AutoCompaction {
     /// Creates the state machine for a starting member.
     #[must_use]
     pub fn new(retention: Retention, _: Option<Bug>) -> Self {
-        let (interval, rest, pause) = match retention {
+        let (sample_interval, until_sample, period) = match retention {
             Retention::Time(time) => (Ticks((time.min(HOUR).0 / SAMPLES).max(1)), Ticks(0), time),
-            Retention::Revisions(_, interval) => (interval, interval, Ticks(0)),
+            Retention::Revisions(_, sample_interval) => {
+                (sample_interval, sample_interval, Ticks(0))
+            }
         };
-        let most = match retention {
-            Retention::Time(time) => usize::try_from(time.0.div_ceil(interval.0)).unwrap_or(1),
+        let max_samples = match retention {
+            Retention::Time(time) => {
+                usize::try_from(time.0.div_ceil(sample_interval.0)).unwrap_or(1)
+            }
             Retention::Revisions(..) => 0,
         };
-        let (samples, since, last, asked) = (VecDeque::new(), Ticks(0), 0, None);
-        Self { retention, interval, rest, samples, most, since, pause, last, asked }
+        let (samples, elapsed, last_compacted, requested) = (VecDeque::new(), Ticks(0), 0, None);
+        Self {
+            retention,
+            sample_interval,
+            until_sample,
+            samples,
+            max_samples,
+            elapsed,
+            period,
+            last_compacted,
+            requested,
+        }
     }
 
     /// Consumes one input; returns what to do.
     pub fn step(&mut self, input: CompactionInput) -> CompactionStep {
         match input {
             CompactionInput::Tick(ticks) => {
-                self.since.0 = self.since.0.saturating_add(ticks.0);
-                self.rest.0 = self.rest.0.saturating_sub(ticks.0);
+                self.elapsed.0 = self.elapsed.0.saturating_add(ticks.0);
+                self.until_sample.0 = self.until_sample.0.saturating_sub(ticks.0);
             }
             CompactionInput::Seen { revision, leads } => {
-                let due = self.due(revision).filter(|at| leads && *at > self.last);
-                self.note(revision);
-                self.rest = self.interval;
-                self.asked = due;
+                let due = self.due(revision).filter(|at| leads && *at > self.last_compacted);
+                self.record_sample(revision);
+                self.until_sample = self.sample_interval;
+                self.requested = due;
                 if let Some(revision) = due {
                     return CompactionStep::Compact(revision);
                 }
             }
             CompactionInput::Answered(done) => {
-                let asked = self.asked.take().expect("a compaction was requested");
+                let requested = self.requested.take().expect("a compaction was requested");
                 if done {
-                    (self.last, self.since, self.pause) = (asked, Ticks(0), self.pause.min(HOUR));
+                    (self.last_compacted, self.elapsed, self.period) =
+                        (requested, Ticks(0), self.period.min(HOUR));
                 }
             }
         }
-        if self.rest == Ticks(0) && self.asked.is_none() {
+        if self.until_sample == Ticks(0) && self.requested.is_none() {
             return CompactionStep::Look;
         }
-        CompactionStep::Wait(self.rest.max(Ticks(1)))
+        CompactionStep::Wait(self.until_sample.max(Ticks(1)))
     }
 
     /// Returns the revision to compact to, if a compaction is due.
     fn due(&self, revision: i64) -> Option<i64> {
         match self.retention {
-            Retention::Time(_) if self.samples.len() < self.most || self.since < self.pause => None,
+            Retention::Time(_)
+                if self.samples.len() < self.max_samples || self.elapsed < self.period =>
+            {
+                None
+            }
             Retention::Time(_) => self.samples.front().copied(),
             Retention::Revisions(kept, _) => Some(revision - kept),
         }
     }
 
-    fn note(&mut self, revision: i64) {
+    fn record_sample(&mut self, revision: i64) {
         self.samples.push_back(revision);
-        if self.samples.len() > self.most {
+        if self.samples.len() > self.max_samples {
             self.samples.pop_front();
         }
     }
@@ -146,7 +165,7 @@ mod tests {
 
     /// Returns the times and revisions of a leader's first three compactions. The revision grows by
     /// one per tick.
-    fn compactions(retention: Retention, works: impl Fn(u64) -> bool) -> Vec<(u64, i64)> {
+    fn compactions(retention: Retention, succeeds: impl Fn(u64) -> bool) -> Vec<(u64, i64)> {
         let mut machine = AutoCompaction::new(retention, None);
         let (mut now, mut done) = (0_u64, Vec::new());
         let mut input = CompactionInput::Tick(Ticks(0));
@@ -157,7 +176,7 @@ mod tests {
                 }
                 CompactionStep::Compact(revision) => {
                     done.push((now, revision - 1));
-                    CompactionInput::Answered(works(now))
+                    CompactionInput::Answered(succeeds(now))
                 }
                 CompactionStep::Wait(time) => {
                     now += time.0;
@@ -169,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn by_time_history_is_as_old_as_the_retention_when_it_goes() {
+    fn periodic_mode_keeps_the_retention_period() {
         let short = Retention::Time(Ticks(100));
         assert_eq!(compactions(short, |_| true), [(100, 0), (200, 100), (300, 200)]);
         assert_eq!(compactions(short, |now| now > 100), [(100, 0), (110, 10), (210, 110)]);
@@ -179,13 +198,13 @@ mod tests {
     }
 
     #[test]
-    fn by_revisions_so_many_stay() {
+    fn revision_mode_keeps_the_configured_count() {
         let all = compactions(Retention::Revisions(70, Ticks(50)), |_| true);
         assert_eq!(all, [(100, 30), (150, 80), (200, 130)]);
     }
 
     #[test]
-    fn a_compaction_that_has_failed_is_asked_for_again_though_nobody_writes() {
+    fn failed_compaction_is_retried_without_new_writes() {
         let mut machine = AutoCompaction::new(Retention::Revisions(5, Ticks(1)), None);
         for done in [false, true] {
             machine.step(CompactionInput::Tick(Ticks(1)));
@@ -196,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_only_takes_notes() {
+    fn follower_samples_but_does_not_compact() {
         let mut machine = AutoCompaction::new(Retention::Time(Ticks(10)), None);
         let mut seen = |revision, leads| {
             let next = machine.step(CompactionInput::Seen { revision, leads });

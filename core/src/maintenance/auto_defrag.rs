@@ -9,7 +9,7 @@
 //! amortized cost per put.
 
 /// Less waste is not worth a merge, unless the quota is near.
-const LITTLE: u64 = 64 << 20;
+const MIN_WASTE: u64 = 64 << 20;
 
 /// A store's sizes in bytes, once the removal of compacted history is durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,8 +34,8 @@ impl Sizes {
         let below_quota = quota.map_or(u64::MAX, |quota| quota.saturating_sub(in_use));
         // Clients keep writing while both the old and the new tables are on disk.
         let Some(spare) = disk_left.checked_sub(in_use + in_use / 2) else { return false };
-        let room = below_quota.min(spare.saturating_add(waste));
-        waste > (in_use / 2).max(LITTLE).min(room / 2).max(in_use / 8)
+        let headroom = below_quota.min(spare.saturating_add(waste));
+        waste > (in_use / 2).max(MIN_WASTE).min(headroom / 2).max(in_use / 8)
     }
 }
 
@@ -46,8 +46,8 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn waste_is_tolerated_in_proportion_to_what_is_in_use_and_less_near_the_quota() {
-        for (in_use, quota, most) in [
+    fn threshold_grows_with_live_data_and_shrinks_near_the_quota() {
+        for (in_use, quota, max_files) in [
             (0, None, 64),
             (100, Some(2048), 164),
             (1000, None, 1500),
@@ -58,8 +58,8 @@ mod tests {
         ] {
             let (in_use, quota) = (in_use * MIB, quota.map(|quota: u64| quota * MIB));
             let sizes = |files| Sizes { in_use, files, quota, disk_left: u64::MAX };
-            assert!(!sizes(most * MIB).is_worth_merging(), "{in_use} of {quota:?}");
-            assert!(sizes(most * MIB + 1).is_worth_merging(), "{in_use} of {quota:?}");
+            assert!(!sizes(max_files * MIB).is_worth_merging(), "{in_use} of {quota:?}");
+            assert!(sizes(max_files * MIB + 1).is_worth_merging(), "{in_use} of {quota:?}");
         }
     }
 
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn waste_goes_before_it_takes_the_room_of_the_merge() {
+    fn merge_starts_while_the_disk_still_has_space_for_it() {
         let merges = |waste: u64| {
             let (files, disk_left) = ((400 + waste) * MIB, (720 - waste) * MIB);
             Sizes { in_use: 400 * MIB, files, quota: None, disk_left }.is_worth_merging()

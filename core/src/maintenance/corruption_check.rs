@@ -26,13 +26,13 @@ use crate::types::{NodeId, Ticks};
 /// The time that lagging members get to reach the revision.
 const LAG: Ticks = Ticks::from_millis(1000);
 /// The timeout for a hash. Hashing reads the whole history, possibly from a slow disk.
-const PATIENCE: Ticks = Ticks::from_millis(180_000);
+const TIMEOUT: Ticks = Ticks::from_millis(180_000);
 /// The timeout for the initial check, which delays startup.
-const PATIENCE_AT_START: Ticks = Ticks::from_millis(30_000);
+const STARTUP_TIMEOUT: Ticks = Ticks::from_millis(30_000);
 
 /// When corruption checks run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Comparisons {
+pub struct HashCheckSchedule {
     /// The interval of the periodic check.
     pub regular: Option<Ticks>,
     /// The interval at which to poll for a new compaction, which triggers a check.
@@ -41,16 +41,16 @@ pub struct Comparisons {
 
 /// An input to the corruption check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ComparisonInput {
+pub enum HashCheckInput {
     /// Time has passed.
-    Tick(Ticks, Sight),
+    Tick(Ticks, MemberSample),
     /// A member's hash, or `None` if it was unreachable or could not compute it.
-    Told(HashQuestion, Option<KvHash>),
+    Told(HashQuery, Option<KvHash>),
 }
 
 /// A request for a member's keyspace hash. The driver passes it back with the result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct HashQuestion {
+pub struct HashQuery {
     /// The member to query, which may be this one.
     pub member: NodeId,
     /// The revision to hash up to.
@@ -61,7 +61,7 @@ pub struct HashQuestion {
 
 /// The member's state at a tick.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Sight {
+pub struct MemberSample {
     /// Whether it is the leader.
     pub leads: bool,
     /// The current revision.
@@ -72,9 +72,9 @@ pub struct Sight {
 
 /// An output of the corruption check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ComparisonOutput {
+pub enum HashCheckOutput {
     /// Request a member's hash.
-    Ask(HashQuestion),
+    Ask(HashQuery),
     /// The data of this member differs from that of the others.
     Differs(NodeId),
     /// The round is complete. Holds the number of members with comparable hashes.
@@ -83,9 +83,9 @@ pub enum ComparisonOutput {
 
 /// One member's corruption check.
 #[derive(Debug)]
-pub struct Comparison {
+pub struct HashCheck {
     members: Vec<NodeId>,
-    when: Comparisons,
+    schedule: HashCheckSchedule,
     /// The time since the last periodic check, and since the last poll for compactions.
     since: (Ticks, Ticks),
     /// The compact revision of the last comparison.
@@ -93,7 +93,7 @@ pub struct Comparison {
     round: Option<Round>,
     /// The number of rounds started.
     rounds: u64,
-    patience: Ticks,
+    timeout: Ticks,
 }
 
 #[derive(Debug)]
@@ -101,65 +101,65 @@ struct Round {
     revision: i64,
     /// The time until the requests are sent, or `None` once they have been.
     lag: Option<Ticks>,
-    patience: Ticks,
+    time_left: Ticks,
     /// The responses so far. `None` is a failed request.
-    told: BTreeMap<NodeId, Option<KvHash>>,
+    responses: BTreeMap<NodeId, Option<KvHash>>,
 }
 
-impl Comparison {
+impl HashCheck {
     /// Creates a check of `members`, which include this member.
     #[must_use]
-    pub fn new(members: Vec<NodeId>, when: Comparisons) -> Self {
-        let (since, patience) = ((Ticks(0), Ticks(0)), PATIENCE);
-        Self { members, when, since, compacted: 0, round: None, rounds: 0, patience }
+    pub fn new(members: Vec<NodeId>, schedule: HashCheckSchedule) -> Self {
+        let (since, timeout) = ((Ticks(0), Ticks(0)), TIMEOUT);
+        Self { members, schedule, since, compacted: 0, round: None, rounds: 0, timeout }
     }
 
     /// Sets the timeout for hash requests.
     #[must_use]
-    pub fn with_patience(self, patience: Ticks) -> Self {
-        Self { patience, ..self }
+    pub fn with_timeout(self, timeout: Ticks) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Creates a one-off check that starts immediately.
     #[must_use]
     pub fn once(members: Vec<NodeId>, revision: i64) -> Self {
-        let mut comparison =
-            Self::new(members, Comparisons::default()).with_patience(PATIENCE_AT_START);
-        comparison.begin(revision, Ticks(0));
-        comparison
+        let mut check =
+            Self::new(members, HashCheckSchedule::default()).with_timeout(STARTUP_TIMEOUT);
+        check.begin(revision, Ticks(0));
+        check
     }
 
     /// Updates the members. A change aborts the round in progress; returns whether one was aborted.
-    pub fn among(&mut self, members: Vec<NodeId>) -> bool {
+    pub fn set_members(&mut self, members: Vec<NodeId>) -> bool {
         let have_changed = members != self.members;
         self.members = members;
         self.round.take_if(|_| have_changed).is_some()
     }
 
     /// Consumes one input; appends to `out` what the caller must do.
-    pub fn step(&mut self, input: ComparisonInput, out: &mut Vec<ComparisonOutput>) {
+    pub fn step(&mut self, input: HashCheckInput, out: &mut Vec<HashCheckOutput>) {
         match input {
-            ComparisonInput::Tick(ticks, sight) => {
-                self.pass(ticks, out);
-                if self.round.is_none() && sight.leads && self.is_due(sight.compacted) {
-                    self.begin(sight.revision, LAG);
+            HashCheckInput::Tick(ticks, sample) => {
+                self.tick(ticks, out);
+                if self.round.is_none() && sample.leads && self.is_due(sample.compacted) {
+                    self.begin(sample.revision, LAG);
                 }
             }
-            ComparisonInput::Told(question, hash) => {
-                let is_present = question.round == self.rounds;
-                let Some(round) = self.round.as_mut().filter(|_| is_present) else { return };
-                round.told.insert(question.member, hash);
+            HashCheckInput::Told(query, hash) => {
+                let is_current = query.round == self.rounds;
+                let Some(round) = self.round.as_mut().filter(|_| is_current) else { return };
+                round.responses.insert(query.member, hash);
             }
         }
         let is_over = |round: &mut Round| {
-            round.patience == Ticks(0) || round.told.len() == self.members.len()
+            round.time_left == Ticks(0) || round.responses.len() == self.members.len()
         };
         if let Some(round) = self.round.take_if(is_over) {
-            self.conclude(round.told, out);
+            self.conclude(round.responses, out);
         }
     }
 
-    fn pass(&mut self, ticks: Ticks, out: &mut Vec<ComparisonOutput>) {
+    fn tick(&mut self, ticks: Ticks, out: &mut Vec<HashCheckOutput>) {
         let add = |time: Ticks| Ticks(time.0.saturating_add(ticks.0));
         self.since = (add(self.since.0), add(self.since.1));
         let Some(round) = &mut self.round else { return };
@@ -168,19 +168,19 @@ impl Comparison {
             Some(_) => {
                 round.lag = None;
                 let (revision, round) = (round.revision, self.rounds);
-                let ask = |&member| ComparisonOutput::Ask(HashQuestion { member, revision, round });
-                out.extend(self.members.iter().map(ask));
+                let request = |&member| HashCheckOutput::Ask(HashQuery { member, revision, round });
+                out.extend(self.members.iter().map(request));
             }
-            None => round.patience = Ticks(round.patience.0.saturating_sub(ticks.0)),
+            None => round.time_left = Ticks(round.time_left.0.saturating_sub(ticks.0)),
         }
     }
 
     fn is_due(&mut self, compacted: i64) -> bool {
-        if self.when.regular.is_some_and(|regular| self.since.0 >= regular) {
+        if self.schedule.regular.is_some_and(|regular| self.since.0 >= regular) {
             self.since.0 = Ticks(0);
             return true;
         }
-        let is_time = self.when.compactions.is_some_and(|interval| self.since.1 >= interval);
+        let is_time = self.schedule.compactions.is_some_and(|interval| self.since.1 >= interval);
         if is_time {
             self.since.1 = Ticks(0);
         }
@@ -188,27 +188,31 @@ impl Comparison {
     }
 
     fn begin(&mut self, revision: i64, lag: Ticks) {
-        let told = BTreeMap::new();
+        let responses = BTreeMap::new();
         self.rounds += 1;
-        self.round = Some(Round { revision, lag: Some(lag), patience: self.patience, told });
+        self.round = Some(Round { revision, lag: Some(lag), time_left: self.timeout, responses });
     }
 
-    fn conclude(&self, told: BTreeMap<NodeId, Option<KvHash>>, out: &mut Vec<ComparisonOutput>) {
+    fn conclude(
+        &self,
+        responses: BTreeMap<NodeId, Option<KvHash>>,
+        out: &mut Vec<HashCheckOutput>,
+    ) {
         // Members grouped by compact revision, then by hash.
         let mut all: BTreeMap<i64, BTreeMap<u32, Vec<NodeId>>> = BTreeMap::new();
-        for (member, hash) in told {
+        for (member, hash) in responses {
             if let Some(hash) = hash {
-                let alike = all.entry(hash.compacted).or_default();
-                alike.entry(hash.hash).or_default().push(member);
+                let comparable = all.entry(hash.compacted).or_default();
+                comparable.entry(hash.hash).or_default().push(member);
             }
         }
         let quorum = majority(self.members.len());
         for hashes in all.values().filter(|hashes| hashes.len() > 1) {
-            let wrong = hashes.values().filter(|members| members.len() < quorum).flatten();
-            out.extend(wrong.map(|member| ComparisonOutput::Differs(*member)));
+            let diverged = hashes.values().filter(|members| members.len() < quorum).flatten();
+            out.extend(diverged.map(|member| HashCheckOutput::Differs(*member)));
         }
         let compared = all.values().map(|hashes| hashes.values().map(Vec::len).sum());
-        out.push(ComparisonOutput::Compared(compared.max().unwrap_or(0)));
+        out.push(HashCheckOutput::Compared(compared.max().unwrap_or(0)));
     }
 }
 
@@ -221,31 +225,35 @@ mod tests {
     const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
     /// Runs a check in which each member returns the given hash and compact revision.
-    fn verdict(told: &[Option<(u32, i64)>]) -> Vec<ComparisonOutput> {
-        let members = MEMBERS[..told.len()].to_vec();
-        let mut comparison = Comparison::once(members, 9);
+    fn verdict(responses: &[Option<(u32, i64)>]) -> Vec<HashCheckOutput> {
+        let members = MEMBERS[..responses.len()].to_vec();
+        let mut check = HashCheck::once(members, 9);
         let mut out = Vec::new();
-        let sight = Sight { leads: false, revision: 12, compacted: 0 };
-        comparison.step(ComparisonInput::Tick(Ticks(1), sight), &mut out);
-        let question = |member| HashQuestion { member, revision: 9, round: 1 };
-        let asked = MEMBERS[..told.len()].iter().map(|it| ComparisonOutput::Ask(question(*it)));
-        assert!(out.drain(..).eq(asked));
-        for (member, said) in MEMBERS.iter().zip(told) {
-            let hash =
-                said.map(|(hash, compacted)| KvHash { hash, revision: 9, compacted, current: 9 });
-            comparison.step(ComparisonInput::Told(question(*member), hash), &mut out);
+        let sample = MemberSample { leads: false, revision: 12, compacted: 0 };
+        check.step(HashCheckInput::Tick(Ticks(1), sample), &mut out);
+        let query = |member| HashQuery { member, revision: 9, round: 1 };
+        let requests = MEMBERS[..responses.len()].iter().map(|it| HashCheckOutput::Ask(query(*it)));
+        assert!(out.drain(..).eq(requests));
+        for (member, response) in MEMBERS.iter().zip(responses) {
+            let hash = response.map(|(hash, compacted)| KvHash {
+                hash,
+                revision: 9,
+                compacted,
+                current: 9,
+            });
+            check.step(HashCheckInput::Told(query(*member), hash), &mut out);
         }
-        assert_eq!(out.pop().map(|last| matches!(last, ComparisonOutput::Compared(_))), Some(true));
+        assert_eq!(out.pop().map(|last| matches!(last, HashCheckOutput::Compared(_))), Some(true));
         out
     }
 
     #[test]
     fn the_minority_is_named() {
-        let differs = |members: &[usize]| -> Vec<ComparisonOutput> {
-            members.iter().map(|member| ComparisonOutput::Differs(MEMBERS[*member])).collect()
+        let differs = |members: &[usize]| -> Vec<HashCheckOutput> {
+            members.iter().map(|member| HashCheckOutput::Differs(MEMBERS[*member])).collect()
         };
         let (a, b, c) = (Some((1, 5)), Some((2, 5)), Some((3, 5)));
-        for (told, wrong) in [
+        for (responses, diverged) in [
             (vec![a, a, a], vec![]),
             (vec![a, b, a], vec![1]),
             (vec![a, a, None], vec![]),
@@ -255,24 +263,25 @@ mod tests {
             // Another compact revision: the hashes cannot be compared.
             (vec![a, a, Some((2, 7))], vec![]),
         ] {
-            assert_eq!(verdict(&told), differs(&wrong), "{told:?}");
+            assert_eq!(verdict(&responses), differs(&diverged), "{responses:?}");
         }
     }
 
     #[test]
     fn only_a_leader_compares_when_it_is_time_or_after_a_compaction() {
-        let when = Comparisons { regular: Some(Ticks(1000)), compactions: Some(Ticks(300)) };
-        let mut comparison = Comparison::new(MEMBERS.to_vec(), when);
+        let schedule =
+            HashCheckSchedule { regular: Some(Ticks(1000)), compactions: Some(Ticks(300)) };
+        let mut check = HashCheck::new(MEMBERS.to_vec(), schedule);
         let mut out = Vec::new();
         let mut begun = Vec::new();
         for now in (0..3000).step_by(100) {
             let compacted = if now < 1500 { 0 } else { 4 };
-            let sight = Sight { leads: now > 500, revision: now, compacted };
-            comparison.step(ComparisonInput::Tick(Ticks(100), sight), &mut out);
+            let sample = MemberSample { leads: now > 500, revision: now, compacted };
+            check.step(HashCheckInput::Tick(Ticks(100), sample), &mut out);
             for output in core::mem::take(&mut out) {
-                if let ComparisonOutput::Ask(question) = output {
-                    begun.push(question.revision);
-                    comparison.step(ComparisonInput::Told(question, None), &mut out);
+                if let HashCheckOutput::Ask(query) = output {
+                    begun.push(query.revision);
+                    check.step(HashCheckInput::Told(query, None), &mut out);
                 }
             }
             out.clear();

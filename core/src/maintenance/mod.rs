@@ -12,7 +12,9 @@ pub use auto_compaction::{
 };
 pub use auto_defrag::Sizes;
 pub use corruption_check::{
-    Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
+    HashCheck, HashCheckInput, HashCheckOutput, HashCheckSchedule, HashQuery, MemberSample,
 };
 pub use v2_expiry::V2Expiry;
 pub use write_stall::Unmerged;
+
+pub use crate::compat::renamed::maintenance::*;

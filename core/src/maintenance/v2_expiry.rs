@@ -7,9 +7,9 @@
 use crate::types::Ticks;
 
 /// The delay before rechecking on a follower, or after a lost proposal.
-const PAUSE: Ticks = Ticks::from_millis(500);
+const RETRY_INTERVAL: Ticks = Ticks::from_millis(500);
 /// Sleeps are bounded, because the wall clock can jump.
-const LONGEST: Ticks = Ticks::from_millis(60_000);
+const MAX_SLEEP: Ticks = Ticks::from_millis(60_000);
 
 /// The next action for v2 key expiry. Timestamps are Unix milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,17 +23,17 @@ pub enum V2Expiry {
 }
 
 impl V2Expiry {
-    /// Returns the action at time `now`, if the next key expires at `end`. `lost` means that the
+    /// Returns the action at time `now`, if the next key expires at `expiry`. `lost` means that the
     /// last proposal got no response.
     #[must_use]
-    pub fn at(now: i64, end: Option<i64>, leads: bool, lost: bool) -> Self {
-        match end {
+    pub fn at(now: i64, expiry: Option<i64>, leads: bool, lost: bool) -> Self {
+        match expiry {
             None => Self::Sleep,
-            Some(end) if end > now => {
-                Self::Wait(Ticks::from_millis(end.abs_diff(now)).min(LONGEST))
+            Some(expiry) if expiry > now => {
+                Self::Wait(Ticks::from_millis(expiry.abs_diff(now)).min(MAX_SLEEP))
             }
             Some(_) if leads && !lost => Self::Propose(now),
-            Some(_) => Self::Wait(PAUSE),
+            Some(_) => Self::Wait(RETRY_INTERVAL),
         }
     }
 }
@@ -43,9 +43,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_leader_ends_keys_and_not_before_their_time() {
+    fn only_the_leader_expires_keys_and_never_early() {
         let wait = |millis| V2Expiry::Wait(Ticks::from_millis(millis));
-        for (now, end, leads, lost, step) in [
+        for (now, expiry, leads, lost, step) in [
             (1000, None, true, false, V2Expiry::Sleep),
             (1000, Some(1000), true, false, V2Expiry::Propose(1000)),
             (1000, Some(1000), true, true, wait(500)),
@@ -55,7 +55,11 @@ mod tests {
             (1000, Some(i64::MAX), true, false, wait(60_000)),
             (-5, Some(i64::MIN), true, false, V2Expiry::Propose(-5)),
         ] {
-            assert_eq!(V2Expiry::at(now, end, leads, lost), step, "{now} {end:?} {leads} {lost}");
+            assert_eq!(
+                V2Expiry::at(now, expiry, leads, lost),
+                step,
+                "{now} {expiry:?} {leads} {lost}"
+            );
         }
     }
 }

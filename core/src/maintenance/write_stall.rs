@@ -14,11 +14,11 @@ use crate::types::Ticks;
 
 /// The maximum size of unmerged tables. They are also limited to half of the free disk space,
 /// because a merge rewrites them along with the older tables that they overlap.
-const MOST_BYTES: u64 = 2 << 30;
+const MAX_BYTES: u64 = 2 << 30;
 /// The delay just below the limit.
-const LONGEST: Ticks = Ticks::from_millis(1000);
+const MAX_DELAY: Ticks = Ticks::from_millis(1000);
 /// With fewer tables, a merge may not have started, so a delay would gain nothing.
-const FEW: usize = 20;
+const MIN_TABLES: usize = 20;
 
 /// The tables that wait for a merge, or are in one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,10 +36,11 @@ impl Unmerged {
     /// tables.
     #[must_use]
     pub fn admit(self, most: usize, waited: Ticks) -> bool {
-        let pause = |now: u64, most: u64| LONGEST.0 * (2 * now).saturating_sub(most) / most;
-        let most_bytes = (self.disk_free / 2).clamp(1, MOST_BYTES);
-        let pause = pause(self.tables as u64, most as u64).max(pause(self.bytes, most_bytes));
-        self.tables < FEW || (pause < LONGEST.0 && waited.0 >= pause)
+        let delay =
+            |current: u64, most: u64| MAX_DELAY.0 * (2 * current).saturating_sub(most) / most;
+        let max_bytes = (self.disk_free / 2).clamp(1, MAX_BYTES);
+        let delay = delay(self.tables as u64, most as u64).max(delay(self.bytes, max_bytes));
+        self.tables < MIN_TABLES || (delay < MAX_DELAY.0 && waited.0 >= delay)
     }
 }
 
@@ -49,13 +50,14 @@ mod tests {
 
     #[test]
     fn no_more_tables_pile_up_than_the_disk_can_merge() {
-        let admits = |disk_free| Unmerged { tables: 20, bytes: 100, disk_free }.admit(200, LONGEST);
+        let admits =
+            |disk_free| Unmerged { tables: 20, bytes: 100, disk_free }.admit(200, MAX_DELAY);
         assert_eq!([0, 200, 202].map(admits), [false, false, true]);
     }
 
     #[test]
-    fn pauses_grow_from_half_of_either_limit_on() {
-        for (tables, mebibytes, most, ticks) in [
+    fn delay_grows_above_half_of_either_limit() {
+        for (tables, mebibytes, max_tables, ticks) in [
             (100, 1024, 200, Some(0)),
             (150, 1024, 200, Some(50)),
             (150, 1792, 200, Some(75)),
@@ -65,8 +67,8 @@ mod tests {
             (19, 4096, 30, Some(0)),
         ] {
             let unmerged = Unmerged { tables, bytes: mebibytes << 20, disk_free: u64::MAX };
-            let pause = (0..10_000).find(|waited| unmerged.admit(most, Ticks(*waited)));
-            assert_eq!(pause, ticks, "{unmerged:?} of {most}");
+            let delay = (0..10_000).find(|waited| unmerged.admit(max_tables, Ticks(*waited)));
+            assert_eq!(delay, ticks, "{unmerged:?} of {max_tables}");
         }
     }
 }

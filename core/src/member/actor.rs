@@ -16,8 +16,8 @@ use alloc::vec::Vec;
 use super::{DiskOutput, DiskReport, Input, Member, Output};
 use crate::quorum::Configuration;
 use crate::raft::{self, Entry, Envelope, View};
-use crate::request::Answer;
-use crate::router::DiskRoom;
+use crate::request::RequestOutcome;
+use crate::router::DiskSpace;
 use crate::snap::Order;
 use crate::store::Store;
 use crate::types::{LogId, NodeId, RequestId, Ticks};
@@ -44,7 +44,7 @@ pub struct Round {
     /// Tasks for the snapshotter, in order.
     pub orders: Vec<Order>,
     /// Results for waiting client requests.
-    pub answers: Vec<(RequestId, Answer)>,
+    pub answers: Vec<(RequestId, RequestOutcome)>,
 }
 
 impl Consensus {
@@ -64,10 +64,10 @@ impl Consensus {
         for output in self.outputs.drain(..) {
             match output {
                 Output::Raft(output) => round.add(output),
-                Output::Readable(id) => round.answers.push((id, Answer::Readable)),
-                Output::Lease(id, life) => round.answers.push((id, Answer::Lease(life))),
-                Output::Reply(id, why) => round.answers.push((id, Answer::Failed(why))),
-                Output::Moved(id) => round.answers.push((id, Answer::Moved)),
+                Output::Readable(id) => round.answers.push((id, RequestOutcome::Readable)),
+                Output::Lease(id, life) => round.answers.push((id, RequestOutcome::Lease(life))),
+                Output::Reply(id, error) => round.answers.push((id, RequestOutcome::Failed(error))),
+                Output::Moved(id) => round.answers.push((id, RequestOutcome::Moved)),
             }
         }
         if let Some(write) = round.writes.last() {
@@ -78,7 +78,7 @@ impl Consensus {
 
     /// Reports the data disk, the WAL's disk and the store's size. Call it before each drain that
     /// has a tick. Otherwise a full or slow disk is not isolated.
-    pub fn tick_disks(&mut self, elapsed: Ticks, space: [DiskRoom; 2], in_use: u64) -> DiskOutput {
+    pub fn tick_disks(&mut self, elapsed: Ticks, space: [DiskSpace; 2], in_use: u64) -> DiskOutput {
         let Member { disks, raft, membership, .. } = &mut self.member;
         disks.advance(elapsed, |id| membership.has_removed(id));
         disks.decide(raft, space, in_use)
@@ -130,9 +130,9 @@ impl Consensus {
         self.member.raft_node()
     }
 
-    /// See [`Member::under_way`].
-    pub fn under_way(&self) -> impl Iterator<Item = (&'static str, usize)> {
-        self.member.under_way()
+    /// See [`Member::in_flight`].
+    pub fn in_flight(&self) -> impl Iterator<Item = (&'static str, usize)> {
+        self.member.in_flight()
     }
 }
 
@@ -172,6 +172,6 @@ pub fn install(store: &mut Store, mut snapshot: Store) -> (Store, Input) {
     snapshot.keep_v2_events(store.v2_limits());
     let (before, id) = (store.applied(), snapshot.applied());
     assert!(id.index > before.index, "stale snapshot {id} for a store at {before}");
-    let former = core::mem::replace(store, snapshot);
-    (former, Input::Applied { id, facts: store.facts() })
+    let previous = core::mem::replace(store, snapshot);
+    (previous, Input::Applied { id, facts: store.facts() })
 }

@@ -26,27 +26,27 @@ pub struct Admission {
     term: Term,
     origins: BTreeMap<(NodeId, u64), Origin>,
     /// The most recently seen boot ID of each member.
-    last: BTreeMap<NodeId, u64>,
+    last_boot: BTreeMap<NodeId, u64>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Origin {
     /// Request numbers up to this one are treated as admitted.
     floor: u64,
-    taken: BTreeSet<u64>,
+    admitted: BTreeSet<u64>,
 }
 
 impl Origin {
     /// Frees the IDs, treating all up to the newest as admitted.
     fn close(&mut self) {
-        self.floor = core::mem::take(&mut self.taken).pop_last().unwrap_or(self.floor);
+        self.floor = core::mem::take(&mut self.admitted).pop_last().unwrap_or(self.floor);
     }
 }
 
 impl Admission {
     /// Creates a filter that remembers `window` IDs per origin.
     pub fn new(window: usize) -> Self {
-        Self { window, term: Term::default(), origins: BTreeMap::new(), last: BTreeMap::new() }
+        Self { window, term: Term::default(), origins: BTreeMap::new(), last_boot: BTreeMap::new() }
     }
 
     /// Records that this member leads `term`, and forgets earlier terms.
@@ -54,30 +54,32 @@ impl Admission {
         if term != self.term {
             self.term = term;
             self.origins.clear();
-            self.last.clear();
+            self.last_boot.clear();
         }
     }
 
     /// Whether this member led `term`, and certainly admitted no copy of `id` in it.
     pub fn never_admitted(&self, term: Term, id: RequestId) -> bool {
         let origin = self.origins.get(&(id.member, id.boot));
-        let new = |origin: &Origin| id.n > origin.floor && !origin.taken.contains(&id.n);
+        let new = |origin: &Origin| id.n > origin.floor && !origin.admitted.contains(&id.n);
         term == self.term && origin.is_none_or(new)
     }
 
     /// Admits `id` if it is new in this term and not too old to tell. Returns whether it did.
     pub fn admit(&mut self, term: Term, id: RequestId) -> bool {
         self.lead(term);
-        if let Some(last) = self.last.insert(id.member, id.boot).filter(|last| *last != id.boot) {
+        if let Some(last) =
+            self.last_boot.insert(id.member, id.boot).filter(|last| *last != id.boot)
+        {
             let all = self.origins.range_mut((id.member, 0)..=(id.member, u64::MAX));
             let others = all.filter(|((_, boot), _)| ![last, id.boot].contains(boot));
             others.for_each(|(_, origin)| origin.close());
         }
         let origin = self.origins.entry((id.member, id.boot)).or_default();
-        assert!(origin.taken.len() <= self.window, "more ids are remembered than allowed");
-        let fresh = id.n > origin.floor && origin.taken.insert(id.n);
-        if origin.taken.len() > self.window {
-            origin.floor = origin.taken.pop_first().unwrap_or(origin.floor);
+        assert!(origin.admitted.len() <= self.window, "more ids are remembered than allowed");
+        let fresh = id.n > origin.floor && origin.admitted.insert(id.n);
+        if origin.admitted.len() > self.window {
+            origin.floor = origin.admitted.pop_first().unwrap_or(origin.floor);
         }
         fresh
     }
@@ -94,7 +96,7 @@ mod tests {
         for id in [id(1, 9, 1), id(1, 9, 3), id(2, 9, 2), id(1, 5, 2), id(1, 7, 1), id(1, 5, 1)] {
             assert!(admission.admit(term, id));
         }
-        assert!(admission.origins[&(NodeId(1), 9)].taken.is_empty());
+        assert!(admission.origins[&(NodeId(1), 9)].admitted.is_empty());
         assert!(!admission.never_admitted(term, id(1, 9, 3)));
         let late = [id(1, 9, 1), id(1, 9, 3), id(1, 9, 4), id(2, 9, 1)];
         assert_eq!(late.map(|id| admission.admit(term, id)), [false, false, true, true]);

@@ -66,30 +66,30 @@ pub enum Wait {
 
 /// Decides whether proposals wait to be batched. Times are relative to any fixed epoch.
 #[derive(Debug)]
-pub struct Gathering {
+pub struct Batcher {
     /// The number of pending requests at which proposals start being delayed.
     threshold: usize,
     /// How long they are delayed, counted from the last write.
     delay: Duration,
     /// Numbers of the newest write that was requested and of the newest durable one.
-    asked: u64,
-    done: u64,
+    requested: u64,
+    durable: u64,
     delayed: bool,
     until: Duration,
 }
 
-impl Gathering {
+impl Batcher {
     /// Creates a batcher that holds proposals for `delay` after a write, once `threshold` requests
     /// are pending.
     #[must_use]
     pub const fn new(threshold: usize, delay: Duration) -> Self {
-        Self { threshold, delay, asked: 0, done: 0, delayed: false, until: Duration::ZERO }
+        Self { threshold, delay, requested: 0, durable: 0, delayed: false, until: Duration::ZERO }
     }
 
     /// Returns what proposals must wait for, if anything.
     #[must_use]
     pub fn wait(&self, now: Duration) -> Option<Wait> {
-        if self.asked > self.done {
+        if self.requested > self.durable {
             return Some(Wait::Receipt);
         }
         (self.delayed && self.until > now).then_some(Wait::Until(self.until))
@@ -99,7 +99,7 @@ impl Gathering {
     pub fn note_inputs(&mut self, inputs: &[Input]) {
         for input in inputs {
             if let Input::Persisted(receipt) = input {
-                self.done = self.done.max(receipt.number());
+                self.durable = self.durable.max(receipt.number());
             }
         }
     }
@@ -108,7 +108,7 @@ impl Gathering {
     pub fn note_writes(&mut self, writes: &[Write], waiting: usize, now: Duration) {
         self.delayed = waiting >= self.threshold;
         if let Some(last) = writes.last() {
-            self.asked = last.number;
+            self.requested = last.number;
             self.until = now + self.delay;
         }
     }

@@ -34,9 +34,9 @@ impl Member {
             if self.admission.never_admitted(term, id) {
                 self.raft.send_custom(from, Message::Returned { term, command });
             }
-        } else if !self.is_overloaded() && is_sound(&command) && self.admission.admit(term, id) {
+        } else if !self.is_overloaded() && is_valid(&command) && self.admission.admit(term, id) {
             if self.raft.is_transferring() {
-                self.held.push_back((from, term, command));
+                self.held_forwards.push_back((from, term, command));
             } else {
                 self.append(command);
             }
@@ -54,7 +54,7 @@ impl Member {
         let own = |id: &RequestId| (id.member, id.boot) == (self.raft.id(), self.boot);
         let Some(RequestId { n, .. }) = requester_of(&command).filter(own) else { return };
         let Some(pending) = self.pending.get_mut(n) else { return };
-        if pending.proposed == Some(term) && is_sound(&command) {
+        if pending.proposed == Some(term) && is_valid(&command) {
             pending.withdraw();
             self.ended_term = self.ended_term.max(term);
             self.unsent.insert(n, command);
@@ -64,10 +64,10 @@ impl Member {
     /// Releases the forwards held during a leadership transfer. They are proposed if it failed, and
     /// returned to their origin otherwise.
     pub(super) fn release_held(&mut self) {
-        if self.held.is_empty() || self.raft.is_transferring() {
+        if self.held_forwards.is_empty() || self.raft.is_transferring() {
             return;
         }
-        for (from, term, command) in core::mem::take(&mut self.held) {
+        for (from, term, command) in core::mem::take(&mut self.held_forwards) {
             if self.leads_term(term) {
                 self.append(command);
             } else {
@@ -78,7 +78,7 @@ impl Member {
 }
 
 /// Validates a command from a peer. A command that members cannot apply must never enter the log.
-fn is_sound(command: &Bytes) -> bool {
+fn is_valid(command: &Bytes) -> bool {
     match Command::decode(command.clone()) {
         // Only the bootstrap entry holds a configuration, and it is never proposed.
         Ok(Command { action: Some(Action::Configuration(_)), .. }) => false,

@@ -59,7 +59,7 @@ impl Inbox {
 
     /// Releases the load that consensus has consumed.
     pub fn taken(&mut self, load: Load) {
-        self.waiting.take(load);
+        self.waiting.subtract(load);
         if self.waiting.bytes <= self.limit / 2 {
             self.reported = false;
         }
@@ -81,7 +81,7 @@ impl Load {
 }
 
 fn load(envelope: &Envelope) -> Load {
-    let more = match &envelope.message {
+    let payload = match &envelope.message {
         Message::Append { entries, .. } => {
             entries.iter().map(|entry| size_of::<Entry>() + entry.command.len()).sum()
         }
@@ -105,7 +105,7 @@ fn load(envelope: &Envelope) -> Load {
         | Message::StateKept { .. }
         | Message::TimeoutNow => 0,
     };
-    Load { inputs: 1, bytes: size_of::<Envelope>() + more }
+    Load { inputs: 1, bytes: size_of::<Envelope>() + payload }
 }
 
 #[cfg(test)]
@@ -114,7 +114,7 @@ mod tests {
     use crate::types::{NodeId, Term};
 
     #[test]
-    fn what_waits_is_bounded_by_bytes_and_a_large_message_comes_through() {
+    fn inbox_is_bounded_by_bytes_but_admits_an_oversized_message() {
         let forward = |length: usize| Envelope {
             from: NodeId(1),
             to: NodeId(2),

@@ -96,7 +96,7 @@ pub struct Leases {
     /// Renewals waiting for an expiry or a checkpoint reset to be applied.
     parked: BTreeMap<LeaseId, BTreeSet<Caller>>,
     /// Unsent responses to peers, by member and boot ID.
-    answers: BTreeMap<(NodeId, u64), Vec<LeaseAnswer>>,
+    responses: BTreeMap<(NodeId, u64), Vec<LeaseAnswer>>,
     counts: LeaseCounts,
     /// The grace period that a new leader adds to every lease (LE-7), and the time limit of a
     /// round.
@@ -112,20 +112,20 @@ impl Leases {
             rounds: Rounds::default(),
             calls: Calls::default(),
             parked: BTreeMap::new(),
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             counts: LeaseCounts::default(),
             election_timeout,
         }
     }
 
     /// Queues applied lease changes for the next flush.
-    pub fn learn(&mut self, facts: Vec<Fact>) {
+    pub fn on_applied(&mut self, facts: Vec<Fact>) {
         self.facts.extend(facts);
     }
 
     /// Queues a client request: KeepAlive if `renew` is set, otherwise TimeToLive.
-    pub fn arrived(&mut self, n: u64, lease: LeaseId, renew: bool) {
-        self.calls.arrived(n, lease, renew);
+    pub fn enqueue(&mut self, n: u64, lease: LeaseId, renew: bool) {
+        self.calls.enqueue(n, lease, renew);
     }
 
     /// Drops a timed-out request. Returns whether it was pending.
@@ -145,9 +145,9 @@ impl Leases {
 
     /// Returns the numbers of pending local requests, of requests to serve as leader, and of parked
     /// renewals.
-    pub fn open(&self) -> (usize, usize, usize) {
+    pub fn pending_counts(&self) -> (usize, usize, usize) {
         let parked = self.parked.values().map(BTreeSet::len).sum();
-        (self.calls.open(), self.rounds.open() + self.answers.len(), parked)
+        (self.calls.pending_count(), self.rounds.pending_count() + self.responses.len(), parked)
     }
 
     /// Records the read index of a round that a quorum has confirmed.
@@ -160,7 +160,7 @@ impl Leases {
         self.timers.demote();
         self.rounds.clear();
         self.parked.clear();
-        self.answers.clear();
+        self.responses.clear();
         self.calls.leader_changed();
     }
 }
@@ -205,8 +205,9 @@ impl Member {
     /// Whether any lease work is waiting for the applied index to advance.
     pub(super) fn leases_await_store(&self) -> bool {
         let Leases { rounds, calls, timers, .. } = &self.leases;
-        let begins = self.raft.is_leader() && !timers.is_primary(self.raft.current_term());
-        begins || rounds.await_store() || calls.await_store()
+        let awaits_promotion =
+            self.raft.is_leader() && !timers.is_primary(self.raft.current_term());
+        awaits_promotion || rounds.await_store() || calls.await_store()
     }
 
     fn advance_lease_rounds(&mut self) {
@@ -222,26 +223,26 @@ impl Member {
     }
 
     /// Queues requests forwarded by a follower, provided that this member leads in `term`.
-    pub(super) fn on_ask_leases(
+    pub(super) fn on_lease_requests(
         &mut self,
         from: NodeId,
         term: Term,
         boot: u64,
-        questions: &[LeaseQuestion],
+        requests: &[LeaseQuestion],
     ) {
         if term != self.raft.current_term() || !self.raft.is_leader() {
             return;
         }
-        for LeaseQuestion { n, lease, renew } in questions.iter().copied() {
+        for LeaseQuestion { n, lease, renew } in requests.iter().copied() {
             let caller = Caller::Peer { node: from, boot, n };
             self.leases.rounds.call(Call::new(caller, lease, renew, self.now));
         }
     }
 
     /// Handles the leader's responses, which reflect its state at applied index `index`.
-    pub(super) fn on_tell_leases(&mut self, index: Index, answers: &[LeaseAnswer]) {
+    pub(super) fn on_lease_responses(&mut self, index: Index, responses: &[LeaseAnswer]) {
         let applied = self.raft.last_applied();
-        for LeaseAnswer { n, life } in answers.iter().copied() {
+        for LeaseAnswer { n, life } in responses.iter().copied() {
             if self.leases.calls.handle_response(n, life, index, applied) {
                 self.reply_to_lease_client(n, life);
             }
@@ -256,7 +257,7 @@ impl Member {
     }
 
     fn apply_lease_fact(&mut self, fact: &Fact) {
-        self.leases.timers.learn(fact, self.now);
+        self.leases.timers.on_applied(fact, self.now);
         match fact {
             Fact::LeaseRevoked(id) | Fact::LeaseExpired(id) => {
                 self.count_expiry(fact);
@@ -305,15 +306,15 @@ impl Member {
 
     fn send_lease_requests(&mut self) {
         let Some(leader) = self.raft.leader_id() else { return };
-        let questions = self.leases.calls.take_unsent(self.now);
+        let requests = self.leases.calls.take_unsent(self.now);
         if leader != self.raft.id() {
-            if questions.is_empty() {
+            if requests.is_empty() {
                 return; // All of the requests have timed out.
             }
             let boot = self.boot;
-            return self.raft.send_custom(leader, Message::AskLeases { boot, questions });
+            return self.raft.send_custom(leader, Message::AskLeases { boot, questions: requests });
         }
-        for LeaseQuestion { n, lease, renew } in questions {
+        for LeaseQuestion { n, lease, renew } in requests {
             self.leases.rounds.call(Call::new(Caller::Local(n), lease, renew, self.now));
         }
     }
@@ -383,17 +384,18 @@ impl Member {
                 }
             }
             Caller::Peer { node, boot, n } => {
-                let answers = self.leases.answers.entry((node, boot)).or_default();
-                answers.push(LeaseAnswer { n, life });
+                let responses = self.leases.responses.entry((node, boot)).or_default();
+                responses.push(LeaseAnswer { n, life });
             }
         }
     }
 
     fn send_lease_responses(&mut self) {
         let index = self.raft.last_applied();
-        while let Some(((node, boot), answers)) = self.leases.answers.pop_first() {
-            for answers in answers.chunks(RESPONSES_PER_MESSAGE).map(<[_]>::to_vec) {
-                self.raft.send_custom(node, Message::TellLeases { boot, index, answers });
+        while let Some(((node, boot), responses)) = self.leases.responses.pop_first() {
+            for responses in responses.chunks(RESPONSES_PER_MESSAGE).map(<[_]>::to_vec) {
+                self.raft
+                    .send_custom(node, Message::TellLeases { boot, index, answers: responses });
             }
         }
     }
@@ -406,19 +408,19 @@ impl Member {
 
     fn propose_revocation(&mut self, lease: LeaseId) {
         if let Some(end) = self.leases.timers.take_revocation(lease) {
-            self.propose_own(Action::LeaseEnd(end));
+            self.propose_internal(Action::LeaseEnd(end));
         }
     }
 
     fn propose_checkpoint(&mut self, leases: Vec<LeaseRemaining>) {
-        self.propose_own(Action::LeaseCheckpoint(LeaseCheckpoint { leases }));
+        self.propose_internal(Action::LeaseCheckpoint(LeaseCheckpoint { leases }));
     }
 
     /// Proposes an internal command, for which no client is waiting.
-    pub(super) fn propose_own(&mut self, action: Action) {
+    pub(super) fn propose_internal(&mut self, action: Action) {
         let command = Command { member: 0, boot: 0, n: 0, caller: None, action: Some(action) };
-        let taken = self.raft.propose(Bytes::from(command.encode_to_vec()));
-        assert!(taken.is_some(), "only the leader proposes internal commands");
+        let appended = self.raft.propose(Bytes::from(command.encode_to_vec()));
+        assert!(appended.is_some(), "only the leader proposes internal commands");
     }
 }
 

@@ -38,33 +38,33 @@ use crate::api::wire::command::Action;
 use crate::api::wire::{Command, Voters};
 use crate::quorum::Configuration;
 use crate::request::changes_members;
-use crate::store::{Fact, Standing};
+use crate::store::{Fact, MemberRole};
 use crate::types::{LogId, NodeId, Ticks};
 
 /// How long a removed member still gets the log, in election timeouts.
-const FAREWELLS: u64 = 2;
+const REMOVAL_GRACE: u64 = 2;
 
 /// The list of members, as far as consensus needs it.
 #[derive(Clone, Debug, Default)]
 pub struct Membership {
-    listed: BTreeMap<NodeId, Standing>,
+    listed: BTreeMap<NodeId, MemberRole>,
     removed: BTreeSet<NodeId>,
     /// The end of each recently removed member's grace period.
-    farewells: BTreeMap<NodeId, Ticks>,
+    recently_removed: BTreeMap<NodeId, Ticks>,
     /// Whether the voters may differ from the list.
-    is_open: bool,
+    needs_reconcile: bool,
     /// The last member list change that this member appended as leader. A later leader may have
     /// overwritten it.
-    asked: LogId,
+    last_proposed: LogId,
     /// The earliest time for a departing leader's next transfer attempt.
-    next_handover: Ticks,
+    next_transfer: Ticks,
 }
 
 /// The next step in reconciling the voters with the member list.
 enum Step {
     Wait,
     /// Transfer leadership to one of these voters.
-    HandOver(BTreeSet<NodeId>),
+    Transfer(BTreeSet<NodeId>),
     /// Propose this configuration.
     Change(Configuration),
 }
@@ -72,12 +72,12 @@ enum Step {
 impl Membership {
     /// Whether a node was removed, so that its messages are ignored.
     pub fn has_removed(&self, node: NodeId) -> bool {
-        self.removed.contains(&node) && !self.farewells.contains_key(&node)
+        self.removed.contains(&node) && !self.recently_removed.contains_key(&node)
     }
 
     /// Mirrors an applied change, and returns whether the member list changed. A member that it
-    /// removes receives the log until `farewell`.
-    fn learn(&mut self, fact: &Fact, farewell: Ticks) -> bool {
+    /// removes receives the log until `grace_end`.
+    fn on_applied(&mut self, fact: &Fact, grace_end: Ticks) -> bool {
         match fact {
             Fact::Restored => {
                 self.listed.clear();
@@ -90,7 +90,7 @@ impl Membership {
             }
             Fact::MemberRemoved(id) => {
                 if self.listed.remove(id).is_some() {
-                    self.farewells.insert(*id, farewell);
+                    self.recently_removed.insert(*id, grace_end);
                 }
                 if !self.removed.insert(*id) {
                     return false;
@@ -102,7 +102,7 @@ impl Membership {
             | Fact::LeaseRemaining(..)
             | Fact::Version(_) => return false,
         }
-        self.is_open = true;
+        self.needs_reconcile = true;
         true
     }
 
@@ -112,111 +112,112 @@ impl Membership {
     }
 
     /// Returns the desired voters. A new voter must be ready: started and caught up.
-    fn wanted(
+    fn desired_voters(
         &self,
-        present: &Configuration,
+        current: &Configuration,
         is_ready: impl Fn(NodeId, bool) -> bool,
     ) -> BTreeSet<NodeId> {
-        let counts = |(id, standing): (&NodeId, &Standing)| match standing {
-            Standing::Learner | Standing::Leaving => false,
-            Standing::Voter { started } => present.voters.contains(id) || is_ready(*id, *started),
+        let is_voter = |(id, standing): (&NodeId, &MemberRole)| match standing {
+            MemberRole::Learner | MemberRole::Leaving => false,
+            MemberRole::Voter { started } => current.voters.contains(id) || is_ready(*id, *started),
         };
-        self.listed.iter().filter(|each| counts(*each)).map(|(id, _)| *id).collect()
+        self.listed.iter().filter(|each| is_voter(*each)).map(|(id, _)| *id).collect()
     }
 
     /// Whether the configuration matches the member list.
-    fn is_settled(&self, present: &Configuration) -> bool {
-        let votes = |standing: &Standing| matches!(standing, Standing::Voter { .. });
-        !present.is_joint()
-            && self.listed.iter().all(|(id, each)| present.voters.contains(id) == votes(each))
+    fn is_settled(&self, current: &Configuration) -> bool {
+        let votes = |standing: &MemberRole| matches!(standing, MemberRole::Voter { .. });
+        !current.is_joint()
+            && self.listed.iter().all(|(id, each)| current.voters.contains(id) == votes(each))
     }
 }
 
 impl Member {
     /// Mirrors applied changes of the member list.
-    pub(super) fn learn_of_members(&mut self, facts: &[Fact]) {
-        let farewell = Ticks(self.now.0 + FAREWELLS * self.election.0);
-        let news = facts.iter().filter(|fact| self.membership.learn(fact, farewell)).count();
-        if news > 0 {
-            self.list_members();
+    pub(super) fn update_members(&mut self, facts: &[Fact]) {
+        let grace_end = Ticks(self.now.0 + REMOVAL_GRACE * self.election_timeout.0);
+        let changed =
+            facts.iter().filter(|fact| self.membership.on_applied(fact, grace_end)).count();
+        if changed > 0 {
+            self.update_raft_peers();
         }
     }
 
     /// Stops replicating to removed members whose grace period is over.
-    pub(super) fn end_farewells(&mut self) {
-        let before = self.membership.farewells.len();
-        self.membership.farewells.retain(|_, until| *until > self.now);
-        if self.membership.farewells.len() < before {
-            self.list_members();
+    pub(super) fn expire_removed_members(&mut self) {
+        let before = self.membership.recently_removed.len();
+        self.membership.recently_removed.retain(|_, until| *until > self.now);
+        if self.membership.recently_removed.len() < before {
+            self.update_raft_peers();
         }
     }
 
-    fn list_members(&mut self) {
-        let Membership { listed, farewells, .. } = &self.membership;
-        self.raft.set_members(listed.keys().chain(farewells.keys()).copied().collect());
+    fn update_raft_peers(&mut self) {
+        let Membership { listed, recently_removed, .. } = &self.membership;
+        self.raft.set_members(listed.keys().chain(recently_removed.keys()).copied().collect());
     }
 
     /// Takes the next step toward the desired voters, if a change may start now.
-    pub(super) fn steer_membership(&mut self) {
-        let may =
-            self.raft.can_change_membership() && self.has_applied_all_until(self.membership.asked);
-        if !self.membership.is_open || !may {
+    pub(super) fn reconcile_membership(&mut self) {
+        let may_change = self.raft.can_change_membership()
+            && self.has_applied_all_until(self.membership.last_proposed);
+        if !self.membership.needs_reconcile || !may_change {
             return;
         }
-        let present = self.raft.membership();
-        if !present.counts(self.raft.id()) {
+        let current = self.raft.membership();
+        if !current.counts(self.raft.id()) {
             // A removed member can be elected if the others lacked the entry that removes it.
-            return self.leave_to(&present.voters.clone());
+            return self.transfer_to_any(&current.voters.clone());
         }
-        if self.membership.is_settled(present) {
-            self.membership.is_open = false;
+        if self.membership.is_settled(current) {
+            self.membership.needs_reconcile = false;
             return;
         }
-        match self.next_step(present) {
+        match self.next_step(current) {
             Step::Wait => {}
-            Step::HandOver(successors) => self.leave_to(&successors),
-            Step::Change(next) => self.propose_own(Action::Voters(Voters::from(&next))),
+            Step::Transfer(successors) => self.transfer_to_any(&successors),
+            Step::Change(next) => self.propose_internal(Action::Voters(Voters::from(&next))),
         }
     }
 
-    fn next_step(&self, present: &Configuration) -> Step {
+    fn next_step(&self, current: &Configuration) -> Step {
         let own = self.raft.id();
-        if present.is_joint() {
-            let next = Configuration::of(present.voters.iter().copied());
+        if current.is_joint() {
+            let next = Configuration::of(current.voters.iter().copied());
             return if next.voters.contains(&own) {
                 Step::Change(next)
             } else {
-                Step::HandOver(next.voters)
+                Step::Transfer(next.voters)
             };
         }
         let is_ready = |node, started| started && self.raft.has_caught_up(node);
-        let mut voters = self.membership.wanted(present, is_ready);
+        let mut voters = self.membership.desired_voters(current, is_ready);
         if !voters.contains(&own) {
             // Make all other changes first, because the successor may be a new member.
             voters.insert(own);
-            if voters == present.voters {
+            if voters == current.voters {
                 voters.remove(&own);
-                return Step::HandOver(voters);
+                return Step::Transfer(voters);
             }
         }
-        if voters == present.voters {
+        if voters == current.voters {
             return Step::Wait; // A new member is still catching up.
         }
-        let answers = |node| self.raft.answering().any(|answering| answering == node);
-        if !Configuration::of(voters.iter().copied()).is_quorum(answers) {
+        let is_active = |node| self.raft.answering().any(|active| active == node);
+        if !Configuration::of(voters.iter().copied()).is_quorum(is_active) {
             return Step::Wait; // The new voters could not commit.
         }
-        Step::Change(Configuration { voters, outgoing: present.voters.clone() })
+        Step::Change(Configuration { voters, outgoing: current.voters.clone() })
     }
 
     /// Transfers leadership to one of `successors`, at most once per two election timeouts.
-    fn leave_to(&mut self, successors: &BTreeSet<NodeId>) {
-        if self.now < self.membership.next_handover {
+    fn transfer_to_any(&mut self, successors: &BTreeSet<NodeId>) {
+        if self.now < self.membership.next_transfer {
             return;
         }
-        self.membership.next_handover = Ticks(self.now.0 + 2 * self.election.0);
-        let may = |node| successors.contains(&node) && self.raft.is_voter(node);
-        if let Some(target) = self.raft.best_successor(may) {
+        self.membership.next_transfer = Ticks(self.now.0 + 2 * self.election_timeout.0);
+        let is_eligible = |node| successors.contains(&node) && self.raft.is_voter(node);
+        if let Some(target) = self.raft.best_successor(is_eligible) {
             self.raft.transfer_leadership(target);
         }
     }
@@ -226,12 +227,12 @@ impl Member {
     pub(super) fn append(&mut self, command: Bytes) {
         if !changes_members(&command) {
             self.raft.propose(command);
-        } else if let Some(id) = self.raft.propose(self.with_sight(&command)) {
-            self.membership.asked = id;
+        } else if let Some(id) = self.raft.propose(self.with_peer_status(&command)) {
+            self.membership.last_proposed = id;
         }
     }
 
-    fn with_sight(&self, command: &Bytes) -> Bytes {
+    fn with_peer_status(&self, command: &Bytes) -> Bytes {
         let mut command = Command::decode(command.clone()).expect("checked when it came in");
         if let Some(Action::MemberChange(change)) = &mut command.action {
             let ids = |nodes: &mut dyn Iterator<Item = NodeId>| nodes.map(|node| node.0).collect();

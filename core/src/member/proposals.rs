@@ -16,33 +16,33 @@
 //!
 //! A forward can also be lost without a leader change, if a connection closes or an inbox is full.
 //! Resending is safe, because the leader admits each ID once. The leader may just be overloaded, so
-//! resends back off and share a small bandwidth budget. A command larger than [`MOST_REPEATED`] is
-//! sent only once.
+//! resends back off and share a small bandwidth budget. A command larger than [`MAX_RESEND_BYTES`]
+//! is sent only once.
 //!
 //! A new leader alone does not justify a retry, because it may have the old entry and commit it.
 //! Neither does a snapshot, which does not reveal the commands that it covers.
 
 use bytes::Bytes;
 
-use super::{ASK_AGAIN, Member, Output};
+use super::{Member, Output, RETRY_INTERVAL};
 use crate::entry::Entry;
 use crate::raft::{self, Message};
 use crate::request::{Request, changes_members, requester_of};
 use crate::types::{Term, Ticks};
 
 /// The interval between scans for forwards to resend.
-const LOOK_AT_FORWARDS: Ticks = Ticks::from_millis(100);
+const RESEND_INTERVAL: Ticks = Ticks::from_millis(100);
 
 /// The bytes added to the resend budget at each scan.
-const REPEATED: usize = 64 << 10;
+const RESEND_BYTES: usize = 64 << 10;
 /// The maximum resend budget.
-const MOST_REPEATED: usize = 2 << 20;
+const MAX_RESEND_BYTES: usize = 2 << 20;
 
 /// A token bucket that limits resent forwards.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Repetitions {
-    next_look: Ticks,
-    room: usize,
+pub struct ResendBudget {
+    next_scan: Ticks,
+    bytes: usize,
 }
 
 /// A request that awaits its response.
@@ -53,10 +53,10 @@ pub struct Pending {
     /// The command, for as long as it can be retried safely.
     command: Option<Bytes>,
     /// When the command was last sent.
-    sent: Ticks,
-    pause: Ticks,
+    sent_at: Ticks,
+    backoff: Ticks,
     /// The number of leader changes that this member had seen when the request arrived.
-    pub changes: u64,
+    pub leader_changes: u64,
     /// Whether the request is queued for ReadIndex.
     pub is_read: bool,
     /// The bytes of its command.
@@ -65,11 +65,11 @@ pub struct Pending {
 
 impl Pending {
     /// Creates the state for a new request.
-    pub fn new(changes: u64, request: &Request) -> Self {
+    pub fn new(leader_changes: u64, request: &Request) -> Self {
         let is_read = matches!(request, Request::Read | Request::CatchUp);
         let bytes = if let Request::Propose(command) = request { command.len() as u64 } else { 0 };
-        let (sent, pause) = (Ticks(0), ASK_AGAIN);
-        Self { proposed: None, command: None, sent, pause, changes, is_read, bytes }
+        let (sent_at, backoff) = (Ticks(0), RETRY_INTERVAL);
+        Self { proposed: None, command: None, sent_at, backoff, leader_changes, is_read, bytes }
     }
 
     /// Marks the command as not proposed, once it is certain never to commit.
@@ -80,17 +80,17 @@ impl Pending {
     /// Records that the command was sent to the leader of `term`.
     fn propose(&mut self, term: Term, command: Bytes, now: Ticks) {
         (self.proposed, self.command) = (Some(term), Some(command));
-        (self.sent, self.pause) = (now, ASK_AGAIN);
+        (self.sent_at, self.backoff) = (now, RETRY_INTERVAL);
     }
 
     /// Returns the command if a resend is due and fits the budget, and doubles the backoff.
-    fn repeat(&mut self, now: Ticks, room: &mut usize) -> Option<Bytes> {
-        if now.0 < self.sent.0 + self.pause.0 {
+    fn take_resend(&mut self, now: Ticks, budget: &mut usize) -> Option<Bytes> {
+        if now.0 < self.sent_at.0 + self.backoff.0 {
             return None;
         }
         let command = self.command.clone()?;
-        *room = room.checked_sub(command.len())?;
-        (self.sent, self.pause) = (now, Ticks(2 * self.pause.0));
+        *budget = budget.checked_sub(command.len())?;
+        (self.sent_at, self.backoff) = (now, Ticks(2 * self.backoff.0));
         Some(command)
     }
 
@@ -103,8 +103,8 @@ impl Member {
     /// Proposes or forwards the queued commands, if a leader can accept them.
     pub(super) fn send_unsent(&mut self) {
         let term = self.raft.current_term();
-        let waits = self.raft.is_transferring() || term <= self.ended_term;
-        let Some(leader) = self.raft.leader_id().filter(|_| !waits) else { return };
+        let must_wait = self.raft.is_transferring() || term <= self.ended_term;
+        let Some(leader) = self.raft.leader_id().filter(|_| !must_wait) else { return };
         while let Some((n, command)) = self.unsent.pop_first() {
             let Some(pending) = self.pending.get_mut(n) else { continue };
             pending.propose(term, command.clone(), self.now);
@@ -117,19 +117,19 @@ impl Member {
     }
 
     /// Resends forwards that may have been lost.
-    pub(super) fn forward_again(&mut self) {
+    pub(super) fn resend_forwards(&mut self) {
         let (now, term) = (self.now, self.raft.current_term());
         let Some(leader) = self.raft.leader_id().filter(|leader| *leader != self.raft.id()) else {
             return;
         };
-        if now < self.repetitions.next_look {
+        if now < self.resends.next_scan {
             return;
         }
-        self.repetitions.next_look = Ticks(now.0 + LOOK_AT_FORWARDS.0);
-        let room = &mut self.repetitions.room;
-        *room = (*room + REPEATED).min(MOST_REPEATED);
+        self.resends.next_scan = Ticks(now.0 + RESEND_INTERVAL.0);
+        let budget = &mut self.resends.bytes;
+        *budget = (*budget + RESEND_BYTES).min(MAX_RESEND_BYTES);
         for (_, pending) in self.pending.iter_mut().filter(|(_, it)| it.proposed == Some(term)) {
-            if let Some(command) = pending.repeat(now, room) {
+            if let Some(command) = pending.take_resend(now, budget) {
                 self.raft.send_custom(leader, Message::Forward { command });
             }
         }
@@ -137,14 +137,16 @@ impl Member {
 
     /// Updates pending proposals from the entries and snapshots passed to the store. Returns
     /// whether any were requeued.
-    pub(super) fn learn_of_handed(&mut self, handed: &[Output]) -> bool {
-        let waited = self.unsent.len();
-        for output in handed {
+    pub(super) fn track_committed(&mut self, outputs: &[Output]) -> bool {
+        let unsent_before = self.unsent.len();
+        for output in outputs {
             match output {
                 Output::Raft(raft::Output::Apply(group)) => {
-                    group.entries.iter().for_each(|entry| self.on_handed(entry));
+                    group.entries.iter().for_each(|entry| self.on_committed(entry));
                 }
-                Output::Raft(raft::Output::Install(snapshot)) => self.lose_sight(snapshot.term),
+                Output::Raft(raft::Output::Install(snapshot)) => {
+                    self.disable_retries(snapshot.term);
+                }
                 Output::Raft(
                     raft::Output::Persist(_) | raft::Output::Send(_) | raft::Output::Snapshot(_),
                 )
@@ -154,15 +156,15 @@ impl Member {
                 | Output::Moved(_) => {}
             }
         }
-        self.unsent.len() > waited
+        self.unsent.len() > unsent_before
     }
 
     /// Drops the request of a committed entry, to which the store responds. Membership changes stay
     /// pending: a removal completes only when the member stops being a voter, and may time out
     /// first.
-    fn on_handed(&mut self, entry: &Entry) {
-        if entry.term > self.handed_term {
-            self.handed_term = entry.term;
+    fn on_committed(&mut self, entry: &Entry) {
+        if entry.term > self.delivered_term {
+            self.delivered_term = entry.term;
             self.propose_again(entry.term);
         }
         let own = requester_of(&entry.command)
@@ -190,7 +192,7 @@ impl Member {
 
     /// Disables retries of commands proposed in or before `term`, because a snapshot that ends in
     /// that term may include them.
-    fn lose_sight(&mut self, term: Term) {
+    fn disable_retries(&mut self, term: Term) {
         for (_, pending) in self.pending.iter_mut() {
             if pending.was_proposed_before(term.next()) {
                 pending.command = None;

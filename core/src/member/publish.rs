@@ -14,7 +14,7 @@
 use crate::planted::Bug;
 use crate::types::Ticks;
 
-const PAUSE: Ticks = Ticks::from_millis(200);
+const RETRY_INTERVAL: Ticks = Ticks::from_millis(200);
 /// The interval between checks of the member list.
 const CHECK_INTERVAL: Ticks = Ticks::from_millis(2000);
 
@@ -45,7 +45,7 @@ pub enum PublishStep {
 /// The state machine that publishes a member's attributes.
 #[derive(Debug)]
 pub struct Publish {
-    led: bool,
+    has_leader: bool,
     stage: Stage,
 }
 
@@ -53,49 +53,53 @@ pub struct Publish {
 enum Stage {
     /// Holds the remaining retry delay.
     Waiting(Ticks),
-    Asked,
+    Proposed,
     /// Holds the time until the next check.
-    Known(Ticks),
+    Published(Ticks),
 }
 
 impl Publish {
     /// Creates the state machine, with no known leader.
     #[must_use]
     pub const fn new(_: Option<Bug>) -> Self {
-        Self { led: false, stage: Stage::Waiting(Ticks(0)) }
+        Self { has_leader: false, stage: Stage::Waiting(Ticks(0)) }
     }
 
     /// Consumes one input; returns what to do.
     pub fn step(&mut self, input: PublishInput) -> PublishStep {
         self.stage = match (input, self.stage) {
-            (PublishInput::Led(led), stage) => {
-                self.led = led;
+            (PublishInput::Led(has_leader), stage) => {
+                self.has_leader = has_leader;
                 stage
             }
-            (PublishInput::Tick(ticks), Stage::Waiting(left)) => Stage::Waiting(less(left, ticks)),
-            (PublishInput::Tick(ticks), Stage::Known(left)) => Stage::Known(less(left, ticks)),
-            (PublishInput::Tick(_), Stage::Asked) => Stage::Asked,
-            (PublishInput::Answered(true), Stage::Asked)
-            | (PublishInput::Listed(true), Stage::Known(_)) => Stage::Known(CHECK_INTERVAL),
-            (PublishInput::Answered(false), Stage::Asked) => Stage::Waiting(PAUSE),
-            (PublishInput::Listed(false), Stage::Known(_)) => Stage::Waiting(Ticks(0)),
+            (PublishInput::Tick(ticks), Stage::Waiting(left)) => {
+                Stage::Waiting(saturating_sub(left, ticks))
+            }
+            (PublishInput::Tick(ticks), Stage::Published(left)) => {
+                Stage::Published(saturating_sub(left, ticks))
+            }
+            (PublishInput::Tick(_), Stage::Proposed) => Stage::Proposed,
+            (PublishInput::Answered(true), Stage::Proposed)
+            | (PublishInput::Listed(true), Stage::Published(_)) => Stage::Published(CHECK_INTERVAL),
+            (PublishInput::Answered(false), Stage::Proposed) => Stage::Waiting(RETRY_INTERVAL),
+            (PublishInput::Listed(false), Stage::Published(_)) => Stage::Waiting(Ticks(0)),
             (PublishInput::Answered(_) | PublishInput::Listed(_), stage) => {
                 panic!("an answer without a request, in {stage:?}")
             }
         };
         match self.stage {
-            Stage::Waiting(Ticks(0)) if self.led => {
-                self.stage = Stage::Asked;
+            Stage::Waiting(Ticks(0)) if self.has_leader => {
+                self.stage = Stage::Proposed;
                 PublishStep::Ask
             }
-            Stage::Known(Ticks(0)) => PublishStep::Look,
-            Stage::Waiting(Ticks(0)) | Stage::Asked => PublishStep::Wait(None),
-            Stage::Waiting(left) | Stage::Known(left) => PublishStep::Wait(Some(left)),
+            Stage::Published(Ticks(0)) => PublishStep::Look,
+            Stage::Waiting(Ticks(0)) | Stage::Proposed => PublishStep::Wait(None),
+            Stage::Waiting(left) | Stage::Published(left) => PublishStep::Wait(Some(left)),
         }
     }
 }
 
-fn less(left: Ticks, ticks: Ticks) -> Ticks {
+fn saturating_sub(left: Ticks, ticks: Ticks) -> Ticks {
     Ticks(left.0.saturating_sub(ticks.0))
 }
 
@@ -104,15 +108,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_asks_as_often_as_it_takes_and_sees_that_it_stays_known() {
+    fn retries_until_applied_and_republishes_if_overwritten() {
         let mut publish = Publish::new(None);
         let left = |left| PublishStep::Wait(Some(Ticks(left)));
         for (input, step) in [
             (PublishInput::Tick(Ticks(500)), PublishStep::Wait(None)),
             (PublishInput::Led(true), PublishStep::Ask),
             (PublishInput::Led(true), PublishStep::Wait(None)),
-            (PublishInput::Answered(false), left(PAUSE.0)),
-            (PublishInput::Tick(Ticks(PAUSE.0 - 1)), left(1)),
+            (PublishInput::Answered(false), left(RETRY_INTERVAL.0)),
+            (PublishInput::Tick(Ticks(RETRY_INTERVAL.0 - 1)), left(1)),
             (PublishInput::Led(false), left(1)),
             (PublishInput::Tick(Ticks(9)), PublishStep::Wait(None)),
             (PublishInput::Led(true), PublishStep::Ask),

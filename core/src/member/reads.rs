@@ -11,7 +11,7 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
-use super::ASK_AGAIN;
+use super::RETRY_INTERVAL;
 use crate::types::{Index, Ticks};
 
 /// The request numbers of pending reads. Each queue is in arrival order.
@@ -19,62 +19,62 @@ use crate::types::{Index, Ticks};
 pub struct Reads {
     round: u64,
     waiting: VecDeque<u64>,
-    asked: VecDeque<u64>,
+    in_flight: VecDeque<u64>,
     /// When the current round's request was last sent, or `None` if it must be sent.
     sent: Option<Ticks>,
     /// The delay before the request is resent.
-    pause: Ticks,
-    first_pause: Ticks,
+    backoff: Ticks,
+    initial_backoff: Ticks,
     ready: BTreeMap<Index, VecDeque<u64>>,
 }
 
 impl Reads {
     /// Creates an empty queue for the given heartbeat interval.
     pub fn new(heartbeat: Ticks) -> Self {
-        Self { first_pause: doubled(heartbeat), ..Self::default() }
+        Self { initial_backoff: doubled(heartbeat), ..Self::default() }
     }
 
     /// Queues read `n` for the next round.
-    pub fn arrived(&mut self, n: u64) {
+    pub fn enqueue(&mut self, n: u64) {
         self.waiting.push_back(n);
     }
 
     /// Whether a ReadIndex request is due.
-    pub fn wants_to_ask(&self) -> bool {
-        self.begins_round() || (!self.asked.is_empty() && self.sent.is_none())
+    pub fn is_request_due(&self) -> bool {
+        self.begins_round() || (!self.in_flight.is_empty() && self.sent.is_none())
     }
 
     fn begins_round(&self) -> bool {
-        self.asked.is_empty() && !self.waiting.is_empty()
+        self.in_flight.is_empty() && !self.waiting.is_empty()
     }
 
     /// Returns the round for which to request a read index now, if any.
-    pub fn ask(&mut self, now: Ticks) -> Option<u64> {
-        if !self.wants_to_ask() {
+    pub fn take_request(&mut self, now: Ticks) -> Option<u64> {
+        if !self.is_request_due() {
             return None;
         }
         if self.begins_round() {
             self.round += 1;
-            self.asked = core::mem::take(&mut self.waiting);
-            self.pause = self.first_pause;
+            self.in_flight = core::mem::take(&mut self.waiting);
+            self.backoff = self.initial_backoff;
         }
         self.sent = Some(now);
         Some(self.round)
     }
 
     /// Schedules a resend if the response is overdue.
-    pub fn repeat_late(&mut self, now: Ticks) {
-        if self.sent.take_if(|sent| now.0 - sent.0 >= self.pause.0).is_some() {
-            self.pause = doubled(self.pause);
+    pub fn retry_overdue(&mut self, now: Ticks) {
+        if self.sent.take_if(|sent| now.0 - sent.0 >= self.backoff.0).is_some() {
+            self.backoff = doubled(self.backoff);
         }
     }
 
     /// Records the read index of `round`. An earlier round is ignored, because its index may
     /// predate the reads.
-    pub fn answered(&mut self, round: u64, index: Index) {
+    pub fn confirmed(&mut self, round: u64, index: Index) {
         if round == self.round {
-            let asked = core::mem::take(&mut self.asked);
-            self.ready.entry(index).or_default().extend(asked);
+            let reads = core::mem::take(&mut self.in_flight);
+            self.ready.entry(index).or_default().extend(reads);
             self.sent = None;
         }
     }
@@ -82,12 +82,12 @@ impl Reads {
     /// Aborts the current round after a leader change, and returns its reads.
     pub fn leader_changed(&mut self) -> VecDeque<u64> {
         self.sent = None;
-        self.round += u64::from(!self.asked.is_empty()); // A late response matches no round.
-        core::mem::take(&mut self.asked)
+        self.round += u64::from(!self.in_flight.is_empty()); // A late response matches no round.
+        core::mem::take(&mut self.in_flight)
     }
 
     /// Removes and returns the reads whose index is at most `applied`.
-    pub fn readable(&mut self, applied: Index) -> Vec<u64> {
+    pub fn take_readable(&mut self, applied: Index) -> Vec<u64> {
         let mut readable = Vec::new();
         while let Some(first) = self.ready.first_entry()
             && *first.key() <= applied
@@ -98,9 +98,9 @@ impl Reads {
     }
 
     /// Returns the number of pending reads.
-    pub fn open(&self) -> usize {
+    pub fn pending_count(&self) -> usize {
         self.waiting.len()
-            + self.asked.len()
+            + self.in_flight.len()
             + self.ready.values().map(VecDeque::len).sum::<usize>()
     }
 
@@ -114,7 +114,7 @@ impl Reads {
         let take = |reads: &mut VecDeque<u64>| {
             reads.iter().position(|other| *other == n).and_then(|at| reads.remove(at)).is_some()
         };
-        _ = self.ready.values_mut().chain([&mut self.asked, &mut self.waiting]).any(take);
+        _ = self.ready.values_mut().chain([&mut self.in_flight, &mut self.waiting]).any(take);
         while let Some(first) = self.ready.first_entry()
             && first.get().is_empty()
         {
@@ -124,6 +124,6 @@ impl Reads {
 }
 
 /// Doubles a backoff, up to the retry interval of other requests.
-fn doubled(pause: Ticks) -> Ticks {
-    Ticks(2 * pause.0).min(ASK_AGAIN)
+fn doubled(backoff: Ticks) -> Ticks {
+    Ticks(2 * backoff.0).min(RETRY_INTERVAL)
 }

@@ -20,16 +20,16 @@ impl Member {
     pub(super) fn on_catch_up(&mut self, n: u64) {
         assert!(self.catching_up.is_none(), "a member catches up once, with its first request");
         self.catching_up = Some(n);
-        self.reads.arrived(n);
+        self.reads.enqueue(n);
     }
 
     /// Requeues read `n` after a leader change if it is the catch-up read, and returns whether it
     /// is.
     pub(super) fn retry_catch_up(&mut self, n: u64) -> bool {
-        let is_it = self.catching_up == Some(n);
-        if is_it {
-            self.reads.arrived(n);
+        let is_catch_up = self.catching_up == Some(n);
+        if is_catch_up {
+            self.reads.enqueue(n);
         }
-        is_it
+        is_catch_up
     }
 }

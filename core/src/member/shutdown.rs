@@ -12,9 +12,9 @@ use crate::types::Ticks;
 const TIMEOUT: Ticks = Ticks::from_millis(2000);
 
 /// The timeout for pending requests, which never complete without a quorum.
-const PATIENCE: Ticks = Ticks::from_millis(500);
+const DRAIN_TIMEOUT: Ticks = Ticks::from_millis(500);
 /// The time that a received request may take to be registered as pending.
-const ARRIVAL: Ticks = Ticks::from_millis(50);
+const MIN_DRAIN_TIME: Ticks = Ticks::from_millis(50);
 
 /// An input to `Resign`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,7 +73,7 @@ impl Resign {
             ResignInput::Told { leads: true } => ResignStep::Ask,
             ResignInput::Told { leads: false } => ResignStep::Stop(Resigned::Followed),
             ResignInput::Answered(Ok(())) => ResignStep::Stop(Resigned::HandedOver),
-            ResignInput::Answered(Err(why)) => ResignStep::Stop(Resigned::Refused(why)),
+            ResignInput::Answered(Err(error)) => ResignStep::Stop(Resigned::Refused(error)),
             ResignInput::Tick(ticks) => {
                 self.left.0 = self.left.0.saturating_sub(ticks.0);
                 if self.left > Ticks(0) {
@@ -87,26 +87,26 @@ impl Resign {
 
 /// Decides how long a stopping member waits for its pending requests.
 #[derive(Debug)]
-pub struct LastCalls {
+pub struct RequestDrain {
     left: Ticks,
 }
 
-impl LastCalls {
+impl RequestDrain {
     /// Starts draining. The member must no longer accept requests.
     #[must_use]
     pub const fn new() -> Self {
-        Self { left: PATIENCE }
+        Self { left: DRAIN_TIMEOUT }
     }
 
     /// Advances time, and returns whether to keep waiting, given the number of `waiting` requests.
-    pub fn wait(&mut self, passed: Ticks, waiting: usize) -> bool {
-        self.left = Ticks(self.left.0.saturating_sub(passed.0));
-        let may_arrive = self.left.0 + ARRIVAL.0 > PATIENCE.0;
+    pub fn wait(&mut self, elapsed: Ticks, waiting: usize) -> bool {
+        self.left = Ticks(self.left.0.saturating_sub(elapsed.0));
+        let may_arrive = self.left.0 + MIN_DRAIN_TIME.0 > DRAIN_TIMEOUT.0;
         (waiting > 0 || may_arrive) && self.left > Ticks(0)
     }
 }
 
-impl Default for LastCalls {
+impl Default for RequestDrain {
     fn default() -> Self {
         Self::new()
     }
@@ -117,15 +117,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_calls_get_their_answers_if_there_are_any() {
-        let mut calls = LastCalls::new();
+    fn drain_waits_for_pending_requests_until_the_timeout() {
+        let mut calls = RequestDrain::new();
         assert!(calls.wait(Ticks(0), 0), "one may be on its way");
-        assert!(calls.wait(ARRIVAL, 1) && !calls.wait(Ticks(1), 0));
-        assert!(!calls.wait(PATIENCE, 1), "without a quorum there is no answer");
+        assert!(calls.wait(MIN_DRAIN_TIME, 1) && !calls.wait(Ticks(1), 0));
+        assert!(!calls.wait(DRAIN_TIMEOUT, 1), "without a quorum there is no answer");
     }
 
     #[test]
-    fn it_waits_for_another_leader_and_not_for_ever() {
+    fn resign_waits_for_a_new_leader_until_the_timeout() {
         let late = ResignStep::Stop(Resigned::Late);
         let refused = Err(Unavailable::Unhealthy);
         for (input, step) in [

@@ -16,33 +16,33 @@ use crate::store::Fact;
 use crate::types::{LogId, NodeId, Ticks};
 use crate::version::{ClusterVersion, Release, Releases, Running};
 
-const INTERVAL: Ticks = Ticks::from_millis(1000);
+const CHECK_INTERVAL: Ticks = Ticks::from_millis(1000);
 
 /// The cluster version, and the releases that the members reported.
 #[derive(Clone, Debug)]
 pub struct Versions {
     cluster: ClusterVersion,
-    told: Releases,
+    reported: Releases,
     /// The last version entry that this member proposed as leader.
-    asked: LogId,
-    next_look: Ticks,
+    last_proposed: LogId,
+    next_check: Ticks,
 }
 
 impl Default for Versions {
     fn default() -> Self {
-        let (told, cluster) = (Releases::default(), ClusterVersion::FIRST);
-        Self { cluster, told, asked: LogId::default(), next_look: INTERVAL }
+        let (reported, cluster) = (Releases::default(), ClusterVersion::FIRST);
+        Self { cluster, reported, last_proposed: LogId::default(), next_check: CHECK_INTERVAL }
     }
 }
 
 impl Versions {
     /// Records the release that `member` reported.
     pub fn note(&mut self, member: NodeId, release: Option<Release>) {
-        self.told.note(member, release);
+        self.reported.note(member, release);
     }
 
     /// Mirrors applied changes of the cluster version.
-    pub fn learn(&mut self, facts: &[Fact]) {
+    pub fn on_applied(&mut self, facts: &[Fact]) {
         for fact in facts {
             match fact {
                 Fact::Restored => self.cluster = ClusterVersion::FIRST,
@@ -60,22 +60,22 @@ impl Versions {
 
 impl Member {
     /// Periodically checks the members' releases, and proposes an update if needed.
-    pub(super) fn look_at_releases(&mut self) {
-        if self.now < self.versions.next_look {
+    pub(super) fn check_cluster_version(&mut self) {
+        if self.now < self.versions.next_check {
             return;
         }
-        self.versions.next_look = Ticks(self.now.0 + INTERVAL.0);
-        let knows_version = self.has_applied_all_until(self.versions.asked);
+        self.versions.next_check = Ticks(self.now.0 + CHECK_INTERVAL.0);
+        let knows_version = self.has_applied_all_until(self.versions.last_proposed);
         if !knows_version || !self.raft.can_change_membership() {
             return;
         }
-        let heard: BTreeSet<NodeId> = self.raft.answering().collect();
-        let Versions { cluster, told, .. } = &self.versions;
-        let running = told.running(self.membership.listed(), |member| heard.contains(&member));
-        let changes = |running: &Running| cluster.among(*running) != *cluster;
+        let active: BTreeSet<NodeId> = self.raft.answering().collect();
+        let Versions { cluster, reported, .. } = &self.versions;
+        let running = reported.running(self.membership.listed(), |member| active.contains(&member));
+        let changes = |running: &Running| cluster.updated_for(*running) != *cluster;
         if let Some(running) = running.filter(changes) {
-            self.propose_own(Action::Running(running.into()));
-            self.versions.asked = self.raft.node().log().last();
+            self.propose_internal(Action::Running(running.into()));
+            self.versions.last_proposed = self.raft.node().log().last();
         }
     }
 }

@@ -56,7 +56,7 @@ pub struct Cache {
     /// When the cache was last invalidated.
     invalidated: Option<Ticks>,
     /// Keyed by the encoded request.
-    answers: BTreeMap<Vec<u8>, Answer>,
+    entries: BTreeMap<Vec<u8>, CachedResponse>,
     /// The cache keys in insertion order.
     order: BTreeMap<u64, Vec<u8>>,
     last: u64,
@@ -64,9 +64,9 @@ pub struct Cache {
 }
 
 #[derive(Debug)]
-struct Answer {
+struct CachedResponse {
     number: u64,
-    asked: Ticks,
+    sent_at: Ticks,
     request: RangeRequest,
     /// The encoded response without its header.
     body: Vec<u8>,
@@ -80,46 +80,46 @@ impl Cache {
     }
 
     /// Returns the encoded response to a serializable request, if it is cached.
-    pub fn answer(&mut self, request: &RangeRequest, now: Ticks) -> Option<Vec<u8>> {
+    pub fn get(&mut self, request: &RangeRequest, now: Ticks) -> Option<Vec<u8>> {
         self.expire(now);
         if request.revision > 0 && request.revision < self.compacted {
             return None; // Let the member return the error.
         }
-        let answer = self.answers.get(&name(request))?;
-        if now.0.saturating_sub(answer.asked.0) >= self.limits.age.0 {
+        let entry = self.entries.get(&cache_key(request))?;
+        if now.0.saturating_sub(entry.sent_at.0) >= self.limits.age.0 {
             return None; // `expire` can miss it, because responses arrive out of order.
         }
         let header = RangeResponse { header: Some(self.header), ..RangeResponse::default() };
-        let mut whole = Vec::with_capacity(header.encoded_len() + answer.body.len());
-        header.encode_raw(&mut whole);
+        let mut encoded = Vec::with_capacity(header.encoded_len() + entry.body.len());
+        header.encode_raw(&mut encoded);
         // Concatenating protobuf messages merges their fields.
-        whole.extend_from_slice(&answer.body);
-        Some(whole)
+        encoded.extend_from_slice(&entry.body);
+        Some(encoded)
     }
 
-    /// Caches a member's response to a request that was sent at `asked`.
-    pub fn keep(&mut self, request: &RangeRequest, response: &RangeResponse, asked: Ticks) {
+    /// Caches a member's response to a request that was sent at `sent_at`.
+    pub fn insert(&mut self, request: &RangeRequest, response: &RangeResponse, sent_at: Ticks) {
         let Some(header) = response.header else { return };
         self.seen(header);
-        if self.invalidated.is_some_and(|invalidated| asked <= invalidated) {
+        if self.invalidated.is_some_and(|invalidated| sent_at <= invalidated) {
             return;
         }
-        let is_present = request.revision <= 0;
-        if is_present && header.revision < self.header.revision {
+        let reads_latest = request.revision <= 0;
+        if reads_latest && header.revision < self.header.revision {
             return; // A client has already seen a newer revision.
         }
         let body = RangeResponse { header: None, ..response.clone() }.encode_to_vec();
-        let name = name(request);
-        if body.len() > self.limits.answer || name.len() > self.limits.answer {
+        let key = cache_key(request);
+        if body.len() > self.limits.answer || key.len() > self.limits.answer {
             return;
         }
-        self.remove(&name);
+        self.remove(&key);
         self.last += 1;
-        self.bytes += body.len() + name.len();
-        self.order.insert(self.last, name.clone());
+        self.bytes += body.len() + key.len();
+        self.order.insert(self.last, key.clone());
         let request = copied(request);
-        self.answers.insert(name, Answer { number: self.last, asked, request, body });
-        while self.bytes > self.limits.bytes || self.answers.len() > self.limits.answers {
+        self.entries.insert(key, CachedResponse { number: self.last, sent_at, request, body });
+        while self.bytes > self.limits.bytes || self.entries.len() > self.limits.answers {
             self.remove_oldest();
         }
     }
@@ -128,7 +128,7 @@ impl Cache {
     /// state.
     pub fn seen(&mut self, header: ResponseHeader) {
         if header.revision > self.header.revision {
-            self.forget(|answer| answer.request.revision <= 0);
+            self.evict_if(|entry| entry.request.revision <= 0);
             self.header = header;
         }
     }
@@ -139,9 +139,9 @@ impl Cache {
         if header.revision != self.header.revision + 1 {
             return self.seen(header);
         }
-        self.forget(|Answer { request, .. }| {
-            let kept = KeyRange::new(&request.key, &request.range_end);
-            request.revision <= 0 && touched.iter().any(|range| overlap(*range, kept))
+        self.evict_if(|CachedResponse { request, .. }| {
+            let cached = KeyRange::new(&request.key, &request.range_end);
+            request.revision <= 0 && touched.iter().any(|range| overlap(*range, cached))
         });
         self.header = header;
     }
@@ -150,26 +150,26 @@ impl Cache {
     pub fn compacted(&mut self, revision: i64) {
         self.compacted = self.compacted.max(revision);
         let compacted = self.compacted;
-        self.forget(|answer| (1..compacted).contains(&answer.request.revision));
+        self.evict_if(|entry| (1..compacted).contains(&entry.request.revision));
     }
 
     /// Discards all responses, including those still in flight. Call it when permissions may have
     /// changed, which does not advance the revision.
     pub fn invalidate(&mut self, now: Ticks) {
         self.invalidated = self.invalidated.max(Some(now));
-        self.forget(|_| true);
+        self.evict_if(|_| true);
     }
 
     /// Returns the number of cached responses.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.answers.len()
+        self.entries.len()
     }
 
     /// Whether the cache is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.answers.is_empty()
+        self.entries.is_empty()
     }
 
     /// Returns the highest revision that a client has seen.
@@ -180,36 +180,36 @@ impl Cache {
 
     fn expire(&mut self, now: Ticks) {
         let age = self.limits.age;
-        while let Some((_, name)) = self.order.first_key_value()
-            && now.0.saturating_sub(self.answers[name].asked.0) >= age.0
+        while let Some((_, key)) = self.order.first_key_value()
+            && now.0.saturating_sub(self.entries[key].sent_at.0) >= age.0
         {
             self.remove_oldest();
         }
     }
 
     fn remove_oldest(&mut self) {
-        let oldest = self.order.first_key_value().map(|(_, name)| name.clone());
+        let oldest = self.order.first_key_value().map(|(_, key)| key.clone());
         self.remove(&oldest.expect("the cache is not empty"));
     }
 
-    fn forget(&mut self, is_over: impl Fn(&Answer) -> bool) {
-        let over = self.answers.iter().filter(|(_, answer)| is_over(answer));
-        let over: Vec<Vec<u8>> = over.map(|(name, _)| name.clone()).collect();
-        over.iter().for_each(|name| self.remove(name));
+    fn evict_if(&mut self, is_stale: impl Fn(&CachedResponse) -> bool) {
+        let stale = self.entries.iter().filter(|(_, entry)| is_stale(entry));
+        let stale: Vec<Vec<u8>> = stale.map(|(key, _)| key.clone()).collect();
+        stale.iter().for_each(|key| self.remove(key));
     }
 
-    fn remove(&mut self, name: &[u8]) {
-        if let Some(answer) = self.answers.remove(name) {
-            self.order.remove(&answer.number);
-            self.bytes -= answer.body.len() + name.len();
+    fn remove(&mut self, key: &[u8]) {
+        if let Some(entry) = self.entries.remove(key) {
+            self.order.remove(&entry.number);
+            self.bytes -= entry.body.len() + key.len();
         }
-        assert_eq!(self.answers.len(), self.order.len(), "`order` lists every entry");
+        assert_eq!(self.entries.len(), self.order.len(), "`order` lists every entry");
     }
 }
 
 /// Returns the encoded request, normalized so that linearizable and serializable reads share an
 /// entry.
-fn name(request: &RangeRequest) -> Vec<u8> {
+fn cache_key(request: &RangeRequest) -> Vec<u8> {
     RangeRequest { serializable: true, ..request.clone() }.encode_to_vec()
 }
 

@@ -8,8 +8,8 @@
 //!      +------------------+-------------------------------------+
 //! ```
 //! The TCP gateway balances its connections ([`Endpoints::next`]). The gRPC proxy sticks to one
-//! member while it is healthy ([`Endpoints::stay`]), so that its clients' reads do not go back in
-//! time.
+//! member while it is healthy ([`Endpoints::next_sticky`]), so that its clients' reads do not go
+//! back in time.
 //!
 //! Difference from etcd: if no endpoint is healthy, etcd's gateway rejects all clients until its
 //! next retry, up to a minute later. Here, each new connection tries them again.
@@ -37,7 +37,7 @@ pub struct Endpoint {
 
 /// How an upstream request failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Trouble {
+pub enum UpstreamFailure {
     /// The request never reached the member, or the member reports that it did not process it.
     Unsent,
     /// The connection broke before the response. The request may have been executed.
@@ -49,8 +49,8 @@ pub enum Trouble {
 /// A list of endpoints and their health.
 #[derive(Clone, Debug)]
 pub struct Endpoints {
-    all: Vec<Place>,
-    pause: Ticks,
+    all: Vec<Slot>,
+    retry_delay: Ticks,
     random: Random,
     /// The round-robin position.
     turn: usize,
@@ -59,17 +59,17 @@ pub struct Endpoints {
 }
 
 #[derive(Clone, Debug)]
-struct Place {
+struct Slot {
     endpoint: Endpoint,
     /// The time of the last failure, or `None` if the endpoint is presumed healthy.
     failed: Option<Ticks>,
 }
 
-impl Trouble {
+impl UpstreamFailure {
     /// Whether the request can be retried safely.
     #[must_use]
-    pub const fn allows_repeat(self, is_harmless: bool) -> bool {
-        matches!(self, Self::Unsent) || is_harmless
+    pub const fn allows_repeat(self, is_read_only: bool) -> bool {
+        matches!(self, Self::Unsent) || is_read_only
     }
 }
 
@@ -84,26 +84,26 @@ impl Endpoint {
 impl Endpoints {
     /// Creates a list in which all endpoints are presumed healthy.
     #[must_use]
-    pub fn new(all: Vec<Endpoint>, pause: Ticks, seed: u64) -> Self {
-        let all: Vec<Place> =
-            all.into_iter().map(|endpoint| Place { endpoint, failed: None }).collect();
+    pub fn new(all: Vec<Endpoint>, retry_delay: Ticks, seed: u64) -> Self {
+        let all: Vec<Slot> =
+            all.into_iter().map(|endpoint| Slot { endpoint, failed: None }).collect();
         let mut random = Random::new(seed);
         // Several proxies with the same list begin at different endpoints.
         let turn = if all.is_empty() { 0 } else { random.below(all.len() as u64) as usize };
-        Self { all, pause, random, turn, current: None }
+        Self { all, retry_delay, random, turn, current: None }
     }
 
     /// Replaces the list. Endpoints that remain keep their health.
     pub fn replace(&mut self, endpoints: Vec<Endpoint>) {
         let failed = |address: &Arc<str>| {
-            let known = self.all.iter().find(|place| place.endpoint.address == *address);
-            known.and_then(|place| place.failed)
+            let known = self.all.iter().find(|slot| slot.endpoint.address == *address);
+            known.and_then(|slot| slot.failed)
         };
-        let places = endpoints.into_iter().map(|endpoint| {
+        let slots = endpoints.into_iter().map(|endpoint| {
             let failed = failed(&endpoint.address);
-            Place { endpoint, failed }
+            Slot { endpoint, failed }
         });
-        self.all = places.collect();
+        self.all = slots.collect();
     }
 
     /// Returns the number of endpoints.
@@ -120,30 +120,30 @@ impl Endpoints {
 
     /// Iterates over all endpoints.
     pub fn iter(&self) -> impl Iterator<Item = &Endpoint> {
-        self.all.iter().map(|place| &place.endpoint)
+        self.all.iter().map(|slot| &slot.endpoint)
     }
 
     /// Picks the endpoint for a new connection, or returns `None` if all have been `tried`.
     pub fn next(&mut self, tried: &[Arc<str>]) -> Option<Arc<str>> {
-        let open = |place: &&Place| !tried.contains(&place.endpoint.address);
-        let best = self.all.iter().filter(open).filter(|place| place.failed.is_none());
-        let Some(best) = best.map(|place| place.endpoint.priority).min() else {
+        let is_untried = |slot: &&Slot| !tried.contains(&slot.endpoint.address);
+        let best = self.all.iter().filter(is_untried).filter(|slot| slot.failed.is_none());
+        let Some(best) = best.map(|slot| slot.endpoint.priority).min() else {
             // None is healthy. The one that failed longest ago is the most likely to have
             // recovered.
-            let oldest = self.all.iter().filter(open).min_by_key(|place| place.failed);
-            return oldest.map(|place| Arc::clone(&place.endpoint.address));
+            let oldest = self.all.iter().filter(is_untried).min_by_key(|slot| slot.failed);
+            return oldest.map(|slot| Arc::clone(&slot.endpoint.address));
         };
-        let is_candidate = |place: &Place| {
-            open(&place) && place.failed.is_none() && place.endpoint.priority == best
+        let is_candidate = |slot: &Slot| {
+            is_untried(&slot) && slot.failed.is_none() && slot.endpoint.priority == best
         };
-        let candidates = (0..self.all.len()).filter(|at| is_candidate(&self.all[*at]));
+        let candidates = (0..self.all.len()).filter(|index| is_candidate(&self.all[*index]));
         let chosen = self.choose(&candidates.collect::<Vec<_>>());
         Some(Arc::clone(&self.all[chosen].endpoint.address))
     }
 
     /// Picks the endpoint for a request, preferring the previous one if it is healthy and not yet
     /// `tried`.
-    pub fn stay(&mut self, tried: &[Arc<str>]) -> Option<Arc<str>> {
+    pub fn next_sticky(&mut self, tried: &[Arc<str>]) -> Option<Arc<str>> {
         if let Some(current) = &self.current
             && !tried.contains(current)
             && self.all.iter().any(|it| it.endpoint.address == *current && it.failed.is_none())
@@ -157,48 +157,48 @@ impl Endpoints {
 
     /// Marks an endpoint as failed. Returns whether it was healthy before.
     pub fn failed(&mut self, address: &str, now: Ticks) -> bool {
-        let Some(place) = self.place(address) else { return false };
-        place.failed.replace(now).is_none()
+        let Some(slot) = self.slot_mut(address) else { return false };
+        slot.failed.replace(now).is_none()
     }
 
     /// Marks an endpoint as healthy. Returns whether it had failed.
     pub fn worked(&mut self, address: &str) -> bool {
-        self.place(address).is_some_and(|place| place.failed.take().is_some())
+        self.slot_mut(address).is_some_and(|slot| slot.failed.take().is_some())
     }
 
     /// Returns the failed endpoints that are due for a probe, and restarts their delays.
     pub fn due(&mut self, now: Ticks) -> Vec<Arc<str>> {
-        let pause = self.pause;
-        let is_due = |place: &&mut Place| {
-            place.failed.is_some_and(|failed| now.0.saturating_sub(failed.0) >= pause.0)
+        let retry_delay = self.retry_delay;
+        let is_due = |slot: &&mut Slot| {
+            slot.failed.is_some_and(|failed| now.0.saturating_sub(failed.0) >= retry_delay.0)
         };
-        let due = self.all.iter_mut().filter(is_due).map(|place| {
-            place.failed = Some(now);
-            Arc::clone(&place.endpoint.address)
+        let due = self.all.iter_mut().filter(is_due).map(|slot| {
+            slot.failed = Some(now);
+            Arc::clone(&slot.endpoint.address)
         });
         due.collect()
     }
 
-    fn place(&mut self, address: &str) -> Option<&mut Place> {
-        self.all.iter_mut().find(|place| &*place.endpoint.address == address)
+    fn slot_mut(&mut self, address: &str) -> Option<&mut Slot> {
+        self.all.iter_mut().find(|slot| &*slot.endpoint.address == address)
     }
 
     /// Picks one of `candidates` by weight, or round-robin if none has a weight.
     fn choose(&mut self, candidates: &[usize]) -> usize {
-        let weight = |at: &usize| u64::from(self.all[*at].endpoint.weight);
-        if candidates.iter().all(|at| weight(at) == 0) {
-            let next = candidates.iter().find(|at| **at >= self.turn);
+        let weight = |index: &usize| u64::from(self.all[*index].endpoint.weight);
+        if candidates.iter().all(|index| weight(index) == 0) {
+            let next = candidates.iter().find(|index| **index >= self.turn);
             let chosen = *next.or(candidates.first()).expect("there is a candidate");
             self.turn = chosen + 1;
             return chosen;
         }
         // Endpoints with zero weight should have a very small chance (RFC 2782).
-        let share = |at: &usize| 100 * weight(at) + 1;
+        let share = |index: &usize| 100 * weight(index) + 1;
         let mut drawn = self.random.below(candidates.iter().map(share).sum());
-        for at in candidates {
-            match drawn.checked_sub(100 * u64::from(self.all[*at].endpoint.weight) + 1) {
+        for index in candidates {
+            match drawn.checked_sub(100 * u64::from(self.all[*index].endpoint.weight) + 1) {
                 Some(rest) => drawn = rest,
-                None => return *at,
+                None => return *index,
             }
         }
         unreachable!("the shares add up to more than was drawn")

@@ -23,10 +23,11 @@ mod touched;
 mod watches;
 
 pub use self::cache::{Cache, Limits};
-pub use self::endpoints::{Endpoint, Endpoints, Trouble};
-pub use self::namespace::{Keyed, Names, Namespace};
+pub use self::endpoints::{Endpoint, Endpoints, UpstreamFailure};
+pub use self::namespace::{KeyMapping, Keyed, Namespace};
 pub use self::registration::{Registration, Step};
 pub use self::renewals::{Renewals, Renewed};
 pub use self::reopening::{Reopening, StreamEnd};
 pub use self::touched::touched;
 pub use self::watches::{Counts, Limits as WatchLimits, WatchInput, WatchOutput, Watches};
+pub use crate::compat::renamed::proxy::*;

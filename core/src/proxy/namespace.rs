@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::api::etcdserverpb::request_op::Request as Op;
-use crate::api::etcdserverpb::response_op::Response as Told;
+use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
     PutRequest, PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, TxnRequest,
@@ -35,11 +35,11 @@ pub struct Namespace {
 /// A message that contains keys.
 pub trait Keyed {
     /// Adds the prefix to all keys, or strips it.
-    fn rename(&mut self, names: &Names<'_>);
+    fn rename(&mut self, mapping: &KeyMapping<'_>);
 }
 
 /// The direction in which keys are translated.
-pub enum Names<'a> {
+pub enum KeyMapping<'a> {
     /// Add the prefix, for a member.
     Inside(&'a Namespace),
     /// Strip the prefix, for a client.
@@ -63,7 +63,7 @@ impl Namespace {
     #[must_use]
     pub fn inside<M: Keyed>(&self, mut message: M) -> M {
         if !self.is_empty() {
-            message.rename(&Names::Inside(self));
+            message.rename(&KeyMapping::Inside(self));
         }
         message
     }
@@ -72,7 +72,7 @@ impl Namespace {
     #[must_use]
     pub fn outside<M: Keyed>(&self, mut message: M) -> M {
         if !self.is_empty() {
-            message.rename(&Names::Outside(self));
+            message.rename(&KeyMapping::Outside(self));
         }
         message
     }
@@ -87,14 +87,14 @@ impl Namespace {
     }
 }
 
-impl Names<'_> {
+impl KeyMapping<'_> {
     /// Translates a key. An empty key stays empty, so that the member rejects it.
     pub fn key(&self, key: &mut Bytes) {
         match self {
             Self::Inside(_) if key.is_empty() => {}
-            Self::Inside(space) => *key = [&space.prefix[..], key].concat().into(),
-            Self::Outside(space) if key.starts_with(&space.prefix) => {
-                *key = key.slice(space.prefix.len()..);
+            Self::Inside(namespace) => *key = [&namespace.prefix[..], key].concat().into(),
+            Self::Outside(namespace) if key.starts_with(&namespace.prefix) => {
+                *key = key.slice(namespace.prefix.len()..);
             }
             Self::Outside(_) => {}
         }
@@ -103,7 +103,7 @@ impl Names<'_> {
     /// Translates the name of a lock or election, which may be empty.
     fn name(&self, name: &mut Bytes) {
         match self {
-            Self::Inside(space) if name.is_empty() => name.clone_from(&space.prefix),
+            Self::Inside(namespace) if name.is_empty() => name.clone_from(&namespace.prefix),
             Self::Inside(_) | Self::Outside(_) => self.key(name),
         }
     }
@@ -112,80 +112,80 @@ impl Names<'_> {
     fn end(&self, end: &mut Bytes) {
         match self {
             Self::Inside(_) if end.is_empty() => {}
-            Self::Inside(space) if **end == [0] => *end = space.end(),
+            Self::Inside(namespace) if **end == [0] => *end = namespace.end(),
             Self::Inside(_) | Self::Outside(_) => self.key(end),
         }
     }
 }
 
 impl Keyed for KeyValue {
-    fn rename(&mut self, names: &Names<'_>) {
-        names.key(&mut self.key);
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
+        mapping.key(&mut self.key);
     }
 }
 
 impl<M: Keyed> Keyed for Option<M> {
-    fn rename(&mut self, names: &Names<'_>) {
-        self.iter_mut().for_each(|message| message.rename(names));
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
+        self.iter_mut().for_each(|message| message.rename(mapping));
     }
 }
 
 impl<M: Keyed> Keyed for Vec<M> {
-    fn rename(&mut self, names: &Names<'_>) {
-        self.iter_mut().for_each(|message| message.rename(names));
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
+        self.iter_mut().for_each(|message| message.rename(mapping));
     }
 }
 
 impl Keyed for RangeRequest {
-    fn rename(&mut self, names: &Names<'_>) {
-        names.key(&mut self.key);
-        names.end(&mut self.range_end);
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
+        mapping.key(&mut self.key);
+        mapping.end(&mut self.range_end);
     }
 }
 
 impl Keyed for RangeResponse {
-    fn rename(&mut self, names: &Names<'_>) {
-        self.kvs.rename(names);
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
+        self.kvs.rename(mapping);
     }
 }
 
 impl Keyed for PutRequest {
-    fn rename(&mut self, names: &Names<'_>) {
-        names.key(&mut self.key);
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
+        mapping.key(&mut self.key);
     }
 }
 
 impl Keyed for PutResponse {
-    fn rename(&mut self, names: &Names<'_>) {
-        self.prev_kv.rename(names);
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
+        self.prev_kv.rename(mapping);
     }
 }
 
 impl Keyed for DeleteRangeRequest {
-    fn rename(&mut self, names: &Names<'_>) {
-        names.key(&mut self.key);
-        names.end(&mut self.range_end);
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
+        mapping.key(&mut self.key);
+        mapping.end(&mut self.range_end);
     }
 }
 
 impl Keyed for DeleteRangeResponse {
-    fn rename(&mut self, names: &Names<'_>) {
-        self.prev_kvs.rename(names);
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
+        self.prev_kvs.rename(mapping);
     }
 }
 
 impl Keyed for TxnRequest {
-    fn rename(&mut self, names: &Names<'_>) {
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
         for compare in &mut self.compare {
-            names.key(&mut compare.key);
-            names.end(&mut compare.range_end);
+            mapping.key(&mut compare.key);
+            mapping.end(&mut compare.range_end);
         }
         for operation in self.success.iter_mut().chain(&mut self.failure) {
             match &mut operation.request {
-                Some(Op::RequestRange(range)) => range.rename(names),
-                Some(Op::RequestPut(put)) => put.rename(names),
-                Some(Op::RequestDeleteRange(delete)) => delete.rename(names),
-                Some(Op::RequestTxn(nested)) => nested.rename(names),
+                Some(Op::RequestRange(range)) => range.rename(mapping),
+                Some(Op::RequestPut(put)) => put.rename(mapping),
+                Some(Op::RequestDeleteRange(delete)) => delete.rename(mapping),
+                Some(Op::RequestTxn(nested)) => nested.rename(mapping),
                 None => {}
             }
         }
@@ -193,13 +193,13 @@ impl Keyed for TxnRequest {
 }
 
 impl Keyed for TxnResponse {
-    fn rename(&mut self, names: &Names<'_>) {
-        for told in &mut self.responses {
-            match &mut told.response {
-                Some(Told::ResponseRange(range)) => range.rename(names),
-                Some(Told::ResponsePut(put)) => put.rename(names),
-                Some(Told::ResponseDeleteRange(delete)) => delete.rename(names),
-                Some(Told::ResponseTxn(nested)) => nested.rename(names),
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
+        for operation in &mut self.responses {
+            match &mut operation.response {
+                Some(OpResponse::ResponseRange(range)) => range.rename(mapping),
+                Some(OpResponse::ResponsePut(put)) => put.rename(mapping),
+                Some(OpResponse::ResponseDeleteRange(delete)) => delete.rename(mapping),
+                Some(OpResponse::ResponseTxn(nested)) => nested.rename(mapping),
                 None => {}
             }
         }
@@ -207,32 +207,32 @@ impl Keyed for TxnResponse {
 }
 
 impl Keyed for WatchCreateRequest {
-    fn rename(&mut self, names: &Names<'_>) {
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
         if self.key.is_empty() {
             // In a watch, the empty key means the smallest key.
             self.key = Bytes::from_static(&[0]);
         }
-        names.key(&mut self.key);
-        names.end(&mut self.range_end);
+        mapping.key(&mut self.key);
+        mapping.end(&mut self.range_end);
     }
 }
 
 impl Keyed for WatchResponse {
-    fn rename(&mut self, names: &Names<'_>) {
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
         for event in &mut self.events {
-            event.kv.rename(names);
-            event.prev_kv.rename(names);
+            event.kv.rename(mapping);
+            event.prev_kv.rename(mapping);
         }
     }
 }
 
 /// Leases belong to no namespace, so one may have keys of several.
 impl Keyed for LeaseTimeToLiveResponse {
-    fn rename(&mut self, names: &Names<'_>) {
-        if let Names::Outside(space) = names {
-            self.keys.retain(|key| key.starts_with(&space.prefix));
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
+        if let KeyMapping::Outside(namespace) = mapping {
+            self.keys.retain(|key| key.starts_with(&namespace.prefix));
         }
-        self.keys.rename(names);
+        self.keys.rename(mapping);
     }
 }
 
@@ -240,7 +240,7 @@ impl Keyed for LeaseTimeToLiveResponse {
 macro_rules! named {
     ($($message:ident)*) => {
         $(impl Keyed for $message {
-            fn rename(&mut self, names: &Names<'_>) {
+            fn rename(&mut self, names: &KeyMapping<'_>) {
                 names.name(&mut self.name);
             }
         })*
@@ -253,7 +253,7 @@ named! { LockRequest CampaignRequest LeaderRequest }
 macro_rules! keyed {
     ($($message:ident { $($field:ident),* })*) => {
         $(impl Keyed for $message {
-            fn rename(&mut self, names: &Names<'_>) {
+            fn rename(&mut self, names: &KeyMapping<'_>) {
                 let _ = names;
                 $(self.$field.rename(names);)*
             }
@@ -277,7 +277,7 @@ keyed! {
 }
 
 impl Keyed for Bytes {
-    fn rename(&mut self, names: &Names<'_>) {
-        names.key(self);
+    fn rename(&mut self, mapping: &KeyMapping<'_>) {
+        mapping.key(self);
     }
 }

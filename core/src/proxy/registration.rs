@@ -22,21 +22,21 @@ pub enum Step {
 /// The state of a registration.
 #[derive(Clone, Copy, Debug)]
 pub struct Registration {
-    life: Ticks,
+    ttl: Ticks,
     next: Step,
     /// When `next` is due.
     at: Ticks,
     /// When the lease expires unless it is renewed.
-    ends: Ticks,
+    expires_at: Ticks,
 }
 
-const PAUSE: Ticks = Ticks::from_millis(1000);
+const RETRY_DELAY: Ticks = Ticks::from_millis(1000);
 
 impl Registration {
     /// Creates a registration that starts immediately, with the given lease TTL.
     #[must_use]
-    pub const fn new(life: Ticks, now: Ticks) -> Self {
-        Self { life, next: Step::Grant, at: now, ends: now }
+    pub const fn new(ttl: Ticks, now: Ticks) -> Self {
+        Self { ttl, next: Step::Grant, at: now, expires_at: now }
     }
 
     /// Returns the next step, and when it is due.
@@ -45,21 +45,21 @@ impl Registration {
         (self.next, self.at)
     }
 
-    /// Records the success of a grant that was sent at `asked`.
-    pub fn granted(&mut self, lease: LeaseId, asked: Ticks) {
-        self.ends = Ticks(asked.0 + self.life.0);
-        (self.next, self.at) = (Step::Put(lease), asked);
+    /// Records the success of a grant that was sent at `sent_at`.
+    pub fn granted(&mut self, lease: LeaseId, sent_at: Ticks) {
+        self.expires_at = Ticks(sent_at.0 + self.ttl.0);
+        (self.next, self.at) = (Step::Put(lease), sent_at);
     }
 
-    /// Records the success of a put or renewal that was sent at `asked`.
-    pub fn worked(&mut self, asked: Ticks) {
+    /// Records the success of a put or renewal that was sent at `sent_at`.
+    pub fn worked(&mut self, sent_at: Ticks) {
         let (Step::Put(lease) | Step::Renew(lease)) = self.next else {
             panic!("no lease has been granted");
         };
         if matches!(self.next, Step::Renew(_)) {
-            self.ends = Ticks(asked.0 + self.life.0);
+            self.expires_at = Ticks(sent_at.0 + self.ttl.0);
         }
-        (self.next, self.at) = (Step::Renew(lease), Ticks(asked.0 + self.life.0 / 3));
+        (self.next, self.at) = (Step::Renew(lease), Ticks(sent_at.0 + self.ttl.0 / 3));
     }
 
     /// Starts over because the lease no longer exists.
@@ -69,9 +69,9 @@ impl Registration {
 
     /// Records that the last step failed. It is retried while the lease may still exist.
     pub fn failed(&mut self, now: Ticks) {
-        if now >= self.ends {
+        if now >= self.expires_at {
             self.next = Step::Grant;
         }
-        self.at = Ticks(now.0 + PAUSE.0);
+        self.at = Ticks(now.0 + RETRY_DELAY.0);
     }
 }

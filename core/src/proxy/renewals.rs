@@ -24,9 +24,9 @@ pub struct Renewals<Client> {
 #[derive(Debug)]
 struct Round<Client> {
     /// The clients served by the request in flight.
-    asked: Vec<Client>,
+    in_flight: Vec<Client>,
     /// The clients that arrived after it was sent.
-    later: Vec<Client>,
+    queued: Vec<Client>,
 }
 
 /// The result of handling an upstream response.
@@ -46,23 +46,23 @@ impl<Client> Default for Renewals<Client> {
 
 impl<Client> Renewals<Client> {
     /// Queues a client's keep-alive. Returns whether to send a request now.
-    pub fn ask(&mut self, lease: LeaseId, client: Client) -> bool {
+    pub fn enqueue(&mut self, lease: LeaseId, client: Client) -> bool {
         if let Some(round) = self.rounds.get_mut(&lease) {
-            round.later.push(client);
+            round.queued.push(client);
             return false;
         }
-        self.rounds.insert(lease, Round { asked: vec![client], later: Vec::new() });
+        self.rounds.insert(lease, Round { in_flight: vec![client], queued: Vec::new() });
         true
     }
 
     /// Handles the member's response for `lease`. An unexpected response has no clients.
-    pub fn answered(&mut self, lease: LeaseId) -> Renewed<Client> {
+    pub fn on_response(&mut self, lease: LeaseId) -> Renewed<Client> {
         let Some(round) = self.rounds.get_mut(&lease) else {
             return Renewed { clients: Vec::new(), again: false };
         };
-        let next = core::mem::take(&mut round.later);
+        let next = core::mem::take(&mut round.queued);
         let again = !next.is_empty();
-        let clients = core::mem::replace(&mut round.asked, next);
+        let clients = core::mem::replace(&mut round.in_flight, next);
         if !again {
             self.rounds.remove(&lease);
         }
@@ -73,7 +73,7 @@ impl<Client> Renewals<Client> {
     /// clients.
     pub fn restart(&mut self) -> Vec<LeaseId> {
         for round in self.rounds.values_mut() {
-            round.asked.append(&mut round.later);
+            round.in_flight.append(&mut round.queued);
         }
         self.rounds.keys().copied().collect()
     }
@@ -81,7 +81,7 @@ impl<Client> Renewals<Client> {
     /// Removes and returns all waiting clients, after a permanent failure.
     pub fn give_up(&mut self) -> Vec<Client> {
         let rounds = core::mem::take(&mut self.rounds).into_values();
-        rounds.flat_map(|round| round.asked.into_iter().chain(round.later)).collect()
+        rounds.flat_map(|round| round.in_flight.into_iter().chain(round.queued)).collect()
     }
 
     /// Whether no client is waiting.

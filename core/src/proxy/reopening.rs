@@ -33,7 +33,7 @@ pub struct Reopening {
 }
 
 /// The initial and maximum backoff.
-const PAUSES: (Ticks, Ticks) = (Ticks::from_millis(50), Ticks::from_millis(1000));
+const BACKOFF: (Ticks, Ticks) = (Ticks::from_millis(50), Ticks::from_millis(1000));
 
 /// How long members may report no leader after a disconnection: a restart needs an election.
 const ELECTION_GRACE: Ticks = Ticks::from_millis(3000);
@@ -73,7 +73,7 @@ impl Reopening {
     }
 
     fn back_off(&mut self) -> Ticks {
-        let (first, longest) = PAUSES;
+        let (first, longest) = BACKOFF;
         let pause = match self.failures {
             0 => Ticks(0),
             more => Ticks(first.0.saturating_mul(1 << (more - 1).min(16))),

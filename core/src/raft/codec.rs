@@ -101,11 +101,11 @@ fn to_wire(message: &Message) -> Wire {
             Wire::ReadIndex(wire::ReadIndex { boot: *boot, round: *round, index: index.0 })
         }
         Message::AskLeases { boot, questions } => {
-            let questions = questions.iter().map(question_to_wire).collect();
+            let questions = questions.iter().map(lease_request_to_wire).collect();
             Wire::AskLeases(wire::AskLeases { boot: *boot, questions })
         }
         Message::TellLeases { boot, index, answers } => {
-            let answers = answers.iter().map(answer_to_wire).collect();
+            let answers = answers.iter().map(lease_response_to_wire).collect();
             Wire::TellLeases(wire::TellLeases { boot: *boot, index: index.0, answers })
         }
         Message::Snapshot { outgoing, chunk } => Wire::Snapshot(chunk_to_wire(*outgoing, chunk)),
@@ -140,29 +140,29 @@ fn from_wire(wire: Wire, sender: Term) -> Result<Message, CodecError> {
             prev: index(rejected.prev_index)?,
             hint: LogId { index: index(rejected.hint_index)?, term: term(rejected.hint_term)? },
         },
-        Wire::Heartbeat(beat) => Message::Heartbeat {
-            commit: index(beat.commit)?,
-            round: beat.round,
-            settled: index(beat.settled)?,
+        Wire::Heartbeat(heartbeat) => Message::Heartbeat {
+            commit: index(heartbeat.commit)?,
+            round: heartbeat.round,
+            settled: index(heartbeat.settled)?,
         },
         Wire::HeartbeatEcho(echo) => Message::HeartbeatEcho { round: echo.round },
         Wire::Forward(forward) => Message::Forward { command: forward.command },
         Wire::Returned(returned) => {
             Message::Returned { term: term(returned.term)?, command: returned.command }
         }
-        Wire::AskReadIndex(ask) => Message::AskReadIndex { boot: ask.boot, round: ask.round },
-        Wire::ReadIndex(answer) => Message::ReadIndex {
-            boot: answer.boot,
-            round: answer.round,
-            index: index(answer.index)?,
-        },
-        Wire::AskLeases(ask) => {
-            let questions = ask.questions.iter().map(question_from_wire).collect();
-            Message::AskLeases { boot: ask.boot, questions }
+        Wire::AskReadIndex(request) => {
+            Message::AskReadIndex { boot: request.boot, round: request.round }
         }
-        Wire::TellLeases(told) => {
-            let answers = told.answers.iter().map(answer_from_wire).collect();
-            Message::TellLeases { boot: told.boot, index: index(told.index)?, answers }
+        Wire::ReadIndex(reply) => {
+            Message::ReadIndex { boot: reply.boot, round: reply.round, index: index(reply.index)? }
+        }
+        Wire::AskLeases(request) => {
+            let questions = request.questions.iter().map(lease_request_from_wire).collect();
+            Message::AskLeases { boot: request.boot, questions }
+        }
+        Wire::TellLeases(response) => {
+            let answers = response.answers.iter().map(lease_response_from_wire).collect();
+            Message::TellLeases { boot: response.boot, index: index(response.index)?, answers }
         }
         Wire::Snapshot(part) => {
             let outgoing = OutgoingId(part.outgoing);
@@ -174,7 +174,7 @@ fn from_wire(wire: Wire, sender: Term) -> Result<Message, CodecError> {
         Wire::SnapshotRefused(refused) => {
             Message::SnapshotRefused { outgoing: OutgoingId(refused.outgoing) }
         }
-        Wire::AskState(ask) => Message::AskState { from: index(ask.from)? },
+        Wire::AskState(request) => Message::AskState { from: index(request.from)? },
         Wire::State(part) => {
             let outgoing = OutgoingId(part.outgoing);
             Message::State { outgoing, chunk: chunk_from_wire(part, sender)? }
@@ -253,20 +253,20 @@ fn last(candidacy: &wire::Candidacy) -> Result<LogId, CodecError> {
     Ok(LogId { index: index(candidacy.last_index)?, term: term(candidacy.last_term)? })
 }
 
-fn question_to_wire(question: &LeaseQuestion) -> wire::LeaseQuestion {
-    wire::LeaseQuestion { n: question.n, lease: question.lease.0, renew: question.renew }
+fn lease_request_to_wire(request: &LeaseQuestion) -> wire::LeaseQuestion {
+    wire::LeaseQuestion { n: request.n, lease: request.lease.0, renew: request.renew }
 }
 
-fn question_from_wire(wire: &wire::LeaseQuestion) -> LeaseQuestion {
+fn lease_request_from_wire(wire: &wire::LeaseQuestion) -> LeaseQuestion {
     LeaseQuestion { n: wire.n, lease: LeaseId(wire.lease), renew: wire.renew }
 }
 
-fn answer_to_wire(answer: &LeaseAnswer) -> wire::LeaseAnswer {
+fn lease_response_to_wire(response: &LeaseAnswer) -> wire::LeaseAnswer {
     let life = |life: LeaseLife| wire::LeaseLife { granted: life.granted.0, left: life.left.0 };
-    wire::LeaseAnswer { n: answer.n, life: answer.life.map(life) }
+    wire::LeaseAnswer { n: response.n, life: response.life.map(life) }
 }
 
-fn answer_from_wire(wire: &wire::LeaseAnswer) -> LeaseAnswer {
+fn lease_response_from_wire(wire: &wire::LeaseAnswer) -> LeaseAnswer {
     let life = |life: wire::LeaseLife| LeaseLife {
         granted: Seconds(life.granted),
         left: Seconds(life.left),

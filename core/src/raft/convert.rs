@@ -6,7 +6,7 @@ use quorate_raft::{AppendEntries, ReadId, SnapshotTask};
 
 use super::{Envelope, Message, Output};
 use crate::entry::{Entry, Group};
-use crate::snap::{Order, Piece};
+use crate::snap::{Order, ReceivedChunk};
 use crate::wal::Write;
 
 type RaftMessage = quorate_raft::Message<Entry, Message>;
@@ -88,7 +88,9 @@ fn snapshot_task(task: SnapshotTask) -> Output {
         SnapshotTask::Release { id, to, delivered } => {
             Order::Release { outgoing: id, to, arrived: delivered }
         }
-        SnapshotTask::Write { id, from, chunk } => Order::Keep(Piece { incoming: id, from, chunk }),
+        SnapshotTask::Write { id, from, chunk } => {
+            Order::Keep(ReceivedChunk { incoming: id, from, chunk })
+        }
         SnapshotTask::Install(snapshot) => return Output::Install(snapshot),
         SnapshotTask::Delete(snapshot) => Order::Forget(snapshot),
         other => unreachable!("{other:?} has no counterpart"),

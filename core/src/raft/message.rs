@@ -277,11 +277,11 @@ impl fmt::Display for Message {
             }
             Self::AskLeases { boot, questions } => {
                 write!(f, "{kind} {boot:x}")?;
-                questions.iter().try_for_each(|question| write!(f, " {question}"))
+                questions.iter().try_for_each(|request| write!(f, " {request}"))
             }
             Self::TellLeases { boot, index, answers } => {
                 write!(f, "{kind} {boot:x} index={index}")?;
-                answers.iter().try_for_each(|answer| write!(f, " {answer}"))
+                answers.iter().try_for_each(|response| write!(f, " {response}"))
             }
             Self::Snapshot { outgoing, chunk } => write!(f, "{chunk} outgoing={outgoing}"),
             Self::AskState { from } => write!(f, "{kind} {from}"),
@@ -297,8 +297,8 @@ impl fmt::Display for Message {
 
 impl fmt::Display for LeaseQuestion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let wish = if self.renew { "renew" } else { "ttl" };
-        write!(f, "{}:{wish}:{}", self.n, self.lease)
+        let operation = if self.renew { "renew" } else { "ttl" };
+        write!(f, "{}:{operation}:{}", self.n, self.lease)
     }
 }
 

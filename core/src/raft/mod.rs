@@ -35,7 +35,7 @@ pub use self::message::{Envelope, LeaseAnswer, LeaseQuestion, Message};
 pub use crate::compat::raft::Log;
 pub use crate::entry::Entry;
 use crate::quorum::Configuration;
-use crate::snap::{Chunk, IncomingId, Kept, OutgoingId};
+use crate::snap::{Chunk, ChunkResult, IncomingId, OutgoingId};
 use crate::types::{Index, LeaseCounts, LogId, NodeId, Term, Ticks};
 use crate::wal::Receipt;
 
@@ -179,11 +179,11 @@ impl Raft {
     }
 
     /// Reports the result of storing a snapshot chunk.
-    pub fn chunk_written(&mut self, id: IncomingId, kept: Kept) {
+    pub fn chunk_written(&mut self, id: IncomingId, kept: ChunkResult) {
         let outcome = match kept {
-            Kept::Part(offset) => ChunkOutcome::Partial(offset),
-            Kept::Whole(configuration) => ChunkOutcome::Complete(configuration),
-            Kept::Refused => ChunkOutcome::Rejected,
+            ChunkResult::Part(offset) => ChunkOutcome::Partial(offset),
+            ChunkResult::Whole(configuration) => ChunkOutcome::Complete(configuration),
+            ChunkResult::Refused => ChunkOutcome::Rejected,
         };
         self.0.chunk_written(id, outcome);
     }

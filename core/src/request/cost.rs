@@ -9,17 +9,17 @@ use crate::api::wire::V2Change;
 use crate::api::wire::command::Action;
 use crate::api::wire::v2_change::Change;
 
-const PAIR: u64 = 256;
-const LEASE: u64 = 64;
+const KV_OVERHEAD: u64 = 256;
+const LEASE_OVERHEAD: u64 = 64;
 
 /// Returns the bytes that a command may add to the store, excluding [`kept_bytes`].
 #[must_use]
 pub fn cost(action: &Action) -> u64 {
     match action {
-        Action::Put(put) => of_put(put),
-        Action::Txn(txn) => of_txn(txn, &of_put),
-        Action::LeaseGrant(_) => LEASE,
-        Action::V2Change(change) => of_v2(change),
+        Action::Put(put) => put_cost(put),
+        Action::Txn(txn) => txn_cost(txn, &put_cost),
+        Action::LeaseGrant(_) => LEASE_OVERHEAD,
+        Action::V2Change(change) => v2_cost(change),
         Action::DeleteRange(_)
         | Action::Compact(_)
         | Action::LeaseRevoke(_)
@@ -44,38 +44,39 @@ pub fn kept_bytes(action: &Action, value_len: impl Fn(&[u8]) -> u64) -> u64 {
     if let Action::Put(put) = action {
         kept(put)
     } else if let Action::Txn(txn) = action {
-        of_txn(txn, &kept)
+        txn_cost(txn, &kept)
     } else {
         0
     }
 }
 
-fn of_put(put: &PutRequest) -> u64 {
-    PAIR + (put.key.len() + put.value.len()) as u64
+fn put_cost(put: &PutRequest) -> u64 {
+    KV_OVERHEAD + (put.key.len() + put.value.len()) as u64
 }
 
 /// The value is stored twice: in its key and in the event. Every parent directory may be new.
-fn of_v2(change: &V2Change) -> u64 {
+fn v2_cost(change: &V2Change) -> u64 {
     match &change.change {
         Some(Change::Put(put) | Change::Append(put)) => {
             let ends = change.path.match_indices('/').map(|(end, _)| end).filter(|end| *end > 0);
-            let directories: u64 = ends.map(|end| PAIR + end as u64).sum();
-            directories + PAIR + 2 * (change.path.len() + put.value.len()) as u64
+            let directories: u64 = ends.map(|end| KV_OVERHEAD + end as u64).sum();
+            directories + KV_OVERHEAD + 2 * (change.path.len() + put.value.len()) as u64
         }
         Some(Change::Delete(_) | Change::Expire(_)) | None => 0,
     }
 }
 
 /// Returns the cost of the more expensive branch, because only one is executed.
-fn of_txn(txn: &TxnRequest, of_put: &impl Fn(&PutRequest) -> u64) -> u64 {
-    let sum = |list: &[RequestOp]| -> u64 { list.iter().map(|it| of_operation(it, of_put)).sum() };
+fn txn_cost(txn: &TxnRequest, put_cost: &impl Fn(&PutRequest) -> u64) -> u64 {
+    let sum =
+        |list: &[RequestOp]| -> u64 { list.iter().map(|it| operation_cost(it, put_cost)).sum() };
     sum(&txn.success).max(sum(&txn.failure))
 }
 
-fn of_operation(operation: &RequestOp, of_put: &impl Fn(&PutRequest) -> u64) -> u64 {
+fn operation_cost(operation: &RequestOp, put_cost: &impl Fn(&PutRequest) -> u64) -> u64 {
     match &operation.request {
-        Some(Op::RequestPut(put)) => of_put(put),
-        Some(Op::RequestTxn(nested)) => of_txn(nested, of_put),
+        Some(Op::RequestPut(put)) => put_cost(put),
+        Some(Op::RequestTxn(nested)) => txn_cost(nested, put_cost),
         Some(Op::RequestRange(_) | Op::RequestDeleteRange(_)) | None => 0,
     }
 }

@@ -56,18 +56,19 @@ pub fn txn_kind(txn: &TxnRequest) -> TxnKind {
     kind
 }
 
-/// Validates a transaction, allowing `most` compares and as many operations per branch. Checks that
-/// depend on the store happen at apply time. Every release can apply a transaction that passes.
-pub fn check_txn(txn: &TxnRequest, most: usize) -> Result<(), Refusal> {
-    check_txn_at(txn, most, FeatureLevel::BASE)
+/// Validates a transaction, allowing `max_ops` compares and as many operations per branch. Checks
+/// that depend on the store happen at apply time. Every release can apply a transaction that
+/// passes.
+pub fn check_txn(txn: &TxnRequest, max_ops: usize) -> Result<(), Refusal> {
+    check_txn_at(txn, max_ops, FeatureLevel::BASE)
 }
 
 /// Like [`check_txn`], for members that all support `level`.
-pub fn check_txn_at(txn: &TxnRequest, most: usize, level: FeatureLevel) -> Result<(), Refusal> {
-    check_parts(txn, most, MAX_TXN_DEPTH)?;
+pub fn check_txn_at(txn: &TxnRequest, max_ops: usize, level: FeatureLevel) -> Result<(), Refusal> {
+    check_parts(txn, max_ops, MAX_TXN_DEPTH)?;
     let repeats = level >= FeatureLevel::REPEATED_KEYS;
-    Touched::by_list(&txn.success, repeats)?;
-    Touched::by_list(&txn.failure, repeats)?;
+    Touched::by_branch(&txn.success, repeats)?;
+    Touched::by_branch(&txn.failure, repeats)?;
     Ok(())
 }
 
@@ -89,9 +90,9 @@ pub(crate) fn may_repeat_keys(txn: &TxnRequest) -> bool {
     })
 }
 
-fn check_parts(txn: &TxnRequest, most: usize, depth: usize) -> Result<(), Refusal> {
+fn check_parts(txn: &TxnRequest, max_ops: usize, depth: usize) -> Result<(), Refusal> {
     let used = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
-    let left = most.checked_sub(used).ok_or(Refusal::TooManyOps)?;
+    let left = max_ops.checked_sub(used).ok_or(Refusal::TooManyOps)?;
     if txn.compare.iter().any(|compare| compare.key.is_empty()) {
         return Err(Refusal::EmptyKey);
     }
@@ -101,7 +102,7 @@ fn check_parts(txn: &TxnRequest, most: usize, depth: usize) -> Result<(), Refusa
     Ok(())
 }
 
-fn check_operation(operation: &RequestOp, most: usize, depth: usize) -> Result<(), Refusal> {
+fn check_operation(operation: &RequestOp, max_ops: usize, depth: usize) -> Result<(), Refusal> {
     match &operation.request {
         Some(Op::RequestRange(range)) => check_range(range),
         Some(Op::RequestPut(put)) => check_put(put),
@@ -109,7 +110,7 @@ fn check_operation(operation: &RequestOp, most: usize, depth: usize) -> Result<(
         Some(Op::RequestDeleteRange(_)) => Ok(()),
         Some(Op::RequestTxn(nested)) => {
             let depth = depth.checked_sub(1).ok_or(Refusal::TooManyOps)?;
-            check_parts(nested, most, depth)
+            check_parts(nested, max_ops, depth)
         }
         None => Err(Refusal::KeyNotFound), // etcd's error for an unset operation.
     }
@@ -129,9 +130,9 @@ struct Touched<'a> {
 impl<'a> Touched<'a> {
     /// Collects the keys of a branch, and fails if its operations conflict. `repeats` enables
     /// TX-17.
-    fn by_list(list: &'a [RequestOp], repeats: bool) -> Result<Self, Refusal> {
+    fn by_branch(branch: &'a [RequestOp], repeats: bool) -> Result<Self, Refusal> {
         let (mut all, mut direct_puts) = (Self::default(), BTreeSet::new());
-        for operation in list {
+        for operation in branch {
             let touched = Self::by_operation(operation, repeats)?;
             let is_nested = matches!(operation.request, Some(Op::RequestTxn(_)));
             let protected = if repeats && is_nested { &direct_puts } else { &all.puts };
@@ -163,8 +164,8 @@ impl<'a> Touched<'a> {
                 }
             }
             Some(Op::RequestTxn(nested)) => {
-                touched = Self::by_list(&nested.success, repeats)?;
-                touched.join(Self::by_list(&nested.failure, repeats)?);
+                touched = Self::by_branch(&nested.success, repeats)?;
+                touched.join(Self::by_branch(&nested.failure, repeats)?);
             }
         }
         Ok(touched)
@@ -192,21 +193,21 @@ struct Spans<'a>(BTreeMap<&'a [u8], End<'a>>);
 /// The upper bound of a span, ordered by position.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum End<'a> {
-    At(&'a [u8], With),
+    Key(&'a [u8], EndKind),
     Never,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum With {
-    Without,
+enum EndKind {
+    Excluded,
     Included,
 }
 
 impl End<'_> {
     fn covers(&self, key: &[u8]) -> bool {
         match self {
-            Self::At(end, With::Without) => key < *end,
-            Self::At(end, With::Included) => key <= *end,
+            Self::Key(end, EndKind::Excluded) => key < *end,
+            Self::Key(end, EndKind::Included) => key <= *end,
             Self::Never => true,
         }
     }
@@ -215,9 +216,9 @@ impl End<'_> {
 impl<'a> Spans<'a> {
     fn insert(&mut self, range: KeyRange<'a>) {
         match range {
-            KeyRange::One(key) => self.join(key, End::At(key, With::Included)),
+            KeyRange::One(key) => self.join(key, End::Key(key, EndKind::Included)),
             KeyRange::Span(..) if range.is_empty() => {}
-            KeyRange::Span(first, end) => self.join(first, End::At(end, With::Without)),
+            KeyRange::Span(first, end) => self.join(first, End::Key(end, EndKind::Excluded)),
             KeyRange::From(first) => self.join(first, End::Never),
         }
     }

@@ -26,7 +26,7 @@ enum State {
     /// It may be older than the call.
     Local,
     /// A check failed, and will be repeated after a read index.
-    Doubted,
+    NeedsReadIndex,
     /// It is not older than the call.
     Confirmed,
 }
@@ -55,7 +55,7 @@ impl Access {
     }
 
     /// Whether the member itself is the caller.
-    pub fn is_own(&self) -> bool {
+    pub fn is_system(&self) -> bool {
         self.credentials.is_none()
     }
 
@@ -65,8 +65,8 @@ impl Access {
     }
 
     /// Whether a read index is needed before the call may be denied.
-    pub fn is_doubted(&self) -> bool {
-        self.state == State::Doubted
+    pub fn needs_read_index(&self) -> bool {
+        self.state == State::NeedsReadIndex
     }
 
     /// Records that the store has applied a read index requested after the call arrived.
@@ -84,25 +84,25 @@ impl Access {
     pub fn permits(
         &mut self,
         store: &Store,
-        find: impl FnOnce(&TokenId) -> Option<Login>,
+        lookup_token: impl FnOnce(&TokenId) -> Option<Login>,
         (method, target): (Method, Target<'_>),
     ) -> Result<bool, Refusal> {
-        self.identify(find);
+        self.identify(lookup_token);
         match store.permit(&self.subject, method, target) {
             Ok(()) => Ok(true),
             Err(_) if self.state == State::Local => {
-                self.state = State::Doubted;
+                self.state = State::NeedsReadIndex;
                 Ok(false)
             }
-            Err(refusal) => Err(refusal),
+            Err(error) => Err(error),
         }
     }
 
     /// Resolves the caller's token, unless that is already done.
-    fn identify(&mut self, find: impl FnOnce(&TokenId) -> Option<Login>) {
+    fn identify(&mut self, lookup_token: impl FnOnce(&TokenId) -> Option<Login>) {
         match &self.credentials {
             Some(Credentials::Token(token)) if self.subject.login().is_none() => {
-                self.subject = find(token).map_or(Subject::Invalid, Subject::User);
+                self.subject = lookup_token(token).map_or(Subject::Invalid, Subject::User);
             }
             Some(Credentials::Invalid) => self.subject = Subject::Invalid,
             Some(

@@ -22,7 +22,7 @@ use crate::planted::Bug;
 use crate::types::{LeaseId, LeaseLife};
 
 /// A stream may use the member's remaining request capacity divided by this.
-const PARTS: usize = 128;
+const CAPACITY_DIVISOR: usize = 128;
 
 /// The limits of a stream of keep-alives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,13 +42,13 @@ impl KeepAliveLimits {
 #[derive(Debug)]
 pub struct KeepAlives {
     limits: KeepAliveLimits,
-    places: BTreeMap<LeaseId, Place>,
+    slots: BTreeMap<LeaseId, Slot>,
     /// Leases to renew, in order.
     waiting: VecDeque<LeaseId>,
     /// Renewals that were sent, in order.
-    asked: VecDeque<Question>,
+    in_flight: VecDeque<Renewal>,
     /// Responses that the client has yet to read, in order.
-    answers: VecDeque<KeptAlive>,
+    responses: VecDeque<KeptAlive>,
 }
 
 /// A keep-alive response.
@@ -65,7 +65,7 @@ pub struct KeptAlive {
 
 /// A renewal in flight.
 #[derive(Debug)]
-struct Question {
+struct Renewal {
     lease: LeaseId,
     /// The store's revision when it was sent.
     revision: i64,
@@ -75,40 +75,40 @@ struct Question {
 
 /// The pending requests for one lease.
 #[derive(Debug, Default)]
-struct Place {
+struct Slot {
     /// The number of requests that the current renewal serves.
     covered: u64,
     /// The number of requests that arrived after it was sent, and need another renewal.
     later: u64,
-    is_asked: bool,
+    is_sent: bool,
 }
 
 impl KeepAlives {
     /// Creates an idle stream.
     #[must_use]
     pub fn new(limits: KeepAliveLimits, _: Option<Bug>) -> Self {
-        let (waiting, asked, answers) = (VecDeque::new(), VecDeque::new(), VecDeque::new());
-        Self { limits, places: BTreeMap::new(), waiting, asked, answers }
+        let (waiting, in_flight, responses) = (VecDeque::new(), VecDeque::new(), VecDeque::new());
+        Self { limits, slots: BTreeMap::new(), waiting, in_flight, responses }
     }
 
     /// Whether another request may be read.
     #[must_use]
-    pub fn has_room(&self) -> bool {
-        self.places.len() < self.limits.leases
+    pub fn has_capacity(&self) -> bool {
+        self.slots.len() < self.limits.leases
     }
 
     /// Queues a client's request to renew `lease`.
     pub fn request(&mut self, lease: LeaseId) {
-        assert!(self.has_room(), "a request was read without a free slot");
-        if let Some(place) = self.places.get_mut(&lease) {
-            if place.is_asked {
-                place.later += 1;
+        assert!(self.has_capacity(), "a request was read without a free slot");
+        if let Some(slot) = self.slots.get_mut(&lease) {
+            if slot.is_sent {
+                slot.later += 1;
             } else {
-                place.covered += 1;
+                slot.covered += 1;
             }
             return;
         }
-        self.places.insert(lease, Place { covered: 1, ..Place::default() });
+        self.slots.insert(lease, Slot { covered: 1, ..Slot::default() });
         self.waiting.push_back(lease);
     }
 
@@ -117,80 +117,81 @@ impl KeepAlives {
     /// The callbacks return the store's revision and the member's remaining request capacity.
     /// Beyond its first renewal, a stream uses only a small fraction of that capacity, so that it
     /// cannot starve other requests.
-    pub fn question(
+    pub fn next_renewal(
         &mut self,
         revision: impl FnOnce() -> i64,
-        room: impl FnOnce() -> usize,
+        capacity: impl FnOnce() -> usize,
     ) -> Option<LeaseId> {
-        let asked = self.asked.len();
-        let may_ask = || asked == 0 || asked < self.limits.asked.min(room() / PARTS);
-        let lease = self.waiting.pop_front_if(|_| may_ask())?;
-        self.place(lease).is_asked = true;
-        self.asked.push_back(Question { lease, revision: revision(), life: None });
+        let in_flight = self.in_flight.len();
+        let may_send =
+            || in_flight == 0 || in_flight < self.limits.asked.min(capacity() / CAPACITY_DIVISOR);
+        let lease = self.waiting.pop_front_if(|_| may_send())?;
+        self.slot(lease).is_sent = true;
+        self.in_flight.push_back(Renewal { lease, revision: revision(), life: None });
         Some(lease)
     }
 
     /// Records the result of renewing `lease`.
-    pub fn answered(&mut self, lease: LeaseId, life: Option<LeaseLife>) {
-        let question = self.asked.iter_mut().find(|question| question.lease == lease);
-        question.expect("the renewal is in flight").life = Some(life);
-        while let Some(Question { lease, revision, life: Some(life) }) = self.asked.front() {
-            self.answers.push_back(KeptAlive { lease: *lease, life: *life, revision: *revision });
-            self.asked.pop_front();
+    pub fn on_renewed(&mut self, lease: LeaseId, life: Option<LeaseLife>) {
+        let renewal = self.in_flight.iter_mut().find(|renewal| renewal.lease == lease);
+        renewal.expect("the renewal is in flight").life = Some(life);
+        while let Some(Renewal { lease, revision, life: Some(life) }) = self.in_flight.front() {
+            self.responses.push_back(KeptAlive { lease: *lease, life: *life, revision: *revision });
+            self.in_flight.pop_front();
         }
     }
 
     /// Whether a response is ready for the client.
     #[must_use]
-    pub fn has_answer(&self) -> bool {
-        !self.answers.is_empty()
+    pub fn has_response(&self) -> bool {
+        !self.responses.is_empty()
     }
 
     /// Takes the next response. Call it when the client's stream can accept one.
-    pub fn answer(&mut self) -> Option<KeptAlive> {
-        let answer = *self.answers.front()?;
-        let place = self.place(answer.lease);
-        place.covered -= 1;
-        if place.covered > 0 {
-            return Some(answer);
+    pub fn next_response(&mut self) -> Option<KeptAlive> {
+        let response = *self.responses.front()?;
+        let slot = self.slot(response.lease);
+        slot.covered -= 1;
+        if slot.covered > 0 {
+            return Some(response);
         }
-        self.answers.pop_front();
-        if restart_place(self.place(answer.lease)) {
-            self.places.remove(&answer.lease);
+        self.responses.pop_front();
+        if advance_slot(self.slot(response.lease)) {
+            self.slots.remove(&response.lease);
         } else {
-            self.waiting.push_back(answer.lease);
+            self.waiting.push_back(response.lease);
         }
-        Some(answer)
+        Some(response)
     }
 
     /// Whether every request has had its response.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.places.is_empty()
+        self.slots.is_empty()
     }
 
     /// Whether a response for `lease` is pending.
     #[must_use]
     pub fn has(&self, lease: LeaseId) -> bool {
-        self.places.contains_key(&lease)
+        self.slots.contains_key(&lease)
     }
 
     /// Returns the number of leases with pending requests, which determines the stream's memory
     /// use.
     #[must_use]
     pub fn leases(&self) -> usize {
-        let held = self.waiting.len() + self.asked.len() + self.answers.len();
-        assert_eq!(held, self.places.len(), "each lease is in exactly one queue");
+        let held = self.waiting.len() + self.in_flight.len() + self.responses.len();
+        assert_eq!(held, self.slots.len(), "each lease is in exactly one queue");
         held
     }
 
-    fn place(&mut self, lease: LeaseId) -> &mut Place {
-        self.places.get_mut(&lease).expect("a queued lease has a slot")
+    fn slot(&mut self, lease: LeaseId) -> &mut Slot {
+        self.slots.get_mut(&lease).expect("a queued lease has a slot")
     }
 }
 
 /// Assigns a slot's later requests to its next renewal. Returns whether there are none.
-fn restart_place(place: &mut Place) -> bool {
-    *place = Place { covered: place.later, ..Place::default() };
-    place.covered == 0
+fn advance_slot(slot: &mut Slot) -> bool {
+    *slot = Slot { covered: slot.later, ..Slot::default() };
+    slot.covered == 0
 }

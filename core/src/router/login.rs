@@ -34,7 +34,7 @@ impl LogIn {
     }
 
     /// Returns the stage that follows a correct password. A JWT needs no log entry.
-    pub fn go_on(self) -> Stage {
+    pub fn into_next_stage(self) -> Stage {
         let Self { user, token, revision, header } = self;
         let Some(TokenId(token)) = token else {
             let login = Login { user: user.into(), revision: Some(revision) };

@@ -28,7 +28,7 @@ use crate::version::Release;
 
 /// A read of the store, and its cursor between two pages.
 #[derive(Debug)]
-pub(super) enum Reading {
+pub(super) enum ReadOp {
     Range(RangeRequest, Option<Cursor>),
     /// A range of which each page is sent before the next one is read.
     Stream(RangeRequest, Option<StreamCursor>),
@@ -59,7 +59,7 @@ pub(super) enum Reading {
     V2Event(V2Wait),
 }
 
-impl Reading {
+impl ReadOp {
     /// Returns the method and target to authorize.
     pub fn target(&self) -> (Method, Target<'_>) {
         match self {
@@ -69,8 +69,8 @@ impl Reading {
             Self::Hash(_) => (Method::Hash, Target::Nothing),
             Self::HashKv(..) => (Method::HashKv, Target::Nothing),
             Self::Renewal(lease) => (Method::LeaseKeepAlive, Target::Lease(*lease)),
-            Self::TimeToLive(ask, _) if ask.keys => {
-                (Method::LeaseTimeToLive, Target::KeysOfLease(LeaseId(ask.id)))
+            Self::TimeToLive(request, _) if request.keys => {
+                (Method::LeaseTimeToLive, Target::KeysOfLease(LeaseId(request.id)))
             }
             Self::TimeToLive(..) => (Method::LeaseTimeToLive, Target::Nothing),
             Self::Leases => (Method::LeaseLeases, Target::Leases),
@@ -138,19 +138,19 @@ impl Reading {
     }
 
     /// Reads one page. Returns the next stage, or `None` if another page follows.
-    pub fn go_on(
+    pub fn step(
         &mut self,
         store: &Store,
         subject: &Subject,
         view: impl FnOnce() -> View,
-        page: usize,
+        page_size: usize,
         values: &mut Values,
     ) -> Result<Option<Stage>, Refusal> {
-        let is_begun = matches!(self, Self::Range(_, Some(_)) | Self::Stream(_, Some(_)))
+        let has_started = matches!(self, Self::Range(_, Some(_)) | Self::Stream(_, Some(_)))
             && self.can_restart();
-        match self.read(store, subject, view, page, values) {
+        match self.read(store, subject, view, page_size, values) {
             // A snapshot has replaced the store. Nothing has been sent yet, so start over (KV-10).
-            Err(Refusal::Compacted) if is_begun => Ok(None),
+            Err(Refusal::Compacted) if has_started => Ok(None),
             read => read,
         }
     }
@@ -160,33 +160,37 @@ impl Reading {
         store: &Store,
         subject: &Subject,
         view: impl FnOnce() -> View,
-        page: usize,
+        page_size: usize,
         values: &mut Values,
     ) -> Result<Option<Stage>, Refusal> {
-        let (header, space) = (short_header(store.revision()), store.keyspace());
+        let (header, keyspace) = (short_header(store.revision()), store.keyspace());
         Ok(Some(Stage::Done(match self {
-            Self::Range(range, cursor) => match space.find(range, cursor.take(), page, values)? {
-                Step::Done(found) => Response::Range(found),
-                Step::More(next) => return Ok(keep(cursor, next)),
-            },
+            Self::Range(range, cursor) => {
+                match keyspace.find(range, cursor.take(), page_size, values)? {
+                    Step::Done(found) => Response::Range(found),
+                    Step::More(next) => return Ok(save_cursor(cursor, next)),
+                }
+            }
             Self::Stream(range, cursor) => {
-                match space.stream(range, cursor.take(), page, values)? {
+                match keyspace.stream(range, cursor.take(), page_size, values)? {
                     StreamStep::Last(found) => Response::Range(found),
-                    StreamStep::More(next) => return Ok(keep(cursor, next)),
+                    StreamStep::More(next) => return Ok(save_cursor(cursor, next)),
                     StreamStep::Page(found, next) => {
                         return Ok(Some(Stage::Send(found, mem::take(range), next)));
                     }
                 }
             }
-            Self::Txn(txn, cursor) => match space.read_txn(txn, cursor.take(), page, values)? {
-                TxnStep::Done(found) => Response::Txn(found),
-                TxnStep::More(next) => return Ok(keep(cursor, next)),
-            },
-            Self::Hash(cursor) => match space.hash_stored(cursor.take(), page, values)? {
+            Self::Txn(txn, cursor) => {
+                match keyspace.read_txn(txn, cursor.take(), page_size, values)? {
+                    TxnStep::Done(found) => Response::Txn(found),
+                    TxnStep::More(next) => return Ok(save_cursor(cursor, next)),
+                }
+            }
+            Self::Hash(cursor) => match keyspace.hash_stored(cursor.take(), page_size, values)? {
                 HashStep::Done(KvHash { hash, current, .. }) => {
                     Response::Hash(HashResponse { header: short_header(current), hash })
                 }
-                HashStep::More(next) => return Ok(keep(cursor, next)),
+                HashStep::More(next) => return Ok(save_cursor(cursor, next)),
             },
             Self::HashKv(revision, cursor) => {
                 // The corruption check must read the current data, or it would miss later
@@ -194,7 +198,7 @@ impl Reading {
                 let is_client = !matches!(subject, Subject::System);
                 let step = match store.compaction_hash(*revision).filter(|_| is_client) {
                     Some(hash) => HashStep::Done(hash),
-                    None => space.hash(*revision, cursor.take(), page, values)?,
+                    None => keyspace.hash(*revision, cursor.take(), page_size, values)?,
                 };
                 match step {
                     HashStep::Done(found) => Response::HashKv(HashKvResponse {
@@ -203,12 +207,12 @@ impl Reading {
                         compact_revision: found.compacted,
                         hash_revision: found.revision,
                     }),
-                    HashStep::More(next) => return Ok(keep(cursor, next)),
+                    HashStep::More(next) => return Ok(save_cursor(cursor, next)),
                 }
             }
             Self::Renewal(lease) => return Ok(Some(Stage::Renew(*lease, store.revision()))),
-            Self::TimeToLive(ask, life) => {
-                Response::TimeToLive(store.time_to_live(LeaseId(ask.id), *life, ask.keys))
+            Self::TimeToLive(request, life) => {
+                Response::TimeToLive(store.time_to_live(LeaseId(request.id), *life, request.keys))
             }
             Self::Leases => {
                 let leases = store.leases().map(|(id, _)| LeaseStatus { id: id.0 }).collect();
@@ -223,15 +227,15 @@ impl Reading {
             Self::Alarms(kind) => {
                 Response::Alarms(AlarmResponse { header, alarms: store.alarms(*kind) })
             }
-            Self::Downgrade(ask) => match downgrade(store, ask)? {
+            Self::Downgrade(request) => match downgrade(store, request)? {
                 Some(change) => return Ok(Some(Stage::Propose(Action::Downgrade(change)))),
                 None => Response::Applied(Applied::Downgrade(store.downgrade_response())),
             },
-            Self::Password(log_in) => {
-                let password = store.auth().password(&log_in.user)?.cloned();
+            Self::Password(login) => {
+                let password = store.auth().password(&login.user)?.cloned();
                 let revision = store.auth().revision();
-                let log_in = LogIn { revision, header, ..log_in.clone() };
-                return Ok(Some(Stage::Verify(log_in, password)));
+                let login = LogIn { revision, header, ..login.clone() };
+                return Ok(Some(Stage::Verify(login, password)));
             }
             Self::AuthStatus => Response::AuthStatus(store.auth_status()),
             Self::Users => Response::Users(store.users()),
@@ -249,19 +253,22 @@ impl Reading {
     }
 }
 
-fn keep<T>(cursor: &mut Option<T>, next: T) -> Option<Stage> {
+fn save_cursor<T>(cursor: &mut Option<T>, next: T) -> Option<Stage> {
     *cursor = Some(next);
     None
 }
 
 /// Validates a downgrade request, and returns the command to propose. There is none if the request
 /// only validates, or has nothing to cancel (MA-10).
-fn downgrade(store: &Store, ask: &DowngradeRequest) -> Result<Option<wire::Downgrade>, Refusal> {
-    let action = DowngradeAction::try_from(ask.action).map_err(|_| Refusal::UnknownMethod)?;
+fn downgrade(
+    store: &Store,
+    request: &DowngradeRequest,
+) -> Result<Option<wire::Downgrade>, Refusal> {
+    let action = DowngradeAction::try_from(request.action).map_err(|_| Refusal::UnknownMethod)?;
     if action == DowngradeAction::Cancel {
         return Ok(store.version().target.map(|_| wire::Downgrade { target: None }));
     }
-    let target = Release::parse(&ask.version).ok_or(Refusal::WrongTargetFormat)?;
+    let target = Release::parse(&request.version).ok_or(Refusal::WrongTargetFormat)?;
     store.version().check_target(target)?;
     let begins = action == DowngradeAction::Enable;
     Ok(begins.then(|| wire::Downgrade { target: Some(target.into()) }))
@@ -283,7 +290,7 @@ fn status(store: &Store, view: &View) -> StatusResponse {
         raft_term: view.term.0,
         raft_applied_index: store.applied().index.0,
         errors: errors.into_iter().chain(alarms).collect(),
-        storage_version: store.version().release.whole(),
+        storage_version: store.version().release.to_semver(),
         downgrade_info: Some(store.downgrade_info()),
         ..Default::default()
     }

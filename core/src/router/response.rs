@@ -63,8 +63,8 @@ impl Response {
     /// encoded, and some responses have none (CL-4).
     #[must_use]
     pub fn complete(mut self, header: &Header) -> Self {
-        if let Some(of_answer) = self.header_mut() {
-            header.complete(of_answer);
+        if let Some(partial) = self.header_mut() {
+            header.complete(partial);
         }
         self
     }

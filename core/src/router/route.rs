@@ -27,9 +27,9 @@ use prost::Message as _;
 
 use super::access::Access;
 use super::login::LogIn;
-use super::reading::Reading;
+use super::reading::ReadOp;
 use super::stage::Stage;
-use super::{Call, Caller, Limits, Response, Room, WaitLimits};
+use super::{Call, Caller, Limits, Response, WaitLimits, WriteCapacity};
 use crate::api::etcdserverpb::{AlarmMember, AlarmType, LeaseKeepAliveResponse};
 use crate::api::wire::command::Action;
 use crate::api::{Failure, Login, Refusal, TokenId, Unavailable, short_header};
@@ -37,8 +37,8 @@ use crate::compat::response_budget::RouteReservation;
 use crate::feature::{FeatureLevel, ReportedLevels};
 use crate::raft::View;
 use crate::request::{
-    self, Answer, Origin, Request as Question, RequestLimits, cost, kept_bytes, may_repeat_keys,
-    txn_level,
+    self, Origin, Request as ConsensusRequest, RequestLimits, RequestOutcome, cost, kept_bytes,
+    may_repeat_keys, txn_level,
 };
 use crate::store::{Found, PasswordHash, Store, Values};
 use crate::types::{LeaseId, LeaseLife, NodeId, RequestId};
@@ -51,10 +51,10 @@ const MAX_KEPT: u64 = WaitLimits::REAL.bytes as u64 / 2;
 /// The next action for the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Next {
-    /// Send [`Route::ask`] to consensus under a fresh ID, and pass the result to
-    /// [`Route::answered`].
+    /// Send [`Route::consensus_request`] to consensus under a fresh ID, and pass the result to
+    /// [`Route::on_outcome`].
     Ask,
-    /// Call [`Route::look`] with the store.
+    /// Call [`Route::read_store`] with the store.
     Look,
     /// Check the password against [`Route::password`], and pass the result to [`Route::verified`].
     Verify,
@@ -72,7 +72,7 @@ pub struct Route {
     /// Whether the permission check has passed, or is unnecessary.
     permitted: bool,
     /// Whether to try serving a linearizable read without a read index, as a sole voter can.
-    glances: bool,
+    may_skip_read_index: bool,
     /// The bytes that the command stores again with `ignore_value`, or `None` until read from the
     /// store.
     kept: Option<u64>,
@@ -84,37 +84,47 @@ pub struct Route {
 }
 
 impl Route {
-    /// Starts an admitted call. Reads are validated here, and commands in [`Route::ask`].
+    /// Starts an admitted call. Reads are validated here, and commands in
+    /// [`Route::consensus_request`].
     ///
-    /// `guarded` is this member's view of whether auth is enabled. If that is stale, commands are
-    /// rejected at apply time.
-    pub fn new(call: Call, guarded: bool, limits: &Limits) -> Result<Self, Refusal> {
-        let own = matches!(call.caller, Caller::System | Caller::Health);
+    /// `auth_enabled` is this member's view of whether auth is enabled. If that is stale, commands
+    /// are rejected at apply time.
+    pub fn new(call: Call, auth_enabled: bool, limits: &Limits) -> Result<Self, Refusal> {
+        let is_system = matches!(call.caller, Caller::System | Caller::Health);
         let access = Access::new(call.caller);
-        let permitted = own || !(guarded || access.has_token());
+        let permitted = is_system || !(auth_enabled || access.has_token());
         let stage = Stage::of(call.request, limits.requests)?;
         let kept = (!stage.keeps_values(limits.requests)).then_some(0);
         let (level, (values, reservation)) = (FeatureLevel::BASE, Default::default());
-        Ok(Self { stage, access, permitted, glances: false, kept, level, values, reservation })
+        Ok(Self {
+            stage,
+            access,
+            permitted,
+            may_skip_read_index: false,
+            kept,
+            level,
+            values,
+            reservation,
+        })
     }
 
     /// Returns the values that the call reads from the backend. A driver that sets them to
-    /// [`Values::deferred`] loads them before each [`Route::look`].
+    /// [`Values::deferred`] loads them before each [`Route::read_store`].
     pub fn values(&mut self) -> &mut Values {
         &mut self.values
     }
 
     /// Returns the memory that the partial result of a read uses, or 0 for other requests.
     pub(crate) fn read_memory(&self) -> usize {
-        if let Stage::Read(reading) = &self.stage { reading.memory() } else { 0 }
+        if let Stage::Read(read) = &self.stage { read.memory() } else { 0 }
     }
 
     /// Sets whether the member appears to be the sole voter ([`View::alone`]). If so, a client's
     /// linearizable read skips ReadIndex when the store has applied the commit index. A health
     /// check still goes through consensus.
     #[must_use]
-    pub fn at_lone_member(self, alone: bool) -> Self {
-        Self { glances: alone && !self.access.is_own(), ..self }
+    pub fn with_sole_voter(self, alone: bool) -> Self {
+        Self { may_skip_read_index: alone && !self.access.is_system(), ..self }
     }
 
     /// Whether the driver should call [`Route::enable_features`] first. Most requests need no level
@@ -145,17 +155,17 @@ impl Route {
     #[must_use]
     pub fn next(&self) -> Next {
         match self.stage {
-            _ if self.access.is_doubted() => Next::Ask,
-            Stage::Propose(_) | Stage::Move(_) if !self.permitted => Next::Look,
+            _ if self.access.needs_read_index() => Next::Ask,
+            Stage::Propose(_) | Stage::Transfer(_) if !self.permitted => Next::Look,
             Stage::Propose(_) if self.kept.is_none() => Next::Look,
-            Stage::Confirm(_) if self.glances => Next::Look,
+            Stage::ReadIndex(_) if self.may_skip_read_index => Next::Look,
             Stage::Propose(_)
             | Stage::Proposed(_)
-            | Stage::Refused
-            | Stage::Confirm(_)
+            | Stage::NoSpace
+            | Stage::ReadIndex(_)
             | Stage::Renew(..)
-            | Stage::Inquire(_)
-            | Stage::Move(_) => Next::Ask,
+            | Stage::TimeToLive(_)
+            | Stage::Transfer(_) => Next::Ask,
             Stage::Read(_) => Next::Look,
             Stage::Verify(..) => Next::Verify,
             Stage::Send(..) => Next::Send,
@@ -174,11 +184,11 @@ impl Route {
             Stage::Propose(action @ Action::V2Change(_)) => cost(action) as usize,
             Stage::Propose(_)
             | Stage::Proposed(_)
-            | Stage::Refused
-            | Stage::Confirm(_)
+            | Stage::NoSpace
+            | Stage::ReadIndex(_)
             | Stage::Renew(..)
-            | Stage::Inquire(_)
-            | Stage::Move(_)
+            | Stage::TimeToLive(_)
+            | Stage::Transfer(_)
             | Stage::Read(_)
             | Stage::Send(..)
             | Stage::Verify(..)
@@ -187,17 +197,22 @@ impl Route {
     }
 
     /// Builds the request to consensus with this ID. Call it once for each [`Next::Ask`].
-    pub fn ask(&mut self, id: RequestId, room: Room, limits: &Limits) -> Result<Question, Refusal> {
-        if self.access.is_doubted() {
-            return Ok(Question::Read);
+    pub fn consensus_request(
+        &mut self,
+        id: RequestId,
+        capacity: WriteCapacity,
+        limits: &Limits,
+    ) -> Result<ConsensusRequest, Refusal> {
+        if self.access.needs_read_index() {
+            return Ok(ConsensusRequest::Read);
         }
-        let fits = |action| room.fits(cost(action) + self.kept.unwrap_or(0));
+        let fits = |action| capacity.fits(cost(action) + self.kept.unwrap_or(0));
         Ok(match &self.stage {
-            Stage::Propose(action) if !self.access.is_own() && !fits(action) => {
-                if room.is_told() {
+            Stage::Propose(action) if !self.access.is_system() && !fits(action) => {
+                if capacity.skips_alarm() {
                     return Err(Refusal::NoSpace);
                 }
-                self.stage = Stage::Refused;
+                self.stage = Stage::NoSpace;
                 let alarm =
                     AlarmMember { member_id: id.member.0, alarm: AlarmType::Nospace.into() };
                 let (alarm, floor) = (Action::RaisedAlarm(alarm), limits.lease_floor);
@@ -212,16 +227,16 @@ impl Route {
                 let caller = self.access.subject().caller();
                 let origin = Origin { id, caller };
                 let size =
-                    if self.access.is_own() { RequestLimits::LARGEST } else { limits.requests };
+                    if self.access.is_system() { RequestLimits::LARGEST } else { limits.requests };
                 return request::command_at(origin, action, limits.lease_floor, size, self.level);
             }
-            Stage::Confirm(_) => Question::Read,
-            Stage::Renew(lease, _) => Question::KeepAlive(*lease),
-            Stage::Inquire(ask) => Question::TimeToLive(LeaseId(ask.id)),
-            Stage::Move(Some(target)) => Question::MoveLeader(*target),
-            Stage::Move(None) => Question::Resign,
+            Stage::ReadIndex(_) => ConsensusRequest::Read,
+            Stage::Renew(lease, _) => ConsensusRequest::KeepAlive(*lease),
+            Stage::TimeToLive(request) => ConsensusRequest::TimeToLive(LeaseId(request.id)),
+            Stage::Transfer(Some(target)) => ConsensusRequest::MoveLeader(*target),
+            Stage::Transfer(None) => ConsensusRequest::Resign,
             stage @ (Stage::Proposed(_)
-            | Stage::Refused
+            | Stage::NoSpace
             | Stage::Read(_)
             | Stage::Send(..)
             | Stage::Verify(..)
@@ -232,43 +247,43 @@ impl Route {
     }
 
     /// Handles the result from consensus. Panics if its kind does not match the request.
-    pub fn answered(&mut self, answer: Answer) -> Result<(), Failure> {
-        if matches!(self.stage, Stage::Refused) {
+    pub fn on_outcome(&mut self, outcome: RequestOutcome) -> Result<(), Failure> {
+        if matches!(self.stage, Stage::NoSpace) {
             return Err(Refusal::NoSpace.into()); // Whether or not the alarm is raised.
         }
-        let answer = match answer {
-            Answer::Failed(why) => return Err(why.into()),
-            Answer::Readable => {
-                let doubted = self.access.is_doubted();
+        let outcome = match outcome {
+            RequestOutcome::Failed(error) => return Err(error.into()),
+            RequestOutcome::Readable => {
+                let was_denied = self.access.needs_read_index();
                 self.access.confirm();
-                if doubted {
+                if was_denied {
                     return Ok(());
                 }
-                Answer::Readable
+                RequestOutcome::Readable
             }
-            answer => answer,
+            outcome => outcome,
         };
         let stage = mem::replace(&mut self.stage, Stage::Proposed(None));
-        self.stage = match (stage, answer) {
+        self.stage = match (stage, outcome) {
             // The password was changed since it was checked.
-            (Stage::Proposed(Some(log_in)), Answer::Applied(Err(Refusal::OldToken))) => {
-                Stage::Confirm(Reading::Password(log_in))
+            (Stage::Proposed(Some(log_in)), RequestOutcome::Applied(Err(Refusal::OldToken))) => {
+                Stage::ReadIndex(ReadOp::Password(log_in))
             }
-            (Stage::Proposed(_), Answer::Applied(result)) => {
+            (Stage::Proposed(_), RequestOutcome::Applied(result)) => {
                 Stage::Done(Response::Applied(result?))
             }
-            (Stage::Confirm(reading), Answer::Readable) => Stage::Read(reading),
-            (Stage::Renew(lease, revision), Answer::Lease(life)) => {
-                Stage::Done(Response::KeepAlive(renewed(lease, revision, life)))
+            (Stage::ReadIndex(read), RequestOutcome::Readable) => Stage::Read(read),
+            (Stage::Renew(lease, revision), RequestOutcome::Lease(life)) => {
+                Stage::Done(Response::KeepAlive(keep_alive_response(lease, revision, life)))
             }
-            (Stage::Inquire(ask), Answer::Lease(life)) => {
+            (Stage::TimeToLive(request), RequestOutcome::Lease(life)) => {
                 // The leader's round started after the call arrived, and the store has applied its
                 // index.
                 self.access.confirm();
-                Stage::Read(Reading::TimeToLive(ask, life))
+                Stage::Read(ReadOp::TimeToLive(request, life))
             }
-            (Stage::Move(_), Answer::Moved) => Stage::Done(Response::Moved),
-            (stage, answer) => panic!("{stage:?} got the answer {answer:?}"),
+            (Stage::Transfer(_), RequestOutcome::Moved) => Stage::Done(Response::Moved),
+            (stage, outcome) => panic!("{stage:?} got the answer {outcome:?}"),
         };
         Ok(())
     }
@@ -277,43 +292,44 @@ impl Route {
     ///
     /// `view` is called while the store cannot change, so everything that the store has applied is
     /// committed in that view.
-    pub fn look(
+    pub fn read_store(
         &mut self,
         store: &Store,
-        find: impl FnOnce(&TokenId) -> Option<Login>,
+        lookup_token: impl FnOnce(&TokenId) -> Option<Login>,
         view: impl Fn() -> View,
         limits: &Limits,
     ) -> Result<(), Refusal> {
-        self.look_within(store, find, view, limits, |_| true)
+        self.read_store_within(store, lookup_token, view, limits, |_| true)
     }
 
-    /// Like [`Route::look`], but calls `reserve` with the memory that a read needs until its client
-    /// has the response. If that returns false, the read drops its result. It starts over in the
-    /// next step, which the driver delays until the memory is available.
+    /// Like [`Route::read_store`], but calls `reserve` with the memory that a read needs until its
+    /// client has the response. If that returns false, the read drops its result. It starts over in
+    /// the next step, which the driver delays until the memory is available.
     #[inline(never)] // `make counts` finds it by its name.
-    pub fn look_within(
+    pub fn read_store_within(
         &mut self,
         store: &Store,
-        find: impl FnOnce(&TokenId) -> Option<Login>,
+        lookup_token: impl FnOnce(&TokenId) -> Option<Login>,
         view: impl Fn() -> View,
         limits: &Limits,
         reserve: impl FnOnce(usize) -> bool,
     ) -> Result<(), Refusal> {
         let is_checked = self.permitted && matches!(self.stage, Stage::Propose(_));
-        let goes_on = is_checked || (self.glance(store, &view) && self.permits(store, find)?);
-        if !goes_on {
+        let may_continue = is_checked
+            || (self.try_skip_read_index(store, &view) && self.permits(store, lookup_token)?);
+        if !may_continue {
             return Ok(());
         }
         self.permitted = true;
         if let Stage::Propose(action) = &self.stage {
             self.kept = Some(kept_bytes(action, |key| store.value_len(key)));
-        } else if let Stage::Read(reading) = &mut self.stage {
-            let can_restart = reading.can_restart();
+        } else if let Stage::Read(read) = &mut self.stage {
+            let can_restart = read.can_restart();
             let next =
-                reading.go_on(store, self.access.subject(), view, limits.page, &mut self.values)?;
-            let needed = reading.needed_memory(next.as_ref(), &self.values);
+                read.step(store, self.access.subject(), view, limits.page, &mut self.values)?;
+            let needed = read.needed_memory(next.as_ref(), &self.values);
             if can_restart && needed > 0 && !reserve(needed) {
-                reading.restart(next);
+                read.restart(next);
                 self.values.clear();
             } else if let Some(stage) = next {
                 self.stage = stage;
@@ -326,28 +342,28 @@ impl Route {
     fn permits(
         &mut self,
         store: &Store,
-        find: impl FnOnce(&TokenId) -> Option<Login>,
+        lookup_token: impl FnOnce(&TokenId) -> Option<Login>,
     ) -> Result<bool, Refusal> {
         let Some(target) = self.stage.target() else { panic!("{:?} reads nothing", self.stage) };
-        let goes_on = self.access.permits(store, find, target);
+        let may_continue = self.access.permits(store, lookup_token, target);
         // Watchers are denied individually, and their stream stays open (WA-4).
-        if matches!(self.stage, Stage::Read(Reading::Caller)) {
-            goes_on.or(Ok(true))
+        if matches!(self.stage, Stage::Read(ReadOp::Caller)) {
+            may_continue.or(Ok(true))
         } else {
-            goes_on
+            may_continue
         }
     }
 
     /// Tries the sole voter's shortcut, once. Returns false if the read needs a read index after
     /// all.
-    fn glance(&mut self, store: &Store, view: impl Fn() -> View) -> bool {
-        if !mem::take(&mut self.glances) || !matches!(self.stage, Stage::Confirm(_)) {
+    fn try_skip_read_index(&mut self, store: &Store, view: impl Fn() -> View) -> bool {
+        if !mem::take(&mut self.may_skip_read_index) || !matches!(self.stage, Stage::ReadIndex(_)) {
             return true;
         }
         let View { alone, commit, .. } = view();
         let is_recent = alone && store.applied().index >= commit;
         // This is the same guarantee that a read index gives.
-        is_recent && self.answered(Answer::Readable).is_ok()
+        is_recent && self.on_outcome(RequestOutcome::Readable).is_ok()
     }
 
     /// Takes the next page for the client. Once the client has accepted it, continue with
@@ -356,7 +372,7 @@ impl Route {
     pub fn page(&mut self) -> Found {
         match mem::replace(&mut self.stage, Stage::Proposed(None)) {
             Stage::Send(page, range, cursor) => {
-                self.stage = Stage::Read(Reading::Stream(range, Some(cursor)));
+                self.stage = Stage::Read(ReadOp::Stream(range, Some(cursor)));
                 page
             }
             stage => panic!("{stage:?} has no page"),
@@ -374,9 +390,9 @@ impl Route {
     }
 
     /// Handles the result of the password check.
-    pub fn verified(&mut self, right: bool) -> Result<(), Refusal> {
+    pub fn verified(&mut self, is_correct: bool) -> Result<(), Refusal> {
         match mem::replace(&mut self.stage, Stage::Proposed(None)) {
-            Stage::Verify(log_in, Some(_)) if right => self.stage = log_in.go_on(),
+            Stage::Verify(log_in, Some(_)) if is_correct => self.stage = log_in.into_next_stage(),
             Stage::Verify(..) => return Err(Refusal::AuthFailed),
             stage => panic!("{stage:?} needs no password"),
         }
@@ -394,7 +410,11 @@ impl Route {
 }
 
 /// The TTL of a lease that does not exist is 0 (LE-9).
-fn renewed(lease: LeaseId, revision: i64, life: Option<LeaseLife>) -> LeaseKeepAliveResponse {
+fn keep_alive_response(
+    lease: LeaseId,
+    revision: i64,
+    life: Option<LeaseLife>,
+) -> LeaseKeepAliveResponse {
     let ttl = life.map_or(0, |life| life.granted.0);
     LeaseKeepAliveResponse { header: short_header(revision), id: lease.0, ttl }
 }

@@ -2,7 +2,7 @@
 //! `route.rs` has the transitions.
 
 use super::login::LogIn;
-use super::reading::Reading;
+use super::reading::ReadOp;
 use super::{Request, Response};
 use crate::api::etcdserverpb::{LeaseTimeToLiveRequest, RangeRequest};
 use crate::api::wire::command::Action;
@@ -20,18 +20,18 @@ pub(super) enum Stage {
     /// The command was proposed. A login is kept in case it must be retried.
     Proposed(Option<LogIn>),
     /// The command exceeds the capacity, and a NOSPACE alarm was proposed instead.
-    Refused,
+    NoSpace,
     /// The read waits for a read index.
-    Confirm(Reading),
+    ReadIndex(ReadOp),
     /// The leader must renew a lease. The response carries this revision, read before the request,
     /// so that a client never sees a renewal at a later revision than the lease's removal.
     Renew(LeaseId, i64),
     /// The leader must return a lease's remaining TTL.
-    Inquire(LeaseTimeToLiveRequest),
+    TimeToLive(LeaseTimeToLiveRequest),
     /// Transfer leadership to this member, or to any other if `None`.
-    Move(Option<NodeId>),
+    Transfer(Option<NodeId>),
     /// The store may be read.
-    Read(Reading),
+    Read(ReadOp),
     /// Send this page, then read the next.
     Send(Found, RangeRequest, StreamCursor),
     /// Check the password against this hash, which is `None` for an unknown user.
@@ -44,20 +44,20 @@ impl Stage {
         Ok(match request {
             Request::Range(range) => {
                 check_range(&range)?;
-                let local = range.serializable;
-                confirmed(Reading::Range(range, None), local)
+                let serializable = range.serializable;
+                read_stage(ReadOp::Range(range, None), serializable)
             }
             Request::RangeStream(range) => {
                 check_streamed_range(&range)?;
-                let local = range.serializable;
-                confirmed(Reading::Stream(range, None), local)
+                let serializable = range.serializable;
+                read_stage(ReadOp::Stream(range, None), serializable)
             }
             Request::Txn(txn) => match txn_kind(&txn) {
                 TxnKind::Write => Self::Propose(Action::Txn(txn)),
                 kind @ (TxnKind::LinearizableRead | TxnKind::SerializableRead) => {
                     check_txn(&txn, limits.txn_ops)?;
-                    let local = kind == TxnKind::SerializableRead;
-                    confirmed(Reading::Txn(txn, None), local)
+                    let serializable = kind == TxnKind::SerializableRead;
+                    read_stage(ReadOp::Txn(txn, None), serializable)
                 }
             },
             Request::Put(put) => Self::Propose(Action::Put(put)),
@@ -69,36 +69,36 @@ impl Stage {
             Request::Publish(name, client_urls) => {
                 Self::Propose(Action::Publish(wire::Publish { id: 0, name, client_urls }))
             }
-            Request::KeepAlive(lease) => Self::Read(Reading::Renewal(lease)),
-            Request::TimeToLive(ask) => Self::Inquire(ask),
-            Request::Leases => Self::Read(Reading::Leases),
-            Request::Members { linearizable } => confirmed(Reading::Members, !linearizable),
-            Request::Status => Self::Read(Reading::Status),
-            Request::Hash => Self::Read(Reading::Hash(None)),
-            Request::HashKv(revision) => Self::Read(Reading::HashKv(revision, None)),
-            Request::Alarms(kind) => Self::Confirm(Reading::Alarms(kind)),
+            Request::KeepAlive(lease) => Self::Read(ReadOp::Renewal(lease)),
+            Request::TimeToLive(ask) => Self::TimeToLive(ask),
+            Request::Leases => Self::Read(ReadOp::Leases),
+            Request::Members { linearizable } => read_stage(ReadOp::Members, !linearizable),
+            Request::Status => Self::Read(ReadOp::Status),
+            Request::Hash => Self::Read(ReadOp::Hash(None)),
+            Request::HashKv(revision) => Self::Read(ReadOp::HashKv(revision, None)),
+            Request::Alarms(kind) => Self::ReadIndex(ReadOp::Alarms(kind)),
             Request::Alarm(request) => Self::Propose(Action::Alarm(request)),
             Request::ChangeMembers(change) => Self::Propose(Action::MemberChange(change)),
-            Request::Downgrade(ask) => Self::Confirm(Reading::Downgrade(ask)),
-            Request::MoveLeader(target) => Self::Move(Some(target)),
-            Request::Resign => Self::Move(None),
-            Request::Stream => Self::Read(Reading::Caller),
-            Request::Permit(method) => Self::Read(Reading::Permit(method)),
+            Request::Downgrade(ask) => Self::ReadIndex(ReadOp::Downgrade(ask)),
+            Request::MoveLeader(target) => Self::Transfer(Some(target)),
+            Request::Resign => Self::Transfer(None),
+            Request::Stream => Self::Read(ReadOp::Caller),
+            Request::Permit(method) => Self::Read(ReadOp::Permit(method)),
             Request::LogIn { user, token } => {
                 let log_in = LogIn { user, token, revision: 0, header: None };
-                Self::Confirm(Reading::Password(log_in))
+                Self::ReadIndex(ReadOp::Password(log_in))
             }
-            Request::AuthStatus => Self::Confirm(Reading::AuthStatus),
-            Request::Users => Self::Confirm(Reading::Users),
-            Request::User(name) => Self::Confirm(Reading::User(name)),
-            Request::Roles => Self::Confirm(Reading::Roles),
-            Request::Role(name) => Self::Confirm(Reading::Role(name)),
+            Request::AuthStatus => Self::ReadIndex(ReadOp::AuthStatus),
+            Request::Users => Self::ReadIndex(ReadOp::Users),
+            Request::User(name) => Self::ReadIndex(ReadOp::User(name)),
+            Request::Roles => Self::ReadIndex(ReadOp::Roles),
+            Request::Role(name) => Self::ReadIndex(ReadOp::Role(name)),
             Request::V2Change(change) => Self::Propose(Action::V2Change(change)),
             Request::V2Get(get) => {
-                let local = get.serializable;
-                confirmed(Reading::V2Key(get), local)
+                let serializable = get.serializable;
+                read_stage(ReadOp::V2Key(get), serializable)
             }
-            Request::V2Wait(wait) => Self::Read(Reading::V2Event(wait)),
+            Request::V2Wait(wait) => Self::Read(ReadOp::V2Event(wait)),
         })
     }
 
@@ -116,13 +116,13 @@ impl Stage {
     pub fn target(&self) -> Option<(Method, Target<'_>)> {
         match self {
             Self::Propose(action) => command_target(action),
-            Self::Move(_) => Some((Method::MoveLeader, Target::Nothing)),
-            Self::Read(reading) => Some(reading.target()),
+            Self::Transfer(_) => Some((Method::MoveLeader, Target::Nothing)),
+            Self::Read(read) => Some(read.target()),
             Self::Proposed(_)
-            | Self::Refused
-            | Self::Confirm(_)
+            | Self::NoSpace
+            | Self::ReadIndex(_)
             | Self::Renew(..)
-            | Self::Inquire(_)
+            | Self::TimeToLive(_)
             | Self::Send(..)
             | Self::Verify(..)
             | Self::Done(_) => None,
@@ -131,6 +131,6 @@ impl Stage {
 }
 
 /// Returns the first stage of a read. A serializable read needs no read index.
-fn confirmed(reading: Reading, local: bool) -> Stage {
-    if local { Stage::Read(reading) } else { Stage::Confirm(reading) }
+fn read_stage(read: ReadOp, serializable: bool) -> Stage {
+    if serializable { Stage::Read(read) } else { Stage::ReadIndex(read) }
 }

@@ -18,8 +18,8 @@ use alloc::vec::Vec;
 
 use crate::api::Unavailable;
 use crate::member::{Input, SpaceState};
-use crate::request::Answer;
 use crate::request::Request;
+use crate::request::RequestOutcome;
 use crate::types::{NodeId, RequestId};
 
 /// Limits on waiting calls.
@@ -42,7 +42,7 @@ pub struct Waiters<T> {
     member: NodeId,
     boot: u64,
     next: u64,
-    room: WaitLimits,
+    limits: WaitLimits,
     /// The size of the command and the waiter, by request number.
     waiting: BTreeMap<u64, (usize, T)>,
     bytes: usize,
@@ -58,12 +58,12 @@ pub struct Waiters<T> {
 impl<T> Waiters<T> {
     /// Creates an empty set of waiters.
     #[must_use]
-    pub fn new(member: NodeId, boot: u64, room: WaitLimits) -> Self {
+    pub fn new(member: NodeId, boot: u64, limits: WaitLimits) -> Self {
         Self {
             member,
             boot,
             next: 1,
-            room,
+            limits,
             waiting: BTreeMap::new(),
             bytes: 0,
             stopped: false,
@@ -111,7 +111,7 @@ impl<T> Waiters<T> {
         if self.stopped {
             return Err(Unavailable::Stopped);
         }
-        if self.waiting.len() >= self.room.calls || self.bytes + bytes > self.room.bytes {
+        if self.waiting.len() >= self.limits.calls || self.bytes + bytes > self.limits.bytes {
             return Err(Unavailable::TooManyRequests);
         }
         self.bytes += bytes;
@@ -119,7 +119,7 @@ impl<T> Waiters<T> {
         Ok(())
     }
 
-    /// Registers a waiter for [`Answer::Ready`], subject to the same limits.
+    /// Registers a waiter for [`RequestOutcome::Ready`], subject to the same limits.
     pub fn wait_until_ready(&mut self, waiter: T) -> Result<RequestId, Unavailable> {
         assert!(!self.ready, "the member is ready already");
         if self.is_paused {
@@ -134,10 +134,11 @@ impl<T> Waiters<T> {
     /// Records how disk space affects the member, and returns the responses that follow from it.
     /// A paused member cannot become ready, so no call waits for that.
     #[must_use]
-    pub fn set_space_state(&mut self, state: SpaceState) -> Vec<(RequestId, Answer)> {
+    pub fn set_space_state(&mut self, state: SpaceState) -> Vec<(RequestId, RequestOutcome)> {
         self.is_paused = state == SpaceState::Paused;
         let (member, boot) = (self.member, self.boot);
-        let reject = |&n| (RequestId { member, boot, n }, Answer::Failed(Unavailable::NoLeader));
+        let reject =
+            |&n| (RequestId { member, boot, n }, RequestOutcome::Failed(Unavailable::NoLeader));
         if self.is_paused { self.until_ready.iter().map(reject).collect() } else { Vec::new() }
     }
 
@@ -145,19 +146,19 @@ impl<T> Waiters<T> {
     /// member's client, and are dropped.
     pub fn settle(
         &mut self,
-        answers: impl IntoIterator<Item = (RequestId, Answer)>,
-        mut tell: impl FnMut(RequestId, T, Answer),
+        outcomes: impl IntoIterator<Item = (RequestId, RequestOutcome)>,
+        mut notify: impl FnMut(RequestId, T, RequestOutcome),
     ) {
-        for (id, answer) in answers {
+        for (id, outcome) in outcomes {
             if self.catching_up == Some(id) {
-                assert_eq!(answer, Answer::Readable, "{id} cannot fail");
+                assert_eq!(outcome, RequestOutcome::Readable, "{id} cannot fail");
                 self.ready = true;
                 for n in core::mem::take(&mut self.until_ready) {
                     let id = RequestId { n, ..id };
-                    self.take(id).into_iter().for_each(|it| tell(id, it, Answer::Ready));
+                    self.take(id).into_iter().for_each(|it| notify(id, it, RequestOutcome::Ready));
                 }
             } else if let Some(waiter) = self.take(id) {
-                tell(id, waiter, answer);
+                notify(id, waiter, outcome);
             }
         }
     }
@@ -185,8 +186,8 @@ impl<T> Waiters<T> {
 
     /// Returns how many more calls may wait.
     #[must_use]
-    pub fn room(&self) -> usize {
-        self.room.calls - self.waiting.len()
+    pub fn remaining_capacity(&self) -> usize {
+        self.limits.calls - self.waiting.len()
     }
 
     /// Returns the number of waiting calls.

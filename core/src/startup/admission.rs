@@ -165,19 +165,19 @@ impl Admission {
             }
         } else if let (AdmissionState::Joining, Some(newcomer)) = (self.state, &mut self.newcomer) {
             newcomer.step(input, &mut out);
-            let refuses = |(_, reply): &(_, _)| matches!(reply, Some(JoinReply::Refused(_)));
-            let by = newcomer.answers().find(refuses).map_or(self.identity.member, |(by, _)| by);
+            let rejects = |(_, reply): &(_, _)| matches!(reply, Some(JoinReply::Refused(_)));
+            let by = newcomer.answers().find(rejects).map_or(self.identity.member, |(by, _)| by);
             match newcomer.verdict() {
                 Some(Verdict::Join) => self.admit(),
                 Some(Verdict::Refuse(reason)) => self.reject(Rejection { by, reason }),
                 None => {}
             }
         }
-        let asked = |output| match output {
+        let recipient = |output| match output {
             Output::Ask(peer) => Some(peer),
             Output::Decided(_) => None,
         };
-        out.into_iter().filter_map(asked).collect()
+        out.into_iter().filter_map(recipient).collect()
     }
 
     /// Defers a join request that would replace the record of a running process.

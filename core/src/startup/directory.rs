@@ -109,7 +109,7 @@ impl Keyspace {
                 Self { store, resumed: Some(snapshot) }
             }
         };
-        recovery::fit(wal, &keyspace.store).map_err(|mismatch| {
+        recovery::check_consistency(wal, &keyspace.store).map_err(|mismatch| {
             ErrorKind::Mismatch.because(format!("{} and {path}: {mismatch}", dir.path(Area::Wal)))
         })?;
         Ok(keyspace)
@@ -121,17 +121,19 @@ impl BackendError {
     #[must_use]
     pub fn in_backend(self, path: &str) -> StartError {
         match self {
-            Self::Corrupt(what) => ErrorKind::BackendCorrupt
-                .because(format!("the backend in {path} is corrupted: {what}")),
-            Self::Io(what) => StartError::io(format!("cannot read the backend in {path}: {what}")),
+            Self::Corrupt(cause) => ErrorKind::BackendCorrupt
+                .because(format!("the backend in {path} is corrupted: {cause}")),
+            Self::Io(cause) => {
+                StartError::io(format!("cannot read the backend in {path}: {cause}"))
+            }
         }
     }
 
     fn in_snapshot(self, file: &str) -> StartError {
-        let (kind, what) = match self {
-            Self::Corrupt(what) => (ErrorKind::BackendCorrupt, what),
-            Self::Io(what) => (ErrorKind::Io, what),
+        let (kind, cause) = match self {
+            Self::Corrupt(cause) => (ErrorKind::BackendCorrupt, cause),
+            Self::Io(cause) => (ErrorKind::Io, cause),
         };
-        kind.because(format!("cannot install {file}: {what}"))
+        kind.because(format!("cannot install {file}: {cause}"))
     }
 }

@@ -8,14 +8,14 @@ use alloc::string::String;
 
 use crate::types::Ticks;
 
-const FIRST_LINE: Ticks = Ticks::from_millis(5000);
+const FIRST_REPORT: Ticks = Ticks::from_millis(5000);
 
 /// The progress of a snapshot download.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Download {
-    begin: Ticks,
+    started_at: Ticks,
     /// When the next log line is due, relative to the start.
-    line: Ticks,
+    next_report: Ticks,
     bytes: u64,
     total: u64,
 }
@@ -24,7 +24,7 @@ impl Download {
     /// Starts a download of about `total` bytes, or 0 if the size is unknown.
     #[must_use]
     pub const fn new(now: Ticks, total: u64) -> Self {
-        Self { begin: now, line: FIRST_LINE, bytes: 0, total }
+        Self { started_at: now, next_report: FIRST_REPORT, bytes: 0, total }
     }
 
     /// Records the bytes received so far. Returns whether to log the progress.
@@ -32,9 +32,9 @@ impl Download {
         assert!(bytes >= self.bytes, "{self:?} goes back to {bytes}");
         self.bytes = bytes;
         let age = self.age(now);
-        let is_due = age >= self.line;
-        while self.line <= age {
-            self.line = Ticks(self.line.0 * 2);
+        let is_due = age >= self.next_report;
+        while self.next_report <= age {
+            self.next_report = Ticks(self.next_report.0 * 2);
         }
         is_due
     }
@@ -61,7 +61,7 @@ impl Download {
     }
 
     const fn age(&self, now: Ticks) -> Ticks {
-        Ticks(now.0.saturating_sub(self.begin.0))
+        Ticks(now.0.saturating_sub(self.started_at.0))
     }
 }
 
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn it_says_how_much_there_is_of_how_much() {
+    fn describes_received_and_total_size() {
         let mut download = Download::new(Ticks(0), 340 << 20);
         // One line covers the reports due at 5 and 10 s.
         assert!(download.advance(Ticks(12 * SECOND), 12 << 20));

@@ -40,7 +40,10 @@ pub(super) fn decide(store: &Store, wal: &Recovered) -> Result<Vec<Member>, Noti
 /// Appends the entry that makes `own` the only member.
 pub(super) fn append(wal: Recovered, own: &Member, out: &mut Vec<Operation>) {
     let mut ops = Vec::new();
-    wal.go_on_alone(request::found(vec![Member { is_learner: false, ..own.clone() }]), &mut ops);
+    wal.force_new_cluster(
+        request::bootstrap_command(vec![Member { is_learner: false, ..own.clone() }]),
+        &mut ops,
+    );
     out.extend(ops.into_iter().map(Operation::Wal));
 }
 

@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 
 use super::directory::{Area, Directory, Operation};
 use super::report::{ErrorKind, Notice, StartError};
-use crate::router::{Past, quota};
+use crate::router::{QuotaHistory, quota};
 use crate::types::{ClusterId, NodeId};
 use crate::wal::{FileOp, ReadDisk};
 
@@ -117,17 +117,17 @@ impl Markers {
     pub(super) fn quota(
         &mut self,
         flag: Option<i64>,
-        first: Past,
+        first: QuotaHistory,
         out: &mut Vec<Operation>,
     ) -> Option<u64> {
-        let past = match (self.names.contains(NO_QUOTA), self.names.contains(super::FILE)) {
-            (true, _) => Past::Exempt,
-            (false, true) => Past::Bound,
+        let history = match (self.names.contains(NO_QUOTA), self.names.contains(super::FILE)) {
+            (true, _) => QuotaHistory::Exempt,
+            (false, true) => QuotaHistory::Bound,
             (false, false) => first,
         };
-        self.set(NO_QUOTA, past.exempts(flag), out);
-        out.extend(past.exempts(flag).then_some(Operation::Report(Notice::NoQuota)));
-        quota(flag, past)
+        self.set(NO_QUOTA, history.exempts(flag), out);
+        out.extend(history.exempts(flag).then_some(Operation::Report(Notice::NoQuota)));
+        quota(flag, history)
     }
 
     fn set(&mut self, name: &str, present: bool, out: &mut Vec<Operation>) {
@@ -174,7 +174,7 @@ mod tests {
             let mut markers = Markers::default();
             let mut start = |flag, is_large: bool| {
                 let in_use = if is_large { u64::MAX } else { 0 };
-                let first = Past::Unknown { in_use, has_alarm: false };
+                let first = QuotaHistory::Unknown { in_use, has_alarm: false };
                 let quota = markers.quota(flag, first, &mut Vec::new());
                 markers.names.insert(crate::startup::FILE.into());
                 quota.is_none()

@@ -173,7 +173,8 @@ mod tests {
                     other => panic!("{other:?}"),
                 }
             });
-        let commands = [request::found(vec![member(1)])].into_iter().chain(changes).zip(1..);
+        let commands =
+            [request::bootstrap_command(vec![member(1)])].into_iter().chain(changes).zip(1..);
         let entries: Vec<Entry> = commands
             .map(|(command, index)| Entry { index: Index(index), term: Term(1), command })
             .collect();

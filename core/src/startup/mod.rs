@@ -38,9 +38,9 @@
 mod admission;
 mod directory;
 mod download_progress;
-mod file;
 mod force;
 mod handshake;
+mod identity_file;
 mod markers;
 mod members;
 mod newcomer;
@@ -60,18 +60,20 @@ use crate::types::{HardState, Index, LogId, Term};
 pub use admission::{Admission, AdmissionState, HandshakeError, LISTEN};
 pub use directory::{Area, BackendError, Directory, Keyspace, Operation};
 pub use download_progress::Download;
-pub use file::{FILE, Unreadable, read};
 pub use handshake::{Evidence, Hello};
+pub use identity_file::{FILE, Unreadable, read};
 pub use markers::Markers;
 pub use members::replayed;
 pub use newcomer::{Input, JoinReply, Newcomer, Output, Verdict};
-pub use not_ready::{TurnedAway, TurningAway};
+pub use not_ready::{NotReadyResponder, NotReadyResponse};
 pub use peer_processes::{Deferral, PeerProcesses};
 pub use planner::{Options, Planner, Started, Step};
-pub use recovery::{fit, start};
+pub use recovery::{check_consistency, start};
 pub use report::{ErrorKind, Notice, StartError};
 pub use roster::{Earlier, Introduction, Known, LogLost, Refusal, Rejection, Roster, Status};
 pub use search::{RunningCluster, Search, SearchStep};
+
+pub use crate::compat::renamed::startup::*;
 
 /// The random ID that a data directory gets when it is created.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
@@ -92,9 +94,9 @@ pub struct Start {
 /// changed. An initial member starts with the bootstrap entry, and an added member with nothing.
 #[must_use]
 pub fn has_promised(hard: HardState, last: LogId) -> bool {
-    let founding = LogId { index: Index(1), term: Term(1) };
-    let founded = (HardState { term: founding.term, vote: None }, founding);
-    (hard, last) != founded && (hard, last) != (HardState::default(), LogId::default())
+    let bootstrap_entry = LogId { index: Index(1), term: Term(1) };
+    let bootstrapped = (HardState { term: bootstrap_entry.term, vote: None }, bootstrap_entry);
+    (hard, last) != bootstrapped && (hard, last) != (HardState::default(), LogId::default())
 }
 
 impl fmt::Display for Incarnation {

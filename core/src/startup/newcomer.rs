@@ -20,25 +20,25 @@ use crate::quorum::majority;
 use crate::types::{NodeId, Ticks};
 
 /// The delay between a response and the next request to the same peer.
-const PAUSE: Ticks = Ticks(20);
+const RETRY_INTERVAL: Ticks = Ticks(20);
 /// The timeout for a join request.
 const TIMEOUT: Ticks = Ticks(100);
 
 /// The join state of a member that may not vote yet.
 #[derive(Clone, PartialEq, Eq, Debug, Hash)]
 pub struct Newcomer {
-    others: BTreeMap<NodeId, Other>,
+    peers: BTreeMap<NodeId, Peer>,
     /// The number of joined peers that must record this directory.
     quorum: usize,
     /// Whether this is an initial member, which may bootstrap the cluster.
-    may_found: bool,
+    may_bootstrap: bool,
     verdict: Option<Verdict>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-struct Other {
+struct Peer {
     /// The latest reply. It stays valid while the peer is unreachable.
-    answer: Option<JoinReply>,
+    reply: Option<JoinReply>,
     /// Whether a request to it has completed or failed since startup.
     tried: bool,
     next: Next,
@@ -49,10 +49,10 @@ enum Next {
     /// Send a request after this delay.
     Ask(Ticks),
     /// A request is in flight, and times out after this long.
-    JoinReply(Ticks),
+    AwaitReply(Ticks),
 }
 
-const NOT_ASKED: Other = Other { answer: None, tried: false, next: Next::Ask(Ticks(0)) };
+const NEW_PEER: Peer = Peer { reply: None, tried: false, next: Next::Ask(Ticks(0)) };
 
 /// An input to a `Newcomer`.
 #[derive(Clone, PartialEq, Eq, Debug, Hash)]
@@ -105,10 +105,10 @@ impl JoinReply {
     /// Builds a reply from the result of [`Roster::meet`](super::Roster::meet), and whether the
     /// responding member has `joined`.
     #[must_use]
-    pub fn new(met: Result<Known, Refusal>, joined: bool) -> Self {
-        match met {
+    pub fn new(result: Result<Known, Refusal>, joined: bool) -> Self {
+        match result {
             Ok(known) => Self::Remembered { founder: known.founder, joined },
-            Err(refusal) => Self::Refused(refusal),
+            Err(reason) => Self::Refused(reason),
         }
     }
 }
@@ -117,10 +117,10 @@ impl Newcomer {
     /// Creates the state of an initial member. The first tick sends the requests. Without peers,
     /// the verdict is immediate.
     #[must_use]
-    pub fn new(others: impl IntoIterator<Item = NodeId>) -> Self {
-        let others: BTreeMap<_, _> = others.into_iter().map(|id| (id, NOT_ASKED)).collect();
-        let quorum = majority(others.len() + 1);
-        let mut newcomer = Self { others, quorum, may_found: true, verdict: None };
+    pub fn new(peers: impl IntoIterator<Item = NodeId>) -> Self {
+        let peers: BTreeMap<_, _> = peers.into_iter().map(|id| (id, NEW_PEER)).collect();
+        let quorum = majority(peers.len() + 1);
+        let mut newcomer = Self { peers, quorum, may_bootstrap: true, verdict: None };
         newcomer.verdict = newcomer.decide();
         newcomer
     }
@@ -129,7 +129,7 @@ impl Newcomer {
     /// [`Input::Voters`].
     #[must_use]
     pub fn added() -> Self {
-        Self { others: BTreeMap::new(), quorum: 1, may_found: false, verdict: None }
+        Self { peers: BTreeMap::new(), quorum: 1, may_bootstrap: false, verdict: None }
     }
 
     /// Returns the verdict, if one has been reached.
@@ -144,10 +144,10 @@ impl Newcomer {
             return;
         }
         match input {
-            Input::Tick(ticks) => self.pass(ticks, out),
-            Input::Answered(from, answer) => self.settle(from, Some(answer)),
-            Input::Unreached(from) => self.settle(from, None),
-            Input::Voters(voters) => self.renew(&voters),
+            Input::Tick(ticks) => self.tick(ticks, out),
+            Input::Answered(from, reply) => self.on_reply(from, Some(reply)),
+            Input::Unreached(from) => self.on_reply(from, None),
+            Input::Voters(voters) => self.set_voters(&voters),
         }
         self.verdict = self.decide();
         out.extend(self.verdict.map(Output::Decided));
@@ -161,80 +161,80 @@ impl Newcomer {
 
     /// Returns each peer with its latest reply.
     pub fn answers(&self) -> impl Iterator<Item = (NodeId, Option<JoinReply>)> + '_ {
-        self.others.iter().map(|(id, other)| (*id, other.answer))
+        self.peers.iter().map(|(id, peer)| (*id, peer.reply))
     }
 
     /// Returns the peers whose replies show that the cluster already exists.
     pub fn opponents(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let opposes = |answer| match answer {
+        let opposes = |reply| match reply {
             Some(JoinReply::Refused(_) | JoinReply::Remembered { founder: false, .. }) => true,
             Some(JoinReply::Remembered { founder: true, .. } | JoinReply::CannotTell) | None => {
                 false
             }
         };
-        self.answers().filter(move |(_, answer)| opposes(*answer)).map(|(id, _)| id)
+        self.answers().filter(move |(_, reply)| opposes(*reply)).map(|(id, _)| id)
     }
 
-    fn pass(&mut self, ticks: Ticks, out: &mut Vec<Output>) {
-        for (id, other) in &mut self.others {
-            let (Next::Ask(left) | Next::JoinReply(left)) = other.next;
+    fn tick(&mut self, ticks: Ticks, out: &mut Vec<Output>) {
+        for (id, peer) in &mut self.peers {
+            let (Next::Ask(left) | Next::AwaitReply(left)) = peer.next;
             let left = Ticks(left.0.saturating_sub(ticks.0));
-            other.next = match other.next {
+            peer.next = match peer.next {
                 Next::Ask(_) if left == Ticks(0) => {
                     out.push(Output::Ask(*id));
-                    Next::JoinReply(TIMEOUT)
+                    Next::AwaitReply(TIMEOUT)
                 }
                 Next::Ask(_) => Next::Ask(left),
-                Next::JoinReply(_) if left == Ticks(0) => {
-                    other.tried = true;
-                    Next::Ask(PAUSE)
+                Next::AwaitReply(_) if left == Ticks(0) => {
+                    peer.tried = true;
+                    Next::Ask(RETRY_INTERVAL)
                 }
-                Next::JoinReply(_) => Next::JoinReply(left),
+                Next::AwaitReply(_) => Next::AwaitReply(left),
             };
         }
     }
 
     /// Updates the voters, which can change while this member is joining.
-    fn renew(&mut self, voters: &BTreeSet<NodeId>) {
-        self.others.retain(|id, _| voters.contains(id));
+    fn set_voters(&mut self, voters: &BTreeSet<NodeId>) {
+        self.peers.retain(|id, _| voters.contains(id));
         for voter in voters {
-            self.others.entry(*voter).or_insert(NOT_ASKED);
+            self.peers.entry(*voter).or_insert(NEW_PEER);
         }
         self.quorum = majority(voters.len());
     }
 
-    fn settle(&mut self, from: NodeId, answer: Option<JoinReply>) {
-        let Some(other) = self.others.get_mut(&from) else { return };
-        *other = Other { answer: answer.or(other.answer), tried: true, next: Next::Ask(PAUSE) };
+    fn on_reply(&mut self, from: NodeId, reply: Option<JoinReply>) {
+        let Some(peer) = self.peers.get_mut(&from) else { return };
+        *peer = Peer { reply: reply.or(peer.reply), tried: true, next: Next::Ask(RETRY_INTERVAL) };
     }
 
     fn decide(&self) -> Option<Verdict> {
-        let (others, quorum) = (self.others.len(), self.quorum);
+        let (peers, quorum) = (self.peers.len(), self.quorum);
         let count = |is: fn(JoinReply) -> bool| {
-            self.others.values().filter(|other| other.answer.is_some_and(is)).count()
+            self.peers.values().filter(|peer| peer.reply.is_some_and(is)).count()
         };
-        if let Some(why) = self.refusals().find(|why| why.is_certain()) {
-            return Some(Verdict::Refuse(why));
+        if let Some(reason) = self.rejections().find(|reason| reason.is_certain()) {
+            return Some(Verdict::Refuse(reason));
         }
-        if count(|answer| matches!(answer, JoinReply::Remembered { joined: true, .. })) >= quorum {
+        if count(|reply| matches!(reply, JoinReply::Remembered { joined: true, .. })) >= quorum {
             return Some(Verdict::Join);
         }
-        if self.opponents().next().is_some() || !self.may_found {
+        if self.opponents().next().is_some() || !self.may_bootstrap {
             // The cluster exists, so only a quorum without this member can admit it.
-            let refusals = self.refusals().count();
-            let hopeless = refusals > 0 && others - refusals < quorum;
+            let rejections = self.rejections().count();
+            let hopeless = rejections > 0 && peers - rejections < quorum;
             return hopeless.then_some(Verdict::Refuse(Refusal::Replaced));
         }
-        let founders =
-            count(|answer| matches!(answer, JoinReply::Remembered { founder: true, .. }));
-        let heard_all = self.others.values().all(|other| other.tried);
-        let all_tell = count(|answer| answer == JoinReply::CannotTell) == 0;
-        (founders + 1 >= quorum && heard_all && all_tell).then_some(Verdict::Join)
+        let bootstrapping =
+            count(|reply| matches!(reply, JoinReply::Remembered { founder: true, .. }));
+        let tried_all = self.peers.values().all(|peer| peer.tried);
+        let all_support_join = count(|reply| reply == JoinReply::CannotTell) == 0;
+        (bootstrapping + 1 >= quorum && tried_all && all_support_join).then_some(Verdict::Join)
     }
 
-    fn refusals(&self) -> impl Iterator<Item = Refusal> + '_ {
-        self.others.values().filter_map(|other| match other.answer {
-            Some(JoinReply::Refused(why)) => Some(why),
+    fn rejections(&self) -> impl Iterator<Item = Refusal> + '_ {
+        self.peers.values().filter_map(|peer| match peer.reply {
+            Some(JoinReply::Refused(reason)) => Some(reason),
             Some(JoinReply::Remembered { .. } | JoinReply::CannotTell) | None => None,
         })
     }

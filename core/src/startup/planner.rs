@@ -28,7 +28,7 @@ use super::{FILE, Incarnation, LogLost, Roster, force, has_promised, members, wa
 use crate::api::etcdserverpb::Member;
 use crate::entry::Entry;
 use crate::request;
-use crate::router::Past;
+use crate::router::QuotaHistory;
 use crate::snap::{Clearing, SnapshotFiles};
 use crate::store::Store;
 use crate::types::{Index, LogId, NodeId, Term};
@@ -135,7 +135,7 @@ pub struct Planner {
 
 #[derive(Debug)]
 enum Phase {
-    RemoveDrafts,
+    RemovePartialSnapshots,
     ReadWal,
     ReadKeyspace(Box<Started>),
     ReplaceBackend(Box<Started>, StartError),
@@ -154,7 +154,7 @@ impl Planner {
     /// identifies this start. Both are random.
     #[must_use]
     pub fn new(options: Options, incarnation: Incarnation, token: u64) -> Self {
-        let (phase, markers, ops) = (Phase::RemoveDrafts, Markers::default(), Vec::new());
+        let (phase, markers, ops) = (Phase::RemovePartialSnapshots, Markers::default(), Vec::new());
         Self { options, incarnation, token, phase, markers, resumed: None, cluster: None, ops }
     }
 
@@ -166,8 +166,8 @@ impl Planner {
         is_advertised: impl Fn(&Member) -> bool,
     ) -> Result<Step, StartError> {
         while self.ops.is_empty() {
-            let (phase, step) = match mem::replace(&mut self.phase, Phase::RemoveDrafts) {
-                Phase::RemoveDrafts => self.remove_drafts(dir)?,
+            let (phase, step) = match mem::replace(&mut self.phase, Phase::RemovePartialSnapshots) {
+                Phase::RemovePartialSnapshots => self.remove_partial_snapshots(dir)?,
                 Phase::ReadWal => self.read_wal(dir)?,
                 Phase::ReadKeyspace(state) => self.read_keyspace(dir, state, &is_advertised)?,
                 Phase::ReplaceBackend(state, error) => self.replace_backend(state, error)?,
@@ -190,7 +190,8 @@ impl Planner {
 
     /// Responds to [`Step::Bootstrap`]. All initial members must pass the same `members`.
     pub fn bootstrap(&mut self, identity: Identity, members: Vec<Member>) {
-        let entry = Entry { index: Index(1), term: Term(1), command: request::found(members) };
+        let entry =
+            Entry { index: Index(1), term: Term(1), command: request::bootstrap_command(members) };
         let mut ops = Vec::new();
         Wal::create(identity, self.options.layout, entry, &mut ops);
         self.report(Notice::Bootstrapping);
@@ -203,9 +204,9 @@ impl Planner {
     }
 
     /// An incomplete snapshot may have filled the disk, and even reading the backend needs space.
-    fn remove_drafts(&mut self, dir: &impl Directory) -> Transition {
-        let drafts = SnapshotFiles::drafts(dir.disk(Area::Snapshots)).map_err(StartError::io)?;
-        self.ops.extend(drafts.into_iter().map(|op| Operation::File(Area::Snapshots, op)));
+    fn remove_partial_snapshots(&mut self, dir: &impl Directory) -> Transition {
+        let removals = SnapshotFiles::drafts(dir.disk(Area::Snapshots)).map_err(StartError::io)?;
+        self.ops.extend(removals.into_iter().map(|op| Operation::File(Area::Snapshots, op)));
         Ok((Phase::ReadWal, None))
     }
 
@@ -217,11 +218,11 @@ impl Planner {
         let wal = match wal::recover(dir.disk(Area::Wal), self.options.layout) {
             Ok(Found::Log(wal)) => Some(wal),
             Ok(Found::Nothing) => None,
-            Err(damage) => {
+            Err(error) => {
                 if let Some(owner) = wal::owner(dir.disk(Area::Wal)) {
                     self.markers.check_owner(dir, owner.cluster)?;
                 }
-                self.ops = wal_repair::plan(dir, &self.options, damage)?;
+                self.ops = wal_repair::plan(dir, &self.options, error)?;
                 return Ok((Phase::ReadWal, None));
             }
         };
@@ -377,7 +378,7 @@ impl Planner {
 
     fn reread_wal(&mut self, dir: &impl Directory) -> Result<Recovered, StartError> {
         let found = wal::recover(dir.disk(Area::Wal), self.options.layout);
-        let found = found.map_err(|damage| StartError::of_wal(damage, &dir.path(Area::Wal)))?;
+        let found = found.map_err(|error| StartError::of_wal(error, &dir.path(Area::Wal)))?;
         let Found::Log(mut wal) = found else { return Err(wal_lost(dir)) };
         self.write_wal(mem::take(&mut wal.repairs));
         Ok(wal)
@@ -403,7 +404,8 @@ impl Planner {
         }
         state.cut_off = markers.cut_off();
         let (in_use, has_alarm) = (state.store.size_in_use(), !state.store.alarms(0).is_empty());
-        state.quota = markers.quota(options.quota, Past::Unknown { in_use, has_alarm }, ops);
+        state.quota =
+            markers.quota(options.quota, QuotaHistory::Unknown { in_use, has_alarm }, ops);
         ops.extend(state.roster.save().into_iter().map(|op| Operation::File(Area::Member, op)));
         // Last, so that an interrupted startup does not use up the flag.
         markers.set_forced(options.force_new_cluster, ops);

@@ -12,7 +12,7 @@ use crate::wal::Recovered;
 
 /// Checks that the WAL and the store are consistent. The error describes the mismatch and its
 /// remedy.
-pub fn fit(recovered: &Recovered, store: &Store) -> Result<(), String> {
+pub fn check_consistency(recovered: &Recovered, store: &Store) -> Result<(), String> {
     let applied = store.applied();
     let (base, last) = (recovered.base, recovered.entries.last().map_or(recovered.base, Entry::id));
     if applied.index < base.index {
@@ -27,8 +27,14 @@ pub fn fit(recovered: &Recovered, store: &Store) -> Result<(), String> {
              acknowledged entries are missing; put back the original WAL directory"
         ));
     }
-    let at = applied.index.0.checked_sub(base.index.0 + 1).and_then(|at| usize::try_from(at).ok());
-    let term = at.and_then(|at| recovered.entries.get(at)).map_or(base.term, |entry| entry.term);
+    let offset = applied
+        .index
+        .0
+        .checked_sub(base.index.0 + 1)
+        .and_then(|offset| usize::try_from(offset).ok());
+    let term = offset
+        .and_then(|offset| recovered.entries.get(offset))
+        .map_or(base.term, |entry| entry.term);
     if term != applied.term {
         return Err(format!(
             "the backend contains entry {applied}, but the WAL has term {term} at that index: \
@@ -38,22 +44,22 @@ pub fn fit(recovered: &Recovered, store: &Store) -> Result<(), String> {
     Ok(())
 }
 
-/// Starts a member from its recovered state, after checking it with [`fit`]. If the store was lost,
-/// `store` is empty and `others` lists the peers to fetch it from.
+/// Starts a member from its recovered state, after checking it with [`check_consistency`]. If the
+/// store was lost, `store` is empty and `recovery_peers` lists the peers to fetch it from.
 pub fn start(
     config: Config,
     recovered: &mut Recovered,
     store: &Store,
-    others: Option<Vec<NodeId>>,
+    recovery_peers: Option<Vec<NodeId>>,
 ) -> Result<Member, String> {
-    if others.is_none() {
-        fit(recovered, store)?;
+    if recovery_peers.is_none() {
+        check_consistency(recovered, store)?;
     }
     let (base, applied) = (recovered.base, store.applied());
     let entries = core::mem::take(&mut recovered.entries);
     let configuration = store.configuration().clone();
     let (hard, promised) = (recovered.hard, recovered.promised);
-    let lost_store = others;
+    let lost_store = recovery_peers;
     let start = Start { hard, base, entries, applied, configuration, promised, lost_store };
     let mut member = Member::new(config, start);
     member.handle(Input::Applied { id: applied, facts: store.facts() });

@@ -8,7 +8,7 @@ use core::fmt;
 use super::Rejection;
 use crate::api::etcdserverpb::Member;
 use crate::types::{LogId, NodeId};
-use crate::version::TooEarly;
+use crate::version::ReleaseTooOld;
 use crate::wal::Damage;
 
 /// Why a member does not start.
@@ -41,7 +41,7 @@ pub enum ErrorKind {
     /// The WAL, the backend and the flags do not belong to the same member.
     Mismatch,
     /// The cluster version is later than this release.
-    Version(TooEarly),
+    Version(ReleaseTooOld),
     /// The directory records that this member was rejected or removed.
     Rejected(NodeId, Rejection),
 }
@@ -55,15 +55,15 @@ impl ErrorKind {
 impl StartError {
     /// Returns the error for a WAL in `path` that cannot be recovered.
     #[must_use]
-    pub fn of_wal(damage: Damage, path: &str) -> Self {
+    pub fn of_wal(corruption: Damage, path: &str) -> Self {
         // A file that cannot be read may be intact.
-        if let Damage::Unreadable { error, .. } = damage {
+        if let Damage::Unreadable { error, .. } = corruption {
             return Self::io(error);
         }
-        if let Damage::Name { .. } = damage {
-            return ErrorKind::StrayFile.because(damage.within(path).to_string());
+        if let Damage::Name { .. } = corruption {
+            return ErrorKind::StrayFile.because(corruption.within(path).to_string());
         }
-        ErrorKind::StateLost.because(format!("the WAL is corrupted: {}", damage.within(path)))
+        ErrorKind::StateLost.because(format!("the WAL is corrupted: {}", corruption.within(path)))
     }
 
     pub(super) fn io(error: impl fmt::Display) -> Self {
@@ -145,15 +145,15 @@ impl fmt::Display for Notice {
         match self {
             Self::Bootstrapping => f.write_str("bootstrapping a cluster"),
             Self::Joining(member) => write!(f, "joining a running cluster as member {member}"),
-            Self::RepairingWal(damage, None) => {
-                write!(f, "repaired the corrupted WAL without data loss: {}", damage.fact())
+            Self::RepairingWal(corruption, None) => {
+                write!(f, "repaired the corrupted WAL without data loss: {}", corruption.fact())
             }
-            Self::RepairingWal(damage, Some(last)) => write!(
+            Self::RepairingWal(corruption, Some(last)) => write!(
                 f,
                 "repaired the corrupted WAL: {}; acknowledged entries up to {last} are lost: \
                  until they are replicated again, this member cannot lead and votes only for \
                  candidates that have them; if no such member is left, see {FLAG}",
-                damage.fact()
+                corruption.fact()
             ),
             Self::TornTail(bytes) => {
                 write!(f, "truncating a torn write of {bytes} bytes in the WAL")

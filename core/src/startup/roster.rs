@@ -122,12 +122,12 @@ impl Roster {
     /// it has, the directory is treated as joined, because a release without identity files may
     /// have written them.
     pub fn start(
-        remembered: Option<Self>,
+        saved: Option<Self>,
         promised: Option<bool>,
         fresh: Incarnation,
         token: u64,
     ) -> Result<Self, LogLost> {
-        let mut roster = remembered.unwrap_or_else(|| Self::new(fresh));
+        let mut roster = saved.unwrap_or_else(|| Self::new(fresh));
         if roster.joined && promised.is_none() {
             return Err(LogLost);
         }
@@ -163,18 +163,18 @@ impl Roster {
 
     /// Checks and records a peer's introduction. Any change must be durable before the response is
     /// sent.
-    pub fn meet(&mut self, said: &Introduction, status: Status) -> Result<Known, Refusal> {
-        let known = self.others.get(&said.member).copied();
-        said.check(known, status)?;
-        let Introduction { start, joined, .. } = *said;
+    pub fn meet(&mut self, introduction: &Introduction, status: Status) -> Result<Known, Refusal> {
+        let known = self.others.get(&introduction.member).copied();
+        introduction.check(known, status)?;
+        let Introduction { start, joined, .. } = *introduction;
         let known = match known {
             None => Known { start, founder: !status.promised, joined },
-            Some(known) if said.has_directory_of(known) => {
+            Some(known) if introduction.has_directory_of(known) => {
                 Known { start, joined: known.joined || joined, ..known }
             }
             Some(_) => Known { start, founder: false, joined },
         };
-        self.others.insert(said.member, known);
+        self.others.insert(introduction.member, known);
         Ok(known)
     }
 }
@@ -186,7 +186,7 @@ impl Introduction {
             _ if status.removed => Err(Refusal::Removed),
             None if status.published && !self.joined => Err(Refusal::Replaced),
             Some(known) if self.has_directory_of(known) => {
-                if self.goes_on_from(known.start) {
+                if self.descends_from(known.start) {
                     Ok(())
                 } else {
                     Err(Refusal::Copy)
@@ -204,7 +204,7 @@ impl Introduction {
 
     /// Whether this start is `known` or a successor of it. Of two starts with the same number, only
     /// the first to introduce itself is accepted.
-    fn goes_on_from(&self, known: Start) -> bool {
+    fn descends_from(&self, known: Start) -> bool {
         let Some(since) = self.start.number.checked_sub(known.number) else { return false };
         let then = match usize::try_from(since) {
             Ok(0) => Some(self.start.token),

@@ -20,7 +20,7 @@ use crate::wal::Identity;
 /// The delay between rounds.
 const PAUSE: Ticks = Ticks::from_millis(1000);
 /// The number of rounds with a response after which the search fails.
-const ROUNDS: u32 = 5;
+const MAX_ROUNDS: u32 = 5;
 
 /// A running cluster, as one of its members reports it.
 #[derive(Clone, Debug)]
@@ -65,10 +65,10 @@ impl RunningCluster {
 /// The search for a cluster that lists this member.
 #[derive(Clone, Debug)]
 pub struct Search {
-    places: usize,
+    addresses: usize,
     next: usize,
     /// Whether any member has responded in this round.
-    is_answered: bool,
+    has_response: bool,
     /// The number of earlier rounds with a response.
     rounds: u32,
 }
@@ -87,24 +87,24 @@ pub enum SearchStep {
 impl Search {
     /// Creates a search over the given number of addresses.
     #[must_use]
-    pub fn new(places: usize) -> Self {
-        Self { places, next: 0, is_answered: false, rounds: 0 }
+    pub fn new(addresses: usize) -> Self {
+        Self { addresses, next: 0, has_response: false, rounds: 0 }
     }
 
     /// Returns the next step. Report the response to the previous query first.
     pub fn step(&mut self) -> SearchStep {
-        if self.next < self.places {
+        if self.next < self.addresses {
             self.next += 1;
             return SearchStep::Ask(self.next - 1);
         }
         self.next = 0;
-        self.rounds += u32::from(core::mem::take(&mut self.is_answered));
-        if self.rounds < ROUNDS { SearchStep::Pause(PAUSE) } else { SearchStep::GiveUp }
+        self.rounds += u32::from(core::mem::take(&mut self.has_response));
+        if self.rounds < MAX_ROUNDS { SearchStep::Pause(PAUSE) } else { SearchStep::GiveUp }
     }
 
     /// Records a response that does not list this member.
     pub fn not_listed(&mut self) {
-        self.is_answered = true;
+        self.has_response = true;
     }
 }
 
@@ -113,18 +113,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_asks_all_in_turn_and_gives_up_only_after_answers() {
+    fn queries_in_turn_and_counts_only_rounds_with_responses() {
         let mut search = Search::new(2);
         let round = [SearchStep::Ask(0), SearchStep::Ask(1), SearchStep::Pause(PAUSE)];
         for _ in 0..1000 {
             assert_eq!([search.step(), search.step(), search.step()], round, "no responses");
         }
-        for answers in 1..ROUNDS {
+        for rounds in 1..MAX_ROUNDS {
             search.step();
             search.not_listed();
             search.step();
             search.not_listed();
-            assert_eq!(search.step(), SearchStep::Pause(PAUSE), "{answers} rounds");
+            assert_eq!(search.step(), SearchStep::Pause(PAUSE), "{rounds} rounds");
         }
         assert_eq!([search.step(), search.step(), search.step()], round, "no responses");
         search.step();

@@ -19,7 +19,7 @@ use crate::wal::{self, Damage};
 pub(super) fn plan(
     dir: &mut impl Directory,
     options: &Options,
-    damage: Damage,
+    corruption: Damage,
 ) -> Result<Vec<Operation>, StartError> {
     let path = dir.path(Area::Wal);
     let (stored, lists_peers) = match dir.load_backend() {
@@ -28,12 +28,13 @@ pub(super) fn plan(
         Err(BackendError::Corrupt(_)) => (LogId::default(), false),
         Err(error @ BackendError::Io(_)) => return Err(error.in_backend(&dir.backend_path())),
     };
-    let repair = wal::mend(dir.disk(Area::Wal), options.layout, stored, &damage)
-        .map_err(|damage| StartError::of_wal(damage, &path))?;
+    let repair = wal::plan_repair(dir.disk(Area::Wal), options.layout, stored, &corruption)
+        .map_err(|corruption| StartError::of_wal(corruption, &path))?;
     if repair.lost.is_some() && !lists_peers && !options.names_peers {
-        return Err(StartError::of_wal(damage, &path));
+        return Err(StartError::of_wal(corruption, &path));
     }
-    let mut ops = vec![Operation::Report(Notice::RepairingWal(damage.within(&path), repair.lost))];
+    let mut ops =
+        vec![Operation::Report(Notice::RepairingWal(corruption.within(&path), repair.lost))];
     if stored != LogId::default() {
         // The new WAL omits the entries that the backend has, so they must be durable there.
         ops.extend([Operation::OpenBackend, Operation::SyncBackend]);

@@ -76,7 +76,7 @@ impl Alarms {
     }
 
     /// Returns the error for a command that an active alarm blocks.
-    pub fn refusal(&self, action: &Action) -> Option<Refusal> {
+    pub fn rejection(&self, action: &Action) -> Option<Refusal> {
         let is_raised = |kind: AlarmType| self.0.iter().any(|alarm| alarm.kind == kind as i32);
         if self.0.is_empty() {
             None
@@ -95,7 +95,7 @@ impl Alarms {
         out: &mut Recorder<'_>,
     ) -> Outcome {
         let alarm = Alarm { member: NodeId(request.member_id), kind: request.alarm };
-        let concerned = match AlarmAction::try_from(request.action) {
+        let is_listed = match AlarmAction::try_from(request.action) {
             Ok(AlarmAction::Activate) if alarm.kind != 0 => {
                 self.raise(alarm, out);
                 true
@@ -103,7 +103,7 @@ impl Alarms {
             Ok(AlarmAction::Deactivate) => self.disarm(alarm, out),
             Ok(AlarmAction::Activate | AlarmAction::Get) | Err(_) => false,
         };
-        let alarms = concerned.then(|| alarm.message()).into_iter().collect();
+        let alarms = is_listed.then(|| alarm.message()).into_iter().collect();
         Ok(Response::Alarm(AlarmResponse { header: out.header(), alarms }))
     }
 

@@ -37,7 +37,7 @@ use crate::api::wire::{Caller, Command, LeaseEnd};
 use crate::api::{Refusal, Response, Subject, Unavailable};
 use crate::digest::Digest;
 use crate::entry::Entry;
-use crate::request::{Answer, check, requester};
+use crate::request::{RequestOutcome, check, requester};
 use crate::types::{Index, LogId, RequestId};
 
 /// An entry that has been decoded and authorized.
@@ -137,7 +137,7 @@ impl Store {
             self.applied
         );
         assert!(entry.term >= self.applied.term, "out of order: {entry} after {}", self.applied);
-        assert_eq!(self.space.head(), self.revision(), "{entry} is already in progress");
+        assert_eq!(self.keyspace.head(), self.revision(), "{entry} is already in progress");
         let command = decode(entry);
         let (request, is_physical) = (requester(&command), is_physical(&command));
         let Command { caller, action, .. } = command;
@@ -145,7 +145,7 @@ impl Store {
         let is_awaited = request.is_some_and(is_awaited);
         let allowance = Allowance {
             reads_ranges: is_awaited,
-            reads_previous: is_awaited || self.space.cached_bytes().is_none(),
+            reads_previous: is_awaited || self.keyspace.cached_bytes().is_none(),
             response: Some(limits.response_bytes),
             events: limits.event_bytes,
             has_previous: true,
@@ -158,9 +158,9 @@ impl Store {
         let task = action.map_or(Ok(Task::Done(None)), |action| {
             self.permit_command(caller.as_ref(), &action)?;
             self.check_alarms(&action)?;
-            self.act(action, (entry.index, request), effects)
+            self.dispatch(action, (entry.index, request), effects)
         });
-        let task = task.unwrap_or_else(|refusal| Task::Done(Some(Err(refusal))));
+        let task = task.unwrap_or_else(|error| Task::Done(Some(Err(error))));
         let (entry, tally, hashes) = (entry.id(), Tally::default(), Vec::new());
         Started { entry, task, allowance, request, operation, is_physical, tally, hashes }
     }
@@ -178,7 +178,7 @@ impl Store {
             }
             Task::Txn(txn) => writer.txn(txn, cx),
             Task::Revoke(revoke) => writer.lease_revoke(*revoke, cx),
-            Task::Expire(end) => writer.lease_end(*end, cx).map(|()| Ok(Response::Done)),
+            Task::Expire(end) => writer.lease_expire(*end, cx).map(|()| Ok(Response::Done)),
             Task::Done(outcome) => return Poll::Ready(outcome.take()),
         };
         outcome.map(Some)
@@ -192,24 +192,25 @@ impl Store {
         (rows, events): (usize, usize),
         effects: &mut Effects,
     ) -> Option<(Operation, bool)> {
-        self.space.commit();
+        self.keyspace.commit();
         self.applied = started.entry;
         self.account(started, &effects.rows[rows..], outcome.as_ref());
-        let done = !matches!(&outcome, Some(Err(refusal)) if *refusal != Refusal::Compacted);
+        let succeeded = !matches!(&outcome, Some(Err(error)) if *error != Refusal::Compacted);
         let keys = effects.events.len() - events;
         if keys > 0 && started.operation == Some(Operation::LeaseRevoke) {
             effects.released.push(keys);
         }
         if let Some(id) = started.request.filter(|id| !self.cluster.awaits_removal(*id)) {
             let outcome = outcome.unwrap_or(Ok(Response::Done));
-            let awaits = if started.is_physical { self.awaits(&outcome) } else { None };
-            let answer = match started.allowance.response {
-                Some(_) => Answer::Applied(outcome),
-                None => Answer::Failed(Unavailable::AnswerTooLarge),
+            let awaited_revision =
+                if started.is_physical { self.awaited_removal(&outcome) } else { None };
+            let result = match started.allowance.response {
+                Some(_) => RequestOutcome::Applied(outcome),
+                None => RequestOutcome::Failed(Unavailable::AnswerTooLarge),
             };
-            effects.answer(id, answer, awaits);
+            effects.respond(id, result, awaited_revision);
         }
-        started.operation.map(|operation| (operation, done))
+        started.operation.map(|operation| (operation, succeeded))
     }
 
     /// Checks permissions against the auth state at this log position (AU-7).
@@ -223,13 +224,13 @@ impl Store {
 
     /// Fails if an active alarm blocks the command.
     fn check_alarms(&self, action: &Action) -> Result<(), Refusal> {
-        self.alarms.refusal(action).map_or(Ok(()), Err)
+        self.alarms.rejection(action).map_or(Ok(()), Err)
     }
 
-    fn act(
+    fn dispatch(
         &mut self,
         action: Action,
-        (at, id): (Index, Option<RequestId>),
+        (index, id): (Index, Option<RequestId>),
         effects: &mut Effects,
     ) -> Result<Task, Refusal> {
         let out = &mut Recorder { effects, revision: self.revision(), tally: &mut self.tally };
@@ -240,15 +241,15 @@ impl Store {
             Action::LeaseRevoke(revoke) => return Ok(Task::Revoke(revoke)),
             Action::LeaseEnd(end) => return Ok(Task::Expire(end)),
             Action::Compact(compaction) => self.compact(&compaction),
-            Action::LeaseGrant(grant) => self.leases.lease_grant(&grant, at, out),
+            Action::LeaseGrant(grant) => self.leases.lease_grant(&grant, index, out),
             Action::LeaseCheckpoint(checkpoint) => {
                 Ok(self.leases.lease_checkpoint(&checkpoint, out))
             }
             Action::Configuration(members) => Ok(self.cluster.apply_configuration(members, out)),
             Action::Publish(publish) => Ok(self.cluster.apply_publish(publish, out)),
             Action::MemberChange(change) => self.cluster.change_members(&change, id, out),
-            Action::Voters(voters) => Ok(self.cluster.settle_voters(&voters, out)),
-            Action::Auth(command) => self.auth.change_auth(&command, at, out),
+            Action::Voters(voters) => Ok(self.cluster.apply_voters(&voters, out)),
+            Action::Auth(command) => self.auth.change_auth(&command, index, out),
             Action::Alarm(request) => self.alarms.change_alarm(&request, out),
             Action::RaisedAlarm(raised) => Ok(self.alarms.raise_alarm(&raised, out)),
             Action::Downgrade(ask) => self.version.downgrade(&ask, out),
@@ -259,8 +260,8 @@ impl Store {
     }
 
     fn writer(&mut self) -> Writer<'_> {
-        let Self { space, leases, tally, feature_level, .. } = self;
-        Writer { space, leases, tally, feature_level }
+        let Self { keyspace, leases, tally, feature_level, .. } = self;
+        Writer { space: keyspace, leases, tally, feature_level }
     }
 
     /// Adds the effect of an entry to the sums and the rolling hash.
@@ -310,6 +311,6 @@ fn code(outcome: &Outcome) -> u64 {
         Ok(Response::Members { .. }) => 11,
         Ok(Response::Downgrade(_)) => 12,
         Ok(Response::V2(_)) => 13,
-        Err(refusal) => *refusal as u64,
+        Err(error) => *error as u64,
     }
 }

@@ -36,24 +36,24 @@ impl Store {
     /// Sets the backend from which evicted values are read. Superseded values may then be evicted,
     /// except for `recent` ones.
     pub fn archive_in(&mut self, archive: Arc<dyn Archive>, recent: Recent) {
-        self.space.archive_in(archive, recent);
+        self.keyspace.archive_in(archive, recent);
     }
 
     /// Also evicts current values while the values in memory exceed `bytes`.
     pub fn limit_cache(&mut self, bytes: u64) {
-        self.space.limit_cache(bytes);
+        self.keyspace.limit_cache(bytes);
     }
 
     /// Returns the size of the values in memory that [`Store::limit_cache`] applies to.
     #[must_use]
     pub fn cached_bytes(&self) -> u64 {
-        self.space.cached_bytes().unwrap_or(0)
+        self.keyspace.cached_bytes().unwrap_or(0)
     }
 
     /// Returns the records that are not evicted, oldest first, including tombstones and those of
     /// an unfinished entry. For diagnostics: this visits every record.
     pub fn records_in_memory(&self) -> impl Iterator<Item = (Revision, &Record)> {
-        let records = self.space.records_from(Revision { main: 0, sub: 0 });
+        let records = self.keyspace.records_from(Revision { main: 0, sub: 0 });
         records.filter_map(|(at, stored)| match stored {
             Stored::Held(record) => Some((at, record)),
             Stored::Archived(_) => None,
@@ -63,36 +63,36 @@ impl Store {
     /// Returns the key that changed at `at`, unless compaction has removed that record.
     #[must_use]
     pub fn key_at(&self, at: Revision) -> Option<&[u8]> {
-        let (next, stored) = self.space.records_from(at).next()?;
+        let (next, stored) = self.keyspace.records_from(at).next()?;
         (next == at).then(|| stored.key())
     }
 
     /// Offers the values that a client's read has loaded to the cache. This is optional. Returns
     /// whether the cache was full.
     pub fn cache(&mut self, values: &Values) -> bool {
-        self.space.cache(values)
+        self.keyspace.cache(values)
     }
 
     /// Whether it is time for [`Store::archive`].
     #[must_use]
     pub fn has_to_archive(&self) -> bool {
-        self.space.has_to_archive()
+        self.keyspace.has_to_archive()
     }
 
     /// Whether [`Store::archive`] is urgent, because the cache is over its capacity.
     #[must_use]
     pub fn has_to_evict(&self) -> bool {
-        self.space.has_to_evict()
+        self.keyspace.has_to_evict()
     }
 
     /// Visits at most `budget` changes, and frees the values that they replaced or that exceed the
     /// cache. Returns less than `budget` if there is nothing left to do.
     pub fn archive(&mut self, budget: usize) -> usize {
-        self.space.archive(budget)
+        self.keyspace.archive(budget)
     }
 }
 
 /// Returns the hash of a put's row.
-pub(super) fn hash_of_pair(at: Revision, record: &[u8]) -> u64 {
+pub(super) fn hash_put_row(at: Revision, record: &[u8]) -> u64 {
     hash_of(&pair_key(at), record)
 }

@@ -40,7 +40,7 @@ pub struct Cluster {
 
 /// A member's role in the member list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Standing {
+pub enum MemberRole {
     /// A non-voting member.
     Learner,
     /// A voter, or a member that becomes one once it has caught up.
@@ -91,13 +91,13 @@ impl Cluster {
         let mut removed = core::mem::take(&mut self.removed);
         removed.extend(self.members.iter().map(|member| NodeId(member.id)));
         removed.retain(|gone| members.iter().all(|member| member.id != gone.0));
-        *self = Self { voters: all_vote(&members), members, leaving: Vec::new(), removed };
+        *self = Self { voters: default_voters(&members), members, leaving: Vec::new(), removed };
     }
 
     /// Adds a member, which is not a voter yet.
     pub fn add(&mut self, member: Member) {
-        let at = self.members.partition_point(|each| each.id < member.id);
-        self.members.insert(at, member);
+        let index = self.members.partition_point(|each| each.id < member.id);
+        self.members.insert(index, member);
         assert!(is_sorted(&self.members), "a member is added twice");
     }
 
@@ -119,7 +119,7 @@ impl Cluster {
 
     /// Applies a new Raft configuration. Returns the removals that it completes, with their
     /// requests.
-    pub fn settle(&mut self, voters: Configuration) -> Vec<(NodeId, RequestId)> {
+    pub fn set_voters(&mut self, voters: Configuration) -> Vec<(NodeId, RequestId)> {
         self.voters = voters;
         let voters = &self.voters;
         let gone: Vec<(NodeId, RequestId)> =
@@ -143,29 +143,29 @@ impl Cluster {
     /// Records the name and client URLs that a member published (CL-7). Returns whether it is a
     /// member.
     pub fn publish(&mut self, publish: Publish) -> bool {
-        let note = |member: &mut Member| {
+        let update = |member: &mut Member| {
             member.name = publish.name;
             member.client_ur_ls = publish.client_urls;
         };
-        self.change(NodeId(publish.id), note).is_some()
+        self.change(NodeId(publish.id), update).is_some()
     }
 
     /// Returns the facts for consensus about all current and removed members.
     pub fn facts(&self) -> impl Iterator<Item = Fact> + '_ {
         let listed = self.members.iter().map(|member| {
             let id = NodeId(member.id);
-            Fact::MemberListed(id, self.standing(id, member))
+            Fact::MemberListed(id, self.role_of(id, member))
         });
         listed.chain(self.removed.iter().copied().map(Fact::MemberRemoved))
     }
 
-    fn standing(&self, id: NodeId, member: &Member) -> Standing {
+    fn role_of(&self, id: NodeId, member: &Member) -> MemberRole {
         if self.is_leaving(id) {
-            Standing::Leaving
+            MemberRole::Leaving
         } else if member.is_learner {
-            Standing::Learner
+            MemberRole::Learner
         } else {
-            Standing::Voter { started: !member.name.is_empty() }
+            MemberRole::Voter { started: !member.name.is_empty() }
         }
     }
 
@@ -181,7 +181,7 @@ impl Cluster {
         let table = wire::Configuration {
             members: members.clone(),
             // Omitting this keeps the row of an unchanged cluster readable by release 0.1.0.
-            voters: (*voters != all_vote(members)).then(|| voters.into()),
+            voters: (*voters != default_voters(members)).then(|| voters.into()),
             leaving: leaving.collect(),
             removed: removed.iter().map(|id| id.0).collect(),
         };
@@ -199,7 +199,7 @@ impl Cluster {
             (NodeId(id), RequestId { member: NodeId(member), boot, n })
         });
         let cluster = Self {
-            voters: voters.as_ref().map_or_else(|| all_vote(&members), Configuration::from),
+            voters: voters.as_ref().map_or_else(|| default_voters(&members), Configuration::from),
             members,
             leaving: leaving.collect(),
             removed: removed.into_iter().map(NodeId).collect(),
@@ -212,7 +212,7 @@ impl Cluster {
     }
 }
 
-fn all_vote(members: &[Member]) -> Configuration {
+fn default_voters(members: &[Member]) -> Configuration {
     let voters = members.iter().filter(|member| !member.is_learner);
     Configuration::of(voters.map(|member| NodeId(member.id)))
 }

@@ -36,35 +36,35 @@ pub struct Swept {
 
 impl Store {
     pub(super) fn compact(&mut self, compaction: &CompactionRequest) -> Outcome {
-        self.space.compact(compaction.revision)?;
+        self.keyspace.compact(compaction.revision)?;
         Ok(Response::Compact(CompactionResponse { header: self.header() }))
     }
 
     /// Returns the revision up to which removal must be durable before a physical compaction
     /// responds (KV-26): the new compact revision, or the current one if the request failed as
     /// already compacted.
-    pub(super) fn awaits(&self, outcome: &Outcome) -> Option<i64> {
+    pub(super) fn awaited_removal(&self, outcome: &Outcome) -> Option<i64> {
         let waits = *outcome != Err(Refusal::FutureRevision);
-        self.space.removal().compacted().filter(|_| waits)
+        self.keyspace.removal().compacted().filter(|_| waits)
     }
 
     /// Hashes up to `budget` records of the history that the last compaction discards (KV-39).
     /// Returns whether more remain. Call it until then before [`Store::sweep`], or the hash is lost.
     pub fn hash_compaction(&mut self, budget: usize) -> bool {
-        self.space.hash_compaction(budget)
+        self.keyspace.hash_compaction(budget)
     }
 
     /// Returns the hash at `revision` from just before a recent compaction to it (KV-39).
     #[must_use]
     pub fn compaction_hash(&self, revision: i64) -> Option<KvHash> {
-        self.space.compaction_hash(revision)
+        self.keyspace.compaction_hash(revision)
     }
 
     /// Removes a part of the compacted history: visits at most `budget` changes, and removes at
     /// most two for each. The rows go to the image like those of an entry.
     pub fn sweep(&mut self, budget: usize) -> Swept {
         assert!(budget > 0, "a step needs a budget");
-        let (removed, left) = self.space.sweep(budget);
+        let (removed, left) = self.keyspace.sweep(budget);
         let mut rows = Vec::with_capacity(removed.len());
         for (at, stored) in removed {
             let key = RowKey::Record(at, stored.kind()).encode();
@@ -84,12 +84,12 @@ impl Store {
     /// durable yet.
     #[must_use]
     pub fn removed(&self) -> Option<i64> {
-        self.space.removal().finished()
+        self.keyspace.removal().finished()
     }
 
     /// Whether there is anything left to remove, pinned or not.
     #[must_use]
     pub fn has_to_sweep(&self) -> bool {
-        self.space.removal().finished() != self.space.removal().compacted()
+        self.keyspace.removal().finished() != self.keyspace.removal().compacted()
     }
 }

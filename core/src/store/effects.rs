@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::cluster::Standing;
+use super::cluster::MemberRole;
 use super::held::Held;
 use super::lease::Span;
 use super::mvcc::Written;
@@ -10,7 +10,7 @@ use super::rows::{Row, Tally};
 use crate::api::etcdserverpb::ResponseHeader;
 use crate::api::wire::V2Action;
 use crate::api::{Login, Refusal, Response, TokenId, short_header};
-use crate::request::Answer;
+use crate::request::RequestOutcome;
 use crate::types::{LeaseId, NodeId, RequestId, Seconds};
 use crate::version::ClusterVersion;
 
@@ -18,7 +18,7 @@ use crate::version::ClusterVersion;
 #[derive(Debug, Default)]
 pub struct Effects {
     /// Results for waiting calls. Those for other members' clients are dropped.
-    pub answers: Vec<(RequestId, Answer)>,
+    pub answers: Vec<(RequestId, RequestOutcome)>,
     /// Results of physical compactions, held until the removal is durable.
     pub held: Held,
     /// Rows to write to the backend.
@@ -62,7 +62,7 @@ pub enum Fact {
     /// The checkpointed TTL that the next leader uses, or `None` after a renewal (LE-14).
     LeaseRemaining(LeaseId, Option<Seconds>),
     /// A member is in the member list, with this role.
-    MemberListed(NodeId, Standing),
+    MemberListed(NodeId, MemberRole),
     /// A member was permanently removed.
     MemberRemoved(NodeId),
     /// Returns the cluster version.
@@ -74,10 +74,15 @@ pub(super) type Outcome = Result<Response, Refusal>;
 
 impl Effects {
     /// Adds a result. If it awaits a revision, it is held until history is removed up to there.
-    pub(super) fn answer(&mut self, id: RequestId, answer: Answer, awaits: Option<i64>) {
-        match awaits {
-            None => self.answers.push((id, answer)),
-            Some(revision) => self.held.hold(revision, id, answer),
+    pub(super) fn respond(
+        &mut self,
+        id: RequestId,
+        result: RequestOutcome,
+        awaited_revision: Option<i64>,
+    ) {
+        match awaited_revision {
+            None => self.answers.push((id, result)),
+            Some(revision) => self.held.hold(revision, id, result),
         }
     }
 

@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::request::Answer;
+use crate::request::RequestOutcome;
 use crate::types::RequestId;
 
 /// How long readers may delay a response. Most reads finish sooner.
@@ -16,15 +16,15 @@ const MAX_BLOCKED: Duration = Duration::from_secs(1);
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Held {
     durable: Option<i64>,
-    waiting: Vec<(i64, RequestId, Answer)>,
+    waiting: Vec<(i64, RequestId, RequestOutcome)>,
     /// The first and the latest time at which removal was found blocked, while it is.
     blocked: Option<(Duration, Duration)>,
 }
 
 impl Held {
     /// Holds a response until removal up to the compact revision `revision` is durable.
-    pub fn hold(&mut self, revision: i64, id: RequestId, answer: Answer) {
-        self.waiting.push((revision, id, answer));
+    pub fn hold(&mut self, revision: i64, id: RequestId, response: RequestOutcome) {
+        self.waiting.push((revision, id, response));
     }
 
     /// Takes over the responses that `other` holds.
@@ -50,12 +50,12 @@ impl Held {
     }
 
     /// Takes the responses that no longer need to wait.
-    pub fn release(&mut self) -> Vec<(RequestId, Answer)> {
+    pub fn release(&mut self) -> Vec<(RequestId, RequestOutcome)> {
         let is_overdue = self.blocked.is_some_and(|(since, now)| now >= since + MAX_BLOCKED);
         let is_due =
             |(revision, ..): &mut (i64, _, _)| is_overdue || Some(*revision) <= self.durable;
         let due = self.waiting.extract_if(.., is_due);
-        due.map(|(_, id, answer)| (id, answer)).collect()
+        due.map(|(_, id, response)| (id, response)).collect()
     }
 
     /// Whether syncing a batch with this `removed` would release a response.

@@ -20,13 +20,13 @@ use crate::types::LogId;
 
 /// The lower bound on the row count of a full batch. Rows are limited as well as bytes, because
 /// small ones take more memory than their size.
-const FEWEST_ROWS: usize = 10_000;
+const MIN_BATCH_ROWS: usize = 10_000;
 /// The upper bound on the row count of a full batch.
-const MOST_ROWS: usize = 25_000;
+const MAX_BATCH_ROWS: usize = 25_000;
 /// Within those bounds, a batch holds the store's row count divided by this. Small stores need
 /// small batches, because replaced values stay in memory until written. Large stores need large
 /// ones, because merging a batch takes longer there.
-const BATCHES: u64 = 16;
+const BATCH_DIVISOR: u64 = 16;
 /// The size of a full batch. The Raft log may keep its commands in memory until it is written.
 const FULL_BYTES: usize = 32 << 20;
 
@@ -37,7 +37,7 @@ pub struct Image {
     bytes: usize,
     /// The size of the commands applied since the last batch. Even those that produced no rows stay
     /// in the log until the next one.
-    commands: usize,
+    command_bytes: usize,
     /// The row count at which the next batch is full.
     full_rows: usize,
     /// The position of the last batch.
@@ -63,13 +63,13 @@ impl Image {
     /// Creates an empty buffer.
     #[must_use]
     pub fn new(_: Option<Bug>) -> Self {
-        Self { rows: Vec::new(), bytes: 0, commands: 0, full_rows: FEWEST_ROWS, last: None }
+        Self { rows: Vec::new(), bytes: 0, command_bytes: 0, full_rows: MIN_BATCH_ROWS, last: None }
     }
 
     /// Returns the number of rows in a full batch, for a store with `total` rows.
     pub(super) fn batch_rows(total: u64) -> usize {
-        let rows = usize::try_from(total / BATCHES).unwrap_or(usize::MAX);
-        rows.clamp(FEWEST_ROWS, MOST_ROWS)
+        let rows = usize::try_from(total / BATCH_DIVISOR).unwrap_or(usize::MAX);
+        rows.clamp(MIN_BATCH_ROWS, MAX_BATCH_ROWS)
     }
 
     /// Adds the rows of an applied entry, or of a step of removal.
@@ -82,7 +82,7 @@ impl Image {
 
     /// Accounts for the commands of applied entries.
     pub fn note(&mut self, entries: &[Entry]) {
-        self.commands += entries.iter().map(|entry| entry.command.len()).sum::<usize>();
+        self.command_bytes += entries.iter().map(|entry| entry.command.len()).sum::<usize>();
     }
 
     /// Drops all waiting rows: the store was replaced by a snapshot.
@@ -100,7 +100,7 @@ impl Image {
     /// Whether a batch must be taken now.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.is_large() || self.commands >= FULL_BYTES
+        self.is_large() || self.command_bytes >= FULL_BYTES
     }
 
     fn is_large(&self) -> bool {
@@ -117,7 +117,7 @@ impl Image {
         let mut rows =
             core::mem::replace(&mut self.rows, Vec::with_capacity(expected + expected / 8));
         rows.push(position.encode());
-        (self.bytes, self.commands) = (0, 0);
+        (self.bytes, self.command_bytes) = (0, 0);
         let Position { applied, removed, revision, .. } = position;
         let last = self.last.replace(position);
         assert!(

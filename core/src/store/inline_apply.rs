@@ -11,28 +11,28 @@ use crate::api::wire::Command;
 use crate::api::wire::command::Action;
 use crate::entry::Entry;
 
-const ENTRIES: usize = 8;
-const BYTES: usize = 16 << 10;
+const MAX_ENTRIES: usize = 8;
+const MAX_BYTES: usize = 16 << 10;
 
 /// Whether these entries can be applied within a few microseconds.
 #[must_use]
-pub fn are_brief(entries: &[Entry]) -> bool {
-    entries.len() <= ENTRIES
-        && entries.iter().map(|entry| entry.command.len()).sum::<usize>() <= BYTES
-        && entries.iter().all(is_brief)
+pub fn can_apply_inline(entries: &[Entry]) -> bool {
+    entries.len() <= MAX_ENTRIES
+        && entries.iter().map(|entry| entry.command.len()).sum::<usize>() <= MAX_BYTES
+        && entries.iter().all(is_cheap)
 }
 
-fn is_brief(entry: &Entry) -> bool {
+fn is_cheap(entry: &Entry) -> bool {
     let action = Command::decode(entry.command.clone()).ok().and_then(|command| command.action);
     let Some(action) = action else { return false };
     // `ignore_value` copies the existing value, which may be large.
     matches!(&action, Action::Put(put) if !put.ignore_value)
         || matches!(&action, Action::LeaseGrant(_))
         || matches!(&action, Action::DeleteRange(delete) if delete.range_end.is_empty())
-        || matches!(&action, Action::Txn(txn) if is_of_single_keys(txn))
+        || matches!(&action, Action::Txn(txn) if is_cheap_txn(txn))
 }
 
-fn is_of_single_keys(txn: &TxnRequest) -> bool {
+fn is_cheap_txn(txn: &TxnRequest) -> bool {
     let mut operations = txn.success.iter().chain(&txn.failure);
     txn.compare.iter().all(|compare| compare.range_end.is_empty())
         && operations.all(|operation| match &operation.request {
@@ -62,42 +62,51 @@ mod tests {
         entry(Action::Put(PutRequest { value: vec![0; size].into(), ..PutRequest::default() }))
     }
 
-    fn otherwise(request: Request) -> Action {
+    fn in_failure_branch(request: Request) -> Action {
         let failure = vec![RequestOp { request: Some(request) }];
         Action::Txn(TxnRequest { failure, ..TxnRequest::default() })
     }
 
     #[test]
-    fn few_small_entries_are_brief() {
-        assert!(are_brief(&vec![put(256); ENTRIES]));
-        assert!(!are_brief(&vec![put(256); ENTRIES + 1]));
-        assert!(!are_brief(&[put(BYTES / 2), put(BYTES / 2)]));
+    fn few_small_entries_apply_inline() {
+        assert!(can_apply_inline(&vec![put(256); MAX_ENTRIES]));
+        assert!(!can_apply_inline(&vec![put(256); MAX_ENTRIES + 1]));
+        assert!(!can_apply_inline(&[put(MAX_BYTES / 2), put(MAX_BYTES / 2)]));
     }
 
     #[test]
-    fn a_small_entry_that_may_touch_many_keys_or_the_disk_is_not() {
+    fn entries_that_may_touch_many_keys_or_the_disk_do_not_apply_inline() {
         let (one, all) = (DeleteRangeRequest::default(), || "\0".into());
         let many = DeleteRangeRequest { range_end: all(), ..one.clone() };
         let get = RangeRequest::default;
         let compare = vec![Compare { range_end: all(), ..Compare::default() }];
         let keeps = PutRequest { ignore_value: true, ..PutRequest::default() };
         let cases = [
-            (otherwise(Request::RequestPut(PutRequest::default())), true),
-            (otherwise(Request::RequestPut(keeps.clone())), false),
+            (in_failure_branch(Request::RequestPut(PutRequest::default())), true),
+            (in_failure_branch(Request::RequestPut(keeps.clone())), false),
             (Action::Put(keeps), false),
             (Action::DeleteRange(one.clone()), true),
-            (otherwise(Request::RequestDeleteRange(one)), true),
-            (otherwise(Request::RequestRange(get())), true),
+            (in_failure_branch(Request::RequestDeleteRange(one)), true),
+            (in_failure_branch(Request::RequestRange(get())), true),
             (Action::DeleteRange(many.clone()), false),
-            (otherwise(Request::RequestDeleteRange(many)), false),
-            (otherwise(Request::RequestRange(RangeRequest { range_end: all(), ..get() })), false),
-            (otherwise(Request::RequestRange(RangeRequest { revision: 2, ..get() })), false),
-            (otherwise(Request::RequestTxn(TxnRequest::default())), false),
+            (in_failure_branch(Request::RequestDeleteRange(many)), false),
+            (
+                in_failure_branch(Request::RequestRange(RangeRequest {
+                    range_end: all(),
+                    ..get()
+                })),
+                false,
+            ),
+            (
+                in_failure_branch(Request::RequestRange(RangeRequest { revision: 2, ..get() })),
+                false,
+            ),
+            (in_failure_branch(Request::RequestTxn(TxnRequest::default())), false),
             (Action::Txn(TxnRequest { compare, ..TxnRequest::default() }), false),
             (Action::LeaseRevoke(LeaseRevokeRequest::default()), false),
         ];
-        for (action, brief) in cases {
-            assert_eq!(are_brief(&[put(1), entry(action.clone())]), brief, "{action:?}");
+        for (action, expected) in cases {
+            assert_eq!(can_apply_inline(&[put(1), entry(action.clone())]), expected, "{action:?}");
         }
     }
 }

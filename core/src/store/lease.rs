@@ -133,7 +133,7 @@ impl Leases {
 
     /// Updates the key sets after a write. Call it for every change. The new record's lease must
     /// exist.
-    pub fn follow(&mut self, written: &Written) {
+    pub fn on_write(&mut self, written: &Written) {
         if self.table.is_empty() {
             return; // No lease exists, so no key is attached.
         }

@@ -37,7 +37,7 @@ use crate::types::LeaseId;
 /// Builds a store from rows in key order.
 #[derive(Debug)]
 pub struct Loader {
-    table: Option<Table>,
+    partial: Option<PartialStore>,
     last_key: Vec<u8>,
     /// How much superseded history stays in memory, or `None` for all of it.
     recent: Option<Recent>,
@@ -47,9 +47,9 @@ pub struct Loader {
 
 /// The state built from the rows read so far.
 #[derive(Debug)]
-struct Table {
+struct PartialStore {
     position: Position,
-    space: KeySpace,
+    keyspace: KeySpace,
     leases: Leases,
     /// The keys that have a lease. They are attached at the end, because records precede leases.
     attached: BTreeMap<Box<[u8]>, LeaseId>,
@@ -61,14 +61,14 @@ struct Table {
     tally: Tally,
     newest: Option<Revision>,
     /// Whether the position has sums to verify the rows against.
-    is_summed: bool,
+    has_sums: bool,
 }
 
 impl Loader {
     /// Creates a loader that keeps all values in memory.
     #[must_use]
     pub fn new() -> Self {
-        Self { table: None, last_key: Vec::new(), recent: None, cache: None }
+        Self { partial: None, last_key: Vec::new(), recent: None, cache: None }
     }
 
     /// Keeps only `recent` superseded values in memory, so that startup needs no more memory than
@@ -88,19 +88,19 @@ impl Loader {
 
     /// Prepares for rows that no store has written, such as a backup's. They are validated against
     /// `position`, except for its sums.
-    pub(super) fn behind(self, position: Position) -> Self {
-        Self { table: Some(Table { is_summed: false, ..self.table_at(position) }), ..self }
+    pub(super) fn with_position(self, position: Position) -> Self {
+        Self { partial: Some(PartialStore { has_sums: false, ..self.start_at(position) }), ..self }
     }
 
-    fn table_at(&self, position: Position) -> Table {
-        let mut table = Table::at(position);
+    fn start_at(&self, position: Position) -> PartialStore {
+        let mut partial = PartialStore::at(position);
         if let Some(recent) = self.recent {
-            table.space.archive_in(Arc::new(Loading), recent);
+            partial.keyspace.archive_in(Arc::new(Loading), recent);
         }
         if let Some(bytes) = self.cache {
-            table.space.limit_cache(bytes);
+            partial.keyspace.limit_cache(bytes);
         }
-        table
+        partial
     }
 
     /// Validates and loads the next row.
@@ -110,34 +110,36 @@ impl Loader {
         }
         self.last_key.clear();
         self.last_key.extend_from_slice(key);
-        match (RowKey::parse(key)?, &mut self.table) {
-            (RowKey::Position, _) => self.table = Some(self.table_at(Position::parse(value)?)),
+        match (RowKey::parse(key)?, &mut self.partial) {
+            (RowKey::Position, _) => self.partial = Some(self.start_at(Position::parse(value)?)),
             (_, None) => return Err(Damage::row(key, "has no position before it")),
-            (RowKey::Record(at, kind), Some(table)) => return table.record(key, at, kind, value),
-            (RowKey::Lease(id), Some(table)) => return table.lease(key, id, value),
-            (RowKey::Members, Some(table)) => return table.members(key, value),
-            (RowKey::Alarm(alarm), Some(table)) => {
+            (RowKey::Record(at, kind), Some(partial)) => {
+                return partial.load_record(key, at, kind, value);
+            }
+            (RowKey::Lease(id), Some(partial)) => return partial.load_lease(key, id, value),
+            (RowKey::Members, Some(partial)) => return partial.load_members(key, value),
+            (RowKey::Alarm(alarm), Some(partial)) => {
                 if !value.is_empty() {
                     return Err(Damage::row(key, "has a value"));
                 }
-                table.alarms.load(alarm);
-                table.tally.add(key, value);
+                partial.alarms.load(alarm);
+                partial.tally.add(key, value);
             }
-            (RowKey::Version, Some(table)) => {
-                table.version = Version::parse(key, value)?;
-                table.tally.add(key, value);
+            (RowKey::Version, Some(partial)) => {
+                partial.version = Version::parse(key, value)?;
+                partial.tally.add(key, value);
             }
-            (RowKey::V2Node(path), Some(table)) => {
-                table.v2.load_node(key, path, value)?;
-                table.tally.add(key, value);
+            (RowKey::V2Node(path), Some(partial)) => {
+                partial.v2.load_node(key, path, value)?;
+                partial.tally.add(key, value);
             }
-            (RowKey::V2Event(index), Some(table)) => {
-                table.v2.load_event(key, index, value)?;
-                table.tally.add(key, value);
+            (RowKey::V2Event(index), Some(partial)) => {
+                partial.v2.load_event(key, index, value)?;
+                partial.tally.add(key, value);
             }
-            (row @ (RowKey::Role(_) | RowKey::Auth | RowKey::User(_)), Some(table)) => {
-                table.auth.load(row, key, value)?;
-                table.tally.add(key, value);
+            (row @ (RowKey::Role(_) | RowKey::Auth | RowKey::User(_)), Some(partial)) => {
+                partial.auth.load(row, key, value)?;
+                partial.tally.add(key, value);
             }
         }
         Ok(())
@@ -145,7 +147,7 @@ impl Loader {
 
     /// Returns the store, if no row is missing. Without any row, it is empty.
     pub fn finish(self) -> Result<Store, Damage> {
-        self.table.map_or_else(|| Ok(Store::new()), Table::finish)
+        self.partial.map_or_else(|| Ok(Store::new()), PartialStore::finish)
     }
 }
 
@@ -155,12 +157,12 @@ impl Default for Loader {
     }
 }
 
-impl Table {
+impl PartialStore {
     fn at(position: Position) -> Self {
         let removal = Removal::at(position.compacted, position.removed);
         Self {
             position,
-            space: KeySpace::at(position.revision, removal),
+            keyspace: KeySpace::at(position.revision, removal),
             leases: Leases::default(),
             attached: BTreeMap::new(),
             cluster: Cluster::default(),
@@ -170,48 +172,54 @@ impl Table {
             v2: V2Keys::default(),
             tally: Tally::default(),
             newest: None,
-            is_summed: true,
+            has_sums: true,
         }
     }
 
-    fn record(&mut self, key: &[u8], at: Revision, kind: Kind, value: &[u8]) -> Result<(), Damage> {
-        let damage = |what: &str| Err(Damage::row(key, what));
+    fn load_record(
+        &mut self,
+        key: &[u8],
+        at: Revision,
+        kind: Kind,
+        value: &[u8],
+    ) -> Result<(), Damage> {
+        let corrupt = |what: &str| Err(Damage::row(key, what));
         let Some(view) = View::parse(value) else {
-            return damage("is not a valid record");
+            return corrupt("is not a valid record");
         };
         if view.is_tombstone() != (kind == Kind::Tombstone) {
-            return damage("is not consistent with its tombstone marker");
+            return corrupt("is not consistent with its tombstone marker");
         }
         if at.main > self.position.revision {
-            return damage("is newer than the position");
+            return corrupt("is newer than the position");
         }
         if self.should_be_removed(at, &view) {
-            return damage("should have been removed");
+            return corrupt("should have been removed");
         }
         if !self.is_next(at) {
-            return damage("leaves a gap in the revisions");
+            return corrupt("leaves a gap in the revisions");
         }
-        if !self.is_summed
-            && self.space.last(view.key).is_some_and(|(last, _)| last.main == at.main)
+        if !self.has_sums
+            && self.keyspace.last(view.key).is_some_and(|(last, _)| last.main == at.main)
         {
             // A backup has no feature level, so its records determine it.
             self.position.feature_level = FeatureLevel::REPEATED_KEYS;
         }
         if !self.follows(at, &view) {
-            return damage("is inconsistent with the previous record of the same key");
+            return corrupt("is inconsistent with the previous record of the same key");
         }
         let hash = self.tally.add(key, value);
-        self.note_lease(&view);
-        self.space.restore(at, &view, value, hash);
-        if self.space.has_to_archive() {
-            self.space.archive(usize::MAX);
+        self.track_lease(&view);
+        self.keyspace.restore(at, &view, value, hash);
+        if self.keyspace.has_to_archive() {
+            self.keyspace.archive(usize::MAX);
         }
         self.newest = Some(at);
         Ok(())
     }
 
     /// Tracks a key's lease, which its newest record determines.
-    fn note_lease(&mut self, view: &View<'_>) {
+    fn track_lease(&mut self, view: &View<'_>) {
         if view.lease != 0 {
             self.attached.insert(view.key.into(), LeaseId(view.lease));
         } else if !self.attached.is_empty() {
@@ -219,7 +227,7 @@ impl Table {
         }
     }
 
-    fn lease(&mut self, key: &[u8], id: LeaseId, value: &[u8]) -> Result<(), Damage> {
+    fn load_lease(&mut self, key: &[u8], id: LeaseId, value: &[u8]) -> Result<(), Damage> {
         let span = Span::parse(key, value)?;
         if span.since > self.position.applied.index {
             return Err(Damage::row(key, "is newer than the position"));
@@ -241,7 +249,7 @@ impl Table {
         Ok(())
     }
 
-    fn members(&mut self, key: &[u8], value: &[u8]) -> Result<(), Damage> {
+    fn load_members(&mut self, key: &[u8], value: &[u8]) -> Result<(), Damage> {
         self.cluster = Cluster::parse(key, value)?;
         self.tally.add(key, value);
         Ok(())
@@ -253,7 +261,7 @@ impl Table {
         let removed = self.position.removed.filter(|removed| at.main <= *removed);
         removed.is_some_and(|removed| {
             let dead = view.is_tombstone() && at.main < removed;
-            dead || self.space.last(view.key).is_some_and(|(last, _)| last.main < removed)
+            dead || self.keyspace.last(view.key).is_some_and(|(last, _)| last.main < removed)
         })
     }
 
@@ -273,7 +281,7 @@ impl Table {
 
     /// Whether a record is a valid successor of its key's previous record.
     fn follows(&self, at: Revision, view: &View<'_>) -> bool {
-        let last = self.space.last(view.key);
+        let last = self.keyspace.last(view.key);
         let may_repeat = self.position.feature_level >= FeatureLevel::REPEATED_KEYS;
         let conflicts = |(before, record): (Revision, &Record)| {
             before.main == at.main
@@ -285,16 +293,17 @@ impl Table {
         let alive = last.map(|(_, record)| record.view()).filter(|before| !before.is_tombstone());
         // Removal deletes the oldest records first, so the first remaining one may have any
         // version.
-        let cut = last.is_none() && at.main <= self.compacted();
+        let may_be_truncated = last.is_none() && at.main <= self.compacted();
         if view.is_tombstone() {
-            return alive.is_some() || cut;
+            return alive.is_some() || may_be_truncated;
         }
-        let born = view.create == at.main && view.version == 1;
-        let older = 0 < view.create && view.create < at.main && view.version > 1;
-        let lives_on = |before: View<'_>| {
+        let is_creation = view.create == at.main && view.version == 1;
+        let is_update = 0 < view.create && view.create < at.main && view.version > 1;
+        let continues = |before: View<'_>| {
             view.create == before.create && view.version.checked_sub(1) == Some(before.version)
         };
-        view.modified == at.main && alive.map_or(born || (cut && older), lives_on)
+        view.modified == at.main
+            && alive.map_or(is_creation || (may_be_truncated && is_update), continues)
     }
 
     fn compacted(&self) -> i64 {
@@ -306,7 +315,7 @@ impl Table {
         let compacted = self.compacted();
         let Self {
             mut position,
-            space,
+            keyspace,
             leases,
             cluster,
             auth,
@@ -315,10 +324,10 @@ impl Table {
             v2,
             tally,
             newest,
-            is_summed,
+            has_sums,
             ..
         } = self;
-        if !is_summed {
+        if !has_sums {
             (position.sum, position.size) = (tally.sum, tally.bytes);
         }
         let reached = newest.map_or(1, |newest| newest.main).max(compacted);
@@ -336,7 +345,7 @@ impl Table {
         let auth = Arc::new(auth);
         Ok(Store {
             applied,
-            space,
+            keyspace,
             leases,
             cluster,
             auth,

@@ -16,7 +16,7 @@ use crate::api::wire::member_change::Change;
 use crate::api::wire::{self, MemberChange, Publish, Voters};
 use crate::api::{Refusal, Response};
 use crate::quorum::{Configuration, majority};
-use crate::request::Answer;
+use crate::request::RequestOutcome;
 use crate::types::{NodeId, RequestId};
 
 impl Cluster {
@@ -28,7 +28,7 @@ impl Cluster {
         let before = self.row();
         self.configure(configuration.members);
         out.replace(before, self.row());
-        self.tell_members(out);
+        self.report_members(out);
         Response::Done
     }
 
@@ -37,7 +37,7 @@ impl Cluster {
         let before = self.row();
         if self.publish(publish) {
             out.replace(before, self.row());
-            self.tell_members(out);
+            self.report_members(out);
         }
         Response::Done
     }
@@ -50,16 +50,16 @@ impl Cluster {
         request: Option<RequestId>,
         out: &mut Recorder<'_>,
     ) -> Outcome {
-        let (Some(what), Some(request)) = (&change.change, request) else {
+        let (Some(kind), Some(request)) = (&change.change, request) else {
             panic!("a change of members without a change or a client is not proposed")
         };
-        let checked = self.check_members(change, what);
-        if let Change::Promote(_) = what {
+        let checked = self.check_members(change, kind);
+        if let Change::Promote(_) = kind {
             out.effects.promotions.push(checked);
         }
         checked?;
         let before = self.row();
-        let member = match what {
+        let member = match kind {
             Change::Add(member) => {
                 self.add(member.clone());
                 Some(member.clone())
@@ -74,47 +74,49 @@ impl Cluster {
             }),
         };
         out.replace(before, self.row());
-        self.tell_members(out);
-        Ok(self.members_changed(member))
+        self.report_members(out);
+        Ok(self.members_response(member))
     }
 
     /// Applies a new Raft configuration, and responds to the removals that it completes.
-    pub(super) fn settle_voters(&mut self, voters: &Voters, out: &mut Recorder<'_>) -> Response {
+    pub(super) fn apply_voters(&mut self, voters: &Voters, out: &mut Recorder<'_>) -> Response {
         let before = self.row();
-        let gone = self.settle(Configuration::from(voters));
+        let gone = self.set_voters(Configuration::from(voters));
         out.replace(before, self.row());
-        self.tell_members(out);
+        self.report_members(out);
         for (_, request) in gone {
-            out.effects.answers.push((request, Answer::Applied(Ok(self.members_changed(None)))));
+            out.effects
+                .answers
+                .push((request, RequestOutcome::Applied(Ok(self.members_response(None)))));
         }
         Response::Done
     }
 
     /// Reports the member list to consensus, and the change to the driver.
-    fn tell_members(&self, out: &mut Recorder<'_>) {
+    fn report_members(&self, out: &mut Recorder<'_>) {
         out.effects.facts.extend(self.facts());
         out.effects.members = true;
     }
 
     /// Responses of the cluster service carry no revision (CL-4).
-    fn members_changed(&self, member: Option<Member>) -> Response {
+    fn members_response(&self, member: Option<Member>) -> Response {
         let header = Some(ResponseHeader::default());
         Response::Members { header, member, members: self.members().to_vec() }
     }
 
-    fn check_members(&self, change: &MemberChange, what: &Change) -> Result<(), Refusal> {
-        match what {
+    fn check_members(&self, change: &MemberChange, kind: &Change) -> Result<(), Refusal> {
+        match kind {
             Change::Add(member) => self.check_added(change, member),
             Change::Remove(id) => self.check_removed(change, NodeId(*id)),
             Change::Promote(id) => self.check_promoted(change, NodeId(*id)),
             Change::Update(update) => {
-                self.known(NodeId(update.id))?;
+                self.existing_member(NodeId(update.id))?;
                 self.check_urls(update)
             }
         }
     }
 
-    fn known(&self, id: NodeId) -> Result<&Member, Refusal> {
+    fn existing_member(&self, id: NodeId) -> Result<&Member, Refusal> {
         self.member(id).ok_or(Refusal::MemberNotFound)
     }
 
@@ -127,16 +129,16 @@ impl Cluster {
     }
 
     fn check_added(&self, change: &MemberChange, member: &Member) -> Result<(), Refusal> {
-        let counted = self.counted();
+        let voters = self.listed_voters();
         // The quorum includes the new member, which has not started.
-        let quorum = majority(counted.len() + 1);
-        let started = counted.iter().filter(|member| is_started(member)).count();
+        let quorum = majority(voters.len() + 1);
+        let started = voters.iter().filter(|member| is_started(member)).count();
         // A cluster of one may grow.
-        let grows = started == 1 && counted.len() == 1;
+        let grows = started == 1 && voters.len() == 1;
         if change.strict && !member.is_learner && started < quorum && !grows {
             return Err(Refusal::NotEnoughStarted);
         }
-        if change.strict && !grows && heard(change, &counted) < quorum {
+        if change.strict && !grows && active_count(change, &voters) < quorum {
             return Err(Refusal::Unhealthy);
         }
         let id = NodeId(member.id);
@@ -155,10 +157,10 @@ impl Cluster {
     }
 
     fn check_removed(&self, change: &MemberChange, id: NodeId) -> Result<(), Refusal> {
-        if self.known(id)?.is_learner {
+        if self.existing_member(id)?.is_learner {
             return Ok(());
         }
-        let mut rest = self.counted();
+        let mut rest = self.listed_voters();
         let before = rest.len();
         rest.retain(|member| member.id != id.0);
         let started = rest.iter().filter(|member| is_started(member)).count();
@@ -167,29 +169,29 @@ impl Cluster {
         }
         // Removing a member that is down cannot cost the quorum.
         let is_up = change.heard.contains(&id.0) && rest.len() < before;
-        if change.strict && is_up && heard(change, &rest) < majority(rest.len()) {
+        if change.strict && is_up && active_count(change, &rest) < majority(rest.len()) {
             return Err(Refusal::Unhealthy);
         }
         Ok(())
     }
 
     fn check_promoted(&self, change: &MemberChange, id: NodeId) -> Result<(), Refusal> {
-        if !self.known(id)?.is_learner {
+        if !self.existing_member(id)?.is_learner {
             return Err(Refusal::NotLearner);
         }
         if !change.in_step.contains(&id.0) {
             return Err(Refusal::LearnerNotReady);
         }
-        let counted = self.counted();
-        let started = counted.iter().filter(|member| is_started(member)).count();
-        if change.strict && started + 1 < majority(counted.len() + 1) {
+        let voters = self.listed_voters();
+        let started = voters.iter().filter(|member| is_started(member)).count();
+        if change.strict && started + 1 < majority(voters.len() + 1) {
             return Err(Refusal::NotEnoughStarted);
         }
         Ok(())
     }
 
     /// Returns the current and prospective voters, excluding those being removed.
-    fn counted(&self) -> Vec<&Member> {
+    fn listed_voters(&self) -> Vec<&Member> {
         let stays = |member: &&Member| !self.is_leaving(NodeId(member.id));
         self.members().iter().filter(|member| !member.is_learner).filter(stays).collect()
     }
@@ -200,6 +202,6 @@ fn is_started(member: &Member) -> bool {
 }
 
 /// Returns how many of `members` were active according to the leader.
-fn heard(change: &MemberChange, members: &[&Member]) -> usize {
+fn active_count(change: &MemberChange, members: &[&Member]) -> usize {
     members.iter().filter(|member| change.heard.contains(&member.id)).count()
 }

@@ -68,12 +68,12 @@ pub use self::auth::{Auth, PasswordHash, Target, command_target};
 pub use self::backup::{
     Backup, BackupStep, Database, Pair, Pairs, RESTORED, ReadAt, Restoration, Summary, salvage,
 };
-pub use self::cluster::Standing;
+pub use self::cluster::MemberRole;
 pub use self::compact::Swept;
 pub use self::effects::{Effects, Fact};
 pub use self::held::Held;
 pub use self::image::{Batch, Image};
-pub use self::inline_apply::are_brief;
+pub use self::inline_apply::can_apply_inline;
 pub use self::lease::Span;
 pub use self::load::Loader;
 pub use self::loads::{CacheBypass, LoadQueue, QueuedLoad};
@@ -104,6 +104,7 @@ use self::v2::V2Keys;
 use self::versions::Version;
 use crate::api::etcdserverpb::{AlarmMember, AlarmType, Member, ResponseHeader};
 use crate::api::{Method, Refusal, Subject, Unavailable, short_header};
+pub use crate::compat::renamed::store::*;
 use crate::digest::Digest;
 use crate::feature::FeatureLevel;
 use crate::quorum::Configuration;
@@ -114,7 +115,7 @@ use crate::version::{ClusterVersion, Releases};
 #[derive(Clone)]
 pub struct Store {
     applied: LogId,
-    space: KeySpace,
+    keyspace: KeySpace,
     leases: Leases,
     cluster: Cluster,
     auth: Arc<Auth>,
@@ -133,7 +134,7 @@ impl Store {
     pub fn new() -> Self {
         Self {
             applied: LogId::default(),
-            space: KeySpace::new(),
+            keyspace: KeySpace::new(),
             leases: Leases::default(),
             cluster: Cluster::default(),
             auth: Arc::new(Auth::new()),
@@ -156,13 +157,13 @@ impl Store {
     /// Returns the current revision.
     #[must_use]
     pub fn revision(&self) -> i64 {
-        self.space.revision()
+        self.keyspace.revision()
     }
 
     /// Returns the oldest readable revision, or 0 if there has been no compaction.
     #[must_use]
     pub fn compact_revision(&self) -> i64 {
-        self.space.compacted()
+        self.keyspace.compacted()
     }
 
     /// Returns the level that a member must support to read this store and the log before it.
@@ -183,7 +184,7 @@ impl Store {
     #[must_use]
     pub fn full_hash(&self) -> u64 {
         let mut tally = Tally::default();
-        for (at, record) in self.space.kept() {
+        for (at, record) in self.keyspace.kept() {
             tally.add_row(&Row::record(at, &record));
         }
         for row in self.other_rows().iter().filter(|row| row.key != position_key()) {
@@ -274,7 +275,7 @@ impl Store {
 
     /// Whether `member` has an active NOSPACE alarm.
     #[must_use]
-    pub fn is_without_room(&self, member: NodeId) -> bool {
+    pub fn has_nospace_alarm(&self, member: NodeId) -> bool {
         self.alarms.contains(Alarm { member, kind: AlarmType::Nospace.into() })
     }
 
@@ -346,7 +347,7 @@ impl Store {
 
     /// Returns the length of a key's current value, or 0 if the key does not exist.
     pub(crate) fn value_len(&self, key: &[u8]) -> u64 {
-        self.space.get(key).map_or(0, |(_, stored)| stored.value_len() as u64)
+        self.keyspace.get(key).map_or(0, |(_, stored)| stored.value_len() as u64)
     }
 
     /// Returns the high-water mark of [`Store::size_in_use`].
@@ -358,20 +359,20 @@ impl Store {
     /// Returns the number of live keys.
     #[must_use]
     pub fn keys(&self) -> usize {
-        self.space.keys()
+        self.keyspace.keys()
     }
 
     /// Returns the number of multi-step reads and copies in progress.
     #[must_use]
     pub fn readers(&self) -> usize {
-        self.space.readers()
+        self.keyspace.readers()
     }
 
     /// Prevents the removal of any record, even a compacted one, until the guard is dropped. Used
     /// to copy the whole store.
     #[must_use]
     pub fn freeze(&self) -> Freeze {
-        self.space.freeze()
+        self.keyspace.freeze()
     }
 
     /// Captures the current state. No record is physically removed until the capture is dropped.
@@ -418,8 +419,8 @@ impl Store {
             feature_level: self.feature_level,
             applied: self.applied,
             revision: self.revision(),
-            compacted: self.space.removal().compacted(),
-            removed: self.space.removal().finished(),
+            compacted: self.keyspace.removal().compacted(),
+            removed: self.keyspace.removal().finished(),
             state_hash: self.state_hash,
             sum: self.tally.sum,
             size: self.size,

@@ -168,9 +168,10 @@ impl OmittedPrevious {
     pub fn restore(&self, events: &mut [Written], store: &Store) {
         for event in events {
             let Some(previous) = self.get(event.at) else { continue };
-            let record = (previous.at(), store.space.referenced(previous).expect("it is pinned"));
+            let record =
+                (previous.at(), store.keyspace.referenced(previous).expect("it is pinned"));
             let read = |values: &mut _| {
-                store.space.read(record, iter::empty, 1, values).map(Record::clone)
+                store.keyspace.read(record, iter::empty, 1, values).map(Record::clone)
             };
             event.previous = Some(blocking(read));
         }

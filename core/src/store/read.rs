@@ -25,17 +25,17 @@ impl Store {
         cursor: Option<Cursor>,
         budget: usize,
     ) -> Result<Step, Refusal> {
-        Ok(self.find(request, cursor, budget)?.map(|found| found.response()))
+        Ok(self.range_records(request, cursor, budget)?.map(|found| found.response()))
     }
 
     /// As [`Store::range`], but returns the records instead of a message.
-    pub fn find(
+    pub fn range_records(
         &self,
         request: &RangeRequest,
         cursor: Option<Cursor>,
         budget: usize,
     ) -> Result<Step<Found>, Refusal> {
-        self.space.find(request, cursor, budget, &mut Values::default())
+        self.keyspace.find(request, cursor, budget, &mut Values::default())
     }
 
     /// Reads the first page of a streamed range, or the one at `cursor`, visiting at most `budget`
@@ -46,7 +46,7 @@ impl Store {
         cursor: Option<StreamCursor>,
         budget: usize,
     ) -> Result<StreamStep, Refusal> {
-        self.space.stream(request, cursor, budget, &mut Values::default())
+        self.keyspace.stream(request, cursor, budget, &mut Values::default())
     }
 
     /// Executes a transaction that only reads ([`txn_kind`](crate::request::txn_kind)) from its
@@ -58,7 +58,7 @@ impl Store {
         cursor: Option<TxnCursor>,
         budget: usize,
     ) -> Result<TxnStep, Refusal> {
-        self.space.read_txn(txn, cursor, budget, &mut Values::default())
+        self.keyspace.read_txn(txn, cursor, budget, &mut Values::default())
     }
 
     /// Hashes the records up to a revision as etcd's HashKV does, from the beginning or from
@@ -69,7 +69,7 @@ impl Store {
         cursor: Option<HashCursor>,
         budget: usize,
     ) -> Result<HashStep, Refusal> {
-        self.space.hash(revision, cursor, budget, &mut Values::default())
+        self.keyspace.hash(revision, cursor, budget, &mut Values::default())
     }
 
     /// Hashes every record that this member stores (MA-6), those below the compact revision
@@ -79,7 +79,7 @@ impl Store {
         cursor: Option<HashCursor>,
         budget: usize,
     ) -> Result<HashStep, Refusal> {
-        self.space.hash_stored(cursor, budget, &mut Values::default())
+        self.keyspace.hash_stored(cursor, budget, &mut Values::default())
     }
 
     /// Returns the changes of the main revisions `from..=to`, in order. Each has its previous
@@ -96,14 +96,14 @@ impl Store {
         needs: impl FnMut(Revision, &[u8]) -> Option<Detail>,
     ) -> Result<Events, Refusal> {
         let mut selection = Selection::new(from, to, budget);
-        self.space.select(&mut selection, usize::MAX, needs)?;
+        self.keyspace.select(&mut selection, usize::MAX, needs)?;
         Ok(blocking(|values| selection.read(values)))
     }
 
     /// Returns the keyspace, for reads that defer their loads. The methods above block on the
     /// backend.
     pub(crate) fn keyspace(&self) -> &KeySpace {
-        &self.space
+        &self.keyspace
     }
 
     /// Builds a TimeToLive response from the leader's result, `life` (LE-11). A lease that has been
@@ -165,7 +165,7 @@ impl Store {
     #[must_use]
     pub fn downgrade_info(&self) -> DowngradeInfo {
         let target = self.version().target;
-        let target_version = target.map(Release::whole).unwrap_or_default();
+        let target_version = target.map(Release::to_semver).unwrap_or_default();
         DowngradeInfo { enabled: target.is_some(), target_version }
     }
 

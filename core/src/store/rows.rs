@@ -56,7 +56,7 @@ const V2_NODE: u8 = b'w';
 const V2_EVENT: u8 = b'x';
 const TOMBSTONE: u8 = b't';
 /// The length of a put record's key, which is the most common kind.
-const PAIR_KEY_LEN: usize = 17;
+const PUT_KEY_LEN: usize = 17;
 
 /// The smallest key that a record could have. Only keys of records begin with it.
 pub const FIRST_RECORD: [u8; 1] = [RECORD];
@@ -73,7 +73,7 @@ pub struct Row {
 /// Corruption in the backend, a snapshot or a backup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
-    what: String,
+    message: String,
 }
 
 /// The key of a row, decoded.
@@ -151,8 +151,8 @@ impl Row {
 /// Returns the length of a record's row key.
 pub const fn record_key_len(kind: Kind) -> usize {
     match kind {
-        Kind::Put => PAIR_KEY_LEN,
-        Kind::Tombstone => PAIR_KEY_LEN + 1,
+        Kind::Put => PUT_KEY_LEN,
+        Kind::Tombstone => PUT_KEY_LEN + 1,
     }
 }
 
@@ -160,7 +160,7 @@ impl<'a> RowKey<'a> {
     /// Encodes the row key.
     pub fn encode(self) -> Bytes {
         // A full vector becomes `Bytes` without a second allocation.
-        let mut key = Vec::with_capacity(PAIR_KEY_LEN);
+        let mut key = Vec::with_capacity(PUT_KEY_LEN);
         match self {
             Self::Position => key.push(POSITION),
             Self::Members => key.push(MEMBERS),
@@ -285,11 +285,11 @@ impl Position {
 
     /// Decodes and validates the value of a position row.
     pub fn parse(value: &[u8]) -> Result<Self, Damage> {
-        let damage = |what: &str| Damage::row(&[POSITION], what);
-        let short = || damage("is not a position of 76 bytes");
+        let corrupt = |message: &str| Damage::row(&[POSITION], message);
+        let short = || corrupt("is not a position of 76 bytes");
         let (words, crc) = value.split_last_chunk::<4>().ok_or_else(short)?;
         if crc32c::crc32c(words) != u32::from_be_bytes(*crc) {
-            return Err(damage("does not match its checksum"));
+            return Err(corrupt("does not match its checksum"));
         }
         let numbers: Vec<u64> =
             words.as_chunks::<8>().0.iter().map(|word| u64::from_be_bytes(*word)).collect();
@@ -299,7 +299,7 @@ impl Position {
         };
         let feature_level = FeatureLevel((format >> 32) as u32);
         if format as u32 != LAYOUT || feature_level > FeatureLevel::LATEST {
-            return Err(damage("has an unsupported format version"));
+            return Err(corrupt("has an unsupported format version"));
         }
         let applied = LogId { index: Index(index), term: Term(term) };
         let optional = |word: u64| Some(word.cast_signed()).filter(|number| *number != NO_REVISION);
@@ -314,8 +314,9 @@ impl Position {
         let revisions = [self.removed, self.compacted, Some(self.revision)];
         let in_order =
             revisions.is_sorted() && revisions.iter().flatten().all(|revision| *revision >= 0);
-        let founded = self.applied.index.0 > 0 || (self.applied.term.0 == 0 && self.revision == 1);
-        if in_order && founded && self.revision >= 1 {
+        let is_consistent =
+            self.applied.index.0 > 0 || (self.applied.term.0 == 0 && self.revision == 1);
+        if in_order && is_consistent && self.revision >= 1 {
             Ok(())
         } else {
             Err(Damage::row(&[POSITION], "contains an invalid state"))
@@ -382,24 +383,24 @@ pub fn hash_of(key: &[u8], value: &[u8]) -> u64 {
 
 impl Damage {
     /// Creates an error about the row with this key.
-    pub fn row(key: &[u8], what: &str) -> Self {
-        Self { what: alloc::format!("row \"{}\" {what}", key.escape_ascii()) }
+    pub fn row(key: &[u8], message: &str) -> Self {
+        Self { message: alloc::format!("row \"{}\" {message}", key.escape_ascii()) }
     }
 
     /// Creates an error about a received snapshot.
-    pub fn snapshot(what: &str) -> Self {
-        Self { what: alloc::format!("a received snapshot {what}") }
+    pub fn snapshot(message: &str) -> Self {
+        Self { message: alloc::format!("a received snapshot {message}") }
     }
 
     /// Creates an error about the data as a whole.
-    pub fn table(what: String) -> Self {
-        Self { what }
+    pub fn table(message: String) -> Self {
+        Self { message }
     }
 }
 
 impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.what)
+        f.write_str(&self.message)
     }
 }
 

@@ -38,10 +38,10 @@ use crate::types::{ClusterId, Index, LogId, Term};
 
 const MAGIC: &[u8; 8] = b"quorate\x01";
 const VERSION: u32 = 1;
-pub(super) const HEADER: usize = 56;
-pub(super) const BLOCK: usize = 16;
-pub(super) const LAST: u32 = 1;
-const ROW: usize = 8;
+pub(super) const HEADER_LEN: usize = 56;
+pub(super) const BLOCK_HEADER_LEN: usize = 16;
+pub(super) const LAST_BLOCK: u32 = 1;
+const ROW_OVERHEAD: usize = 8;
 
 /// A captured state, which is encoded chunk by chunk.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub struct Capture {
     position: Position,
     /// The rows that sort before and after the records.
     before: Vec<Row>,
-    behind: Vec<Row>,
+    after: Vec<Row>,
     /// The next record to encode, or `None` after the last.
     next: Option<Revision>,
     offset: u64,
@@ -85,13 +85,13 @@ struct Block {
 impl Capture {
     pub(super) fn new(store: &Store, cluster: ClusterId) -> Self {
         let mut before = store.other_rows();
-        let behind = before.partition_point(|row| row.key[..] < rows::FIRST_RECORD[..]);
-        let behind = before.split_off(behind);
+        let after = before.partition_point(|row| row.key[..] < rows::FIRST_RECORD[..]);
+        let after = before.split_off(after);
         let next = Some(Revision { main: 0, sub: 0 });
         let (position, freeze) = (store.position(), store.freeze());
         // The estimate omits the block headers, which are few.
-        let total = HEADER as u64 + store.tally.bytes + store.tally.rows * ROW as u64;
-        Self { cluster, position, before, behind, next, offset: 0, total, sum: 0, freeze }
+        let total = HEADER_LEN as u64 + store.tally.bytes + store.tally.rows * ROW_OVERHEAD as u64;
+        Self { cluster, position, before, after, next, offset: 0, total, sum: 0, freeze }
     }
 
     /// Returns the last applied entry of the captured state.
@@ -103,7 +103,7 @@ impl Capture {
     /// Whether `store` is still the captured store, and has not been replaced by a snapshot.
     #[must_use]
     pub fn is_of(&self, store: &Store) -> bool {
-        store.space.is_kept_by(&self.freeze)
+        store.keyspace.is_kept_by(&self.freeze)
     }
 
     /// Returns the number of bytes encoded so far.
@@ -127,7 +127,7 @@ impl Capture {
     ) -> Poll<Chunk> {
         assert!(store.applied.index >= self.id().index, "the store is older than its capture");
         if let Some(from) = self.next {
-            ready!(store.space.fetch_from(from, budget, Stored::len, values));
+            ready!(store.keyspace.fetch_from(from, budget, Stored::len, values));
         }
         let mut block = Block::default();
         block.move_in(&mut self.before, budget);
@@ -138,7 +138,7 @@ impl Capture {
                 .and_then(|from| self.take_records(&mut block, store, from, budget, values));
         }
         if self.next.is_none() {
-            block.move_in(&mut self.behind, budget);
+            block.move_in(&mut self.after, budget);
         }
         Poll::Ready(self.seal(block))
     }
@@ -153,7 +153,7 @@ impl Capture {
         values: &Values,
     ) -> Option<Revision> {
         let until = self.position.revision;
-        let records = store.space.records_from(from).take_while(|(at, _)| at.main <= until);
+        let records = store.keyspace.records_from(from).take_while(|(at, _)| at.main <= until);
         for (at, stored) in records {
             let is_full = block.rows > 0 && block.body.len() >= budget;
             if is_full || !block.push(&Row::record(at, values.record(at, stored)), budget) {
@@ -164,12 +164,12 @@ impl Capture {
     }
 
     fn seal(&mut self, block: Block) -> Chunk {
-        let last = self.next.is_none() && self.behind.is_empty();
-        let mut bytes = Vec::with_capacity(HEADER + BLOCK + block.body.len());
+        let last = self.next.is_none() && self.after.is_empty();
+        let mut bytes = Vec::with_capacity(HEADER_LEN + BLOCK_HEADER_LEN + block.body.len());
         if self.offset == 0 {
             self.sum = header(self.cluster, &self.position, &mut bytes);
         }
-        self.sum = block.seal(self.sum, if last { LAST } else { 0 }, &mut bytes);
+        self.sum = block.seal(self.sum, if last { LAST_BLOCK } else { 0 }, &mut bytes);
         let (snapshot, offset, bytes) = (self.id(), self.offset, Bytes::from(bytes));
         self.offset += bytes.len() as u64;
         Chunk { snapshot, offset, bytes, last, total: self.total }
@@ -180,7 +180,7 @@ impl Block {
     /// Adds a row if it fits, and returns whether it did. The first row always fits.
     fn push(&mut self, row: &Row, budget: usize) -> bool {
         let value = row.value.as_deref().unwrap_or_default();
-        let fits = self.rows == 0 || self.body.len() + row.weight() + ROW <= budget;
+        let fits = self.rows == 0 || self.body.len() + row.weight() + ROW_OVERHEAD <= budget;
         if fits {
             for part in [&row.key[..], value] {
                 let len = u32::try_from(part.len()).expect("a row is smaller than 4 GiB");
@@ -238,13 +238,13 @@ impl Blocks {
     /// Returns how many bytes of the next chunk [`Blocks::part_len`] needs.
     #[must_use]
     pub fn head_len(&self) -> usize {
-        if self.snapshot.is_none() { HEADER + BLOCK } else { BLOCK }
+        if self.snapshot.is_none() { HEADER_LEN + BLOCK_HEADER_LEN } else { BLOCK_HEADER_LEN }
     }
 
     /// Returns the length of the chunk that begins with `head`.
     #[must_use]
     pub fn part_len(&self, head: &[u8]) -> Option<usize> {
-        let block = head.get(self.head_len() - BLOCK..)?;
+        let block = head.get(self.head_len() - BLOCK_HEADER_LEN..)?;
         let len = u32::from_be_bytes(*block.get(4..)?.first_chunk()?);
         self.head_len().checked_add(usize::try_from(len).ok()?)
     }
@@ -262,51 +262,51 @@ impl Blocks {
         mut row: impl FnMut(&[u8], &[u8]) -> Result<(), Damage>,
     ) -> Result<(), Damage> {
         if self.done {
-            return Err(damage("has trailing data"));
+            return Err(corruption("has trailing data"));
         }
         let block = if self.snapshot.is_none() { self.header(bytes)? } else { bytes };
-        let short = || damage("has a truncated part");
-        let (sum, summed) = block.split_first_chunk::<4>().ok_or_else(short)?;
-        let (head, body) = summed.split_first_chunk::<12>().ok_or_else(short)?;
+        let truncated = || corruption("has a truncated part");
+        let (sum, summed) = block.split_first_chunk::<4>().ok_or_else(truncated)?;
+        let (head, body) = summed.split_first_chunk::<12>().ok_or_else(truncated)?;
         self.sum = crc32c_append(self.sum, summed);
         if self.sum != u32::from_be_bytes(*sum) {
-            return Err(damage("has a part that does not match its checksum"));
+            return Err(corruption("has a part that does not match its checksum"));
         }
-        let (len, flags, rows) = (word(head, 0), word(head, 4), word(head, 8));
-        if len as usize != body.len() || flags & !LAST != 0 {
-            return Err(damage("has a part in an unsupported format"));
+        let (len, flags, rows) = (read_u32(head, 0), read_u32(head, 4), read_u32(head, 8));
+        if len as usize != body.len() || flags & !LAST_BLOCK != 0 {
+            return Err(corruption("has a part in an unsupported format"));
         }
-        self.done = flags & LAST != 0;
+        self.done = flags & LAST_BLOCK != 0;
         let mut rest = body;
         for _ in 0..rows {
-            let key = field(&mut rest).ok_or_else(short)?;
-            let value = field(&mut rest).ok_or_else(short)?;
+            let key = read_field(&mut rest).ok_or_else(truncated)?;
+            let value = read_field(&mut rest).ok_or_else(truncated)?;
             row(key, value)?;
         }
         if rest.is_empty() {
             Ok(())
         } else {
-            Err(damage("has trailing bytes after the rows of a part"))
+            Err(corruption("has trailing bytes after the rows of a part"))
         }
     }
 
     fn header<'a>(&mut self, bytes: &'a [u8]) -> Result<&'a [u8], Damage> {
         let (head, block) =
-            bytes.split_at_checked(HEADER).ok_or_else(|| damage("has no header"))?;
+            bytes.split_at_checked(HEADER_LEN).ok_or_else(|| corruption("has no header"))?;
         if head[..8] != *MAGIC {
-            return Err(damage("has an invalid magic number"));
+            return Err(corruption("has an invalid magic number"));
         }
-        if word(head, 8) != VERSION {
-            return Err(damage("has an unsupported format version"));
+        if read_u32(head, 8) != VERSION {
+            return Err(corruption("has an unsupported format version"));
         }
         self.sum = crc32c_append(VERSION, &head[16..]);
-        if self.sum != word(head, 12) {
-            return Err(damage("has a header that does not match its checksum"));
+        if self.sum != read_u32(head, 12) {
+            return Err(corruption("has a header that does not match its checksum"));
         }
-        if long(head, 16) != self.cluster.0 {
-            return Err(damage("belongs to another cluster"));
+        if read_u64(head, 16) != self.cluster.0 {
+            return Err(corruption("belongs to another cluster"));
         }
-        let (index, term) = (Index(long(head, 24)), Term(long(head, 32)));
+        let (index, term) = (Index(read_u64(head, 24)), Term(read_u64(head, 32)));
         self.snapshot = Some(LogId { index, term });
         Ok(block)
     }
@@ -334,34 +334,34 @@ impl Reader {
     /// Returns the store after the last chunk. Fails unless it is the `announced` snapshot.
     pub fn finish(&mut self, announced: LogId) -> Result<Store, Damage> {
         if !self.blocks.done {
-            return Err(damage("is incomplete"));
+            return Err(corruption("is incomplete"));
         }
         let store = take(&mut self.loader).finish()?;
         if self.blocks.snapshot != Some(announced) || store.applied() != announced {
-            return Err(damage("is not the one that was announced"));
+            return Err(corruption("is not the one that was announced"));
         }
         Ok(store)
     }
 }
 
-fn damage(what: &str) -> Damage {
+fn corruption(what: &str) -> Damage {
     Damage::snapshot(what)
 }
 
-pub(super) fn field<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let (len, behind) = rest.split_first_chunk::<4>()?;
-    let (field, behind) = behind.split_at_checked(u32::from_be_bytes(*len) as usize)?;
-    *rest = behind;
+pub(super) fn read_field<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (len, after) = rest.split_first_chunk::<4>()?;
+    let (field, after) = after.split_at_checked(u32::from_be_bytes(*len) as usize)?;
+    *rest = after;
     Some(field)
 }
 
-pub(super) fn word(bytes: &[u8], at: usize) -> u32 {
+pub(super) fn read_u32(bytes: &[u8], at: usize) -> u32 {
     let mut word = [0; 4];
     word.copy_from_slice(&bytes[at..at + 4]);
     u32::from_be_bytes(word)
 }
 
-fn long(bytes: &[u8], at: usize) -> u64 {
+fn read_u64(bytes: &[u8], at: usize) -> u64 {
     let mut long = [0; 8];
     long.copy_from_slice(&bytes[at..at + 8]);
     u64::from_be_bytes(long)

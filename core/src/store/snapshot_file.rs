@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::snapshot::{BLOCK, HEADER, LAST, field, word};
+use super::snapshot::{BLOCK_HEADER_LEN, HEADER_LEN, LAST_BLOCK, read_field, read_u32};
 use super::{ReadAt, Revision, pair_at, pair_key};
 
 /// A snapshot file with an index of its blocks.
@@ -30,20 +30,20 @@ struct Extent {
 impl<F: ReadAt> SnapshotFile<F> {
     /// Reads the first key of each block. The errors are those of [`ReadAt`].
     pub fn open(file: F) -> Result<Self, String> {
-        let (mut blocks, mut start) = (Vec::new(), HEADER as u64);
+        let (mut blocks, mut start) = (Vec::new(), HEADER_LEN as u64);
         loop {
-            let head = file.read_at(start, BLOCK)?;
-            let (offset, len) = (start + BLOCK as u64, word(&head, 4) as usize);
+            let head = file.read_at(start, BLOCK_HEADER_LEN)?;
+            let (offset, len) = (start + BLOCK_HEADER_LEN as u64, read_u32(&head, 4) as usize);
             start = offset + len as u64;
             if start > file.size() {
                 return Err("the file is truncated".to_string());
             }
             if len > 0 {
-                let key_len = word(&file.read_at(offset, 4)?, 0) as usize;
+                let key_len = read_u32(&file.read_at(offset, 4)?, 0) as usize;
                 let first_key = file.read_at(offset + 4, key_len.min(len))?;
                 blocks.push(Extent { first_key, offset, len });
             }
-            if word(&head, 8) & LAST != 0 {
+            if read_u32(&head, 8) & LAST_BLOCK != 0 {
                 return Ok(Self { file, blocks });
             }
         }
@@ -56,7 +56,7 @@ impl<F: ReadAt> SnapshotFile<F> {
         let Some(block) = self.blocks[..after].last() else { return Ok(Vec::new()) };
         let body = self.file.read_at(block.offset, block.len)?;
         let mut rest = &body[..];
-        let rows = core::iter::from_fn(|| Some((field(&mut rest)?, field(&mut rest)?)));
+        let rows = core::iter::from_fn(|| Some((read_field(&mut rest)?, read_field(&mut rest)?)));
         let records = rows.filter_map(|(key, value)| Some((pair_at(key)?, value)));
         let records = records.skip_while(|(at, _)| *at < from).take(max);
         Ok(records.map(|(at, value)| (at, body.slice_ref(value))).collect())

@@ -153,11 +153,11 @@ impl AppliedStep {
         let Allowance { response, mut omitted_pairs, mut omitted_previous, .. } = entry.allowance;
         if let Some(id) = entry.request.filter(|_| response.is_some() && !omitted_pairs.is_empty())
         {
-            omitted_pairs.protect(store.space.pin());
+            omitted_pairs.protect(store.keyspace.pin());
             self.omitted_pairs.push((id, omitted_pairs));
         }
         if !omitted_previous.is_empty() {
-            omitted_previous.protect(|| store.space.pin());
+            omitted_previous.protect(|| store.keyspace.pin());
             self.omitted_previous.append(omitted_previous);
         }
     }

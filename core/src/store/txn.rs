@@ -26,7 +26,7 @@ use core::task::{Poll, ready};
 
 use super::effects::Outcome;
 use super::mvcc::{CompareCursor, Cursor, Found, Hold, InParts, Step, Window};
-use super::write::{Context, Delete, PAIR_BYTES, Writer};
+use super::write::{Context, Delete, KV_OVERHEAD, Writer};
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{
@@ -50,7 +50,7 @@ pub struct Txn {
 struct Branch {
     request: TxnRequest,
     /// The number of compares that hold, and the progress of the next.
-    held: usize,
+    passed: usize,
     compare: CompareCursor,
     /// The result of the compares, once they have chosen the `operations`.
     succeeded: Option<bool>,
@@ -116,7 +116,7 @@ impl Writer<'_> {
     /// Evaluates the compares of all levels, before anything is written.
     fn choose(&self, branch: &mut Branch, cx: &mut Context<'_>) -> Poll<()> {
         if branch.succeeded.is_none() {
-            let succeeded = ready!(self.holds(branch, cx));
+            let succeeded = ready!(self.evaluate_compares(branch, cx));
             let TxnRequest { success, failure, .. } = &mut branch.request;
             let list = if succeeded { success } else { failure };
             branch.responses.reserve_exact(list.len());
@@ -131,14 +131,14 @@ impl Writer<'_> {
         Poll::Ready(())
     }
 
-    fn holds(&self, branch: &mut Branch, cx: &mut Context<'_>) -> Poll<bool> {
-        let Branch { request, held, compare: cursor, .. } = branch;
-        while let Some(compare) = request.compare.get(*held) {
+    fn evaluate_compares(&self, branch: &mut Branch, cx: &mut Context<'_>) -> Poll<bool> {
+        let Branch { request, passed, compare: cursor, .. } = branch;
+        while let Some(compare) = request.compare.get(*passed) {
             let revision = self.space.revision();
             match self.space.compare(compare, revision, cursor, &mut cx.budget, cx.values) {
                 None => return Poll::Pending,
                 Some(false) => return Poll::Ready(false),
-                Some(true) => (*held, *cursor) = (*held + 1, CompareCursor::default()),
+                Some(true) => (*passed, *cursor) = (*passed + 1, CompareCursor::default()),
             }
         }
         Poll::Ready(true)
@@ -209,7 +209,7 @@ impl Writer<'_> {
             cx.values.hold = if cx.allowance.omits { Hold::Cached(inline) } else { Hold::All };
             match self.space.find_in(request, window, cursor.take(), &mut cx.budget, cx.values) {
                 Ok(Step::Done(mut all)) => {
-                    let bytes = all.encoded_len(None) + all.pairs() * PAIR_BYTES;
+                    let bytes = all.encoded_len(None) + all.pairs() * KV_OVERHEAD;
                     if cx.allowance.charge(bytes) {
                         cx.allowance.omit_if_large(&mut all.pairs);
                         *found = Some(all);

@@ -28,13 +28,13 @@ impl Version {
 
     /// Decodes the backend row.
     pub fn parse(key: &[u8], value: &[u8]) -> Result<Self, Damage> {
-        let damage = || Damage::row(key, "is not a valid version");
-        let row = wire::ClusterVersion::decode(value).map_err(|_| damage())?;
+        let corrupt = || Damage::row(key, "is not a valid version");
+        let row = wire::ClusterVersion::decode(value).map_err(|_| corrupt())?;
         let wire::ClusterVersion { release, target } = row;
-        let release = release.ok_or_else(damage)?.into();
+        let release = release.ok_or_else(corrupt)?.into();
         let version = Self(Some(ClusterVersion { release, target: target.map(Release::from) }));
         let same = version.row().is_some_and(|row| row.value.as_deref() == Some(value));
-        if same { Ok(version) } else { Err(damage()) }
+        if same { Ok(version) } else { Err(corrupt()) }
     }
 
     pub fn current(self) -> ClusterVersion {
@@ -50,8 +50,12 @@ impl Version {
     }
 
     /// Applies a client's request to enable or cancel a downgrade.
-    pub(super) fn downgrade(&mut self, ask: &wire::Downgrade, out: &mut Recorder<'_>) -> Outcome {
-        let target = ask.target.map(Release::from);
+    pub(super) fn downgrade(
+        &mut self,
+        request: &wire::Downgrade,
+        out: &mut Recorder<'_>,
+    ) -> Outcome {
+        let target = request.target.map(Release::from);
         let version = self.current();
         if let Some(target) = target {
             version.check_target(target)?;
@@ -67,7 +71,7 @@ impl Version {
         out: &mut Recorder<'_>,
     ) -> Response {
         let running = Running::try_from(running).expect("a leader names two releases");
-        self.set_version(self.current().among(running), out);
+        self.set_version(self.current().updated_for(running), out);
         Response::Done
     }
 

@@ -28,7 +28,7 @@ use crate::feature::FeatureLevel;
 use crate::types::LeaseId;
 
 /// The memory that a key-value takes in a response, besides its bytes.
-pub const PAIR_BYTES: usize = 100;
+pub const KV_OVERHEAD: usize = 100;
 
 /// Changes keys, and keeps their leases consistent with them. It also executes transactions
 /// (`txn.rs`) and lease revocations (`lease/apply.rs`).
@@ -79,7 +79,7 @@ pub struct Delete {
 }
 
 /// The next keys to delete.
-pub struct Victims {
+pub struct DeleteBatch {
     live: Vec<Revision>,
     /// The size of the evicted values among them, if those are needed.
     load_bytes: usize,
@@ -111,7 +111,7 @@ impl Allowance {
     /// Returns the key-value that a change `replaced`, if the response wants it and holds it.
     fn previous(&mut self, change: &Written, replaced: Option<Reference>) -> Option<KeyValue> {
         let (record, replaced) = change.previous.as_ref().zip(replaced)?;
-        if !self.reads_previous || !self.charge(replaced.field_len() + PAIR_BYTES) {
+        if !self.reads_previous || !self.charge(replaced.field_len() + KV_OVERHEAD) {
             return None;
         }
         let holds = !self.omits
@@ -158,7 +158,7 @@ impl Delete {
     }
 }
 
-impl Victims {
+impl DeleteBatch {
     /// Takes the `latest` records of keys, up to the budget. A key that does not exist gets no
     /// tombstone (KV-5).
     pub fn of<'a>(
@@ -166,18 +166,18 @@ impl Victims {
         prev_kv: bool,
         cx: &Context<'_>,
     ) -> Self {
-        let mut victims = Self { live: Vec::new(), load_bytes: 0, cost: 0, next: None };
+        let mut batch = Self { live: Vec::new(), load_bytes: 0, cost: 0, next: None };
         for (at, stored) in latest {
-            if victims.cost >= cx.budget.min(MAX_LOAD_COST) {
-                victims.next = Some(stored.key().to_vec());
+            if batch.cost >= cx.budget.min(MAX_LOAD_COST) {
+                batch.next = Some(stored.key().to_vec());
                 break;
             }
             let is_loaded = stored.is_archived() && cx.allowance.needs_previous(prev_kv);
-            victims.cost += if is_loaded { stored.load_cost() } else { 1 };
-            victims.load_bytes += if is_loaded { stored.len() } else { 0 };
-            victims.live.extend((stored.kind() == Kind::Put).then_some(at));
+            batch.cost += if is_loaded { stored.load_cost() } else { 1 };
+            batch.load_bytes += if is_loaded { stored.len() } else { 0 };
+            batch.live.extend((stored.kind() == Kind::Put).then_some(at));
         }
-        victims
+        batch
     }
 }
 
@@ -217,7 +217,7 @@ impl Writer<'_> {
         let (mut written, replaced) =
             self.space.put(Put { key: &put.key, value, lease }, cx.values);
         let prev_kv = cx.allowance.previous(&written, replaced.filter(|_| put.prev_kv));
-        self.leases.follow(&written);
+        self.leases.on_write(&written);
         cx.allowance.previous_for_event(&mut written, replaced);
         cx.allowance.omitted_pairs.end_operation();
         let bytes = put.key.len() + value.unwrap_or_else(|| written.record.view().value).len();
@@ -237,13 +237,13 @@ impl Writer<'_> {
         let range = KeyRange::new(&request.key, &request.range_end);
         loop {
             ready!(cx.has_budget());
-            let rest = next.as_deref().map_or(range, |next| range.going_on_at(next));
-            let victims = Victims::of(self.space.latest_in(rest), request.prev_kv, cx);
-            if next.is_none() && victims.next.is_some() {
+            let rest = next.as_deref().map_or(range, |next| range.resume_at(next));
+            let batch = DeleteBatch::of(self.space.latest_in(rest), request.prev_kv, cx);
+            if next.is_none() && batch.next.is_some() {
                 cx.effects.reserve(self.space.count(range));
             }
-            ready!(self.delete_all(&victims, request.prev_kv.then_some(previous), cx));
-            (*deleted, *next) = (*deleted + victims.live.len(), victims.next);
+            ready!(self.delete_all(&batch, request.prev_kv.then_some(previous), cx));
+            (*deleted, *next) = (*deleted + batch.live.len(), batch.next);
             if next.is_none() {
                 cx.allowance.omitted_pairs.end_operation();
                 let deleted = i64::try_from(*deleted).expect("keys fit in memory");
@@ -253,22 +253,22 @@ impl Writer<'_> {
         }
     }
 
-    /// Deletes all `victims`, or none if their values must be loaded first.
+    /// Deletes all `batch`, or none if their values must be loaded first.
     pub(super) fn delete_all(
         &mut self,
-        victims: &Victims,
+        batch: &DeleteBatch,
         mut previous: Option<&mut Vec<KeyValue>>,
         cx: &mut Context<'_>,
     ) -> Poll<()> {
-        if victims.load_bytes > 0 {
-            ready!(self.fetch_replaced(&victims.live, victims.load_bytes, cx));
+        if batch.load_bytes > 0 {
+            ready!(self.fetch_replaced(&batch.live, batch.load_bytes, cx));
         }
-        for live in &victims.live {
+        for live in &batch.live {
             let (mut written, replaced) = self.space.delete(*live, cx.values);
             if let Some(previous) = &mut previous {
                 previous.extend(cx.allowance.previous(&written, replaced));
             }
-            self.leases.follow(&written);
+            self.leases.on_write(&written);
             if live.main == written.at.main {
                 // This transaction also put the key. Watchers get the value from before it (WA-9).
                 let first = self.space.first_change(written.record.key()).expect("it was put");
@@ -284,7 +284,7 @@ impl Writer<'_> {
             }
             cx.effects.write(written);
         }
-        cx.budget = cx.budget.saturating_sub(victims.cost);
+        cx.budget = cx.budget.saturating_sub(batch.cost);
         Poll::Ready(())
     }
 

@@ -93,7 +93,7 @@ impl Damage {
     /// Whether a failing disk could explain this. An operator must fix anything else, such as a
     /// misplaced file or one from a newer release or another member.
     #[must_use]
-    pub fn is_of_the_disk(&self) -> bool {
+    pub fn may_be_disk_fault(&self) -> bool {
         match self {
             Self::Missing { .. } => true,
             Self::Broken { flaw, .. } => match flaw {

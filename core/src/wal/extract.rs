@@ -13,8 +13,8 @@ use core::mem;
 use bytes::Bytes;
 
 use super::fields::{Decoder, DurableState};
-use super::promised::Promised;
 use super::record::{self, Head, TAIL};
+use super::repair_marker::RepairMarker;
 use super::sector::{self, Location, PAYLOAD, Part, SECTOR, State, Unframer};
 use super::segment::{self, FileKind, Segment};
 use super::{Damage, ReadDisk};
@@ -62,7 +62,7 @@ impl Extracted {
             match segment::parse_name(&name) {
                 FileKind::Segment(sequence) => drop(segments.insert(sequence)),
                 FileKind::Temp(sequence) => temp = temp.max(sequence),
-                FileKind::Promised => promised = Promised::read(disk).map(Some),
+                FileKind::RepairMarker => promised = RepairMarker::read(disk).map(Some),
                 FileKind::Clearing | FileKind::Suspect | FileKind::Other => {}
             }
         }
@@ -73,7 +73,7 @@ impl Extracted {
         for sequence in segments.split_off(&first.unwrap_or(0)) {
             let name = segment::name(sequence);
             let bytes = disk.read(&name).map_err(|error| unreadable(name, error))?;
-            log.segment(sequence, bytes, sequence == newest);
+            log.read_segment(sequence, bytes, sequence == newest);
         }
         log.is_end_lost |= temp > newest + 1 || promised.is_err();
         if let Some(repair) = repair.filter(|repair| !log.last.is_as_recent_as(repair.last)) {
@@ -96,8 +96,8 @@ impl Extracted {
                 && self.entries.range(from.next()..=to).count() as u64 == to.0 - from.0
     }
 
-    fn segment(&mut self, sequence: u64, bytes: Bytes, is_newest: bool) {
-        let opened = Segment::open_part(sequence, bytes.clone()).ok();
+    fn read_segment(&mut self, sequence: u64, bytes: Bytes, is_newest: bool) {
+        let opened = Segment::open_partial(sequence, bytes.clone()).ok();
         if let Some(Segment { header, .. }) = &opened {
             self.has_skipped |= self.batch != header.log_end.number;
             (self.batch, self.base) = (header.log_end.number, header.base);
@@ -140,16 +140,16 @@ impl Extracted {
     /// Reads the batch in the sectors `first..end`. Returns `None` if its head is invalid.
     fn read_batch(&mut self, sectors: &Sectors, first: usize, end: usize) -> Option<()> {
         let mut from = Unframer::new(sectors.slice(first, end), 0);
-        let total = from.left();
+        let total = from.remaining();
         let (Head { durable, mark, restart, .. }, count) = record::parse_head(&mut from)?;
         let kept = Index(durable.last.index.0.checked_sub(count as u64)?);
         self.advance(durable.last);
         self.truncate(if restart { Index(0) } else { kept });
         self.base = mark.unwrap_or(self.base);
         for _ in 0..count {
-            let start = total - from.left();
+            let start = total - from.remaining();
             let Some(entry) = record::parse_entry(&mut from) else { break };
-            let stop = total - from.left();
+            let stop = total - from.remaining();
             let mut touched = start / PAYLOAD..stop.div_ceil(PAYLOAD);
             let Some(corrupt) = touched.find(|sector| !sectors.is_valid(first + sector)) else {
                 self.entries.insert(entry.index, entry);
@@ -182,7 +182,7 @@ impl Sectors {
     fn new(seed: Option<u32>, bytes: Bytes) -> Self {
         let seed = seed.or_else(|| infer_seed(&bytes));
         let state = |(sector, offset)| {
-            seed.map_or(State::Broken, |seed| sector::classify(sector, Location { seed, offset }))
+            seed.map_or(State::Corrupt, |seed| sector::classify(sector, Location { seed, offset }))
         };
         let states = bytes.chunks_exact(SECTOR).zip((0..).step_by(SECTOR)).map(state).collect();
         Self { bytes, states }
@@ -204,7 +204,7 @@ impl Sectors {
     fn next_part(&self, from: usize) -> Option<(usize, Part)> {
         self.states.iter().enumerate().skip(from).find_map(|(at, state)| match state {
             State::Part(part) => Some((at, *part)),
-            State::Blank | State::Broken => None,
+            State::Blank | State::Corrupt => None,
         })
     }
 
@@ -214,7 +214,7 @@ impl Sectors {
             && self.states[at..].iter().all(|state| match state {
                 State::Blank => true,
                 State::Part(part) => part.number == number,
-                State::Broken => false,
+                State::Corrupt => false,
             })
     }
 

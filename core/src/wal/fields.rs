@@ -67,7 +67,7 @@ impl<const N: usize> Encoder<N> {
     }
 
     /// Returns the bytes, zero-padded.
-    pub(super) fn done(self) -> [u8; N] {
+    pub(super) fn finish(self) -> [u8; N] {
         self.bytes
     }
 }

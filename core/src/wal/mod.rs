@@ -23,7 +23,7 @@
 //! - Format: `record.rs` (batches), `sector.rs` (framing), `segment.rs` (files), `fields.rs`.
 //! - Writing: `plan.rs`, `preallocate.rs`, `outline.rs`.
 //! - Recovery: `scan.rs` (torn write or corruption?), `recover.rs`.
-//! - Repair: `salvage.rs`, `repair.rs`, `promised.rs`.
+//! - Repair: `salvage.rs`, `repair.rs`, `repair_marker.rs`.
 //! - Backups of a corrupt WAL: `extract.rs`.
 //!
 //! Invariants, asserted when writing and checked during recovery:
@@ -44,10 +44,10 @@ mod fields;
 mod outline;
 mod plan;
 mod preallocate;
-mod promised;
 mod record;
 mod recover;
 mod repair;
+mod repair_marker;
 mod salvage;
 mod scan;
 mod sector;
@@ -68,8 +68,10 @@ pub use extract::Extracted;
 pub use plan::Wal;
 pub use preallocate::{Preallocated, Preallocation};
 pub use recover::{owner, recover};
-pub use repair::{Mending, mend};
+pub use repair::{RepairPlan, plan_repair};
 pub use sector::SECTOR;
+
+pub use crate::compat::renamed::wal::*;
 
 /// State that Raft needs persisted. Writes are executed in order.
 #[derive(Clone, PartialEq, Debug)]
@@ -207,7 +209,7 @@ pub struct Recovered {
 impl Recovered {
     /// Plans to append, in a new term, the command that forces a single-member cluster. Call it
     /// after executing the repairs, then run recovery again.
-    pub fn go_on_alone(mut self, command: Bytes, out: &mut Vec<FileOp>) {
+    pub fn force_new_cluster(mut self, command: Bytes, out: &mut Vec<FileOp>) {
         let last = self.entries.last().map_or(self.base, Entry::id);
         let hard = HardState { term: Term(self.hard.term.0 + 1), vote: None };
         let entry = Entry { index: Index(last.index.0 + 1), term: hard.term, command };

@@ -68,7 +68,7 @@ impl Outline {
 
     /// Whether the log contains `mark`, so that later entries may be retained (Raft §7). An unknown
     /// entry is assumed to match.
-    pub(super) fn holds(&self, mark: LogId) -> bool {
+    pub(super) fn contains(&self, mark: LogId) -> bool {
         mark.index > self.base.index
             && mark.index <= self.last.index
             && self.term_at(mark.index).is_none_or(|term| term == mark.term)
@@ -76,7 +76,12 @@ impl Outline {
 
     /// Discards the entries up to `mark`, which the log must contain.
     pub(super) fn discard(&mut self, mark: LogId) {
-        assert!(self.holds(mark), "{mark} is not in the log from {} to {}", self.base, self.last);
+        assert!(
+            self.contains(mark),
+            "{mark} is not in the log from {} to {}",
+            self.base,
+            self.last
+        );
         self.base = mark;
         // Keep the mark's term, which may continue after it.
         let covering = self.terms.iter().rposition(|start| start.index <= mark.index);

@@ -24,9 +24,9 @@ use bytes::Bytes;
 
 use super::fields::DurableState;
 use super::outline::Outline;
-use super::preallocate::{self, Next, Preallocated, Preallocation};
-use super::promised;
+use super::preallocate::{self, NextSegment, Preallocated, Preallocation};
 use super::record::{self, Head};
+use super::repair_marker;
 use super::sector::{Location, SECTOR, chain};
 use super::segment::{self, Header, LogEnd};
 use super::{FileOp, Identity, Layout, Receipt, Unsynced, Write};
@@ -45,11 +45,11 @@ pub struct Wal {
     /// The end of the valid part of the newest segment.
     log_end: LogEnd,
     /// The segment being written, if any.
-    open: Option<Open>,
+    open: Option<OpenSegment>,
     /// The preallocation state of the next segment.
-    next: Next,
+    next: NextSegment,
     /// The closed segments, oldest first.
-    closed: VecDeque<Closed>,
+    closed: VecDeque<ClosedSegment>,
     /// The number of the last write planned by this process.
     planned: u64,
     /// The entry recorded in the repair marker `promised.wal`, while that file exists.
@@ -58,16 +58,16 @@ pub struct Wal {
 
 /// The segment being written.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Open {
+pub(super) struct OpenSegment {
     pub(super) size: u64,
     pub(super) seed: u32,
     /// The number of the last batch in the previous segment.
-    pub(super) before: u64,
+    pub(super) previous_batch: u64,
 }
 
 /// A segment that is no longer written to, and the last index of the log when it was closed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Closed {
+pub(super) struct ClosedSegment {
     pub(super) sequence: u64,
     pub(super) last: Index,
 }
@@ -86,9 +86,9 @@ pub(super) struct ResumeState {
     pub(super) outline: Outline,
     pub(super) log_end: LogEnd,
     /// The newest segment and its sequence number.
-    pub(super) open: Option<(u64, Open)>,
+    pub(super) open: Option<(u64, OpenSegment)>,
     /// The earlier segments, oldest first.
-    pub(super) closed: VecDeque<Closed>,
+    pub(super) closed: VecDeque<ClosedSegment>,
     /// The entry recorded in `promised.wal`, unless the log has caught up with it.
     pub(super) promised: Option<LogId>,
 }
@@ -96,11 +96,11 @@ pub(super) struct ResumeState {
 impl Wal {
     /// Plans a new WAL with the bootstrap entry, in a directory where [`super::recover()`] found
     /// none. A crash leaves either no WAL or a complete one.
-    pub fn create(identity: Identity, layout: Layout, founding: Entry, out: &mut Vec<FileOp>) {
+    pub fn create(identity: Identity, layout: Layout, bootstrap: Entry, out: &mut Vec<FileOp>) {
         let first = LogId { index: Index(1), term: Term(1) };
-        assert!(founding.id() == first, "the bootstrap entry must be {first}, not {founding}");
+        assert!(bootstrap.id() == first, "the bootstrap entry must be {first}, not {bootstrap}");
         let hard = HardState { term: first.term, vote: None };
-        let write = Write { number: 1, hard, entries: vec![founding], discard: None };
+        let write = Write { number: 1, hard, entries: vec![bootstrap], discard: None };
         Self::begin(identity, layout, 0, write, out);
     }
 
@@ -127,7 +127,7 @@ impl Wal {
         write: Write,
         out: &mut Vec<FileOp>,
     ) {
-        let nothing = ResumeState {
+        let empty = ResumeState {
             identity,
             hard: HardState::default(),
             outline: Outline::default(),
@@ -139,13 +139,13 @@ impl Wal {
         // Recovery reads the new WAL and builds its own planner, so this one is dropped. A minimal
         // segment keeps bootstrap fast.
         let layout = Layout { segment_size: 0, ..layout };
-        let _ = Self { sequence: newest, ..Self::resume(layout, nothing) }.plan(&[write], out);
+        let _ = Self { sequence: newest, ..Self::resume(layout, empty) }.plan(&[write], out);
     }
 
-    pub(super) fn resume(layout: Layout, ended: ResumeState) -> Self {
-        let ResumeState { identity, hard, outline, log_end, open, closed, promised } = ended;
+    pub(super) fn resume(layout: Layout, state: ResumeState) -> Self {
+        let ResumeState { identity, hard, outline, log_end, open, closed, promised } = state;
         let (sequence, open) = open.map_or((0, None), |(sequence, open)| (sequence, Some(open)));
-        let next = Next::default();
+        let next = NextSegment::default();
         let planned = 0;
         Self {
             identity,
@@ -168,24 +168,24 @@ impl Wal {
         assert!(newest.number == self.planned, "write {} is still in flight", self.planned);
         let used = self.log_end.offset;
         let due = self.open.is_some_and(|open| preallocate::is_due(used, open.size));
-        if self.next != Next::Absent || !due {
+        if self.next != NextSegment::Absent || !due {
             return None;
         }
-        self.next = Next::Filling;
+        self.next = NextSegment::Filling;
         Some(Preallocation::new(self.sequence + 1, self.segment_size(), self.should_zero_fill(0)))
     }
 
     /// Records the preallocator's result.
     pub fn preallocated(&mut self, result: &Preallocated) {
-        let expected = self.next == Next::Filling && result.sequence == self.sequence + 1;
+        let expected = self.next == NextSegment::Filling && result.sequence == self.sequence + 1;
         assert!(expected, "no preallocation is pending for segment {}", result.sequence);
-        self.next = if result.created { Next::Ready } else { Next::Failed };
+        self.next = if result.created { NextSegment::Ready } else { NextSegment::Failed };
     }
 
     /// Whether `writes` may need the segment that is still being preallocated.
     #[must_use]
     pub fn must_wait(&self, writes: &[Write]) -> bool {
-        if self.next != Next::Filling {
+        if self.next != NextSegment::Filling {
             return false;
         }
         let entries: Vec<&Entry> = writes.iter().flat_map(|write| &write.entries).collect();
@@ -209,7 +209,7 @@ impl Wal {
         }
         let operations = out.len();
         self.remove_discarded(out);
-        self.remove_fulfilled(out);
+        self.remove_repair_marker(out);
         Unsynced { receipt: Receipt { number: self.planned }, operations }
     }
 
@@ -221,7 +221,7 @@ impl Wal {
     /// `size` bytes.
     fn should_zero_fill(&self, size: u64) -> bool {
         let LogEnd { number, offset, .. } = self.log_end;
-        let batches = number - self.open.map_or(number, |open| open.before);
+        let batches = number - self.open.map_or(number, |open| open.previous_batch);
         preallocate::should_zero_fill(batches + u64::from(size > 0), offset + size)
     }
 
@@ -267,7 +267,7 @@ impl Wal {
             return; // Already discarded.
         }
         assert!(mark.term <= self.hard.term, "{mark} has a later term than {}", self.hard);
-        if self.outline.holds(mark) {
+        if self.outline.contains(mark) {
             self.outline.discard(mark);
         } else {
             self.outline.restart(mark);
@@ -281,7 +281,7 @@ impl Wal {
         pending.head.mark = Some(mark);
     }
 
-    fn append(&mut self, open: Open, mut pending: Pending<'_>, out: &mut Vec<FileOp>) {
+    fn append(&mut self, open: OpenSegment, mut pending: Pending<'_>, out: &mut Vec<FileOp>) {
         let (name, offset) = (segment::name(self.sequence), self.log_end.offset);
         pending.head.chain = self.log_end.chain;
         let bytes = self.seal(&[], open.seed, &pending);
@@ -299,18 +299,18 @@ impl Wal {
         out: &mut Vec<FileOp>,
     ) {
         self.close_segment(durable.last.index);
-        let (usual, size) = (self.segment_size(), SECTOR as u64 + size);
+        let (default_size, size) = (self.segment_size(), SECTOR as u64 + size);
         // A batch that fills its segment leaves nothing to zero.
-        let zeros = if size < usual { usual } else { 0 };
+        let zeros = if size < default_size { default_size } else { 0 };
         let filled = zeros == 0 || self.should_zero_fill(size);
-        let size = size.max(usual);
+        let size = size.max(default_size);
         let Self { identity, sequence, log_end, .. } = *self;
-        let before = log_end.number;
+        let previous_batch = log_end.number;
         let (header, seed) = Header { identity, sequence, size, base, durable, log_end }.encode();
         pending.head.chain = seed;
         self.log_end = LogEnd { offset: SECTOR as u64, chain: seed, ..log_end };
         let bytes = self.seal(&header, seed, &pending);
-        self.open = Some(Open { size, seed, before });
+        self.open = Some(OpenSegment { size, seed, previous_batch });
         self.install_segment((zeros, filled), bytes, out);
     }
 
@@ -334,13 +334,13 @@ impl Wal {
     /// Resets the preallocation state, and returns whether the file is ready.
     fn take_next(&mut self) -> bool {
         let next = core::mem::take(&mut self.next);
-        assert!(next != Next::Filling, "segment {} is still being filled", self.sequence);
-        next == Next::Ready
+        assert!(next != NextSegment::Filling, "segment {} is still being filled", self.sequence);
+        next == NextSegment::Ready
     }
 
     fn close_segment(&mut self, last: Index) {
         if self.open.is_some() {
-            self.closed.push_back(Closed { sequence: self.sequence, last });
+            self.closed.push_back(ClosedSegment { sequence: self.sequence, last });
         }
         self.sequence += 1;
     }
@@ -359,10 +359,10 @@ impl Wal {
     }
 
     /// Removes `promised.wal` once the log has durably caught up with it.
-    fn remove_fulfilled(&mut self, out: &mut Vec<FileOp>) {
+    fn remove_repair_marker(&mut self, out: &mut Vec<FileOp>) {
         let last = self.outline.last();
         if self.promised.take_if(|promised| last.is_as_recent_as(*promised)).is_some() {
-            promised::remove(out);
+            repair_marker::remove(out);
         }
     }
 

@@ -49,7 +49,7 @@ pub struct Preallocated {
 
 /// The preallocation state of the next segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum Next {
+pub(super) enum NextSegment {
     /// Not started.
     #[default]
     Absent,

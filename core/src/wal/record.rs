@@ -63,28 +63,29 @@ pub(super) fn frame(prefix: &[u8], head: &Head, entries: &[&Entry]) -> Framer {
     framer.put(&encode_head(head, entries.len()));
     for entry in entries {
         let Ok(len) = u32::try_from(entry.command.len()) else { panic!("{entry} is too long") };
-        framer.put(&Encoder::<RECORD>::new().id(entry.id()).u32(len).done());
+        framer.put(&Encoder::<RECORD>::new().id(entry.id()).u32(len).finish());
         framer.put(&entry.command);
     }
-    framer.put_last(&Encoder::<TAIL>::new().durable(&head.durable).done());
+    framer.put_last(&Encoder::<TAIL>::new().durable(&head.durable).finish());
     framer
 }
 
 /// Decodes a batch from sectors with valid checksums. Invalid contents cannot have been written by
 /// this version, so the whole batch is rejected with the reason.
 pub(super) fn parse(sectors: &[u8]) -> Result<Batch, &'static str> {
-    let mut from = Unframer::new(sectors, TAIL);
-    let Some((head, count)) = parse_head(&mut from) else {
+    let mut reader = Unframer::new(sectors, TAIL);
+    let Some((head, count)) = parse_head(&mut reader) else {
         return Err("the batch header is invalid");
     };
-    let entries = parse_entries(&mut from, count);
+    let entries = parse_entries(&mut reader, count);
     if entries.len() != count {
         return Err("the records overflow the batch");
     }
-    if from.left() >= PAYLOAD || !from.is_blank() {
+    if reader.remaining() >= PAYLOAD || !reader.is_blank() {
         return Err("the batch has trailing data");
     }
-    if sectors.last_chunk::<TAIL>() != Some(&Encoder::<TAIL>::new().durable(&head.durable).done()) {
+    if sectors.last_chunk::<TAIL>() != Some(&Encoder::<TAIL>::new().durable(&head.durable).finish())
+    {
         return Err("the batch trailer does not match its header");
     }
     Ok(Batch { head, entries })
@@ -93,18 +94,18 @@ pub(super) fn parse(sectors: &[u8]) -> Result<Batch, &'static str> {
 fn encode_head(head: &Head, count: usize) -> [u8; HEAD] {
     let Ok(count) = u32::try_from(count) else { panic!("a batch of {count} entries") };
     let flags = if head.restart { RESTART } else { 0 };
-    let put = Encoder::<HEAD>::new().u32(head.chain).u32(count).u32(flags).u32(0);
-    put.durable(&head.durable).id(head.mark.unwrap_or_default()).done()
+    let encoder = Encoder::<HEAD>::new().u32(head.chain).u32(count).u32(flags).u32(0);
+    encoder.durable(&head.durable).id(head.mark.unwrap_or_default()).finish()
 }
 
-pub(super) fn parse_head(from: &mut Unframer<'_>) -> Option<(Head, usize)> {
-    let bytes = from.array::<HEAD>()?;
-    let mut take = Decoder(&bytes);
-    let (chain, count, flags) = (take.u32(), take.u32(), take.u32());
-    if flags & !RESTART != 0 || take.u32() != 0 {
+pub(super) fn parse_head(reader: &mut Unframer<'_>) -> Option<(Head, usize)> {
+    let bytes = reader.array::<HEAD>()?;
+    let mut decoder = Decoder(&bytes);
+    let (chain, count, flags) = (decoder.u32(), decoder.u32(), decoder.u32());
+    if flags & !RESTART != 0 || decoder.u32() != 0 {
         return None;
     }
-    let (durable, mark) = (take.durable(), take.id());
+    let (durable, mark) = (decoder.durable(), decoder.id());
     let mark = (mark != LogId::default()).then_some(mark);
     let restart = flags & RESTART != 0;
     if restart && mark.is_none() {
@@ -114,21 +115,21 @@ pub(super) fn parse_head(from: &mut Unframer<'_>) -> Option<(Head, usize)> {
 }
 
 /// Decodes up to `count` records, stopping when the data runs out.
-fn parse_entries(from: &mut Unframer<'_>, count: usize) -> Vec<Entry> {
+fn parse_entries(reader: &mut Unframer<'_>, count: usize) -> Vec<Entry> {
     // `count` comes from disk, so bound the allocation by the available bytes.
-    let mut entries = Vec::with_capacity(count.min(from.left() / RECORD));
+    let mut entries = Vec::with_capacity(count.min(reader.remaining() / RECORD));
     while entries.len() < count
-        && let Some(entry) = parse_entry(from)
+        && let Some(entry) = parse_entry(reader)
     {
         entries.push(entry);
     }
     entries
 }
 
-pub(super) fn parse_entry(from: &mut Unframer<'_>) -> Option<Entry> {
-    let bytes = from.array::<RECORD>()?;
-    let mut take = Decoder(&bytes);
-    let (index, term) = (Index(take.u64()), Term(take.u64()));
-    let len = usize::try_from(take.u32()).ok()?;
-    Some(Entry { index, term, command: Bytes::from(from.bytes(len)?) })
+pub(super) fn parse_entry(reader: &mut Unframer<'_>) -> Option<Entry> {
+    let bytes = reader.array::<RECORD>()?;
+    let mut decoder = Decoder(&bytes);
+    let (index, term) = (Index(decoder.u64()), Term(decoder.u64()));
+    let len = usize::try_from(decoder.u32()).ok()?;
+    Some(Entry { index, term, command: Bytes::from(reader.bytes(len)?) })
 }

@@ -35,9 +35,9 @@ use bytes::Bytes;
 use super::corruption::{Damage, Flaw};
 use super::fields::DurableState;
 use super::outline::Outline;
-use super::plan::{Closed, Open, ResumeState, Wal};
-use super::promised::{self, Promised};
+use super::plan::{ClosedSegment, OpenSegment, ResumeState, Wal};
 use super::record::{self, Batch, Head};
+use super::repair_marker::{self, RepairMarker};
 use super::scan::Next;
 use super::sector::{SECTOR, chain};
 use super::segment::{self, FileKind, Header, LogEnd, Segment};
@@ -54,10 +54,10 @@ pub fn recover<D: ReadDisk>(disk: &D, layout: Layout) -> Result<Found, Damage> {
     let mut replay = Replay::new(layout, &newest.header);
     for sequence in rest {
         let next = read(disk, *sequence, Segment::open)?;
-        replay.segment(&newest, Some(&next.header))?;
+        replay.replay_segment(&newest, Some(&next.header))?;
         newest = next;
     }
-    replay.segment(&newest, None)?;
+    replay.replay_segment(&newest, None)?;
     replay.finish(*first, &newest, &files)
 }
 
@@ -66,10 +66,10 @@ pub fn owner<D: ReadDisk>(disk: &D) -> Option<Identity> {
     let names = disk.list().ok()?;
     names.iter().find_map(|name| match segment::parse_name(name) {
         FileKind::Segment(sequence) => {
-            Some(read(disk, sequence, Segment::open_part).ok()?.header.identity)
+            Some(read(disk, sequence, Segment::open_partial).ok()?.header.identity)
         }
         FileKind::Temp(_)
-        | FileKind::Promised
+        | FileKind::RepairMarker
         | FileKind::Clearing
         | FileKind::Suspect
         | FileKind::Other => None,
@@ -81,8 +81,8 @@ pub fn owner<D: ReadDisk>(disk: &D) -> Option<Identity> {
 pub(super) struct Files {
     pub(super) segments: Vec<u64>,
     temps: Vec<u64>,
-    /// The contents of `promised.wal`, if it exists.
-    pub(super) promised: Option<Promised>,
+    /// The contents of `repair_marker.wal`, if it exists.
+    pub(super) repair_marker: Option<RepairMarker>,
     /// Segments that a repair has replaced.
     obsolete: Vec<u64>,
     /// Whether an earlier startup failed to finish zeroing a torn batch.
@@ -97,7 +97,7 @@ impl Files {
             match segment::parse_name(&file) {
                 FileKind::Segment(sequence) => files.segments.push(sequence),
                 FileKind::Temp(sequence) => files.temps.push(sequence),
-                FileKind::Promised => files.promised = Some(Promised::read(disk)?),
+                FileKind::RepairMarker => files.repair_marker = Some(RepairMarker::read(disk)?),
                 FileKind::Clearing => files.clearing = true,
                 FileKind::Suspect => suspects.push(file),
                 FileKind::Other => (),
@@ -109,7 +109,7 @@ impl Files {
             return Err(Damage::Name { file });
         }
         if files.is_repaired() {
-            let first = files.promised.map_or(0, |promised| promised.first);
+            let first = files.repair_marker.map_or(0, |promised| promised.first);
             let kept = files.segments.partition_point(|sequence| *sequence < first);
             let segments = files.segments.split_off(kept);
             files.obsolete = core::mem::replace(&mut files.segments, segments);
@@ -133,7 +133,7 @@ impl Files {
     /// none exists, a crash interrupted the repair and the corrupt WAL is unchanged.
     fn is_repaired(&self) -> bool {
         let newest = self.segments.last().copied();
-        self.promised.is_some_and(|promised| newest >= Some(promised.first))
+        self.repair_marker.is_some_and(|promised| newest >= Some(promised.first))
     }
 
     /// Returns the newest segment's sequence number, or `None` if that segment may be missing.
@@ -164,8 +164,8 @@ impl Files {
         }
         let newest = self.segments.last().copied().unwrap_or(0);
         match self.temps.last() {
-            None if self.segments.is_empty() => match self.promised {
-                Some(promised) => Err(missing(promised.first, promised::FILE.to_string())),
+            None if self.segments.is_empty() => match self.repair_marker {
+                Some(promised) => Err(missing(promised.first, repair_marker::FILE.to_string())),
                 None => Ok(()),
             },
             Some(temp) if temp - 1 > newest => Err(missing(temp - 1, segment::temp_name(*temp))),
@@ -207,7 +207,7 @@ struct Replay {
     /// The known entries after the base.
     entries: VecDeque<Entry>,
     log_end: LogEnd,
-    closed: VecDeque<Closed>,
+    closed: VecDeque<ClosedSegment>,
     /// The last index before the first segment. Entries up to here are unknown.
     unknown: Index,
     /// First sector and number of sectors of the last batch in the newest segment.
@@ -233,15 +233,19 @@ impl Replay {
     }
 
     /// Replays a segment, up to the end offset in its successor's header if it has one.
-    fn segment(&mut self, segment: &Segment, successor: Option<&Header>) -> Result<(), Damage> {
-        self.enter(segment)?;
+    fn replay_segment(
+        &mut self,
+        replay_segment: &Segment,
+        successor: Option<&Header>,
+    ) -> Result<(), Damage> {
+        self.enter(replay_segment)?;
         let end = successor.map(|next| next.log_end.offset);
         let mut at = 1;
         while end != Some((at * SECTOR) as u64) {
             let first = at == 1;
-            match segment.next(at, self.log_end.number + 1)? {
+            match replay_segment.next(at, self.log_end.number + 1)? {
                 Next::Batch(count) => {
-                    self.replay(segment, at, count)?;
+                    self.replay_batch(replay_segment, at, count)?;
                     at += count;
                 }
                 Next::Torn(count) if end.is_none() && !first => {
@@ -249,11 +253,11 @@ impl Replay {
                     break;
                 }
                 Next::End if end.is_none() && !first => break,
-                Next::Torn(_) | Next::End => return Err(segment.lost(at)),
+                Next::Torn(_) | Next::End => return Err(replay_segment.lost_batch_error(at)),
             }
         }
-        self.closed.push_back(Closed {
-            sequence: segment.header.sequence,
+        self.closed.push_back(ClosedSegment {
+            sequence: replay_segment.header.sequence,
             last: self.outline.last().index,
         });
         Ok(())
@@ -267,7 +271,7 @@ impl Replay {
             return Err(Damage::Stranger { file, found: identity, expected });
         }
         if (base, durable, log_end) != (self.outline.base(), self.durable(), self.log_end) {
-            return Err(segment.broken(0, Flaw::Link));
+            return Err(segment.corruption_at(0, Flaw::Link));
         }
         self.log_end = LogEnd { offset: SECTOR as u64, chain: segment.seed, ..log_end };
         Ok(())
@@ -277,20 +281,20 @@ impl Replay {
         DurableState { hard: self.hard, last: self.outline.last() }
     }
 
-    fn replay(&mut self, segment: &Segment, at: usize, count: usize) -> Result<(), Damage> {
-        let content = |what| segment.broken(at, Flaw::Content(what));
-        let batch = record::parse(segment.sectors(at, count)).map_err(content)?;
+    fn replay_batch(&mut self, segment: &Segment, at: usize, count: usize) -> Result<(), Damage> {
+        let invalid = |reason| segment.corruption_at(at, Flaw::Content(reason));
+        let batch = record::parse(segment.sectors(at, count)).map_err(invalid)?;
         if batch.head.chain != self.log_end.chain {
-            return Err(segment.broken(at, Flaw::Link));
+            return Err(segment.corruption_at(at, Flaw::Link));
         }
         let durable = batch.head.durable;
         if !self.durable().allows(&durable.hard) {
-            return Err(content("the batch reverts the hard state"));
+            return Err(invalid("the batch reverts the hard state"));
         }
         self.hard = durable.hard;
-        self.apply_batch(batch).map_err(content)?;
+        self.apply_batch(batch).map_err(invalid)?;
         if durable.last != self.outline.last() {
-            return Err(content("the last entry does not match the batch header"));
+            return Err(invalid("the last entry does not match the batch header"));
         }
         self.advance(segment, at, count);
         Ok(())
@@ -310,7 +314,7 @@ impl Replay {
             self.push(entry)?;
         }
         if let Some(mark) = mark.filter(|_| !restart) {
-            if !self.outline.holds(mark) {
+            if !self.outline.contains(mark) {
                 return Err("the batch discards entries that are not in the log");
             }
             self.outline.discard(mark);
@@ -349,22 +353,22 @@ impl Replay {
             "{} entries do not match the log from {base} to {last}",
             self.entries.len()
         );
-        let promised = files.promised.filter(|promised| !last.is_as_recent_as(promised.last));
+        let promised = files.repair_marker.filter(|promised| !last.is_as_recent_as(promised.last));
         let mut repairs = self.repairs(newest, files);
         match promised {
-            None if files.promised.is_some() => promised::remove(&mut repairs),
+            None if files.repair_marker.is_some() => repair_marker::remove(&mut repairs),
             // The corruption behind an interrupted repair was transient, so keep using this WAL.
             Some(promised) if !files.is_repaired() => {
-                Promised { first, ..promised }.write(&mut repairs);
+                RepairMarker { first, ..promised }.write(&mut repairs);
             }
             Some(_) | None => {}
         }
         let promised = promised.map(|promised| promised.last);
         let Self { layout, identity, hard, outline, entries, log_end, mut closed, torn, .. } = self;
         let newest = closed.pop_back().map(|last| (last.sequence, open(newest)));
-        let ended =
+        let state =
             ResumeState { identity, hard, outline, log_end, open: newest, closed, promised };
-        let wal = Wal::resume(layout, ended);
+        let wal = Wal::resume(layout, state);
         let entries = Vec::from(entries);
         let torn = torn as u64;
         Ok(Found::Log(Recovered { identity, hard, base, entries, promised, torn, wal, repairs }))
@@ -394,6 +398,10 @@ impl Replay {
     }
 }
 
-fn open(newest: &Segment) -> Open {
-    Open { size: newest.header.size, seed: newest.seed, before: newest.header.log_end.number }
+fn open(newest: &Segment) -> OpenSegment {
+    OpenSegment {
+        size: newest.header.size,
+        seed: newest.seed,
+        previous_batch: newest.header.log_end.number,
+    }
 }

@@ -4,7 +4,7 @@
 //!   corrupt WAL    [ .. | .. | XX | .. | .. ]   ends with the latest term, vote and last entry
 //!   store          ===========| applied
 //!   repaired WAL               [ .. | .. ]      lossless if the store covers the corruption
-//!                         or   [ ]              otherwise `promised.wal` records the old end
+//!                         or   [ ]              otherwise `repair_marker.wal` records the old end
 //! ```
 //!
 //! A member that lost entries moves to the next term, with no vote. A leader of an earlier term may
@@ -14,16 +14,16 @@
 //!
 //! Invariants:
 //! - The WAL is repaired only if the latest durable state is known.
-//! - Repair is crash-atomic. The new WAL takes effect once `promised.wal` names its first segment
-//!   and that segment has its final name. All earlier segments are then obsolete.
-//! - `promised.wal` stays until the log is at least as up-to-date as the corrupt one was.
+//! - Repair is crash-atomic. The new WAL takes effect once `repair_marker.wal` names its first
+//!   segment and that segment has its final name. All earlier segments are then obsolete.
+//! - `repair_marker.wal` stays until the log is at least as up-to-date as the corrupt one was.
 
 use alloc::vec::Vec;
 
 use super::corruption::Damage;
 use super::plan::Wal;
-use super::promised::{self, Promised};
 use super::recover::Files;
+use super::repair_marker::{self, RepairMarker};
 use super::salvage::Salvaged;
 use super::{FileOp, Identity, Layout, ReadDisk, Write};
 use crate::entry::Entry;
@@ -31,7 +31,7 @@ use crate::types::{HardState, LogId};
 
 /// A plan to repair a corrupt WAL.
 #[derive(Debug)]
-pub struct Mending {
+pub struct RepairPlan {
     /// The owner of the WAL.
     pub identity: Identity,
     /// The first write of the new WAL.
@@ -45,15 +45,15 @@ pub struct Mending {
 
 /// Plans a repair after [`super::recover()`] reported `damage`. `stored` is the last entry in the
 /// store, or 0@0 if the store is lost too. Fails unless the latest durable state is known.
-pub fn mend<D: ReadDisk>(
+pub fn plan_repair<D: ReadDisk>(
     disk: &D,
     layout: Layout,
     stored: LogId,
     damage: &Damage,
-) -> Result<Mending, Damage> {
+) -> Result<RepairPlan, Damage> {
     let files = Files::list(disk)?;
     let beyond_repair = || damage.clone();
-    if !damage.is_of_the_disk() {
+    if !damage.may_be_disk_fault() {
         return Err(beyond_repair());
     }
     let newest = files.newest().ok_or_else(beyond_repair)?;
@@ -64,19 +64,19 @@ pub fn mend<D: ReadDisk>(
         return Err(beyond_repair());
     }
     let identity = salvaged.identity.ok_or_else(beyond_repair)?;
-    let before = files.promised.map(|promised| promised.last);
+    let before = files.repair_marker.map(|promised| promised.last);
     let (write, lost) = salvaged.first_write(stored, before).ok_or_else(beyond_repair)?;
     let mut plan = Vec::new();
     // Only the old `promised.wal` marks these as obsolete, so remove them before replacing it.
     files.remove_obsolete(&mut plan);
     let last = lost.unwrap_or_else(|| write.last().or(write.discard).unwrap_or_default());
-    Promised { identity, first: newest + 1, last }.write(&mut plan);
+    RepairMarker { identity, first: newest + 1, last }.write(&mut plan);
     Wal::begin(identity, layout, newest, write.clone(), &mut plan);
     files.remove_replaced(&mut plan);
     if lost.is_none() {
-        promised::remove(&mut plan);
+        repair_marker::remove(&mut plan);
     }
-    Ok(Mending { identity, write, lost, plan })
+    Ok(RepairPlan { identity, write, lost, plan })
 }
 
 impl Salvaged {
@@ -92,13 +92,17 @@ impl Salvaged {
         if base.index > promised.index || base.term > self.durable.hard.term {
             return None; // The store is ahead of the WAL, so the newest segment is missing.
         }
-        if self.end.iter().any(|entry| entry.index == base.index && entry.term != base.term) {
+        if self.after_gap.iter().any(|entry| entry.index == base.index && entry.term != base.term) {
             return None; // The store belongs to a different log.
         }
         let entries = match self.intact_after(base) {
             Some(entries) => entries,
             None => {
-                let rest = self.before.take().and_then(|log| rest(log, base)).unwrap_or_default();
+                let rest = self
+                    .before_gap
+                    .take()
+                    .and_then(|log| entries_after(log, base))
+                    .unwrap_or_default();
                 // Entries more up-to-date than the final log must have been overwritten by a
                 // leader.
                 let replaced = rest.last().is_some_and(|last| last.id().is_as_recent_as(promised));
@@ -127,17 +131,17 @@ impl Salvaged {
         if base == self.durable.last {
             return Some(Vec::new());
         }
-        let (first, last) = (self.end.front()?.index, self.end.back()?.id());
+        let (first, last) = (self.after_gap.front()?.index, self.after_gap.back()?.id());
         if first > base.index.next() || last != self.durable.last {
             return None;
         }
-        let entries = core::mem::take(&mut self.end);
+        let entries = core::mem::take(&mut self.after_gap);
         Some(entries.into_iter().filter(|entry| entry.index > base.index).collect())
     }
 }
 
 /// Returns the entries after `base`, if the log contains `base`.
-fn rest((before, entries): (LogId, Vec<Entry>), base: LogId) -> Option<Vec<Entry>> {
+fn entries_after((before, entries): (LogId, Vec<Entry>), base: LogId) -> Option<Vec<Entry>> {
     let at = entries.iter().position(|entry| entry.id() == base);
     let begins_there = || entries.first().is_some_and(|first| first.index == base.index.next());
     match at {

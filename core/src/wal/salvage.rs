@@ -49,20 +49,20 @@ pub(super) struct Salvaged {
     /// The latest discard mark. The store covers all entries up to it.
     pub(super) base: LogId,
     /// The entries since the last gap.
-    pub(super) end: VecDeque<Entry>,
+    pub(super) after_gap: VecDeque<Entry>,
     /// The base and entries as of the first gap.
-    pub(super) before: Option<(LogId, Vec<Entry>)>,
+    pub(super) before_gap: Option<(LogId, Vec<Entry>)>,
 }
 
 impl Salvaged {
     /// Reads `segments`, which need not be consecutive.
     pub(super) fn read<D: ReadDisk>(disk: &D, segments: &[u64]) -> Result<Self, Damage> {
-        let read = |sequence: &u64| (*sequence, read(disk, *sequence, Segment::open_part));
+        let read = |sequence: &u64| (*sequence, read(disk, *sequence, Segment::open_partial));
         let (mut salvaged, mut parts) = (Self::default(), segments.iter().map(read).peekable());
         while let Some((sequence, segment)) = parts.next() {
             let next = parts.peek();
             let segment = match segment {
-                Err(damage) if !damage.is_of_the_disk() || next.is_none() => return Err(damage),
+                Err(damage) if !damage.may_be_disk_fault() || next.is_none() => return Err(damage),
                 Err(_) => {
                     salvaged.record_gap(None);
                     continue;
@@ -71,7 +71,7 @@ impl Salvaged {
             };
             let follows = next.filter(|(next, _)| *next == sequence + 1);
             let header = follows.and_then(|(_, next)| Some(&next.as_ref().ok()?.header));
-            salvaged.segment(&segment, header, next.is_none())?;
+            salvaged.read_segment(&segment, header, next.is_none())?;
             if next.is_some() && follows.is_none() {
                 salvaged.record_gap(None);
             }
@@ -79,7 +79,7 @@ impl Salvaged {
         Ok(salvaged)
     }
 
-    fn segment(
+    fn read_segment(
         &mut self,
         segment: &Segment,
         next: Option<&Header>,
@@ -90,13 +90,13 @@ impl Salvaged {
             match extent {
                 Extent::Lost(durable) => self.record_gap(durable),
                 Extent::Batch { at, count } => {
-                    let content = |what| segment.broken(at, Flaw::Content(what));
-                    let batch = record::parse(segment.sectors(at, count)).map_err(content)?;
+                    let invalid = |reason| segment.corruption_at(at, Flaw::Content(reason));
+                    let batch = record::parse(segment.sectors(at, count)).map_err(invalid)?;
                     let before = batch.head.chain;
                     if self.chain.is_some_and(|chain| chain != before) {
-                        return Err(segment.broken(at, Flaw::Link));
+                        return Err(segment.corruption_at(at, Flaw::Link));
                     }
-                    self.apply_batch(batch).map_err(content)?;
+                    self.apply_batch(batch).map_err(invalid)?;
                     self.chain = Some(chain(before, segment.sectors(at, count)));
                 }
             }
@@ -113,10 +113,10 @@ impl Salvaged {
             return Err(Damage::Stranger { file, found: identity, expected });
         }
         if self.chain.is_some_and(|chain| chain != log_end.chain) {
-            return Err(segment.broken(0, Flaw::Link));
+            return Err(segment.corruption_at(0, Flaw::Link));
         }
         self.chain = Some(segment.seed);
-        if self.before.is_none() && self.durable == DurableState::default() {
+        if self.before_gap.is_none() && self.durable == DurableState::default() {
             self.unseen = durable.last.index;
         }
         self.durable = durable;
@@ -127,8 +127,8 @@ impl Salvaged {
     }
 
     fn record_gap(&mut self, durable: Option<DurableState>) {
-        let entries = core::mem::take(&mut self.end);
-        self.before.get_or_insert_with(|| (self.base, entries.into()));
+        let entries = core::mem::take(&mut self.after_gap);
+        self.before_gap.get_or_insert_with(|| (self.base, entries.into()));
         self.durable = durable.unwrap_or(self.durable);
         self.chain = None;
     }
@@ -136,14 +136,14 @@ impl Salvaged {
     fn apply_batch(&mut self, batch: Batch) -> Result<(), &'static str> {
         let Head { durable, mark, restart, .. } = batch.head;
         if restart {
-            self.end.clear();
+            self.after_gap.clear();
         }
         for entry in batch.entries {
-            while self.end.pop_back_if(|last| last.index >= entry.index).is_some() {}
-            if self.end.back().is_some_and(|last| last.index.next() != entry.index) {
+            while self.after_gap.pop_back_if(|last| last.index >= entry.index).is_some() {}
+            if self.after_gap.back().is_some_and(|last| last.index.next() != entry.index) {
                 return Err("the batch contains an entry with an invalid index or term");
             }
-            self.end.push_back(entry);
+            self.after_gap.push_back(entry);
         }
         if let Some(mark) = mark {
             self.discard(mark);
@@ -154,7 +154,7 @@ impl Salvaged {
 
     fn discard(&mut self, mark: LogId) {
         self.base = mark;
-        while self.end.pop_front_if(|entry| entry.index <= mark.index).is_some() {}
+        while self.after_gap.pop_front_if(|entry| entry.index <= mark.index).is_some() {}
     }
 }
 
@@ -162,8 +162,8 @@ impl Segment {
     /// Splits a segment into readable and unreadable extents. For the newest segment, fails unless
     /// its last durable state is readable and provably final.
     fn extents(&self, next: Option<&Header>, newest: bool) -> Result<Vec<Extent>, Damage> {
-        let ended = next.and_then(|next| usize::try_from(next.log_end.offset).ok());
-        let end = ended.map_or(self.len(), |ended| (ended / SECTOR).min(self.len()));
+        let end_offset = next.and_then(|next| usize::try_from(next.log_end.offset).ok());
+        let end = end_offset.map_or(self.len(), |end_offset| (end_offset / SECTOR).min(self.len()));
         let (mut at, mut number, mut found) = (1, self.header.log_end.number + 1, Vec::new());
         while at < end {
             if let Some(count) = self.complete_batch(at, number) {
@@ -174,38 +174,39 @@ impl Segment {
             if newest && self.is_torn(at, number) {
                 break;
             }
-            let Some((here, part)) = (at..end).find_map(|here| Some((here, self.readable(here)?)))
+            let Some((sector, part)) =
+                (at..end).find_map(|sector| Some((sector, self.readable(sector)?)))
             else {
                 found.push(Extent::Lost(None));
                 break;
             };
-            let (past, lost) = (here + part.left, (here - at) as u64);
-            if past > end && self.is_truncated() {
+            let (batch_end, lost) = (sector + part.left, (sector - at) as u64);
+            if batch_end > end && self.is_truncated() {
                 found.push(Extent::Lost(None));
                 break;
             }
-            if part.number < number || part.number - number > lost || past > end {
+            if part.number < number || part.number - number > lost || batch_end > end {
                 let flaw = Flaw::Misplaced { found: part.number, expected: number };
-                return Err(self.broken(here, flaw));
+                return Err(self.corruption_at(sector, flaw));
             }
             if lost > 0 && part.number - number == lost {
                 // Each lost sector was a whole batch, so this sector starts a batch.
                 found.push(Extent::Lost(None));
-                (at, number) = (here, part.number);
+                (at, number) = (sector, part.number);
                 continue;
             }
-            let is_head = here == at;
+            let is_head = sector == at;
             let head = || is_head.then(|| self.state_in_head(at)).flatten();
-            found.push(Extent::Lost(self.state_in_tail(past - 1, part).or_else(head)));
-            (at, number) = (past, part.number + 1);
+            found.push(Extent::Lost(self.state_in_tail(batch_end - 1, part).or_else(head)));
+            (at, number) = (batch_end, part.number + 1);
         }
-        if ended.is_some_and(|ended| at < ended / SECTOR) {
+        if end_offset.is_some_and(|end_offset| at < end_offset / SECTOR) {
             found.push(Extent::Lost(None));
         }
         let proven = !matches!(found.last(), None | Some(Extent::Lost(None)));
         // A truncated file may have contained later batches.
         if newest && (!proven || self.is_truncated()) {
-            return Err(self.unproven(at));
+            return Err(self.unknown_end_error(at));
         }
         Ok(found)
     }
@@ -215,17 +216,17 @@ impl Segment {
     fn is_torn(&self, at: usize, number: u64) -> bool {
         at > 1
             && !self.is_truncated()
-            && (at..self.len()).all(|here| match self.state(here) {
+            && (at..self.len()).all(|sector| match self.state(sector) {
                 State::Blank => true,
                 State::Part(part) => part.number == number,
-                State::Broken => false,
+                State::Corrupt => false,
             })
     }
 
     fn readable(&self, at: usize) -> Option<Part> {
         match self.state(at) {
             State::Part(part) => Some(part),
-            State::Blank | State::Broken => None,
+            State::Blank | State::Corrupt => None,
         }
     }
 
@@ -241,18 +242,18 @@ impl Segment {
         tail.flatten().map(|tail| Decoder(tail).durable())
     }
 
-    fn unproven(&self, at: usize) -> Damage {
-        let broken = (1..self.len()).rev().find(|here| self.state(*here) == State::Broken);
+    fn unknown_end_error(&self, at: usize) -> Damage {
+        let broken = (1..self.len()).rev().find(|sector| self.state(*sector) == State::Corrupt);
         match broken {
-            Some(here) => self.broken(here, Flaw::Sector),
+            Some(sector) => self.corruption_at(sector, Flaw::Sector),
             None if self.is_truncated() => {
                 let flaw = Flaw::Size {
                     expected: Some(self.header.size),
                     found: (self.len() * SECTOR) as u64,
                 };
-                self.broken(self.len(), flaw)
+                self.corruption_at(self.len(), flaw)
             }
-            None => self.lost(at.min(self.len() - 1)),
+            None => self.lost_batch_error(at.min(self.len() - 1)),
         }
     }
 }

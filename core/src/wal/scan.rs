@@ -48,9 +48,9 @@ impl Segment {
     }
 
     /// Builds the error for a batch at `at` that must have been durable but is incomplete.
-    pub(super) fn lost(&self, at: usize) -> Damage {
-        let blank = (at..self.len()).find(|here| self.state(*here) == State::Blank);
-        self.broken(blank.unwrap_or(at), Flaw::Lost)
+    pub(super) fn lost_batch_error(&self, at: usize) -> Damage {
+        let blank = (at..self.len()).find(|index| self.state(*index) == State::Blank);
+        self.corruption_at(blank.unwrap_or(at), Flaw::Lost)
     }
 
     pub(super) fn sectors(&self, at: usize, count: usize) -> &[u8] {
@@ -63,7 +63,7 @@ impl Segment {
     }
 
     /// Builds the error for a flaw in sector `at`.
-    pub(super) fn broken(&self, at: usize, flaw: Flaw) -> Damage {
+    pub(super) fn corruption_at(&self, at: usize, flaw: Flaw) -> Damage {
         Damage::broken(&self.name, (at * SECTOR) as u64, flaw)
     }
 
@@ -92,7 +92,7 @@ impl Segment {
         }
         match self.state(at) {
             State::Part(part) if part.number == number => Some(part.left),
-            State::Part(_) | State::Blank | State::Broken => None,
+            State::Part(_) | State::Blank | State::Corrupt => None,
         }
     }
 
@@ -100,22 +100,22 @@ impl Segment {
     fn classify_tail(&self, at: usize, number: u64) -> Result<Next, Damage> {
         let mut end = None;
         let mut blank = None;
-        for here in at..self.len() {
-            let left = match self.state(here) {
+        for index in at..self.len() {
+            let left = match self.state(index) {
                 State::Blank => {
-                    blank = blank.or(Some(here));
+                    blank = blank.or(Some(index));
                     continue;
                 }
-                State::Broken => return Err(self.broken(here, Flaw::Sector)),
-                State::Part(part) => self.sectors_left(here, part, number, blank)?,
+                State::Corrupt => return Err(self.corruption_at(index, Flaw::Sector)),
+                State::Part(part) => self.sectors_left(index, part, number, blank)?,
             };
-            if left > self.len() - here || end.is_some_and(|end| end != here + left) {
-                return Err(self.broken(
-                    here,
+            if left > self.len() - index || end.is_some_and(|end| end != index + left) {
+                return Err(self.corruption_at(
+                    index,
                     Flaw::Content("the sectors disagree on the length of the batch"),
                 ));
             }
-            end = Some(here + left);
+            end = Some(index + left);
         }
         Ok(end.map_or(Next::End, |end| Next::Torn(end - at)))
     }
@@ -123,7 +123,7 @@ impl Segment {
     /// Returns the sector's `left` field, or an error if it does not belong to batch `number`.
     fn sectors_left(
         &self,
-        here: usize,
+        index: usize,
         part: Part,
         number: u64,
         blank: Option<usize>,
@@ -131,10 +131,10 @@ impl Segment {
         match blank {
             _ if part.number == number => Ok(part.left),
             // A later batch proves that this one was durable, so report its blank sector.
-            Some(lost) if part.number > number => Err(self.broken(lost, Flaw::Lost)),
+            Some(lost) if part.number > number => Err(self.corruption_at(lost, Flaw::Lost)),
             Some(_) | None => {
                 let flaw = Flaw::Misplaced { found: part.number, expected: number };
-                Err(self.broken(here, flaw))
+                Err(self.corruption_at(index, flaw))
             }
         }
     }

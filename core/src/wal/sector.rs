@@ -38,7 +38,7 @@ pub(super) enum State {
     Blank,
     /// A valid part of a batch.
     Part(Part),
-    Broken,
+    Corrupt,
 }
 
 /// The frame of a valid sector.
@@ -68,7 +68,7 @@ pub(super) fn classify(sector: &[u8], location: Location) -> State {
         || left == 0
         || number == 0
     {
-        return State::Broken;
+        return State::Corrupt;
     }
     State::Part(Part { number, left })
 }
@@ -150,13 +150,13 @@ impl<'a> Unframer<'a> {
     }
 
     /// Returns the number of unread bytes.
-    pub(super) fn left(&self) -> usize {
+    pub(super) fn remaining(&self) -> usize {
         self.end - self.at
     }
 
     /// Reads `N` bytes, if available.
     pub(super) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        if N <= self.left() && self.at % PAYLOAD + N <= PAYLOAD {
+        if N <= self.remaining() && self.at % PAYLOAD + N <= PAYLOAD {
             // Fast path: the field does not cross a sector boundary.
             let bytes = self.sectors[self.location()..].first_chunk().copied();
             self.at += N;
@@ -164,7 +164,7 @@ impl<'a> Unframer<'a> {
         }
         let mut bytes = [0; N];
         let mut filled = 0;
-        self.run(N, |part| {
+        self.read_slices(N, |part| {
             bytes[filled..filled + part.len()].copy_from_slice(part);
             filled += part.len();
         })?;
@@ -173,27 +173,28 @@ impl<'a> Unframer<'a> {
 
     /// Reads `len` bytes, if available. `len` comes from disk, so the allocation is capped.
     pub(super) fn bytes(&mut self, len: usize) -> Option<Vec<u8>> {
-        let mut bytes = Vec::with_capacity(len.min(self.left()));
-        self.run(len, |part| bytes.extend_from_slice(part))?;
+        let mut bytes = Vec::with_capacity(len.min(self.remaining()));
+        self.read_slices(len, |part| bytes.extend_from_slice(part))?;
         Some(bytes)
     }
 
     /// Consumes the remaining bytes and returns whether all are zero.
     pub(super) fn is_blank(&mut self) -> bool {
         let mut is_blank = true;
-        let _ = self.run(self.left(), |part| is_blank &= *part == [0; PAYLOAD][..part.len()]);
+        let _ = self
+            .read_slices(self.remaining(), |part| is_blank &= *part == [0; PAYLOAD][..part.len()]);
         is_blank
     }
 
-    fn run(&mut self, mut len: usize, mut each: impl FnMut(&'a [u8])) -> Option<()> {
-        if len > self.left() {
+    fn read_slices(&mut self, mut len: usize, mut each: impl FnMut(&'a [u8])) -> Option<()> {
+        if len > self.remaining() {
             return None;
         }
         while len > 0 {
-            let (from, now) = (self.location(), len.min(PAYLOAD - self.at % PAYLOAD));
-            each(&self.sectors[from..from + now]);
-            self.at += now;
-            len -= now;
+            let (from, count) = (self.location(), len.min(PAYLOAD - self.at % PAYLOAD));
+            each(&self.sectors[from..from + count]);
+            self.at += count;
+            len -= count;
         }
         Some(())
     }

@@ -39,7 +39,7 @@ use crc32c::crc32c;
 use super::Identity;
 use super::corruption::{Damage, Flaw};
 use super::fields::{Decoder, DurableState, Encoder};
-use super::promised;
+use super::repair_marker;
 use super::sector::SECTOR;
 use crate::types::{ClusterId, LogId, NodeId};
 
@@ -80,8 +80,8 @@ pub(super) const CLEARING: &str = "clearing";
 pub(super) enum FileKind {
     Segment(u64),
     Temp(u64),
-    /// `promised.wal`.
-    Promised,
+    /// `repair_marker.wal`.
+    RepairMarker,
     /// [`CLEARING`].
     Clearing,
     /// Resembles a WAL file name, but is not valid.
@@ -126,7 +126,7 @@ pub(super) fn parse_name(text: &str) -> FileKind {
         Some(sequence) if text == name(sequence) => FileKind::Segment(sequence),
         Some(sequence) if text == temp_name(sequence) => FileKind::Temp(sequence),
         Some(_) => FileKind::Suspect,
-        None if text == promised::FILE => FileKind::Promised,
+        None if text == repair_marker::FILE => FileKind::RepairMarker,
         None if text == CLEARING => FileKind::Clearing,
         None if text.contains(".wal") => FileKind::Suspect,
         None => FileKind::Other,
@@ -136,12 +136,13 @@ pub(super) fn parse_name(text: &str) -> FileKind {
 impl Header {
     /// Returns the header sector and its checksum.
     pub(super) fn encode(&self) -> ([u8; SECTOR], u32) {
-        let put = Encoder::<SECTOR>::new().raw(MAGIC).u32(VERSION).u32(0);
-        let put = put.u64(self.identity.cluster.0).u64(self.identity.member.0);
-        let put = put.u64(self.sequence).u64(self.size);
-        let put = put.id(self.base).durable(&self.durable);
-        let put = put.u64(self.log_end.number).u64(self.log_end.offset).u32(self.log_end.chain);
-        let mut sector = put.done();
+        let encoder = Encoder::<SECTOR>::new().raw(MAGIC).u32(VERSION).u32(0);
+        let encoder = encoder.u64(self.identity.cluster.0).u64(self.identity.member.0);
+        let encoder = encoder.u64(self.sequence).u64(self.size);
+        let encoder = encoder.id(self.base).durable(&self.durable);
+        let encoder =
+            encoder.u64(self.log_end.number).u64(self.log_end.offset).u32(self.log_end.chain);
+        let mut sector = encoder.finish();
         let checksum = crc32c(&sector[..CHECKSUM_OFFSET]);
         sector[CHECKSUM_OFFSET..].copy_from_slice(&checksum.to_le_bytes());
         (sector, checksum)
@@ -150,18 +151,19 @@ impl Header {
     fn decode(sector: &[u8; SECTOR]) -> Result<(Self, u32), Flaw> {
         let (covered, checksum) = sector.split_at(CHECKSUM_OFFSET);
         let checksum = Decoder(checksum).u32();
-        let mut take = Decoder(covered);
-        if take.raw() != *MAGIC || crc32c(covered) != checksum {
+        let mut decoder = Decoder(covered);
+        if decoder.raw() != *MAGIC || crc32c(covered) != checksum {
             return Err(Flaw::Header);
         }
-        let version = take.u32();
-        if version != VERSION || take.u32() != 0 {
+        let version = decoder.u32();
+        if version != VERSION || decoder.u32() != 0 {
             return Err(Flaw::Version(version));
         }
-        let identity = Identity { cluster: ClusterId(take.u64()), member: NodeId(take.u64()) };
-        let (sequence, size) = (take.u64(), take.u64());
-        let (base, durable) = (take.id(), take.durable());
-        let log_end = LogEnd { number: take.u64(), offset: take.u64(), chain: take.u32() };
+        let identity =
+            Identity { cluster: ClusterId(decoder.u64()), member: NodeId(decoder.u64()) };
+        let (sequence, size) = (decoder.u64(), decoder.u64());
+        let (base, durable) = (decoder.id(), decoder.durable());
+        let log_end = LogEnd { number: decoder.u64(), offset: decoder.u64(), chain: decoder.u32() };
         let has_space = size >= 2 * SECTOR as u64; // For a first batch.
         if base.index > durable.last.index || log_end.number >= MAX_BATCHES || !has_space {
             return Err(Flaw::Content("the header is inconsistent"));
@@ -174,7 +176,7 @@ impl Segment {
     /// Validates a file's header, sequence number and size.
     pub(super) fn open(sequence: u64, bytes: Bytes) -> Result<Self, Damage> {
         let found = bytes.len() as u64;
-        let segment = Self::open_part(sequence, bytes)?;
+        let segment = Self::open_partial(sequence, bytes)?;
         if segment.header.size != found || !found.is_multiple_of(SECTOR as u64) {
             let flaw = Flaw::Size { expected: Some(segment.header.size), found };
             return Err(Damage::broken(&segment.name, found, flaw));
@@ -183,7 +185,7 @@ impl Segment {
     }
 
     /// Like [`Self::open`], but tolerates a wrong file size.
-    pub(super) fn open_part(sequence: u64, mut bytes: Bytes) -> Result<Self, Damage> {
+    pub(super) fn open_partial(sequence: u64, mut bytes: Bytes) -> Result<Self, Damage> {
         let name = name(sequence);
         let found = bytes.len() as u64;
         let opened = match bytes.first_chunk::<SECTOR>() {

@@ -21,7 +21,7 @@ use crate::limits::Load;
 use crate::store::{OmittedPrevious, Store, Values};
 use crate::types::Ticks;
 use crate::watch::{
-    Audience, Ending, Fetch, Fetched, Hub, Message, StreamId, WatchInput, WatchOutput,
+    Audience, CloseReason, Fetch, Fetched, Hub, Message, StreamId, WatchInput, WatchOutput,
 };
 
 /// The default number of messages at which a drain stops consuming inputs.
@@ -35,7 +35,7 @@ pub trait StoreAccess {
     fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput;
 
     /// Like [`Self::read`]. Override it with [`Fetch::read_omitting`] to defer backend reads, and call
-    /// [`Watching::take_load`] after each drain.
+    /// [`WatchActor::take_load`] after each drain.
     fn read_with(&self, fetch: Fetch, audience: &Audience<'_>, _values: &mut Values) -> Fetched {
         Fetched::Ready(self.read(fetch, audience))
     }
@@ -53,11 +53,11 @@ impl StoreAccess for Store {
 
 /// The actor that drives a member's watch hub.
 #[derive(Debug)]
-pub struct Watching {
+pub struct WatchActor {
     hub: Hub,
     max_messages: usize,
-    wanted: Option<Fetch>,
-    /// The values for `wanted`, or `None` while the driver loads them.
+    pending_fetch: Option<Fetch>,
+    /// The values for `pending_fetch`, or `None` while the driver loads them.
     values: Option<Values>,
     outputs: Vec<WatchOutput>,
 }
@@ -68,24 +68,24 @@ pub struct Dispatch {
     /// Messages to send, in order.
     pub messages: Vec<(StreamId, Message)>,
     /// Streams to close after their messages are sent.
-    pub endings: Vec<(StreamId, Ending)>,
+    pub endings: Vec<(StreamId, CloseReason)>,
     /// The consumed load, to release from the [`Backlog`](super::Backlog).
     pub taken: Load,
     /// Whether work remains, so that the driver should drain again soon.
     pub more: bool,
 }
 
-impl Watching {
+impl WatchActor {
     /// Wraps a hub.
     #[must_use]
     pub fn new(hub: Hub) -> Self {
         let values = Some(Values::deferred());
-        Self { hub, max_messages: MAX_MESSAGES, wanted: None, values, outputs: Vec::new() }
+        Self { hub, max_messages: MAX_MESSAGES, pending_fetch: None, values, outputs: Vec::new() }
     }
 
     /// Sets the number of messages at which a drain stops consuming inputs.
     #[must_use]
-    pub fn with_enough(self, messages: usize) -> Self {
+    pub fn with_max_messages(self, messages: usize) -> Self {
         Self { max_messages: messages, ..self }
     }
 
@@ -135,21 +135,22 @@ impl Watching {
     }
 
     fn can_fetch(&self) -> bool {
-        self.wanted.is_some() && self.values.as_ref().is_some_and(|values| !values.is_waiting())
+        self.pending_fetch.is_some()
+            && self.values.as_ref().is_some_and(|values| !values.is_waiting())
     }
 
     fn fetch(&mut self, store: &impl StoreAccess, dispatch: &mut Dispatch) {
-        let (Some(fetch), Some(values)) = (self.wanted, &mut self.values) else { return };
+        let (Some(fetch), Some(values)) = (self.pending_fetch, &mut self.values) else { return };
         match store.read_with(fetch, &self.hub.audience(fetch), values) {
-            Fetched::Ready(past) => self.deliver(past, dispatch),
-            Fetched::Omitting(past, omitted) => {
+            Fetched::Ready(history) => self.deliver(history, dispatch),
+            Fetched::Omitting(history, omitted) => {
                 self.hub.fetched_omitted = omitted;
-                self.deliver(past, dispatch);
+                self.deliver(history, dispatch);
             }
             Fetched::Waiting => {}
             // Isolate the revision first, so that only the watchers that need it are canceled.
             Fetched::Oversized(revision, _) if fetch.from < fetch.to => {
-                self.wanted = Some(Fetch { to: fetch.from.max(revision - 1), ..fetch });
+                self.pending_fetch = Some(Fetch { to: fetch.from.max(revision - 1), ..fetch });
             }
             Fetched::Oversized(_, key) => {
                 self.hub.cancel_oversized(fetch, &key);
@@ -158,10 +159,10 @@ impl Watching {
         }
     }
 
-    fn deliver(&mut self, past: WatchInput, dispatch: &mut Dispatch) {
+    fn deliver(&mut self, history: WatchInput, dispatch: &mut Dispatch) {
         self.values.iter_mut().for_each(Values::clear);
-        self.wanted = None;
-        self.step(past, dispatch);
+        self.pending_fetch = None;
+        self.step(history, dispatch);
     }
 
     /// Returns the hub, for metrics and invariant checks.
@@ -177,7 +178,7 @@ impl Watching {
                 WatchOutput::Send(stream, message) => dispatch.messages.push((stream, message)),
                 WatchOutput::End(stream, reason) => dispatch.endings.push((stream, reason)),
                 WatchOutput::Fetch(fetch) => {
-                    let before = self.wanted.replace(fetch);
+                    let before = self.pending_fetch.replace(fetch);
                     assert!(before.is_none(), "a second fetch before the first is served");
                 }
             }

@@ -63,10 +63,10 @@ impl Audience<'_> {
     /// Returns how much to read of a change to `key`, or `None` if no recipient watches it.
     #[must_use]
     pub fn needs(&self, key: &[u8]) -> Option<Detail> {
-        if self.with_previous().any(|index| index.has(key)) {
+        if self.with_previous().any(|index| index.covers(key)) {
             return Some(Detail::WithPrevious);
         }
-        (self.swept.has(key) || self.unsynced.has(key)).then_some(Detail::Alone)
+        (self.swept.covers(key) || self.unsynced.covers(key)).then_some(Detail::Alone)
     }
 
     fn with_previous(&self) -> impl Iterator<Item = &Index> {

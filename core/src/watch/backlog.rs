@@ -33,28 +33,28 @@ pub struct Backlog {
     open: bool,
     waiting: Load,
     /// The last compact revision sent to the hub.
-    mark: i64,
+    compacted: i64,
 }
 
 impl Backlog {
     /// Creates a closed, empty backlog. `limit` is in bytes.
     #[must_use]
     pub fn new(limit: usize, _: Option<Bug>) -> Self {
-        Self { limit, open: false, waiting: Load::default(), mark: 0 }
+        Self { limit, open: false, waiting: Load::default(), compacted: 0 }
     }
 
     /// Returns the hub input for newly applied changes, if one should be sent. The caller must have
     /// held the store since applying them.
-    pub fn hand_over(&mut self, changes: Vec<Written>, store: &Store) -> Option<WatchInput> {
-        let mark = store.compact_revision();
-        if !self.open || (changes.is_empty() && self.mark == mark) {
+    pub fn forward(&mut self, changes: Vec<Written>, store: &Store) -> Option<WatchInput> {
+        let compacted = store.compact_revision();
+        if !self.open || (changes.is_empty() && self.compacted == compacted) {
             return None;
         }
         if self.waiting.bytes >= self.limit {
             self.open = false;
             return None;
         }
-        self.mark = mark;
+        self.compacted = compacted;
         let input = WatchInput::published(changes, store);
         self.waiting.add(Load::of(&input));
         Some(input)
@@ -62,7 +62,7 @@ impl Backlog {
 
     /// Releases load that the hub has consumed.
     pub fn taken(&mut self, load: Load) {
-        self.waiting.take(load);
+        self.waiting.subtract(load);
     }
 
     /// Returns whether the backlog should open now. Closes it if there are no watchers.
@@ -78,8 +78,8 @@ impl Backlog {
     /// older than the changes that watchers will now catch up on.
     pub fn open(&mut self, store: &Store) -> [WatchInput; 2] {
         self.open = true;
-        self.mark = store.compact_revision();
-        let (revision, compacted) = (store.revision(), self.mark);
+        self.compacted = store.compact_revision();
+        let (revision, compacted) = (store.revision(), self.compacted);
         [WatchInput::auth(store), WatchInput::Installed { revision, compacted }]
     }
 

@@ -31,19 +31,19 @@ use alloc::collections::btree_set::Range;
 use alloc::vec::Vec;
 use core::iter::Copied;
 
-use super::events::{Batch, Lists};
+use super::events::{Batch, ChunkCache};
 use super::group::Group;
 use super::index::{Hit, Index};
 use super::message::Message;
 use super::synced::keys;
-use super::{Fetch, Hub, Past, WatchOutput, WatcherId};
+use super::{Fetch, HistoryChunk, Hub, WatchOutput, WatcherId};
 use crate::api::etcdserverpb::WatchResponse;
 
 /// The progress of a sweep.
 #[derive(Clone, Copy, Debug)]
 pub struct Sweep {
     /// The next watcher to serve is the first one at or after this.
-    at: (i64, WatcherId),
+    cursor: (i64, WatcherId),
     /// The next revision of the swept watchers, if there are any.
     front: i64,
     /// The last revision of the sweep.
@@ -51,16 +51,16 @@ pub struct Sweep {
     fetching: bool,
 }
 
-const BOTTOM: (i64, WatcherId) = (0, WatcherId(0));
+const START: (i64, WatcherId) = (0, WatcherId(0));
 
 impl Default for Sweep {
     fn default() -> Self {
-        Self { at: BOTTOM, front: 0, ceiling: 0, fetching: false }
+        Self { cursor: START, front: 0, ceiling: 0, fetching: false }
     }
 }
 
 /// Watchers, and the next revision that each one needs.
-type Needs = BTreeMap<WatcherId, i64>;
+type NextRevisions = BTreeMap<WatcherId, i64>;
 
 impl Hub {
     /// Returns the next revision of the swept watchers, if there are any.
@@ -75,30 +75,30 @@ impl Hub {
         }
         self.resume_next();
         let (Sweep { ceiling, .. }, front) = (self.sweep, self.front());
-        let ahead = self.unsynced.range(self.sweep.at..).next();
+        let ahead = self.unsynced.range(self.sweep.cursor..).next();
         let ahead = ahead.filter(|(next, _)| *next <= ceiling).copied();
-        let ahead = ahead.into_iter().chain(front.map(|front| (front, BOTTOM.1))).min();
+        let ahead = ahead.into_iter().chain(front.map(|front| (front, START.1))).min();
         let Some(at) = ahead.or_else(|| self.unsynced.first().copied()) else { return };
         if ahead.is_none() {
             self.sweep.ceiling = self.published;
         }
-        self.sweep.at = at;
+        self.sweep.cursor = at;
         self.sweep.fetching = true;
         let to = front.filter(|front| at.0 < *front).map_or(self.published, |front| front - 1);
         self.out.push(WatchOutput::Fetch(Fetch { from: at.0, to, budget: self.settings.fetch }));
     }
 
     /// Delivers a fetched chunk and advances the sweep.
-    pub(super) fn on_history(&mut self, past: &Past) {
-        let (Past { from, changes, to }, next) = (past, past.to + 1);
+    pub(super) fn on_history(&mut self, chunk: &HistoryChunk) {
+        let (HistoryChunk { from, changes, to }, next) = (chunk, chunk.to + 1);
         assert!(
-            self.sweep.fetching && self.sweep.at.0 == *from,
+            self.sweep.fetching && self.sweep.cursor.0 == *from,
             "history from {from} was not requested"
         );
         assert!(*to <= self.published, "revision {to} is not published");
         self.sweep.fetching = false;
         let mut batch = Batch::new(changes, core::mem::take(&mut self.fetched_omitted));
-        let needs = self.next_unsynced(*to);
+        let next_revisions = self.next_unsynced(*to);
         if self.front().is_none_or(|front| front == *from) {
             let hits = self.swept.hits(keys(changes));
             self.deliver_history(&mut batch, hits, |_| *from);
@@ -106,10 +106,10 @@ impl Hub {
         }
         assert!(next <= self.sweep.front, "chunk {from}..={to} passes the front");
         let mut index = Index::default();
-        needs.keys().for_each(|id| _ = index.insert(&self.watchers[id].keys, *id));
-        self.deliver_history(&mut batch, index.hits(keys(changes)), |id| needs[&id]);
+        next_revisions.keys().for_each(|id| _ = index.insert(&self.watchers[id].keys, *id));
+        self.deliver_history(&mut batch, index.hits(keys(changes)), |id| next_revisions[&id]);
         let continues = self.sweep.front <= self.sweep.ceiling;
-        for id in needs.into_keys() {
+        for id in next_revisions.into_keys() {
             match self.watchers[&id].group() {
                 Group::Unsynced(_) if continues && next == self.sweep.front => self.join_sweep(id),
                 Group::Unsynced(_) => self.regroup(id, next),
@@ -130,7 +130,7 @@ impl Hub {
         from: impl Fn(WatcherId) -> i64,
     ) {
         for Hit { positions, members } in hits {
-            let mut lists = Lists::new(&positions, self.message_limit());
+            let mut lists = ChunkCache::new(&positions, self.message_limit());
             for id in members {
                 let filter = self.watchers[&id].filter;
                 if let Some(missed) = self.deliver(id, (from(id), filter), &mut lists, batch) {
@@ -142,17 +142,17 @@ impl Hub {
 
     /// Selects up to `watchers_per_step` unsynced watchers whose next revision is at most `to`, and
     /// moves the sweep past them.
-    fn next_unsynced(&mut self, to: i64) -> Needs {
+    fn next_unsynced(&mut self, to: i64) -> NextRevisions {
         let mut waiting = self.waiting(to);
         let served = waiting.by_ref().take(self.settings.watchers_per_step);
         let served = served.map(|(next, id)| (id, next)).collect();
-        self.sweep.at = waiting.next().unwrap_or((to + 1, BOTTOM.1));
+        self.sweep.cursor = waiting.next().unwrap_or((to + 1, START.1));
         served
     }
 
     /// Iterates over the unsynced watchers from the sweep's position up to revision `to`.
     pub(super) fn waiting(&self, to: i64) -> Copied<Range<'_, (i64, WatcherId)>> {
-        self.unsynced.range(self.sweep.at..(to + 1, BOTTOM.1)).copied()
+        self.unsynced.range(self.sweep.cursor..(to + 1, START.1)).copied()
     }
 
     /// Regroups all swept watchers, with the front as their next revision.
@@ -165,7 +165,7 @@ impl Hub {
     pub(super) fn on_compacted(&mut self, compacted: i64) {
         assert!(self.sweep.fetching, "no history was requested");
         assert!(
-            compacted > self.sweep.at.0,
+            compacted > self.sweep.cursor.0,
             "a compaction at {compacted} cannot have failed this fetch"
         );
         self.sweep.fetching = false;
@@ -192,18 +192,18 @@ impl Hub {
     }
 
     pub(super) fn cancel_as_compacted(&mut self, id: WatcherId) {
-        let (stream, name) = (self.watchers[&id].stream, self.watchers[&id].name);
+        let (stream, watch_id) = (self.watchers[&id].stream, self.watchers[&id].watch_id);
         let open = self.streams.get_mut(&stream).expect("a watcher's stream is open");
-        open.end(name);
+        open.remove_canceled(watch_id);
         self.remove_watcher(id);
         // The header revision is 0, because the client needs only `compact_revision`.
         let response = WatchResponse {
-            watch_id: name.0,
+            watch_id: watch_id.0,
             canceled: true,
             compact_revision: self.compacted,
             ..self.response(0)
         };
-        self.send(stream, Message::bare(response));
+        self.send(stream, Message::without_events(response));
     }
 
     /// Handles a jump to a newer store. Synced watchers catch up from the first revision that was

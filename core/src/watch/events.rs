@@ -29,11 +29,11 @@ use crate::store::{Kind, OmittedPrevious, Record, Reference, Written};
 const EVENT: u8 = 0x5a;
 /// The fields of `Event`: `type` (omitted for a put, whose value is zero), `kv` and `prev_kv`.
 const DELETE: [u8; 2] = [0x08, 0x01];
-const PAIR: u8 = 0x12;
-pub const PREVIOUS: u8 = 0x1a;
+const KV: u8 = 0x12;
+pub const PREV_KV: u8 = 0x1a;
 /// Fields of `KeyValue`.
 const KEY: u8 = 0x0a;
-const MOD: u8 = 0x18;
+const MOD_REVISION: u8 = 0x18;
 
 /// Ordered changes, with a cache of their encoded events.
 pub struct Batch<'a> {
@@ -51,7 +51,7 @@ pub struct Chunk {
 }
 
 /// Caches the chunks of one batch for one interest, by start revision and filter.
-pub struct Lists<'a> {
+pub struct ChunkCache<'a> {
     hits: &'a [usize],
     /// The size in bytes at which a chunk ends at the next revision boundary.
     limit: usize,
@@ -66,15 +66,15 @@ impl<'a> Batch<'a> {
 
     fn event(&mut self, at: usize, previous: bool) -> EncodedEvent {
         let change = &self.changes[at];
-        let before = change.previous.as_ref().filter(|_| previous);
+        let prev_kv = change.previous.as_ref().filter(|_| previous);
         let omitted = previous.then(|| self.omitted.get(change.at)).flatten();
         // Without a previous key-value, both encodings are identical.
-        let cached = if before.is_some() || omitted.is_some() {
+        let cached = if prev_kv.is_some() || omitted.is_some() {
             &mut self.with_previous[at]
         } else {
             &mut self.without_previous[at]
         };
-        let bytes = cached.get_or_insert_with(|| encode(change, before, omitted)).clone();
+        let bytes = cached.get_or_insert_with(|| encode(change, prev_kv, omitted)).clone();
         EncodedEvent { bytes, omitted }
     }
 
@@ -83,7 +83,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-impl<'a> Lists<'a> {
+impl<'a> ChunkCache<'a> {
     pub fn new(hits: &'a [usize], limit: usize) -> Self {
         Self { hits, limit, cached: Vec::new() }
     }
@@ -100,7 +100,7 @@ impl<'a> Lists<'a> {
         let position = self.cached.iter().position(|(of, _)| *of == (from, filter));
         let position = position.or_else(|| {
             is_needed().then(|| {
-                self.cached.push(((from, filter), self.make(batch, from, filter)));
+                self.cached.push(((from, filter), self.build(batch, from, filter)));
                 self.cached.len() - 1
             })
         })?;
@@ -109,11 +109,11 @@ impl<'a> Lists<'a> {
 
     /// Returns the revision of the first matching event, without encoding anything.
     pub fn first(&self, batch: &Batch<'_>, from: i64, filter: Filter) -> Option<i64> {
-        self.wanted(batch.changes, from, filter).next().map(|at| batch.changes[at].at.main)
+        self.matching(batch.changes, from, filter).next().map(|at| batch.changes[at].at.main)
     }
 
     /// Returns the positions of the matching changes.
-    fn wanted(
+    fn matching(
         &self,
         changes: &[Written],
         from: i64,
@@ -125,11 +125,11 @@ impl<'a> Lists<'a> {
         })
     }
 
-    fn make(&self, batch: &mut Batch<'_>, from: i64, filter: Filter) -> Vec<Chunk> {
+    fn build(&self, batch: &mut Batch<'_>, from: i64, filter: Filter) -> Vec<Chunk> {
         let changes = batch.changes;
         let (mut chunks, mut list, mut bytes) = (Vec::new(), Vec::new(), 0);
         let (mut first, mut last) = (0, 0);
-        for at in self.wanted(changes, from, filter) {
+        for at in self.matching(changes, from, filter) {
             let main = changes[at].at.main;
             if !list.is_empty() && main != last && bytes >= self.limit {
                 chunks.push(batch.chunk(first, core::mem::take(&mut list)));
@@ -161,34 +161,34 @@ impl Filter {
 
 /// Encodes an event as a field of `WatchResponse`, in one exactly sized allocation. Its length
 /// includes the `omitted` key-value, which must follow it.
-fn encode(change: &Written, before: Option<&Record>, omitted: Option<Reference>) -> Bytes {
-    let (delete, pair) = match change.record.kind() {
-        Kind::Put => (&[][..], Pair::Stored(&change.record)),
-        Kind::Tombstone => (&DELETE[..], Pair::Deleted(change.record.key(), change.at.main)),
+fn encode(change: &Written, prev_kv: Option<&Record>, omitted: Option<Reference>) -> Bytes {
+    let (delete, kv) = match change.record.kind() {
+        Kind::Put => (&[][..], EventKv::Stored(&change.record)),
+        Kind::Tombstone => (&DELETE[..], EventKv::Deleted(change.record.key(), change.at.main)),
     };
-    let before = before.map(Pair::Stored);
-    let inside = delete.len() + pair.field_len() + before.as_ref().map_or(0, Pair::field_len);
+    let prev_kv = prev_kv.map(EventKv::Stored);
+    let body_len = delete.len() + kv.field_len() + prev_kv.as_ref().map_or(0, EventKv::field_len);
     let omitted = omitted.map_or(0, Reference::field_len);
-    let mut out = Vec::with_capacity(field_len(inside + omitted) - omitted);
+    let mut out = Vec::with_capacity(field_len(body_len + omitted) - omitted);
     out.push(EVENT);
-    encode_varint((inside + omitted) as u64, &mut out);
+    encode_varint((body_len + omitted) as u64, &mut out);
     out.extend_from_slice(delete);
-    pair.write(PAIR, &mut out);
-    if let Some(before) = before {
-        before.write(PREVIOUS, &mut out);
+    kv.write(KV, &mut out);
+    if let Some(prev_kv) = prev_kv {
+        prev_kv.write(PREV_KV, &mut out);
     }
     Bytes::from(out)
 }
 
 /// A `KeyValue` inside an event.
-enum Pair<'a> {
+enum EventKv<'a> {
     /// A stored record, which is already encoded.
     Stored(&'a Record),
     /// Only the key, and the revision of the delete (WA-8).
     Deleted(&'a [u8], i64),
 }
 
-impl Pair<'_> {
+impl EventKv<'_> {
     fn len(&self) -> usize {
         match self {
             Self::Stored(record) => record.as_ref().len(),
@@ -212,7 +212,7 @@ impl Pair<'_> {
                 out.push(KEY);
                 encode_varint(key.len() as u64, out);
                 out.extend_from_slice(key);
-                out.push(MOD);
+                out.push(MOD_REVISION);
                 encode_varint(main.cast_unsigned(), out);
             }
         }

@@ -5,7 +5,7 @@ use core::ops::Deref;
 use core::task::Poll;
 
 use super::synced::check_batch;
-use super::{Audience, Fetch, Past, WatchInput};
+use super::{Audience, Fetch, HistoryChunk, WatchInput};
 use crate::store::{Events, OmittedPrevious, Revision, Selection, Store, Values};
 
 /// The result of one attempt at a fetch.
@@ -91,9 +91,13 @@ impl Fetch {
         let to = next.map_or(to, |next| next.main - 1);
         // A restored store may lack changes at its compact revision, because the revision was
         // bumped or etcd removed the tombstones.
-        let whole = visited.iter().copied().filter(|at| at.main > compacted);
-        check_batch(whole, from.max(compacted + 1), to);
-        let past = WatchInput::History(Past { from, changes, to });
-        if omitted.is_empty() { Fetched::Ready(past) } else { Fetched::Omitting(past, omitted) }
+        let uncompacted = visited.iter().copied().filter(|at| at.main > compacted);
+        check_batch(uncompacted, from.max(compacted + 1), to);
+        let history = WatchInput::History(HistoryChunk { from, changes, to });
+        if omitted.is_empty() {
+            Fetched::Ready(history)
+        } else {
+            Fetched::Omitting(history, omitted)
+        }
     }
 }

@@ -19,7 +19,7 @@ use super::{Hub, StreamId, WatchId, WatcherId};
 pub struct Watcher {
     pub stream: StreamId,
     /// The client-visible ID, unique within the stream.
-    pub name: WatchId,
+    pub watch_id: WatchId,
     pub keys: Keys,
     pub filter: Filter,
     /// The requested start revision, if there was one.
@@ -51,11 +51,11 @@ pub enum Group {
 
 impl Watcher {
     /// Creates a watcher that is not in a group yet.
-    pub fn new(stream: StreamId, name: WatchId, request: CreateRequest) -> Self {
+    pub fn new(stream: StreamId, watch_id: WatchId, request: CreateRequest) -> Self {
         let CreateRequest { keys, filter, start, fragment, progress, .. } = request;
         Self {
             stream,
-            name,
+            watch_id,
             keys,
             filter,
             start,
@@ -81,7 +81,7 @@ impl Hub {
     /// Adds a new watcher that gets all events from revision `next` on.
     pub(super) fn add_watcher(&mut self, id: WatcherId, watcher: Watcher, next: i64) {
         let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
-        stream.watchers.insert(watcher.name, id);
+        stream.watchers.insert(watcher.watch_id, id);
         stream.latest_start = stream.latest_start.max(watcher.start);
         self.watchers.insert(id, watcher);
         self.join(id, next);

@@ -28,7 +28,7 @@ pub struct Index {
     exact: BTreeMap<Arc<[u8]>, InterestId>,
     intervals: Intervals,
     interests: BTreeMap<InterestId, Interest>,
-    last: u64,
+    last_id: u64,
     watchers: usize,
 }
 
@@ -90,8 +90,8 @@ impl Index {
     }
 
     /// Whether any watcher covers `key`.
-    pub fn has(&self, key: &[u8]) -> bool {
-        self.exact.contains_key(key) || self.intervals.has(key)
+    pub fn covers(&self, key: &[u8]) -> bool {
+        self.exact.contains_key(key) || self.intervals.covers(key)
     }
 
     /// Returns the interests that match any of `keys`.
@@ -110,8 +110,8 @@ impl Index {
     }
 
     fn add_interest(&mut self, keys: &Keys) -> InterestId {
-        self.last += 1;
-        let id = InterestId(self.last);
+        self.last_id += 1;
+        let id = InterestId(self.last_id);
         match keys {
             Keys::One(key) => drop(self.exact.insert(Arc::clone(key), id)),
             Keys::Interval(interval) => self.intervals.insert(interval.clone(), id),

@@ -67,7 +67,7 @@ pub enum WatchInput {
         compacted: i64,
     },
     /// The result of a successful [`Fetch`].
-    History(Past),
+    History(HistoryChunk),
     /// A [`Fetch`] failed because it starts below this compact revision.
     Compacted(i64),
     /// A client has read queued messages.
@@ -96,7 +96,7 @@ pub enum WatchOutput {
     /// Queue a message on the stream.
     Send(StreamId, Message),
     /// Close the stream after its queued messages. The hub has already dropped it.
-    End(StreamId, Ending),
+    End(StreamId, CloseReason),
     /// Read the history, and return it as an input. At most one fetch is in progress.
     Fetch(Fetch),
 }
@@ -115,7 +115,7 @@ pub struct Fetch {
 
 /// A fetched chunk of history.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Past {
+pub struct HistoryChunk {
     /// The first revision, as requested.
     pub from: i64,
     /// The changes of the revisions `from..=to` that the [`Audience`](super::Audience) needs, in order.
@@ -126,7 +126,7 @@ pub struct Past {
 
 /// Why the server closes a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ending {
+pub enum CloseReason {
     /// The client requires a leader, and there has been none for too long (NL-2).
     NoLeader,
     /// The member is shutting down (WA-23).
@@ -157,7 +157,7 @@ impl WatchInput {
     }
 }
 
-impl Ending {
+impl CloseReason {
     /// Returns the equivalent error for an RPC that watches internally.
     #[must_use]
     pub const fn unavailable(self) -> Unavailable {
@@ -207,7 +207,7 @@ impl fmt::Display for WatchInput {
             }
             Self::Create(stream, request) => match CreateRequest::read(request) {
                 Ok(request) => write!(f, "create {stream} {request}"),
-                Err(refused) => write!(f, "create {stream} ({})", refused.reason()),
+                Err(rejection) => write!(f, "create {stream} ({})", rejection.reason()),
             },
             Self::Cancel(stream, id) => write!(f, "cancel {stream} watch={id}"),
             Self::Progress(stream) => write!(f, "progress {stream}"),
@@ -220,7 +220,7 @@ impl fmt::Display for WatchInput {
                 write!(f, "installed revision {revision}")?;
                 write_compacted(f, *compacted)
             }
-            Self::History(Past { from, changes, to }) => {
+            Self::History(HistoryChunk { from, changes, to }) => {
                 write!(f, "history {from}..={to}, {} changes", changes.len())
             }
             Self::Compacted(compacted) => write!(f, "history is compacted to {compacted}"),
@@ -241,7 +241,7 @@ impl fmt::Display for WatchOutput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Send(stream, message) => write!(f, "tell {stream} {message}"),
-            Self::End(stream, ending) => write!(f, "end {stream}: {}", ending.reason()),
+            Self::End(stream, reason) => write!(f, "end {stream}: {}", reason.reason()),
             Self::Fetch(Fetch { from, to, budget }) => {
                 write!(f, "fetch {from}..={to}, about {budget} changes")
             }

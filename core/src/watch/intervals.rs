@@ -91,7 +91,7 @@ impl Intervals {
     }
 
     /// Whether any interval contains the key.
-    pub fn has(&self, key: &[u8]) -> bool {
+    pub fn covers(&self, key: &[u8]) -> bool {
         let mut link = self.root.as_deref();
         while let Some(node) = link {
             let left = node.left.as_deref();
@@ -140,43 +140,43 @@ fn visit(link: Option<&Node>, key: &[u8], each: &mut impl FnMut(InterestId)) {
 }
 
 fn insert(link: Link, mut node: Box<Node>) -> Box<Node> {
-    let Some(mut here) = link else { return node };
-    assert!(node.interval != here.interval, "duplicate interval");
-    if node.priority > here.priority {
-        (node.left, node.right) = split(Some(here), &node.interval);
+    let Some(mut root) = link else { return node };
+    assert!(node.interval != root.interval, "duplicate interval");
+    if node.priority > root.priority {
+        (node.left, node.right) = split(Some(root), &node.interval);
         node.update_max_end();
         return node;
     }
-    let side = if node.interval < here.interval { &mut here.left } else { &mut here.right };
+    let side = if node.interval < root.interval { &mut root.left } else { &mut root.right };
     *side = Some(insert(side.take(), node));
-    here.update_max_end();
-    here
+    root.update_max_end();
+    root
 }
 
 fn remove(link: Link, interval: &Interval) -> Link {
-    let mut here = link.expect("a removed interval is in the tree");
-    if *interval == here.interval {
-        return merge(here.left, here.right);
+    let mut root = link.expect("a removed interval is in the tree");
+    if *interval == root.interval {
+        return merge(root.left, root.right);
     }
-    let side = if *interval < here.interval { &mut here.left } else { &mut here.right };
+    let side = if *interval < root.interval { &mut root.left } else { &mut root.right };
     *side = remove(side.take(), interval);
-    here.update_max_end();
-    Some(here)
+    root.update_max_end();
+    Some(root)
 }
 
 /// Splits a tree into the intervals below `at`, and the others.
 fn split(link: Link, at: &Interval) -> (Link, Link) {
-    let Some(mut here) = link else { return (None, None) };
-    if here.interval < *at {
-        let (left, right) = split(here.right.take(), at);
-        here.right = left;
-        here.update_max_end();
-        (Some(here), right)
+    let Some(mut root) = link else { return (None, None) };
+    if root.interval < *at {
+        let (left, right) = split(root.right.take(), at);
+        root.right = left;
+        root.update_max_end();
+        (Some(root), right)
     } else {
-        let (left, right) = split(here.left.take(), at);
-        here.left = right;
-        here.update_max_end();
-        (left, Some(here))
+        let (left, right) = split(root.left.take(), at);
+        root.left = right;
+        root.update_max_end();
+        (left, Some(root))
     }
 }
 

@@ -39,12 +39,12 @@ impl Hub {
         let limit = self.queue_limit();
         let Some(stream) = self.streams.get_mut(&id) else { return 0 };
         let max = stream.messages_until_full(limit).min(self.settings.watchers_per_step);
-        let portion: Vec<_> = stream.lagging.iter().take(max).copied().collect();
-        stream.is_resuming = (1..stream.lagging.len()).contains(&portion.len());
+        let batch: Vec<_> = stream.lagging.iter().take(max).copied().collect();
+        stream.is_resuming = (1..stream.lagging.len()).contains(&batch.len());
         if stream.is_resuming {
             self.resuming.push_back(id);
         }
-        portion.iter().for_each(|(next, watcher)| self.regroup(*watcher, *next));
-        portion.len()
+        batch.iter().for_each(|(next, watcher)| self.regroup(*watcher, *next));
+        batch.len()
     }
 }

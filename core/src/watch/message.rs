@@ -16,7 +16,7 @@ use core::fmt;
 use bytes::{BufMut, Bytes};
 use prost::Message as _;
 
-use super::events::PREVIOUS;
+use super::events::PREV_KV;
 use crate::api::etcdserverpb::WatchResponse;
 use crate::api::mvccpb::Event;
 use crate::api::mvccpb::event::EventType;
@@ -93,11 +93,11 @@ impl EncodedEvent {
 }
 
 impl Message {
-    pub(super) fn bare(head: WatchResponse) -> Self {
+    pub(super) fn without_events(head: WatchResponse) -> Self {
         Self { head, events: None }
     }
 
-    pub(super) fn with(head: WatchResponse, events: Events) -> Self {
+    pub(super) fn with_events(head: WatchResponse, events: Events) -> Self {
         assert!(head.events.is_empty(), "the head must not contain events");
         Self { head, events: Some(events) }
     }
@@ -165,7 +165,7 @@ impl Message {
         let mut message = LazyMessage::of(&self.head);
         for EncodedEvent { bytes, omitted } in self.events.iter().flat_map(Events::iter) {
             message.push_bytes(bytes);
-            omitted.into_iter().for_each(|reference| message.push_value(PREVIOUS, reference));
+            omitted.into_iter().for_each(|reference| message.push_value(PREV_KV, reference));
         }
         message.protect(self.events.as_ref().and_then(|events| events.pin.clone()));
         message
@@ -184,7 +184,7 @@ impl Message {
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let WatchResponse { watch_id, created, canceled, compact_revision, .. } = self.head;
-        let what = match (created, canceled) {
+        let kind = match (created, canceled) {
             (true, true) => "refused",
             (true, false) => "created",
             (false, true) => "canceled",
@@ -192,7 +192,7 @@ impl fmt::Display for Message {
             (false, false) if self.head.fragment => "fragment",
             (false, false) => "events",
         };
-        write!(f, "{what} watch={watch_id} revision={}", self.revision())?;
+        write!(f, "{kind} watch={watch_id} revision={}", self.revision())?;
         if compact_revision != 0 {
             write!(f, " compacted={compact_revision}")?;
         }

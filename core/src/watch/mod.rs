@@ -58,14 +58,16 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-pub use self::actor::{Dispatch, StoreAccess, Watching};
+pub use self::actor::{Dispatch, StoreAccess, WatchActor};
 pub use self::audience::Audience;
 pub use self::backlog::{BACKLOG_BYTES, Backlog};
 pub use self::fetch::Fetched;
-pub use self::input::{Ending, Fetch, Past, StreamId, WatchId, WatchInput, WatchOutput};
+pub use self::input::{
+    CloseReason, Fetch, HistoryChunk, StreamId, WatchId, WatchInput, WatchOutput,
+};
 pub use self::intervals::{End, Interval};
 pub use self::message::{Events, Message};
-pub use self::request::{CreateRequest, Filter, Keys, Refused};
+pub use self::request::{CreateRequest, Filter, Keys, WatchRejection};
 
 use self::catchup::Sweep;
 use self::group::Watcher;
@@ -74,6 +76,7 @@ use self::index::Index;
 use self::stream::Stream;
 use crate::api::etcdserverpb::WatchResponse;
 use crate::api::{Header, Subject};
+pub use crate::compat::renamed::watch::*;
 use crate::planted::Bug;
 use crate::random::Random;
 use crate::store::{Auth, OmittedPrevious};
@@ -115,7 +118,7 @@ pub struct Settings {
 }
 
 /// The first revision that a change can have: an empty store is at 1.
-const FIRST: i64 = 2;
+const FIRST_REVISION: i64 = 2;
 
 /// Identifies a watcher within the hub. Never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -131,18 +134,18 @@ pub struct Hub {
     /// The last known compact revision. It may trail the store's, and may exceed `published`.
     compacted: i64,
     /// The revision of the last [`WatchInput::Now`], which was at least `published` at that time.
-    now: i64,
+    store_revision: i64,
     clock: Ticks,
     /// Set at shutdown, after which new streams are closed immediately.
     stopped: bool,
     /// The latest auth state received, if any.
     auth: Option<Arc<Auth>>,
     /// When the leader was lost, or `None` while one is known.
-    leaderless: Option<Ticks>,
+    leaderless_since: Option<Ticks>,
     random: Random,
     streams: BTreeMap<StreamId, Stream>,
     watchers: BTreeMap<WatcherId, Watcher>,
-    last: u64,
+    last_watcher_id: u64,
     synced: Index,
     /// These three are sorted by the next revision that a watcher needs.
     future: BTreeSet<(i64, WatcherId)>,
@@ -156,7 +159,7 @@ pub struct Hub {
     swept_with_previous: Index,
     sweep: Sweep,
     /// When each stream's next progress notifications are due.
-    rounds: BTreeSet<(Ticks, StreamId)>,
+    progress_rounds: BTreeSet<(Ticks, StreamId)>,
     /// The previous values omitted from each batch that is about to be published, in order.
     omitted: VecDeque<OmittedPrevious>,
     /// The same for the next chunk of history.
@@ -183,15 +186,15 @@ impl Hub {
             term: Term::default(),
             published: revision,
             compacted,
-            now: revision,
+            store_revision: revision,
             clock: Ticks::default(),
             stopped: false,
             auth: None,
-            leaderless: Some(Ticks::default()),
+            leaderless_since: Some(Ticks::default()),
             random: Random::new(settings.seed),
             streams: BTreeMap::new(),
             watchers: BTreeMap::new(),
-            last: 0,
+            last_watcher_id: 0,
             synced: Index::default(),
             future: BTreeSet::new(),
             unsynced: BTreeSet::new(),
@@ -200,7 +203,7 @@ impl Hub {
             swept: Index::default(),
             swept_with_previous: Index::default(),
             sweep: Sweep::default(),
-            rounds: BTreeSet::new(),
+            progress_rounds: BTreeSet::new(),
             omitted: VecDeque::new(),
             fetched_omitted: OmittedPrevious::default(),
             out: Vec::new(),
@@ -222,7 +225,7 @@ impl Hub {
             WatchInput::Create(stream, _) | WatchInput::Cancel(stream, _)
                 if self.exceeds_request_limit(stream) =>
             {
-                self.end(stream, Ending::TooManyRequests);
+                self.terminate(stream, CloseReason::TooManyRequests);
             }
             WatchInput::Create(stream, request) => {
                 self.create(stream, CreateRequest::read(&request));
@@ -269,15 +272,15 @@ impl Hub {
         let before = self.streams.insert(id, Stream::new(needs_leader, subject));
         assert!(before.is_none(), "{id} was opened twice");
         if self.stopped {
-            self.end(id, Ending::Stopped);
-        } else if needs_leader && self.leaderless.is_some() {
-            self.end(id, Ending::NoLeader);
+            self.terminate(id, CloseReason::Stopped);
+        } else if needs_leader && self.leaderless_since.is_some() {
+            self.terminate(id, CloseReason::NoLeader);
         }
     }
 
     fn close(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        let due = stream.due.take();
+        let due = stream.progress_due.take();
         for watcher in core::mem::take(&mut stream.watchers).into_values() {
             self.remove_watcher(watcher);
         }
@@ -285,7 +288,7 @@ impl Hub {
         self.streams.remove(&id);
     }
 
-    fn end(&mut self, id: StreamId, reason: Ending) {
+    fn terminate(&mut self, id: StreamId, reason: CloseReason) {
         self.close(id);
         self.out.push(WatchOutput::End(id, reason));
     }
@@ -293,12 +296,12 @@ impl Hub {
     fn stop(&mut self) {
         self.stopped = true;
         let all: Vec<StreamId> = self.streams.keys().copied().collect();
-        all.into_iter().for_each(|id| self.end(id, Ending::Stopped));
+        all.into_iter().for_each(|id| self.terminate(id, CloseReason::Stopped));
     }
 
     fn update_store_revision(&mut self, revision: i64, compacted: i64) {
         assert!(revision >= self.published, "the store is behind `published`");
-        self.now = revision;
+        self.store_revision = revision;
         self.compact(compacted);
     }
 
@@ -320,41 +323,43 @@ impl Hub {
             .is_some_and(|stream| stream.count_request(queue) > unread_requests)
     }
 
-    fn create(&mut self, id: StreamId, request: Result<CreateRequest, Refused>) {
-        assert!(self.now >= self.published, "`Now` comes before `Create`");
+    fn create(&mut self, id: StreamId, request: Result<CreateRequest, WatchRejection>) {
+        assert!(self.store_revision >= self.published, "`Now` comes before `Create`");
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let auth = self.auth.as_deref();
         let request = request.and_then(|request| {
             let range = request.keys.range();
             let permitted = auth.map_or(Ok(()), |auth| auth.permit_watch(&stream.subject, range));
-            permitted.map(|()| request).map_err(Refused::Denied)
+            permitted.map(|()| request).map_err(WatchRejection::Denied)
         });
-        let named = request.and_then(|request| stream.name(request.id).map(|name| (name, request)));
-        let (name, refused) = match &named {
-            Ok((name, _)) => (*name, None),
-            Err(refused) => (WatchId(-1), Some(*refused)),
+        let accepted = request
+            .and_then(|request| stream.allocate_id(request.id).map(|watch_id| (watch_id, request)));
+        let (watch_id, rejection) = match &accepted {
+            Ok((watch_id, _)) => (*watch_id, None),
+            Err(rejection) => (WatchId(-1), Some(*rejection)),
         };
         let response = WatchResponse {
-            watch_id: name.0,
+            watch_id: watch_id.0,
             created: true,
-            canceled: refused.is_some(),
-            cancel_reason: refused.map_or(Default::default(), |reason| reason.reason().to_string()),
-            ..self.response(self.now)
+            canceled: rejection.is_some(),
+            cancel_reason: rejection
+                .map_or(Default::default(), |reason| reason.reason().to_string()),
+            ..self.response(self.store_revision)
         };
-        self.send(id, Message::bare(response));
-        if let Ok((name, request)) = named {
-            self.admit(id, name, request);
+        self.send(id, Message::without_events(response));
+        if let Ok((watch_id, request)) = accepted {
+            self.admit(id, watch_id, request);
         }
     }
 
-    fn admit(&mut self, stream: StreamId, name: WatchId, request: CreateRequest) {
-        let start = request.start.unwrap_or(self.now + 1);
-        self.last += 1;
-        let id = WatcherId(self.last);
+    fn admit(&mut self, stream: StreamId, watch_id: WatchId, request: CreateRequest) {
+        let start = request.start.unwrap_or(self.store_revision + 1);
+        self.last_watcher_id += 1;
+        let id = WatcherId(self.last_watcher_id);
         if request.progress {
             self.schedule_round(stream);
         }
-        self.add_watcher(id, Watcher::new(stream, name, request), start.max(FIRST));
+        self.add_watcher(id, Watcher::new(stream, watch_id, request), start.max(FIRST_REVISION));
         // Check the requested revision, not the clamped one: revision 1 has no changes but can be
         // compacted. If the hub is lagging, even an unpublished revision can be compacted (WA-7).
         if start < self.compacted {
@@ -362,13 +367,14 @@ impl Hub {
         }
     }
 
-    fn cancel(&mut self, id: StreamId, name: WatchId) {
+    fn cancel(&mut self, id: StreamId, watch_id: WatchId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        let Some(watcher) = stream.watchers.remove(&name) else { return };
+        let Some(watcher) = stream.watchers.remove(&watch_id) else { return };
         self.remove_watcher(watcher);
-        let newest = self.now.max(self.published);
-        let response = WatchResponse { watch_id: name.0, canceled: true, ..self.response(newest) };
-        self.send(id, Message::bare(response));
+        let newest = self.store_revision.max(self.published);
+        let response =
+            WatchResponse { watch_id: watch_id.0, canceled: true, ..self.response(newest) };
+        self.send(id, Message::without_events(response));
     }
 
     /// Builds an empty response with a header at `revision`.

@@ -9,7 +9,7 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 
 use super::message::Message;
-use super::request::Refused;
+use super::request::WatchRejection;
 use super::stream::Stream;
 use super::{Hub, WatcherId};
 use crate::api::etcdserverpb::WatchResponse;
@@ -33,23 +33,23 @@ impl Hub {
             }
         }
         self.auth = Some(auth);
-        denied
-            .into_iter()
-            .for_each(|(id, reason)| self.cancel_with_reason(id, Refused::Denied(reason).reason()));
+        denied.into_iter().for_each(|(id, reason)| {
+            self.cancel_with_reason(id, WatchRejection::Denied(reason).reason());
+        });
     }
 
     pub(super) fn cancel_with_reason(&mut self, id: WatcherId, reason: &str) {
-        let (stream, name) = (self.watchers[&id].stream, self.watchers[&id].name);
+        let (stream, watch_id) = (self.watchers[&id].stream, self.watchers[&id].watch_id);
         if let Some(open) = self.streams.get_mut(&stream) {
-            open.end(name);
+            open.remove_canceled(watch_id);
         }
         self.remove_watcher(id);
         let response = WatchResponse {
-            watch_id: name.0,
+            watch_id: watch_id.0,
             canceled: true,
             cancel_reason: reason.to_string(),
             ..self.response(self.published)
         };
-        self.send(stream, Message::bare(response));
+        self.send(stream, Message::without_events(response));
     }
 }

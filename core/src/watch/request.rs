@@ -51,7 +51,7 @@ pub struct Filter {
 
 /// Why a create request is rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Refused {
+pub enum WatchRejection {
     /// The key range is empty (WA-4).
     EmptyRange,
     /// The start revision is negative (WA-6).
@@ -64,13 +64,14 @@ pub enum Refused {
 
 impl CreateRequest {
     /// Decodes a create request.
-    pub fn read(request: &WatchCreateRequest) -> Result<Self, Refused> {
+    pub fn read(request: &WatchCreateRequest) -> Result<Self, WatchRejection> {
         if request.start_revision < 0 {
-            return Err(Refused::NegativeStart);
+            return Err(WatchRejection::NegativeStart);
         }
         // An empty key stands for the smallest one (WA-4).
         let key = if request.key.is_empty() { &[0] } else { &request.key[..] };
-        let keys = Keys::of(KeyRange::new(key, &request.range_end)).ok_or(Refused::EmptyRange)?;
+        let keys =
+            Keys::of(KeyRange::new(key, &request.range_end)).ok_or(WatchRejection::EmptyRange)?;
         let filters = |filter: FilterType| request.filters.contains(&(filter as i32));
         Ok(Self {
             keys,
@@ -112,7 +113,7 @@ impl Keys {
     }
 }
 
-impl Refused {
+impl WatchRejection {
     /// Returns the `cancel_reason` for the client.
     #[must_use]
     pub const fn reason(self) -> &'static str {

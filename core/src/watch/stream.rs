@@ -12,7 +12,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::ids::Ids;
-use super::request::Refused;
+use super::request::WatchRejection;
 use super::{WatchId, WatcherId};
 use crate::api::Subject;
 use crate::types::Ticks;
@@ -42,7 +42,7 @@ pub struct Stream {
     /// The client's identity.
     pub subject: Subject,
     /// When the next progress notifications are due, if any watcher has requested them.
-    pub due: Option<Ticks>,
+    pub progress_due: Option<Ticks>,
 }
 
 impl Stream {
@@ -51,14 +51,14 @@ impl Stream {
     }
 
     /// Returns the ID for a new watcher: the requested one, or the next free one.
-    pub fn name(&mut self, requested: Option<WatchId>) -> Result<WatchId, Refused> {
-        self.ids.name(requested, |id| self.watchers.contains_key(&id))
+    pub fn allocate_id(&mut self, requested: Option<WatchId>) -> Result<WatchId, WatchRejection> {
+        self.ids.allocate(requested, |id| self.watchers.contains_key(&id))
     }
 
     /// Removes a watcher that the server canceled.
-    pub fn end(&mut self, name: WatchId) {
-        self.watchers.remove(&name);
-        self.ids.note_ended(name);
+    pub fn remove_canceled(&mut self, watch_id: WatchId) {
+        self.watchers.remove(&watch_id);
+        self.ids.record_canceled(watch_id);
     }
 
     /// Counts a request, and returns how many have arrived since the stream became full.

@@ -9,7 +9,7 @@
 //! Only watchers with matching events are visited. The others stay synced implicitly, because their
 //! position is defined by `published`.
 
-use super::events::{Batch, Lists};
+use super::events::{Batch, ChunkCache};
 use super::group::Watcher;
 use super::index::Hit;
 use super::message::{Events, Message};
@@ -29,10 +29,10 @@ impl Hub {
         }
         let mut batch = Batch::new(changes, omitted);
         for Hit { positions, members } in self.synced.hits(keys(changes)) {
-            let mut lists = Lists::new(&positions, self.message_limit());
+            let mut cache = ChunkCache::new(&positions, self.message_limit());
             for id in members {
                 let selection = (first, self.watchers[&id].filter);
-                if let Some(missed) = self.deliver(id, selection, &mut lists, &mut batch) {
+                if let Some(missed) = self.deliver(id, selection, &mut cache, &mut batch) {
                     self.regroup(id, missed);
                 }
             }
@@ -46,13 +46,13 @@ impl Hub {
         &mut self,
         id: WatcherId,
         (from, filter): (i64, Filter),
-        lists: &mut Lists<'_>,
+        cache: &mut ChunkCache<'_>,
         batch: &mut Batch<'_>,
     ) -> Option<i64> {
         let limit = self.queue_limit();
         let has_capacity = || !self.streams[&self.watchers[&id].stream].is_full(limit);
-        let Some(chunks) = lists.chunks(batch, (from, filter), has_capacity) else {
-            return lists.first(batch, from, filter);
+        let Some(chunks) = cache.chunks(batch, (from, filter), has_capacity) else {
+            return cache.first(batch, from, filter);
         };
         for chunk in chunks {
             let watcher = self.watchers.get_mut(&id).expect("an indexed watcher exists");
@@ -68,9 +68,9 @@ impl Hub {
 
     /// Sends one message, fragmented if it is too large and the watcher allows it.
     fn send_events(&mut self, id: WatcherId, events: &Events) {
-        let Watcher { stream, name, fragment, .. } = self.watchers[&id];
-        let head = WatchResponse { watch_id: name.0, ..self.response(self.published) };
-        let whole = Message::with(head.clone(), events.clone());
+        let Watcher { stream, watch_id, fragment, .. } = self.watchers[&id];
+        let head = WatchResponse { watch_id: watch_id.0, ..self.response(self.published) };
+        let whole = Message::with_events(head.clone(), events.clone());
         let limit = self.settings.fragment;
         if !fragment || events.len() == 1 || whole.encoded_len() < limit {
             return self.send(stream, whole);
@@ -80,13 +80,15 @@ impl Hub {
 
     fn send_fragments(&mut self, stream: StreamId, head: &WatchResponse, events: &Events) {
         let head = WatchResponse { fragment: true, ..head.clone() };
-        let capacity =
-            self.settings.fragment.saturating_sub(Message::bare(head.clone()).encoded_len());
+        let capacity = self
+            .settings
+            .fragment
+            .saturating_sub(Message::without_events(head.clone()).encoded_len());
         let parts = events.split(capacity);
         let last = parts.len() - 1;
         for (at, part) in parts.into_iter().enumerate() {
             let head = WatchResponse { fragment: at < last, ..head.clone() };
-            self.send(stream, Message::with(head, part));
+            self.send(stream, Message::with_events(head, part));
         }
     }
 

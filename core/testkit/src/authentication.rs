@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::limits::{Attempt, LogIns, Source};
+use quorate_core::limits::{Attempt, AuthQueue, Source};
 use quorate_core::random::Random;
 use quorate_core::types::Ticks;
 
-use crate::footprint::assert_holds_no_more;
+use crate::footprint::assert_no_leaks;
 
 pub const A: Source = Source(1);
 
-pub fn arrive(log_ins: &mut LogIns, attempts: &[(u64, Source, &str)]) {
+pub fn arrive(log_ins: &mut AuthQueue, attempts: &[(u64, Source, &str)]) {
     for (attempt, source, user) in attempts {
         log_ins.arrive(Attempt(*attempt), *source, user).unwrap();
     }
@@ -21,7 +21,7 @@ struct Waiting {
     source: u64,
     user: u64,
     /// How many checks each other source has started since this attempt became eligible.
-    passed: BTreeMap<u64, u64>,
+    overtaken_by: BTreeMap<u64, u64>,
 }
 
 /// Checks that an eligible attempt starts before any other source starts two, that attempts wait
@@ -29,13 +29,13 @@ struct Waiting {
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let (sources, parallel) = (1 + random.below(5), 1 + random.below(3));
-    let mut log_ins = LogIns::new(parallel as usize);
+    let mut log_ins = AuthQueue::new(parallel as usize);
     narrate!("{sources} sources, at most {parallel} password checks at a time");
     let (mut now, mut last) = (0, 0);
     let mut waiting: BTreeMap<u64, Waiting> = BTreeMap::new();
     let mut running: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
     // Per source and user: the number of consecutive failures, and when the next check may start.
-    let mut wrong: BTreeMap<(u64, u64), (u32, u64)> = BTreeMap::new();
+    let mut failures: BTreeMap<(u64, u64), (u32, u64)> = BTreeMap::new();
     for _ in 0..300 {
         match random.below(4) {
             0 | 1 => {
@@ -43,7 +43,7 @@ pub fn world(seed: u64) {
                 let (source, user) = (random.below(sources), random.below(3));
                 narrate!("attempt {last} arrives from source {source} for user {user}");
                 if log_ins.arrive(Attempt(last), Source(source), &user.to_string()).is_ok() {
-                    waiting.insert(last, Waiting { source, user, passed: BTreeMap::new() });
+                    waiting.insert(last, Waiting { source, user, overtaken_by: BTreeMap::new() });
                 }
             }
             2 => {
@@ -54,22 +54,22 @@ pub fn world(seed: u64) {
             }
             _ => {
                 let Some((attempt, key)) = running.pop_first() else { continue };
-                let right = random.below(2) == 0;
+                let is_correct = random.below(2) == 0;
                 narrate!(
                     "attempt {attempt} {}",
-                    if right { "succeeds" } else { "has a wrong password" }
+                    if is_correct { "succeeds" } else { "has a wrong password" }
                 );
-                log_ins.finish(Attempt(attempt), right);
-                let count = wrong.remove(&key).map_or(0, |(count, _)| count) + 1;
-                if !right {
-                    wrong.insert(key, (count, now + (10 << (count - 1).min(10)).min(100)));
+                log_ins.finish(Attempt(attempt), is_correct);
+                let count = failures.remove(&key).map_or(0, |(count, _)| count) + 1;
+                if !is_correct {
+                    failures.insert(key, (count, now + (10 << (count - 1).min(10)).min(100)));
                 }
             }
         }
         loop {
             let is_busy = |source| running.values().any(|(busy, _)| *busy == source);
             let is_due = |it: &Waiting| {
-                let until = wrong.get(&(it.source, it.user)).map_or(0, |(_, until)| *until);
+                let until = failures.get(&(it.source, it.user)).map_or(0, |(_, until)| *until);
                 !is_busy(it.source) && until <= now
             };
             let due: Vec<u64> = waiting.iter().filter(|it| is_due(it.1)).map(|it| *it.0).collect();
@@ -83,34 +83,34 @@ pub fn world(seed: u64) {
             running.insert(attempt, (source, user));
             for (other, it) in &mut waiting {
                 if it.source != source && due.contains(other) {
-                    let passed = it.passed.entry(source).or_default();
+                    let passed = it.overtaken_by.entry(source).or_default();
                     *passed += 1;
                     assert!(*passed < 2, "seed {seed}: two turns for {source}, none for {other}");
                 }
             }
             let own = waiting.values_mut().filter(|it| it.source == source);
-            own.for_each(|it| it.passed.clear());
+            own.for_each(|it| it.overtaken_by.clear());
         }
     }
     narrate!("all attempts are canceled, and each user that failed authenticates");
     waiting.into_keys().for_each(|attempt| log_ins.leave(Attempt(attempt)));
     running.into_keys().for_each(|attempt| log_ins.skip(Attempt(attempt)));
-    check_end(log_ins, wrong.into_keys());
+    check_end(log_ins, failures.into_keys());
 }
 
 /// Lets every failed user authenticate and cancels one more attempt, then checks that no state is
 /// leaked.
-fn check_end(mut log_ins: LogIns, wrong: impl Iterator<Item = (u64, u64)>) {
-    let log_in = |log_ins: &mut LogIns, source, user: u64| {
+fn check_end(mut log_ins: AuthQueue, failures: impl Iterator<Item = (u64, u64)>) {
+    let log_in = |log_ins: &mut AuthQueue, source, user: u64| {
         arrive(log_ins, &[(0, Source(source), &user.to_string())]);
         expect_eq!(log_ins.begin(), Some(Attempt(0)));
         log_ins.finish(Attempt(0), true);
     };
     log_ins.tick(Ticks(100));
-    wrong.chain([(0, 0)]).for_each(|(source, user)| log_in(&mut log_ins, source, user));
+    failures.chain([(0, 0)]).for_each(|(source, user)| log_in(&mut log_ins, source, user));
     arrive(&mut log_ins, &[(0, A, "ann")]);
     log_ins.leave(Attempt(0));
-    let mut new = LogIns::new(1);
+    let mut new = AuthQueue::new(1);
     log_in(&mut new, 0, 0);
-    assert_holds_no_more(&log_ins, &new);
+    assert_no_leaks(&log_ins, &new);
 }

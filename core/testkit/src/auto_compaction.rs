@@ -15,35 +15,38 @@ const HOUR: u64 = Ticks::from_millis(3_600_000).0;
 /// Returns the number of compactions.
 pub fn world(seed: u64) -> usize {
     let mut random = Random::new(seed);
-    let most = [30, 6000, 3 * HOUR, 48 * HOUR][random.below(4) as usize];
-    let kept = 1 + random.below(most);
-    narrate!("the retention is {kept} ticks");
-    let mut machine = AutoCompaction::new(Retention::Time(Ticks(kept)), None);
+    let max_retention = [30, 6000, 3 * HOUR, 48 * HOUR][random.below(4) as usize];
+    let retention = 1 + random.below(max_retention);
+    narrate!("the retention is {retention} ticks");
+    let mut machine = AutoCompaction::new(Retention::Time(Ticks(retention)), None);
     let (mut now, mut oldest, mut count, mut input) = (0, 0, 0, CompactionInput::Tick(Ticks(0)));
-    while now < 5 * kept {
-        let goes_wrong = now < 2 * kept && one_in(&mut random, 4);
+    while now < 5 * retention {
+        let is_faulty = now < 2 * retention && one_in(&mut random, 4);
         narrate!("tick {now}: {input:?}");
         input = match machine.step(input) {
             CompactionStep::Look => {
-                CompactionInput::Seen { revision: now.cast_signed() + 1, leads: !goes_wrong }
+                CompactionInput::Seen { revision: now.cast_signed() + 1, leads: !is_faulty }
             }
             CompactionStep::Compact(revision) => {
                 narrate!("  compact at revision {revision}");
                 let time = revision.unsigned_abs() - 1;
-                assert!(time + kept <= now, "{time} is compacted at {now}, with retention {kept}");
-                (oldest, count) = if goes_wrong { (oldest, count) } else { (time, count + 1) };
-                CompactionInput::Answered(!goes_wrong)
+                assert!(
+                    time + retention <= now,
+                    "{time} is compacted at {now}, with retention {retention}"
+                );
+                (oldest, count) = if is_faulty { (oldest, count) } else { (time, count + 1) };
+                CompactionInput::Answered(!is_faulty)
             }
             CompactionStep::Wait(Ticks(time)) => {
-                let passed = if goes_wrong { random.below(2 * time) } else { time };
+                let passed = if is_faulty { random.below(2 * time) } else { time };
                 now += passed;
                 CompactionInput::Tick(Ticks(passed))
             }
         };
     }
     assert!(
-        now - oldest <= kept + 3 * kept.min(HOUR),
-        "{oldest} remains at {now}, with retention {kept}"
+        now - oldest <= retention + 3 * retention.min(HOUR),
+        "{oldest} remains at {now}, with retention {retention}"
     );
     count
 }

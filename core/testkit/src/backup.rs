@@ -7,15 +7,16 @@ use quorate_core::store::{
 };
 use quorate_core::types::ClusterId;
 
+pub use crate::compat::backup::*;
 use crate::store::harness::Node;
 
 /// Returns a backup taken with no concurrent changes.
-pub fn at_once(store: &Store) -> Vec<u8> {
+pub fn full_backup(store: &Store) -> Vec<u8> {
     let mut backup = store.back_up();
-    whole(&mut backup, usize::MAX, |backup, budget| backup.step(store, budget))
+    run_to_completion(&mut backup, usize::MAX, |backup, budget| backup.step(store, budget))
 }
 
-fn whole(
+fn run_to_completion(
     backup: &mut Backup,
     budget: usize,
     mut step: impl FnMut(&mut Backup, usize) -> BackupStep,
@@ -78,12 +79,12 @@ pub fn world(seed: u64) {
     let mut node = Node::new();
     (0..random.below(300)).for_each(|_| change(&mut node, &mut random));
     narrate!("take a backup at revision {}, and restore it", node.store.revision());
-    let expected = at_once(&node.store);
+    let expected = full_backup(&node.store);
     check_restored(expected.clone(), &node.store, seed);
     let mut backup = node.store.back_up();
     let budget = 1 + random.below(9000) as usize;
     narrate!("take the same backup in steps, while the store changes");
-    let file = whole(&mut backup, budget, |backup, budget| {
+    let file = run_to_completion(&mut backup, budget, |backup, budget| {
         (0..random.below(3)).for_each(|_| change(&mut node, &mut random));
         narrate!("backup step with budget {budget}");
         backup.step(&node.store, budget)
@@ -97,36 +98,36 @@ fn check_restored(mut file: Vec<u8>, store: &Store, seed: u64) {
     check_branches(&file);
     // For two seeds in three, make one of the meta pages stale.
     if seed % 3 < 2 {
-        age_a_root(&mut file, (seed % 3) as usize);
+        make_meta_page_stale(&mut file, (seed % 3) as usize);
     }
     let summary = Summary::read(&Database::open(Bytes::from(file.clone())).unwrap()).unwrap();
     expect_eq!((summary.keys, summary.size), (store.keys(), file.len() as u64));
     let restored = restore(file.clone(), None).unwrap();
     expect_eq!((hash(&restored), restored.keys()), (hash(store), store.keys()), "seed {seed}");
     expect_eq!(loaded(&restored).full_hash(), restored.full_hash(), "seed {seed}");
-    check_raised(file, &restored, seed);
+    check_revision_bump(file, &restored, seed);
 }
 
 /// Checks that restoring with a revision bump gives a distinct store with the same keys.
-fn check_raised(file: Vec<u8>, restored: &Store, seed: u64) {
+fn check_revision_bump(file: Vec<u8>, restored: &Store, seed: u64) {
     narrate!("restore with the revision bumped by 1000");
-    let raised = restore(file, Some(1000)).unwrap();
-    let (revision, compacted) = (raised.revision(), raised.compact_revision());
+    let bumped = restore(file, Some(1000)).unwrap();
+    let (revision, compacted) = (bumped.revision(), bumped.compact_revision());
     expect_eq!((revision, compacted), (restored.revision() + 1000, revision));
-    assert_ne!(raised.state_hash(), restored.state_hash(), "the bump must change the hash");
-    expect_eq!(loaded(&raised).keys(), restored.keys());
-    let again = restore(at_once(&raised), None).map(|again| hash(&again));
-    expect_eq!(again, Ok(hash(&raised)), "seed {seed}: no record has the raised revision");
+    assert_ne!(bumped.state_hash(), restored.state_hash(), "the bump must change the hash");
+    expect_eq!(loaded(&bumped).keys(), restored.keys());
+    let again = restore(full_backup(&bumped), None).map(|again| hash(&again));
+    expect_eq!(again, Ok(hash(&bumped)), "seed {seed}: no record has the raised revision");
 }
 
 /// Makes one of the two meta pages older and points it elsewhere, as in any database that has been
 /// written to.
-fn age_a_root(file: &mut [u8], older: usize) {
+fn make_meta_page_stale(file: &mut [u8], older: usize) {
     let body = older * 4096 + 16;
-    let place = |word: usize| body + 16 + 8 * word;
+    let offset = |word: usize| body + 16 + 8 * word;
     // Point the root at the freelist page, and lower the transaction ID.
-    file[place(0)..][..8].copy_from_slice(&2u64.to_le_bytes());
-    file[place(4)..][..8].copy_from_slice(&0u64.to_le_bytes());
+    file[offset(0)..][..8].copy_from_slice(&2u64.to_le_bytes());
+    file[offset(4)..][..8].copy_from_slice(&0u64.to_le_bytes());
     let sum = |bytes: &[u8]| {
         bytes.iter().fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| {
             (sum ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
@@ -142,8 +143,8 @@ fn age_a_root(file: &mut [u8], older: usize) {
 
 pub fn restore(file: Vec<u8>, bump: Option<i64>) -> Result<Store, String> {
     let restoration = Restoration { members: Vec::new(), bump };
-    let database = Database::open(Bytes::from(file)).map_err(|why| why.to_string())?;
-    Store::restore(&database, restoration).map_err(|why| why.to_string())
+    let database = Database::open(Bytes::from(file)).map_err(|error| error.to_string())?;
+    Store::restore(&database, restoration).map_err(|error| error.to_string())
 }
 
 pub fn hash(store: &Store) -> KvHash {

@@ -21,7 +21,7 @@ struct Member {
 struct Cluster {
     members: Vec<Member>,
     /// Pending join requests, as sender and recipient.
-    questions: Vec<(usize, usize)>,
+    requests: Vec<(usize, usize)>,
 }
 
 /// Runs one seed. Returns how many members joined after the others had begun to serve.
@@ -36,24 +36,24 @@ pub fn world(seed: u64) -> usize {
         let (member, has_quorum) = (&mut cluster.members[one], joined > count / 2);
         match random.below(8) {
             _ if !member.is_up => member.is_up = one_in(&mut random, 4),
-            0..4 if !cluster.questions.is_empty() => {
-                let question = random.below(cluster.questions.len() as u64) as usize;
-                let question = cluster.questions.swap_remove(question);
-                cluster.answer(question, one_in(&mut random, 4));
+            0..4 if !cluster.requests.is_empty() => {
+                let request = random.below(cluster.requests.len() as u64) as usize;
+                let request = cluster.requests.swap_remove(request);
+                cluster.respond(request, one_in(&mut random, 4));
             }
             _ if !member.roster.has_joined() => {
                 cluster.step(one, Input::Tick(Ticks(random.below(40))));
             }
             4..7 => member.has_served |= has_quorum,
             _ if one != other && cluster.members[other].is_up => {
-                expect_eq!(cluster.meet(one, other).err(), None, "{one} greets {other}");
+                expect_eq!(cluster.handshake(one, other).err(), None, "{one} greets {other}");
             }
             _ => {}
         }
     }
     let has_served = cluster.members.iter().any(|it| it.has_served);
     let late = cluster.members.iter().filter(|it| has_served && !it.roster.has_joined()).count();
-    cluster.come_to_rest();
+    cluster.settle();
     late
 }
 
@@ -65,54 +65,58 @@ impl Cluster {
             is_up: false,
             has_served: false,
         };
-        Self { members: (0..count as u64).map(member).collect(), questions: Vec::new() }
+        Self { members: (0..count as u64).map(member).collect(), requests: Vec::new() }
     }
 
-    fn step(&mut self, at: usize, input: Input) {
+    fn step(&mut self, index: usize, input: Input) {
         let mut out = Vec::new();
-        narrate!("n{at}: {input:?}");
-        self.members[at].newcomer.step(input, &mut out);
+        narrate!("n{index}: {input:?}");
+        self.members[index].newcomer.step(input, &mut out);
         for output in out {
             narrate!("  -> {output:?}");
             match output {
-                Output::Ask(NodeId(other)) => self.questions.push((at, other as usize)),
-                Output::Decided(Verdict::Join) => self.members[at].roster.join(),
-                Output::Decided(Verdict::Refuse(why)) => panic!("{at} is refused: {why:?}"),
+                Output::Ask(NodeId(other)) => self.requests.push((index, other as usize)),
+                Output::Decided(Verdict::Join) => self.members[index].roster.join(),
+                Output::Decided(Verdict::Refuse(reason)) => {
+                    panic!("{index} is refused: {reason:?}")
+                }
             }
         }
     }
 
-    fn answer(&mut self, (asker, asked): (usize, usize), is_lost: bool) {
-        let (id, Member { roster, is_up, .. }) = (NodeId(asked as u64), &self.members[asked]);
+    fn respond(&mut self, (from, to): (usize, usize), is_lost: bool) {
+        let (id, Member { roster, is_up, .. }) = (NodeId(to as u64), &self.members[to]);
         let (has_joined, is_up) = (roster.has_joined(), *is_up);
         if !is_up {
-            self.step(asker, Input::Unreached(id));
+            self.step(from, Input::Unreached(id));
         } else if !is_lost {
-            let reply = JoinReply::new(self.meet(asker, asked), has_joined);
-            self.step(asker, Input::Answered(id, reply));
+            let reply = JoinReply::new(self.handshake(from, to), has_joined);
+            self.step(from, Input::Answered(id, reply));
         }
     }
 
     /// Sends a handshake from `one` to `other`.
-    fn meet(&mut self, one: usize, other: usize) -> Result<Known, Refusal> {
+    fn handshake(&mut self, one: usize, other: usize) -> Result<Known, Refusal> {
         narrate!(
             "n{one} sends a handshake to n{other} (has served: {} and {})",
             self.members[one].has_served,
             self.members[other].has_served
         );
-        let said = self.members[one].roster.introduce(NodeId(one as u64));
+        let introduction = self.members[one].roster.introduce(NodeId(one as u64));
         let promised = self.members[other].has_served;
         let published = promised && self.members[one].has_served;
-        self.members[other].roster.meet(&said, Status { promised, published, ..Status::default() })
+        self.members[other]
+            .roster
+            .meet(&introduction, Status { promised, published, ..Status::default() })
     }
 
     /// Runs for three seconds without faults, and asserts that all members have joined.
-    fn come_to_rest(&mut self) {
+    fn settle(&mut self) {
         narrate!("all members are up, and no message is lost");
         self.members.iter_mut().for_each(|member| member.is_up = true);
         for _ in 0..15 {
-            (0..self.members.len()).for_each(|at| self.step(at, Input::Tick(Ticks(20))));
-            std::mem::take(&mut self.questions).into_iter().for_each(|it| self.answer(it, false));
+            (0..self.members.len()).for_each(|index| self.step(index, Input::Tick(Ticks(20))));
+            std::mem::take(&mut self.requests).into_iter().for_each(|it| self.respond(it, false));
         }
         for Member { roster, newcomer, .. } in &self.members {
             assert!(roster.has_joined(), "a member never joined: {newcomer:?}");

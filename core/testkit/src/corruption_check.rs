@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::maintenance::{
-    Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
+    HashCheck, HashCheckInput, HashCheckOutput, HashCheckSchedule, HashQuery, MemberSample,
 };
 use quorate_core::random::Random;
 use quorate_core::store::KvHash;
@@ -15,108 +15,121 @@ use quorate_core::types::{NodeId, Ticks};
 use crate::faults::one_in;
 
 const INTERVAL: Ticks = Ticks(300);
-const PATIENCE: Ticks = Ticks(100);
+const TIMEOUT: Ticks = Ticks(100);
 /// A member that lags by a second is still compared (MA-3), so the leader waits this long before
 /// requesting a revision's hash.
 const LAG: Ticks = Ticks::from_millis(1000);
-const LEAP: u64 = 40;
+const MAX_TICKS_PER_STEP: u64 = 40;
 
 struct Leader {
-    comparison: Comparison,
+    comparison: HashCheck,
     members: usize,
     /// The current round's pending requests, when they were sent, and the hashes received.
-    open: Vec<HashQuestion>,
-    asked: Option<u64>,
-    told: BTreeMap<NodeId, KvHash>,
+    open: Vec<HashQuery>,
+    sent_at: Option<u64>,
+    hashes: BTreeMap<NodeId, KvHash>,
     /// All requests in flight, including those of earlier rounds.
-    questions: Vec<HashQuestion>,
+    in_flight: Vec<HashQuery>,
     /// When the last round finished.
     ended: u64,
     /// The current time, and when the leader applied each revision.
     now: u64,
     applied: BTreeMap<i64, u64>,
-    named: usize,
+    reported: usize,
 }
 
 /// Runs one seed. Returns how often a member was reported as corrupt.
 pub fn world(seed: u64) -> usize {
     let mut random = Random::new(seed);
     // The corruption of each member, or 0 for none. Two members may be corrupt in the same way.
-    let flaws = (0..=random.below(5)).map(|_| random.below(8).saturating_sub(5) as u32);
-    let flaws: Vec<u32> = flaws.collect();
-    narrate!("corruption of each member (0: none): {flaws:?}");
-    let mut leader = Leader::new(flaws.len());
+    let corruptions = (0..=random.below(5)).map(|_| random.below(8).saturating_sub(5) as u32);
+    let corruptions: Vec<u32> = corruptions.collect();
+    narrate!("corruption of each member (0: none): {corruptions:?}");
+    let mut leader = Leader::new(corruptions.len());
     let slowness = 1 + random.below(30);
     // With few writes, consecutive rounds compare the same revision.
     let steps_per_write = if one_in(&mut random, 3) { 200 } else { 1 };
     for revision in (0..300).map(|step| 1 + step / steps_per_write) {
-        let place = random.below(leader.questions.len().max(1) as u64) as usize;
+        let index = random.below(leader.in_flight.len().max(1) as u64) as usize;
         // The first member is slow, so that its responses often arrive in the next round.
-        let odds = |question: &HashQuestion| if question.member.0 == 0 { slowness } else { 1 };
-        let is_answered =
-            leader.questions.get(place).is_some_and(|it| one_in(&mut random, odds(it)));
-        if !is_answered || one_in(&mut random, 3) {
-            let (time, sight) = (random.below(LEAP), Sight { leads: true, revision, compacted: 0 });
+        let odds = |request: &HashQuery| if request.member.0 == 0 { slowness } else { 1 };
+        let responds = leader.in_flight.get(index).is_some_and(|it| one_in(&mut random, odds(it)));
+        if !responds || one_in(&mut random, 3) {
+            let (time, sight) = (
+                random.below(MAX_TICKS_PER_STEP),
+                MemberSample { leads: true, revision, compacted: 0 },
+            );
             leader.now += time;
             leader.applied.entry(revision).or_insert(leader.now);
-            leader.step(ComparisonInput::Tick(Ticks(time), sight));
+            leader.step(HashCheckInput::Tick(Ticks(time), sight));
         } else {
-            let question = leader.questions.swap_remove(place);
-            let HashQuestion { member, revision, .. } = question;
+            let request = leader.in_flight.swap_remove(index);
+            let HashQuery { member, revision, .. } = request;
             let compacted = i64::from(one_in(&mut random, 6));
-            let hash = (100 * revision + 10 * compacted) as u32 + flaws[member.0 as usize];
+            let hash = (100 * revision + 10 * compacted) as u32 + corruptions[member.0 as usize];
             let hash = KvHash { hash, revision, compacted, current: revision };
-            leader.hear(question, Some(hash).filter(|_| !one_in(&mut random, 8)));
+            leader.on_response(request, Some(hash).filter(|_| !one_in(&mut random, 8)));
         }
-        let longest = INTERVAL.0 + LAG.0 + PATIENCE.0 + 3 * LEAP;
+        let longest = INTERVAL.0 + LAG.0 + TIMEOUT.0 + 3 * MAX_TICKS_PER_STEP;
         let quiet = leader.now - leader.ended;
         assert!(quiet <= longest, "seed {seed}: members are not compared any more");
     }
-    leader.named
+    leader.reported
 }
 
 impl Leader {
     fn new(members: usize) -> Self {
-        let when = Comparisons { regular: Some(INTERVAL), compactions: None };
-        let comparison = Comparison::new((0..members as u64).map(NodeId).collect(), when);
-        let (comparison, told) = (comparison.with_patience(PATIENCE), BTreeMap::new());
-        let (open, asked, questions, ended, now, applied, named) = Default::default();
-        Self { comparison, members, open, asked, told, questions, ended, now, applied, named }
+        let when = HashCheckSchedule { regular: Some(INTERVAL), compactions: None };
+        let comparison = HashCheck::new((0..members as u64).map(NodeId).collect(), when);
+        let (comparison, hashes) = (comparison.with_timeout(TIMEOUT), BTreeMap::new());
+        let (open, sent_at, in_flight, ended, now, applied, reported) = Default::default();
+        Self {
+            comparison,
+            members,
+            open,
+            sent_at,
+            hashes,
+            in_flight,
+            ended,
+            now,
+            applied,
+            reported,
+        }
     }
 
     /// Delivers a response. Only responses to the current round's requests are valid.
-    fn hear(&mut self, question: HashQuestion, hash: Option<KvHash>) {
-        if let Some(place) = self.open.iter().position(|open| *open == question) {
-            self.open.swap_remove(place);
-            self.told.extend(hash.map(|hash| (question.member, hash)));
+    fn on_response(&mut self, request: HashQuery, hash: Option<KvHash>) {
+        if let Some(index) = self.open.iter().position(|open| *open == request) {
+            self.open.swap_remove(index);
+            self.hashes.extend(hash.map(|hash| (request.member, hash)));
         }
-        self.step(ComparisonInput::Told(question, hash));
+        self.step(HashCheckInput::Told(request, hash));
     }
 
-    fn step(&mut self, input: ComparisonInput) {
-        let (mut out, mut named) = (Vec::new(), BTreeSet::new());
+    fn step(&mut self, input: HashCheckInput) {
+        let (mut out, mut reported) = (Vec::new(), BTreeSet::new());
         narrate!("tick {}: {input:?}", self.now);
         self.comparison.step(input, &mut out);
         for output in out {
             narrate!("  -> {output:?}");
             match output {
-                ComparisonOutput::Ask(question) => {
-                    assert!(!self.questions.contains(&question), "{question:?} is not new");
-                    let age = self.now - self.applied[&question.revision];
-                    assert!(age >= LAG.0, "{question:?} comes after {age} ticks");
-                    self.asked = Some(self.now);
-                    self.open.push(question);
-                    self.questions.push(question);
+                HashCheckOutput::Ask(request) => {
+                    assert!(!self.in_flight.contains(&request), "{request:?} is not new");
+                    let age = self.now - self.applied[&request.revision];
+                    assert!(age >= LAG.0, "{request:?} comes after {age} ticks");
+                    self.sent_at = Some(self.now);
+                    self.open.push(request);
+                    self.in_flight.push(request);
                 }
-                ComparisonOutput::Differs(member) => _ = named.insert(member),
-                ComparisonOutput::Compared(_) => {
-                    let is_over = |asked| self.now - asked >= PATIENCE.0 || self.open.is_empty();
-                    assert!(self.asked.is_some_and(is_over), "it ends without {:?}", self.open);
-                    expect_eq!(named, self.suspects(), "of {}: {:?}", self.members, self.told);
-                    self.named += named.len();
-                    (self.asked, self.ended) = (None, self.now);
+                HashCheckOutput::Differs(member) => _ = reported.insert(member),
+                HashCheckOutput::Compared(_) => {
+                    let is_over = |sent_at| self.now - sent_at >= TIMEOUT.0 || self.open.is_empty();
+                    assert!(self.sent_at.is_some_and(is_over), "it ends without {:?}", self.open);
+                    expect_eq!(reported, self.suspects(), "of {}: {:?}", self.members, self.hashes);
+                    self.reported += reported.len();
+                    (self.sent_at, self.ended) = (None, self.now);
                     self.open.clear();
-                    self.told.clear();
+                    self.hashes.clear();
                 }
             }
         }
@@ -126,10 +139,10 @@ impl Leader {
     /// (MA-3).
     fn suspects(&self) -> BTreeSet<NodeId> {
         let is_suspect = |own: &KvHash| {
-            let comparable = self.told.values().filter(|other| other.compacted == own.compacted);
+            let comparable = self.hashes.values().filter(|other| other.compacted == own.compacted);
             let (same, other): (Vec<&KvHash>, _) = comparable.partition(|it| it.hash == own.hash);
             !other.is_empty() && 2 * same.len() <= self.members
         };
-        self.told.iter().filter(|(_, hash)| is_suspect(hash)).map(|(member, _)| *member).collect()
+        self.hashes.iter().filter(|(_, hash)| is_suspect(hash)).map(|(member, _)| *member).collect()
     }
 }

@@ -30,8 +30,8 @@ pub struct Wire {
     /// The messages in flight, oldest first.
     pub queue: VecDeque<Envelope>,
     /// Delayed or duplicated messages that may still be delivered.
-    late: Vec<Envelope>,
-    cut: BTreeSet<(NodeId, NodeId)>,
+    delayed: Vec<Envelope>,
+    partitions: BTreeSet<(NodeId, NodeId)>,
 }
 
 pub fn one_in(random: &mut Random, count: u64) -> bool {
@@ -61,16 +61,16 @@ impl Stalls {
 }
 
 impl Wire {
-    /// Usually heals all partitions, and may then isolate `one` in either or both directions.
-    pub fn disturb(&mut self, random: &mut Random, one: NodeId, nodes: usize) {
+    /// Usually heals all partitions, and may then isolate `node` in either or both directions.
+    pub fn disturb(&mut self, random: &mut Random, node: NodeId, nodes: usize) {
         if !one_in(random, 3) {
-            self.cut.clear();
+            self.partitions.clear();
         }
         if one_in(random, 2) {
-            let (is_deaf, is_mute) = (!one_in(random, 4), !one_in(random, 4));
+            let (drops_inbound, drops_outbound) = (!one_in(random, 4), !one_in(random, 4));
             for other in (1..=nodes as u64).map(NodeId) {
-                self.cut.extend(is_deaf.then_some((other, one)));
-                self.cut.extend(is_mute.then_some((one, other)));
+                self.partitions.extend(drops_inbound.then_some((other, node)));
+                self.partitions.extend(drops_outbound.then_some((node, other)));
             }
         }
     }
@@ -78,12 +78,12 @@ impl Wire {
     /// Returns the next message or a delayed one. Returns `None` if it is lost or the queue is
     /// empty.
     pub fn next(&mut self, random: &mut Random) -> Option<Envelope> {
-        let envelope = if !self.late.is_empty() && one_in(random, 40) {
-            self.late.swap_remove(random.below(self.late.len() as u64) as usize)
+        let envelope = if !self.delayed.is_empty() && one_in(random, 40) {
+            self.delayed.swap_remove(random.below(self.delayed.len() as u64) as usize)
         } else {
             self.queue.pop_front()?
         };
-        let is_lost = self.cut.contains(&(envelope.from, envelope.to)) || one_in(random, 40);
+        let is_lost = self.partitions.contains(&(envelope.from, envelope.to)) || one_in(random, 40);
         if is_lost {
             narrate!("drop {envelope}");
         }
@@ -95,7 +95,7 @@ impl Wire {
 
     /// Holds a message for delivery at an arbitrary later time.
     pub fn hold(&mut self, envelope: Envelope) {
-        self.late.push(envelope);
+        self.delayed.push(envelope);
     }
 }
 
@@ -109,7 +109,7 @@ impl fmt::Display for Stalls {
 /// Lists the partitioned links.
 impl fmt::Display for Wire {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let links = self.cut.iter().filter(|(from, to)| from != to);
+        let links = self.partitions.iter().filter(|(from, to)| from != to);
         let links = links.map(|(from, to)| format!("{from} -> {to}"));
         f.write_str(&links.collect::<Vec<_>>().join(", "))
     }

@@ -5,8 +5,10 @@
 
 use std::fmt::Debug;
 
+pub use crate::compat::footprint::*;
+
 /// Asserts that `used` holds no more entries than `new`. Counters and times may differ.
-pub fn assert_holds_no_more<T: Debug>(used: &T, new: &T) {
+pub fn assert_no_leaks<T: Debug>(used: &T, new: &T) {
     let items = |machine: &T| format!("{machine:#?}").lines().count();
     assert!(items(used) <= items(new), "an idle state machine still holds {used:?}");
 }

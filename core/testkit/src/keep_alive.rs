@@ -17,29 +17,29 @@ pub fn stream() -> KeepAlives {
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let (mut stream, mut now) = (stream(), 0);
-    let mut open: BTreeMap<i64, VecDeque<i64>> = BTreeMap::new();
-    let mut asked: Vec<i64> = Vec::new();
+    let mut pending: BTreeMap<i64, VecDeque<i64>> = BTreeMap::new();
+    let mut in_flight: Vec<i64> = Vec::new();
     for step in 0..400 {
         now += 1;
         match random.below(4) {
-            0 if step < 300 && stream.has_room() => {
+            0 if step < 300 && stream.has_capacity() => {
                 let lease = random.below(4) as i64;
                 narrate!("{now}: the client sends a keep-alive for lease {lease}");
                 stream.request(LeaseId(lease));
-                open.entry(lease).or_default().push_back(now);
+                pending.entry(lease).or_default().push_back(now);
             }
             1 => {
-                narrate!("{now}: the stream may send a renewal; in flight: {asked:?}");
-                asked.extend(stream.question(|| now, || usize::MAX).map(|lease| lease.0));
+                narrate!("{now}: the stream may send a renewal; in flight: {in_flight:?}");
+                in_flight.extend(stream.next_renewal(|| now, || usize::MAX).map(|lease| lease.0));
             }
-            2 if !asked.is_empty() => {
-                let lease = asked.swap_remove(random.below(asked.len() as u64) as usize);
+            2 if !in_flight.is_empty() => {
+                let lease = in_flight.swap_remove(random.below(in_flight.len() as u64) as usize);
                 let life = LeaseLife { granted: Seconds(lease), left: Seconds(1) };
                 narrate!("{now}: the leader renews lease {lease}");
-                stream.answered(LeaseId(lease), Some(life));
+                stream.on_renewed(LeaseId(lease), Some(life));
             }
             _ => {
-                let Some(KeptAlive { lease, life, revision }) = stream.answer() else {
+                let Some(KeptAlive { lease, life, revision }) = stream.next_response() else {
                     continue;
                 };
                 narrate!(
@@ -47,7 +47,7 @@ pub fn world(seed: u64) {
                     lease.0
                 );
                 expect_eq!(life.unwrap().granted.0, lease.0, "seed {seed}");
-                let request = open.get_mut(&lease.0).unwrap().pop_front().unwrap();
+                let request = pending.get_mut(&lease.0).unwrap().pop_front().unwrap();
                 assert!(request < revision, "seed {seed}: stale renewal of lease {}", lease.0);
             }
         }

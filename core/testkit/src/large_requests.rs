@@ -1,6 +1,6 @@
 //! Admission of large requests that arrive and complete in any order, compared with a FIFO queue.
 
-use quorate_core::limits::{Receiving, Room, Ticket};
+use quorate_core::limits::{LargeRequestAdmission, LargeRequests, Ticket};
 use quorate_core::random::Random;
 use quorate_core::types::Ticks;
 
@@ -9,7 +9,7 @@ const LIMIT: usize = 100;
 /// Checks that the oldest requests are admitted while they fit the limit together, and that the
 /// very oldest always is.
 pub fn world(seed: u64) {
-    let (mut random, mut receiving) = (Random::new(seed), Receiving::new(LIMIT));
+    let (mut random, mut receiving) = (Random::new(seed), LargeRequests::new(LIMIT));
     let mut queue: Vec<(Ticket, usize)> = Vec::new();
     for _ in 0..100 {
         let leaving = random.below(8) as usize;
@@ -21,11 +21,11 @@ pub fn world(seed: u64) {
             narrate!("a request of {bytes} bytes arrives; the limit is {LIMIT}");
             queue.push((receiving.arrive(bytes).unwrap(), bytes));
         }
-        let mut taken = 0;
-        for (place, (ticket, bytes)) in queue.iter().enumerate() {
-            taken += bytes;
-            let is_admitted = receiving.room(ticket, Ticks(0)) == Room::Enter;
-            expect_eq!(is_admitted, place == 0 || taken <= LIMIT, "{ticket:?} in {queue:?}");
+        let mut total = 0;
+        for (index, (ticket, bytes)) in queue.iter().enumerate() {
+            total += bytes;
+            let is_admitted = receiving.admission(ticket, Ticks(0)) == LargeRequestAdmission::Enter;
+            expect_eq!(is_admitted, index == 0 || total <= LIMIT, "{ticket:?} in {queue:?}");
         }
     }
 }

@@ -18,6 +18,7 @@ pub mod authentication;
 pub mod auto_compaction;
 pub mod backup;
 pub mod bootstrap;
+mod compat;
 pub mod corruption_check;
 pub mod discovery;
 pub mod faults;

@@ -3,7 +3,7 @@
 use std::mem::discriminant;
 
 use ConnectionId::{Accepted, Dialled};
-use quorate_core::link::{Beat, ConnectionId, Input, Link, MOST, Output};
+use quorate_core::link::{Beat, ConnectionId, Input, Link, MAX_CONNECTIONS, Output};
 use quorate_core::random::Random;
 use quorate_core::types::Ticks;
 
@@ -70,7 +70,7 @@ pub fn closed(outputs: &[Output]) -> Vec<ConnectionId> {
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let mut rig = Rig::new();
-    let (mut accepted, mut attempt, mut most, mut addresses) = (0, 0, 0, 2);
+    let (mut accepted, mut attempt, mut max_open, mut addresses) = (0, 0, 0, 2);
     let (mut open, mut heard): (Vec<ConnectionId>, Vec<ConnectionId>) = Default::default();
     for _ in 0..400 {
         let any = (!open.is_empty()).then(|| open[random.below(open.len() as u64) as usize]);
@@ -117,9 +117,9 @@ pub fn world(seed: u64) {
                 Output::Route(_) | Output::Beat(..) | Output::Tell(_) => {}
             }
         }
-        most = most.max(open.len());
+        max_open = max_open.max(open.len());
     }
-    assert!((2..=MOST).contains(&most), "{most} were open");
+    assert!((2..=MAX_CONNECTIONS).contains(&max_open), "{max_open} were open");
 }
 
 /// `heard` lists the open connections that have received data.

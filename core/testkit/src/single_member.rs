@@ -1,7 +1,7 @@
 //! A newly bootstrapped member, with its WAL and store.
 
 use bytes::Bytes;
-use quorate_core::api::etcdserverpb::Member as Listed;
+use quorate_core::api::etcdserverpb::Member as MemberInfo;
 use quorate_core::entry::Group;
 use quorate_core::member::{Config, FORWARDS, Input, Member, Output};
 use quorate_core::raft::{self, Entry, RETENTION_BYTES, WINDOW_BYTES};
@@ -10,11 +10,13 @@ use quorate_core::store::Store;
 use quorate_core::types::{ClusterId, Index, NodeId, RequestId, Term, Ticks};
 use quorate_core::wal::{self, FileOp, Found, Identity, Layout, ReadDisk, Wal};
 
+pub use crate::compat::single_member::*;
+
 const LAYOUT: Layout = Layout { segment_size: 64 << 20, planted: None };
 
 /// The first voter of a cluster whose other voters, if any, never respond. Disk writes complete
 /// immediately, and the store applies on demand.
-pub struct Alone {
+pub struct SingleMember {
     pub member: Member,
     pub store: Store,
     /// Committed, and not applied yet.
@@ -28,15 +30,15 @@ pub struct Alone {
     calls: u64,
 }
 
-impl Alone {
+impl SingleMember {
     pub fn new(voters: u64) -> Self {
-        let (member, wal, store) = founded(voters);
-        let (committed, told, written) = (Vec::new(), Vec::new(), (0, 0));
-        Self { member, store, committed, told, written, wal, voters, calls: 0 }
+        let (member, wal, store) = bootstrap(voters);
+        let (committed, responses, written) = (Vec::new(), Vec::new(), (0, 0));
+        Self { member, store, committed, told: responses, written, wal, voters, calls: 0 }
     }
 
     /// Handles a batch of inputs and all resulting outputs, but applies no entries.
-    pub fn take_in(&mut self, inputs: impl IntoIterator<Item = Input>) {
+    pub fn handle(&mut self, inputs: impl IntoIterator<Item = Input>) {
         let mut inputs: Vec<Input> = inputs.into_iter().collect();
         while !inputs.is_empty() {
             inputs.drain(..).for_each(|input| self.member.handle(input));
@@ -53,10 +55,10 @@ impl Alone {
                     Output::Raft(raft::Output::Install(_) | raft::Output::Snapshot(_)) => {
                         panic!("there is nobody to send a snapshot to")
                     }
-                    told @ (Output::Readable(_)
+                    response @ (Output::Readable(_)
                     | Output::Lease(..)
                     | Output::Reply(..)
-                    | Output::Moved(_)) => self.told.push(told),
+                    | Output::Moved(_)) => self.told.push(response),
                 }
             }
             if !writes.is_empty() {
@@ -74,14 +76,14 @@ impl Alone {
             for group in std::mem::take(&mut self.committed) {
                 let effects = self.store.apply(&group.entries);
                 let id = self.store.applied();
-                self.take_in([Input::Applied { id, facts: effects.facts }]);
+                self.handle([Input::Applied { id, facts: effects.facts }]);
             }
         }
     }
 
     /// Handles a batch of inputs, and applies the committed entries.
     pub fn run(&mut self, inputs: impl IntoIterator<Item = Input>) {
-        self.take_in(inputs);
+        self.handle(inputs);
         self.apply();
     }
 
@@ -104,7 +106,7 @@ pub fn id(n: u64) -> RequestId {
 }
 
 /// Bootstraps the first of `voters` members, with its WAL and an empty store.
-pub fn founded(voters: u64) -> (Member, Wal, Store) {
+pub fn bootstrap(voters: u64) -> (Member, Wal, Store) {
     let config = Config {
         id: NodeId(1),
         cluster: ClusterId(1),
@@ -120,12 +122,12 @@ pub fn founded(voters: u64) -> (Member, Wal, Store) {
         seed: 1,
         planted: None,
     };
-    let members = (1..=voters).map(|id| Listed { id, ..Default::default() });
-    let command = request::found(members.collect());
-    let founding = Entry { index: Index(1), term: Term(1), command };
+    let members = (1..=voters).map(|id| MemberInfo { id, ..Default::default() });
+    let command = request::bootstrap_command(members.collect());
+    let first_entry = Entry { index: Index(1), term: Term(1), command };
     let identity = Identity { cluster: config.cluster, member: config.id };
     let mut plan = Vec::new();
-    Wal::create(identity, LAYOUT, founding, &mut plan);
+    Wal::create(identity, LAYOUT, first_entry, &mut plan);
     let Found::Log(mut recovered) = wal::recover(&files(plan), LAYOUT).unwrap() else {
         panic!("no log")
     };
@@ -135,9 +137,9 @@ pub fn founded(voters: u64) -> (Member, Wal, Store) {
 }
 
 /// The single WAL segment of a newly bootstrapped member.
-struct Founded(String, Vec<u8>);
+struct InitialWal(String, Vec<u8>);
 
-impl ReadDisk for Founded {
+impl ReadDisk for InitialWal {
     type Error = String;
 
     fn list(&self) -> Result<Vec<String>, String> {
@@ -149,21 +151,21 @@ impl ReadDisk for Founded {
     }
 }
 
-fn files(plan: Vec<FileOp>) -> Founded {
-    let (mut file, mut called) = (Vec::new(), String::new());
+fn files(plan: Vec<FileOp>) -> InitialWal {
+    let (mut file, mut file_name) = (Vec::new(), String::new());
     for operation in plan {
         match operation {
             FileOp::Create { name, size, .. } => {
-                (file, called) = (vec![0; usize::try_from(size).unwrap()], name);
+                (file, file_name) = (vec![0; usize::try_from(size).unwrap()], name);
             }
             FileOp::Write { offset, bytes, .. } => {
                 let (start, end) = (offset as usize, offset as usize + bytes.len());
                 file.resize(end.max(file.len()), 0);
                 file[start..end].copy_from_slice(&bytes);
             }
-            FileOp::Rename { to, .. } => called = to,
+            FileOp::Rename { to, .. } => file_name = to,
             FileOp::Sync { .. } | FileOp::SyncDir | FileOp::Remove { .. } => {}
         }
     }
-    Founded(called, file)
+    InitialWal(file_name, file)
 }

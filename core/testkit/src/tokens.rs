@@ -35,7 +35,7 @@ pub fn world(seed: u64) {
             _ => {
                 let known = used.get_mut(&user).filter(|(_, last)| now < *last + TTL);
                 narrate!("tick {now}: user {user} presents its token");
-                let found = tokens.find(&token);
+                let found = tokens.authenticate(&token);
                 let since = known.map(|(since, last)| {
                     *last = now;
                     *since

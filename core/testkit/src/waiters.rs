@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_core::api::Unavailable;
 use quorate_core::member::Input;
 use quorate_core::random::Random;
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::router::{WaitLimits, Waiters};
 use quorate_core::types::{NodeId, RequestId};
 
@@ -24,17 +24,23 @@ pub fn world(seed: u64) {
         let any = list.keys().nth(random.below(5) as usize).copied();
         match (random.below(12), any) {
             (0, _) if !waiters.is_ready() => {
-                let told = settle(&mut waiters, catch_up, Answer::Readable);
+                let responses = settle(&mut waiters, catch_up, RequestOutcome::Readable);
                 let early = list.extract_if(.., |_, bytes| bytes.is_none());
-                expect_eq!(told, early.map(|(id, _)| (id, Answer::Ready)).collect::<Vec<_>>());
+                expect_eq!(
+                    responses,
+                    early.map(|(id, _)| (id, RequestOutcome::Ready)).collect::<Vec<_>>()
+                );
             }
             (1..4, Some(id)) => {
                 narrate!("request {id} is canceled");
                 expect_eq!(waiters.take(id), list.remove(&id).map(drop));
             }
             (4..7, Some(id)) if list[&id].is_some() => {
-                expect_eq!(settle(&mut waiters, id, Answer::Moved), [(id, Answer::Moved)]);
-                expect_eq!(settle(&mut waiters, id, Answer::Moved), [], "a second answer");
+                expect_eq!(
+                    settle(&mut waiters, id, RequestOutcome::Moved),
+                    [(id, RequestOutcome::Moved)]
+                );
+                expect_eq!(settle(&mut waiters, id, RequestOutcome::Moved), [], "a second answer");
                 list.remove(&id);
             }
             (roll, _) => {
@@ -64,9 +70,13 @@ fn arrive(waiters: &mut Waiters<()>, list: &mut List, bytes: Option<usize>) {
     list.extend(waits.map(|id| (id, bytes)));
 }
 
-fn settle(waiters: &mut Waiters<()>, id: RequestId, answer: Answer) -> Vec<(RequestId, Answer)> {
-    let mut told = Vec::new();
-    narrate!("request {id} completes: {answer:?}");
-    waiters.settle([(id, answer)], |id, (), answer| told.push((id, answer)));
-    told
+fn settle(
+    waiters: &mut Waiters<()>,
+    id: RequestId,
+    response: RequestOutcome,
+) -> Vec<(RequestId, RequestOutcome)> {
+    let mut responses = Vec::new();
+    narrate!("request {id} completes: {response:?}");
+    waiters.settle([(id, response)], |id, (), response| responses.push((id, response)));
+    responses
 }

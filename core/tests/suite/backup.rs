@@ -12,18 +12,18 @@ use quorate_core::random::Random;
 use quorate_core::request;
 use quorate_core::store::{Database, Store, Summary};
 use quorate_core::types::{Index, Term};
-use quorate_testkit::backup::{at_once, change, check_branches, hash, loaded, restore, world};
-use quorate_testkit::store::auth::{add_role, add_user, allow};
+use quorate_testkit::backup::{change, check_branches, full_backup, hash, loaded, restore, world};
+use quorate_testkit::store::auth::{add_role, add_user, grant_permission};
 use quorate_testkit::store::harness::Node;
 
 #[test]
-fn a_backup_restores_one_moment_whatever_happens_while_it_is_made() {
+fn a_backup_is_consistent_despite_concurrent_writes() {
     (0..60).for_each(world);
 }
 
 #[test]
-fn no_revision_is_raised_so_far_that_changes_would_overflow_it() {
-    let file = at_once(&Node::new().store);
+fn a_revision_bump_that_risks_overflow_is_rejected() {
+    let file = full_backup(&Node::new().store);
     let raised = |bump| restore(file.clone(), Some(bump)).map(|store| store.revision());
     let highest = 9 * 10i64.pow(18);
     assert_eq!(raised(highest - 1), Ok(highest));
@@ -38,43 +38,43 @@ fn no_revision_is_raised_so_far_that_changes_would_overflow_it() {
 fn a_compaction_at_0_is_restored() {
     let mut node = Node::new();
     node.put("key", "value");
-    let restored = |node: &Node| hash(&loaded(&restore(at_once(&node.store), None).unwrap()));
+    let restored = |node: &Node| hash(&loaded(&restore(full_backup(&node.store), None).unwrap()));
     assert_eq!(restored(&node).compacted, -1);
     node.compact(0).unwrap();
     assert_eq!(restored(&node).compacted, 0);
     node.sweep(100);
     assert_eq!(restored(&node), hash(&node.store));
-    let (file, name) = (at_once(&node.store), b"finishedCompactRev");
-    assert!(file.windows(name.len()).any(|here| here == name));
+    let (file, name) = (full_backup(&node.store), b"finishedCompactRev");
+    assert!(file.windows(name.len()).any(|window| window == name));
 }
 
 /// etcd's revision bump leaves a record without a key.
 #[test]
-fn an_empty_record_is_no_key() {
+fn an_empty_record_is_not_counted_as_a_key() {
     let mut node = Node::new();
     node.put("key", "value");
-    let mut file = at_once(&node.store);
+    let mut file = full_backup(&node.store);
     let at = [&2i64.to_be_bytes()[..], b"_", &[0; 8]].concat();
-    let place = file.windows(at.len()).position(|here| *here == at).unwrap();
-    file[place - 4..place].fill(0); // the length of the value
+    let offset = file.windows(at.len()).position(|window| *window == at).unwrap();
+    file[offset - 4..offset].fill(0); // the length of the value
     let summary = Summary::read(&Database::open(Bytes::from(file)).unwrap()).unwrap();
     assert_eq!((summary.keys, summary.revision), (0, 2));
 }
 
 /// etcd may hold a range twice in a role (AU-4).
 #[test]
-fn a_role_with_a_range_twice_permits_what_either_does() {
+fn duplicate_permissions_of_a_role_are_merged() {
     use Type::{Read, Readwrite, Write};
     for (one, other, both) in
         [(Read, Write, Readwrite), (Readwrite, Read, Readwrite), (Read, Read, Read)]
     {
         let mut node = Node::new();
-        node.answer(add_role("dev")).unwrap();
-        node.answer(allow("dev", one.into(), "key-1", "")).unwrap();
-        node.answer(allow("dev", other.into(), "key-2", "")).unwrap();
-        let mut file = at_once(&node.store);
-        let place = file.windows(5).position(|here| here == b"key-2").unwrap();
-        file[place + 4] = b'1';
+        node.execute(add_role("dev")).unwrap();
+        node.execute(grant_permission("dev", one.into(), "key-1", "")).unwrap();
+        node.execute(grant_permission("dev", other.into(), "key-2", "")).unwrap();
+        let mut file = full_backup(&node.store);
+        let offset = file.windows(5).position(|window| window == b"key-2").unwrap();
+        file[offset + 4] = b'1';
         let permissions = restore(file, None).unwrap().role("dev").unwrap().perm;
         let kinds: Vec<i32> = permissions.iter().map(|it| it.perm_type).collect();
         assert_eq!(kinds, [i32::from(both)], "{one:?} and {other:?}");
@@ -83,13 +83,13 @@ fn a_role_with_a_range_twice_permits_what_either_does() {
 
 /// etcd records its storage version since 3.6.
 #[test]
-fn the_version_of_a_database_is_told() {
-    let mut file = at_once(&Node::new().store);
+fn the_summary_reports_the_storage_version() {
+    let mut file = full_backup(&Node::new().store);
     let (before, after) = (b"consistent_index", b"storageVersion3.6.0");
-    let place = file.windows(before.len()).position(|here| here == before).unwrap();
-    file[place..][..after.len()].copy_from_slice(after);
+    let offset = file.windows(before.len()).position(|window| window == before).unwrap();
+    file[offset..][..after.len()].copy_from_slice(after);
     // The first element of its page: the lengths of its key and its value.
-    let element = place / 4096 * 4096 + 16;
+    let element = offset / 4096 * 4096 + 16;
     file[element + 8] = 14;
     file[element + 12] = 5;
     let summary = Summary::read(&Database::open(Bytes::from(file)).unwrap()).unwrap();
@@ -101,34 +101,34 @@ fn the_version_of_a_database_is_told() {
 fn a_member_with_quotes_in_its_name_is_backed_up() {
     let mut store = Store::new();
     let member = Member { id: 1, name: r#"the "first""#.to_owned(), ..Member::default() };
-    let command = request::found(vec![member]);
+    let command = request::bootstrap_command(vec![member]);
     store.apply(&[Entry { index: Index(1), term: Term(1), command }]);
-    let (file, name) = (at_once(&store), br#""name":"the \"first\"""#);
-    assert!(file.windows(name.len()).any(|here| here == name));
+    let (file, name) = (full_backup(&store), br#""name":"the \"first\"""#);
+    assert!(file.windows(name.len()).any(|window| window == name));
 }
 
 #[test]
-fn leases_and_users_are_written_as_an_etcd_with_its_defaults_writes_them() {
+fn leases_and_users_are_encoded_as_etcd_does_by_default() {
     let mut node = Node::new();
-    node.answer(Action::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 100 })).unwrap();
+    node.execute(Action::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 100 })).unwrap();
     let left = LeaseRemaining { id: 7, since: node.store.applied().index.0, remaining: Some(9) };
     node.run(Action::LeaseCheckpoint(LeaseCheckpoint { leases: vec![left] }));
     assert!(node.store.leases().all(|(_, span)| span.remaining.is_some()));
-    node.answer(add_user("ann")).unwrap();
-    let database = Database::open(Bytes::from(at_once(&node.store))).unwrap();
+    node.execute(add_user("ann")).unwrap();
+    let database = Database::open(Bytes::from(full_backup(&node.store))).unwrap();
     let first = |name| database.bucket(name).unwrap().unwrap().next_pair().unwrap().unwrap().value;
     assert_eq!(first("lease")[..], [0x08, 7, 0x10, 100], "its id and its TTL");
     assert!(first("authUsers").ends_with(&[0x22, 0]), "empty options");
 }
 
 #[test]
-fn a_value_that_no_snapshot_could_carry_is_refused() {
+fn a_value_too_large_for_a_snapshot_is_rejected() {
     for (mib, fits) in [(32, true), (33, false)] {
         let mut node = Node::new();
         node.put("key", &"x".repeat(mib << 20));
-        let refused = restore(at_once(&node.store), None).err();
+        let rejection = restore(full_backup(&node.store), None).err();
         assert_eq!(
-            refused.map(|why| why.contains("revision 2 is 33 MiB")),
+            rejection.map(|error| error.contains("revision 2 is 33 MiB")),
             (!fits).then_some(true)
         );
     }
@@ -140,7 +140,7 @@ fn the_last_leaf_is_not_alone_in_its_branch() {
     let mut node = Node::new();
     for keys in 1..=130 {
         node.put(&format!("k{keys}"), &"x".repeat(5000));
-        let file = at_once(&node.store);
+        let file = full_backup(&node.store);
         check_branches(&file);
         assert_eq!(hash(&restore(file, None).unwrap()), hash(&node.store), "{keys} keys");
     }
@@ -148,26 +148,26 @@ fn the_last_leaf_is_not_alone_in_its_branch() {
 
 /// Some of these values end exactly at a page boundary.
 #[test]
-fn a_value_of_any_length_comes_back() {
+fn values_of_any_length_are_restored() {
     for length in 3800..4100 {
         let mut node = Node::new();
         node.put("key", &"x".repeat(length));
-        let restored = restore(at_once(&node.store), None).unwrap();
+        let restored = restore(full_backup(&node.store), None).unwrap();
         assert_eq!(hash(&restored), hash(&node.store), "{length} bytes");
     }
 }
 
 /// In etcd's database the name of a role is a key, and two of these fill more than a page.
 #[test]
-fn names_of_any_length_come_back() {
+fn role_names_of_any_length_are_restored() {
     for (length, roles) in [(2024, 3), (2025, 2), (4100, 9), (32 << 10, 40)] {
         let mut node = Node::new();
         for role in 0..roles {
             let name = format!("{role:0length$}");
             let change = Some(Change::RoleAdd(AuthRoleAddRequest { name }));
-            node.answer(Action::Auth(AuthCommand { change })).unwrap();
+            node.execute(Action::Auth(AuthCommand { change })).unwrap();
         }
-        let file = at_once(&node.store);
+        let file = full_backup(&node.store);
         check_branches(&file);
         assert_eq!(restore(file, None).unwrap().roles().roles, node.store.roles().roles);
     }
@@ -175,38 +175,38 @@ fn names_of_any_length_come_back() {
 
 /// A database has two meta pages, because one may be torn.
 #[test]
-fn one_whole_beginning_is_enough() {
+fn one_intact_meta_page_is_enough() {
     let mut node = Node::new();
     node.put("key", "value");
-    let file = at_once(&node.store);
+    let file = full_backup(&node.store);
     for page in 0..2 {
-        let mut damaged = file.clone();
-        damaged[4096 * page + 16..][..64].fill(0x5a);
-        assert_eq!(hash(&restore(damaged, None).unwrap()), hash(&node.store), "page {page}");
+        let mut corrupted = file.clone();
+        corrupted[4096 * page + 16..][..64].fill(0x5a);
+        assert_eq!(hash(&restore(corrupted, None).unwrap()), hash(&node.store), "page {page}");
     }
 }
 
 /// A backup file is untrusted: any content must produce a store or an error.
 #[test]
-fn a_damaged_backup_is_an_error_and_no_panic() {
+fn a_corrupted_backup_never_panics() {
     let mut random = Random::new(7);
     let mut node = Node::new();
     (0..150).for_each(|_| change(&mut node, &mut random));
-    let file = at_once(&node.store);
+    let file = full_backup(&node.store);
     let mut errors = 0;
     for _ in 0..3000 {
-        let mut damaged = file.clone();
+        let mut corrupted = file.clone();
         for _ in 0..=random.below(3) {
             // Page and element headers are near the start of a page.
             let page = 4096 * random.below(file.len() as u64 / 4096);
             let within = if random.below(2) == 0 { 100 } else { 4096 };
-            let place = page + random.below(within);
-            damaged[place as usize] = random.below(256) as u8;
+            let offset = page + random.below(within);
+            corrupted[offset as usize] = random.below(256) as u8;
         }
         if random.below(10) == 0 {
-            damaged.truncate(random.below(file.len() as u64) as usize);
+            corrupted.truncate(random.below(file.len() as u64) as usize);
         }
-        errors += u32::from(restore(damaged, None).is_err());
+        errors += u32::from(restore(corrupted, None).is_err());
     }
     assert!(errors > 1000, "only {errors} were noticed");
 }

@@ -11,7 +11,7 @@ const LIMITS: Limits = Limits { lease_floor: Seconds(2), requests: RequestLimits
 /// Auth may just have been enabled through another member, which issued the token. Without the
 /// lookup, the command would run anonymously.
 #[test]
-fn a_token_is_looked_up_though_this_member_knows_of_no_users() {
+fn a_token_is_looked_up_even_if_auth_is_disabled_locally() {
     let begins = |credentials| {
         let put = PutRequest { key: "key".into(), ..Default::default() };
         let caller = Caller::Client { needs_leader: false, credentials };

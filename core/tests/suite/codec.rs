@@ -90,8 +90,8 @@ impl Sender {
         self.0.below(2) == 1
     }
 
-    fn bytes(&mut self, most: u64) -> Bytes {
-        let len = self.0.below(most);
+    fn bytes(&mut self, max_len: u64) -> Bytes {
+        let len = self.0.below(max_len);
         (0..len).map(|_| self.0.below(256).to_le_bytes()[0]).collect()
     }
 
@@ -168,7 +168,7 @@ fn check(envelope: &Envelope) {
 }
 
 #[test]
-fn what_is_sent_arrives() {
+fn messages_round_trip() {
     let mut sender = Sender::new(1);
     for _ in 0..20_000 {
         let envelope = sender.envelope();
@@ -207,7 +207,7 @@ fn garbage_never_panics() {
 }
 
 #[test]
-fn a_flipped_bit_or_a_cut_never_panics() {
+fn bit_flips_and_truncation_never_panic() {
     let mut sender = Sender::new(5);
     for round in 0..50 * KINDS {
         let mut bytes = encoded(&sender.envelope_of(round % KINDS));
@@ -228,8 +228,8 @@ fn a_flipped_bit_or_a_cut_never_panics() {
 
 fn append(prev: (u64, u64), entries: &[(u64, u64)]) -> Envelope {
     let id = |(index, term)| LogId { index: Index(index), term: Term(term) };
-    let entry = |place: &(u64, u64)| {
-        let LogId { index, term } = id(*place);
+    let entry = |position: &(u64, u64)| {
+        let LogId { index, term } = id(*position);
         Entry { index, term, command: Bytes::new() }
     };
     let entries = entries.iter().map(entry).collect();
@@ -238,25 +238,25 @@ fn append(prev: (u64, u64), entries: &[(u64, u64)]) -> Envelope {
 }
 
 #[test]
-fn disordered_entries_are_refused() {
-    let refused = |what, entries: &[(u64, u64)]| {
+fn out_of_order_entries_are_rejected() {
+    let rejected = |case, entries: &[(u64, u64)]| {
         let at = entries.last().map_or(0, |(index, _)| *index);
         let decoded = Envelope::decode(&encoded(&append((5, 3), entries)));
-        assert_eq!(decoded, Err(CodecError::Disordered(Index(at))), "{what}");
+        assert_eq!(decoded, Err(CodecError::Disordered(Index(at))), "{case}");
     };
-    refused("a gap behind prev", &[(7, 3)]);
-    refused("prev itself", &[(5, 3)]);
-    refused("older than prev", &[(6, 2)]);
-    refused("a gap between entries", &[(6, 3), (8, 3)]);
-    refused("an entry twice", &[(6, 3), (6, 3)]);
-    refused("a term that goes back", &[(6, 4), (7, 3)]);
-    refused("a term beyond the leader's", &[(6, 3), (7, 8)]);
-    let sound = append((5, 3), &[(6, 3), (7, 7)]);
-    assert_eq!(Envelope::decode(&encoded(&sound)), Ok(sound));
+    rejected("a gap behind prev", &[(7, 3)]);
+    rejected("prev itself", &[(5, 3)]);
+    rejected("older than prev", &[(6, 2)]);
+    rejected("a gap between entries", &[(6, 3), (8, 3)]);
+    rejected("an entry twice", &[(6, 3), (6, 3)]);
+    rejected("a term that goes back", &[(6, 4), (7, 3)]);
+    rejected("a term beyond the leader's", &[(6, 3), (7, 8)]);
+    let valid = append((5, 3), &[(6, 3), (7, 7)]);
+    assert_eq!(Envelope::decode(&encoded(&valid)), Ok(valid));
 }
 
 #[test]
-fn a_part_of_a_snapshot_that_cannot_be_is_refused() {
+fn invalid_snapshot_chunks_are_rejected() {
     let part = |index, term, len| {
         let snapshot = LogId { index: Index(index), term: Term(term) };
         let bytes = vec![7; len].into();
@@ -266,14 +266,14 @@ fn a_part_of_a_snapshot_that_cannot_be_is_refused() {
     };
     let good = part(5, 7, MAX_CHUNK_BYTES);
     assert_eq!(Envelope::decode(&encoded(&good)), Ok(good));
-    for (wrong, refusal) in [
+    for (wrong, error) in [
         (part(5, 7, 0), CodecError::ChunkSize(0)),
         (part(5, 7, MAX_CHUNK_BYTES + 1), CodecError::ChunkSize(MAX_CHUNK_BYTES + 1)),
         (part(0, 7, 1), CodecError::Disordered(Index(0))),
         (part(5, 8, 1), CodecError::Disordered(Index(5))),
         (part(LARGEST + 1, 7, 1), CodecError::Absurd(LARGEST + 1)),
     ] {
-        assert_eq!(Envelope::decode(&encoded(&wrong)), Err(refusal));
+        assert_eq!(Envelope::decode(&encoded(&wrong)), Err(error));
     }
     let mut altered = encoded(&part(5, 7, 100));
     let at = altered.windows(100).position(|bytes| bytes == [7; 100]).unwrap();
@@ -282,7 +282,7 @@ fn a_part_of_a_snapshot_that_cannot_be_is_refused() {
 }
 
 #[test]
-fn an_index_or_a_term_beyond_any_log_is_refused() {
+fn an_oversized_index_or_term_is_rejected() {
     let (far, late) = (Index(LARGEST + 1), Term(LARGEST + 1));
     let log_id = LogId { index: far, term: Term(1) };
     let late_id = LogId { index: Index(1), term: late };
@@ -306,8 +306,8 @@ fn an_index_or_a_term_beyond_any_log_is_refused() {
     ];
     for message in messages {
         let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: Term(7), message };
-        let refused = Err(CodecError::Absurd(far.0));
-        assert_eq!(Envelope::decode(&encoded(&envelope)), refused, "{envelope}");
+        let rejected = Err(CodecError::Absurd(far.0));
+        assert_eq!(Envelope::decode(&encoded(&envelope)), rejected, "{envelope}");
     }
     let message = Message::Vote { granted: true };
     let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: late, message };
@@ -315,7 +315,7 @@ fn an_index_or_a_term_beyond_any_log_is_refused() {
 }
 
 #[test]
-fn an_envelope_without_a_known_message_is_refused() {
+fn an_envelope_without_a_known_message_is_rejected() {
     assert_eq!(Envelope::decode(&[]), Err(CodecError::Empty));
     // Field 99, which no version has: an empty message.
     assert_eq!(Envelope::decode(&[0x9a, 0x06, 0x00]), Err(CodecError::Empty));

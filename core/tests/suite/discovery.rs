@@ -1,7 +1,7 @@
 //! Discovery of the initial members.
 
 use quorate_core::discovery::{
-    Address, Entry, Input, Mismatch, Output, Question, Refusal, founders, own_among,
+    Address, Entry, Input, Mismatch, Output, Refusal, RegistryRequest, initial_members, own_index,
 };
 use quorate_core::types::Ticks;
 use quorate_testkit::discovery::{Registry, member, step, world};
@@ -12,26 +12,26 @@ fn run(registry: &mut Registry, name: &str) -> Output {
     let mut out = step(&mut machine, Input::Tick(Ticks(1)));
     loop {
         let Some(last) = out.pop() else { panic!("{name} asks nothing") };
-        let Output::Ask(number, question) = last else { return last };
-        let Some(answer) = registry.answer(question) else {
+        let Output::Ask(number, request) = last else { return last };
+        let Some(response) = registry.respond(request) else {
             return out.pop().expect("it says what it waits for");
         };
-        out = step(&mut machine, Input::Answered(number, answer));
+        out = step(&mut machine, Input::Answered(number, response));
     }
 }
 
 #[test]
-fn all_find_the_same_founders_whatever_is_lost_and_the_others_are_refused() {
+fn members_agree_on_the_initial_cluster_and_extras_are_rejected() {
     (0..300).for_each(world);
 }
 
 #[test]
-fn an_answer_that_time_does_not_change_ends_it() {
+fn permanent_errors_fail_discovery() {
     let end = |mut registry: Registry, name| run(&mut registry, name);
     assert_eq!(end(Registry::default(), "a"), Output::Refused(Refusal::NoSize));
     for size in ["0", "-1", "three", "101", ""] {
-        let refusal = Refusal::BadSize(size.to_owned());
-        assert_eq!(end(Registry::of(size), "a"), Output::Refused(refusal));
+        let error = Refusal::BadSize(size.to_owned());
+        assert_eq!(end(Registry::of(size), "a"), Output::Refused(error));
     }
     let mut registry = Registry::of("3");
     let entry = |id: &str, value: &str| Entry { id: id.into(), value: value.into(), created: 0 };
@@ -59,15 +59,15 @@ fn members_wait_for_the_last_one_and_find_themselves_after_a_restart() {
 }
 
 #[test]
-fn a_registry_that_does_not_answer_is_asked_ever_more_rarely() {
+fn an_unresponsive_registry_is_retried_with_backoff() {
     let mut machine = member("a");
-    let (mut asked, mut pauses) = (Vec::new(), Vec::new());
+    let (mut requests, mut pauses) = (Vec::new(), Vec::new());
     for now in 0..8500 {
         for output in step(&mut machine, Input::Tick(Ticks(1))) {
             match output {
-                Output::Ask(_, question) => asked.push((now, question)),
-                Output::Trouble(why, pause) => {
-                    assert_eq!(why, "no response within 5 s");
+                Output::Ask(_, request) => requests.push((now, request)),
+                Output::Trouble(reason, pause) => {
+                    assert_eq!(reason, "no response within 5 s");
                     pauses.push(pause.0);
                 }
                 other => panic!("{other:?}"),
@@ -75,42 +75,42 @@ fn a_registry_that_does_not_answer_is_asked_ever_more_rarely() {
         }
     }
     assert_eq!(pauses, [50, 100, 200, 400, 800, 1600, 1600]);
-    assert_eq!(asked.len(), 8);
-    assert!(asked.iter().all(|(_, question)| *question == Question::Size));
+    assert_eq!(requests.len(), 8);
+    assert!(requests.iter().all(|(_, request)| *request == RegistryRequest::Size));
 }
 
 /// Parses a URL whose host resolves to an IP address with the given last octet, if any.
-fn at(url: &str, place: Option<u8>) -> Address {
+fn at(url: &str, last_octet: Option<u8>) -> Address {
     let (scheme, rest) = url.split_once("://").expect("a scheme");
     let (host, port) = rest.split_once(':').expect("a port");
     let port = port.parse().expect("a number");
-    let places = place.map(|last| ([10, 0, 1, last], port).into()).into_iter().collect();
+    let places = last_octet.map(|last| ([10, 0, 1, last], port).into()).into_iter().collect();
     Address { host: host.to_owned(), port, is_secure: scheme == "https", places }
 }
 
 #[test]
-fn every_member_reads_the_same_founders_from_dns_and_finds_itself() {
+fn members_read_the_same_initial_cluster_from_dns_and_find_themselves() {
     let records = [at("http://b:1", Some(2)), at("http://a:1", Some(1)), at("http://c:1", None)];
-    let all = founders(records.to_vec(), false);
+    let all = initial_members(records.to_vec(), false);
     assert_eq!(
         all.iter().map(Address::to_string).collect::<Vec<_>>(),
         ["a:1", "b:1", "c:1"].map(|it| format!("http://{it}"))
     );
-    assert_eq!(own_among(&all, &[at("http://10.0.1.2:1", Some(2))]), Ok(1), "by its address");
-    assert_eq!(own_among(&all, &[at("http://c:1", None)]), Ok(2), "by its name");
-    assert_eq!(own_among(&all, &[at("http://a:2", Some(1))]), Err(Mismatch::Missing));
-    assert_eq!(own_among(&all, &[at("http://d:1", None)]), Err(Mismatch::Missing));
+    assert_eq!(own_index(&all, &[at("http://10.0.1.2:1", Some(2))]), Ok(1), "by its address");
+    assert_eq!(own_index(&all, &[at("http://c:1", None)]), Ok(2), "by its name");
+    assert_eq!(own_index(&all, &[at("http://a:2", Some(1))]), Err(Mismatch::Missing));
+    assert_eq!(own_index(&all, &[at("http://d:1", None)]), Err(Mismatch::Missing));
     let scheme = Mismatch::Scheme(all[0].clone());
-    assert_eq!(own_among(&all, &[at("https://a:1", Some(1))]), Err(scheme));
+    assert_eq!(own_index(&all, &[at("https://a:1", Some(1))]), Err(scheme));
     let two = [at("http://a:1", Some(1)), at("http://b:1", Some(2))];
-    assert_eq!(own_among(&all, &two), Err(Mismatch::Several(all[..2].to_vec())));
+    assert_eq!(own_index(&all, &two), Err(Mismatch::Several(all[..2].to_vec())));
 }
 
 #[test]
 fn a_host_with_both_kinds_of_records_is_one_member() {
     let records = ["https://a:1", "https://b:1", "http://a:1", "http://b:1"].map(|it| at(it, None));
     for is_secure in [true, false] {
-        let all = founders(records.to_vec(), is_secure);
+        let all = initial_members(records.to_vec(), is_secure);
         assert!(all.len() == 2 && all.iter().all(|it| it.is_secure == is_secure), "{all:?}");
     }
 }

@@ -1,32 +1,32 @@
 //! Peer connections.
 
 use quorate_core::link::ConnectionId::{Accepted, Dialled};
-use quorate_core::link::{Input, Link, News, Output, PAUSES, TWO_WAY};
+use quorate_core::link::{Input, Link, LinkNotice, Output, PAUSES, TWO_WAY};
 use quorate_core::types::Ticks;
 use quorate_testkit::link::{Rig, SECOND, closed, route, world};
 
-fn news(outputs: &[Output]) -> Vec<&News> {
-    let news =
+fn notices(outputs: &[Output]) -> Vec<&LinkNotice> {
+    let reported =
         outputs.iter().map(|output| if let Output::Tell(it) = output { Some(it) } else { None });
-    news.flatten().collect()
+    reported.flatten().collect()
 }
 
 #[test]
-fn what_cannot_be_dialled_is_reached_on_its_own_connection() {
+fn an_undialable_peer_is_reached_over_its_inbound_connection() {
     let mut rig = Rig::new();
     assert!(matches!(
         rig.step(Input::Tick(Ticks(1)))[..],
         [Output::Dial { attempt: 1, address: 0 }]
     ));
     let refused = rig.step(Input::Failed(1, "refused".into()));
-    assert_eq!(news(&refused), [&News::Unreached { address: 0, why: "refused".into() }]);
+    assert_eq!(notices(&refused), [&LinkNotice::Unreached { address: 0, why: "refused".into() }]);
     rig.step(Input::Accepted(1, TWO_WAY));
     assert_eq!(route(&rig.step(Input::Heard(Accepted(1)))), Some(Accepted(1)));
     let mut out = rig.pass(5);
     for _ in 0..10 {
         out.extend(rig.beat(Accepted(1), &[Accepted(1)]));
     }
-    assert_eq!(news(&out), [&News::Detour], "reported once");
+    assert_eq!(notices(&out), [&LinkNotice::Detour], "reported once");
     assert!(
         matches!(
             out.iter().find(|it| matches!(it, Output::Dial { .. })),
@@ -37,7 +37,7 @@ fn what_cannot_be_dialled_is_reached_on_its_own_connection() {
 }
 
 #[test]
-fn a_member_of_the_first_release_is_spoken_to_only_where_it_was_dialled() {
+fn a_first_release_peer_gets_messages_only_on_outbound_connections() {
     let mut rig = Rig::new();
     rig.step(Input::Accepted(1, 2));
     assert_eq!(rig.step(Input::Heard(Accepted(1))), []);
@@ -50,7 +50,7 @@ fn a_member_of_the_first_release_is_spoken_to_only_where_it_was_dialled() {
 }
 
 #[test]
-fn whoever_speaks_in_the_peers_name_gets_no_messages_while_its_url_is_reached() {
+fn inbound_connections_get_no_messages_while_the_peer_url_is_reachable() {
     let mut rig = Rig::new();
     let dialled = rig.dial(TWO_WAY);
     let mut out = rig.step(Input::Accepted(1, TWO_WAY));
@@ -62,7 +62,7 @@ fn whoever_speaks_in_the_peers_name_gets_no_messages_while_its_url_is_reached() 
 }
 
 #[test]
-fn a_greeting_alone_takes_no_connections_place() {
+fn a_handshake_alone_does_not_replace_a_connection() {
     let mut rig = Rig::new();
     rig.step(Input::Accepted(1, TWO_WAY));
     rig.step(Input::Heard(Accepted(1)));
@@ -77,7 +77,7 @@ fn a_greeting_alone_takes_no_connections_place() {
 }
 
 #[test]
-fn messages_leave_a_connection_that_has_become_deaf() {
+fn messages_are_rerouted_when_the_peer_stops_receiving_them() {
     let mut rig = Rig::new();
     let dialled = rig.dial(TWO_WAY);
     rig.step(Input::Accepted(1, TWO_WAY));
@@ -97,7 +97,7 @@ fn messages_leave_a_connection_that_has_become_deaf() {
 }
 
 #[test]
-fn pauses_grow_and_are_short_again_after_a_good_connection() {
+fn backoff_grows_and_resets_after_a_stable_connection() {
     let mut rig = Rig::new();
     let attempts = |rig: &mut Rig| {
         let mut pauses = Vec::new();
@@ -117,9 +117,9 @@ fn pauses_grow_and_are_short_again_after_a_good_connection() {
     let pauses = attempts(&mut rig);
     assert_eq!(pauses[1..], [5, 10, 20, 40, 80, 100, 100]);
     let dialled = rig.dial(2);
-    assert_eq!(news(&rig.pass(2 * SECOND)), [&News::Reached]);
+    assert_eq!(notices(&rig.pass(2 * SECOND)), [&LinkNotice::Reached]);
     let lost = rig.step(Input::Broken(dialled, "closed".into()));
-    assert_eq!(news(&lost), [&News::Lost("closed".into())]);
+    assert_eq!(notices(&lost), [&LinkNotice::Lost("closed".into())]);
     assert_eq!(attempts(&mut rig)[..3], [PAUSES.0.0, 10, 20]);
 }
 
@@ -145,14 +145,14 @@ fn a_connection_that_came_first_is_not_reported() {
     rig.step(Input::Tick(Ticks(1)));
     rig.step(Input::Accepted(1, TWO_WAY));
     rig.step(Input::Heard(Accepted(1)));
-    assert_eq!(news(&rig.pass(2 * SECOND)), [] as [&News; 0]);
+    assert_eq!(notices(&rig.pass(2 * SECOND)), [] as [&LinkNotice; 0]);
     rig.step(Input::Failed(1, "refused".into()));
-    assert_eq!(news(&rig.pass(2 * SECOND)), [&News::Detour]);
+    assert_eq!(notices(&rig.pass(2 * SECOND)), [&LinkNotice::Detour]);
 }
 
 /// A peer that accepts and disconnects must not be dialed many times a second.
 #[test]
-fn pauses_grow_while_connections_end_soon() {
+fn backoff_grows_while_connections_are_short_lived() {
     let mut rig = Rig::new();
     let mut pauses = Vec::new();
     for _ in 0..6 {
@@ -175,7 +175,7 @@ fn pauses_grow_while_connections_end_soon() {
 }
 
 #[test]
-fn beats_have_a_pace() {
+fn heartbeats_are_sent_once_a_second_for_any_tick_size() {
     let mut rig = Rig::new();
     let dialled = rig.dial(TWO_WAY);
     for step in [1, 2, 5, 10] {
@@ -190,7 +190,7 @@ fn beats_have_a_pace() {
 }
 
 #[test]
-fn a_greeting_that_is_not_answered_is_given_up() {
+fn a_handshake_without_a_response_times_out() {
     let mut rig = Rig::new();
     assert_eq!(rig.pass(10).len(), 1);
     assert_eq!(rig.pass(60 * SECOND), [], "the OS reports connect timeouts");
@@ -198,51 +198,52 @@ fn a_greeting_that_is_not_answered_is_given_up() {
     let out = rig.pass(4 * SECOND);
     assert_eq!(closed(&out), [Dialled(1)]);
     assert!(
-        matches!(news(&out)[..], [News::Unreached { why, .. }] if why.contains("no handshake"))
+        matches!(notices(&out)[..], [LinkNotice::Unreached { why, .. }] if why.contains("no handshake"))
     );
     assert_eq!(closed(&rig.step(Input::Dialled(1, TWO_WAY))), [Dialled(1)], "too late");
 }
 
 #[test]
-fn a_peer_that_does_not_dial_is_told_of_once() {
+fn a_peer_that_does_not_dial_is_reported_once() {
     let mut rig = Rig::new();
     let dialled = rig.dial(TWO_WAY);
     let out: Vec<Output> = (0..30).flat_map(|_| rig.beat(dialled, &[dialled])).collect();
-    assert_eq!(news(&out), [&News::OneWay]);
+    assert_eq!(notices(&out), [&LinkNotice::OneWay]);
 }
 
 #[test]
-fn any_order_of_events_is_borne() {
+fn invariants_hold_for_any_order_of_events() {
     (0..300).for_each(world);
 }
 
 /// The driver may sleep until the reported deadline.
 #[test]
-fn it_says_when_it_dials_again_and_other_addresses_make_that_sooner() {
+fn the_redial_deadline_is_reported_and_reset_by_new_addresses() {
     let mut rig = Rig::new();
     rig.step(Input::Tick(Ticks(1)));
     rig.step(Input::Failed(1, "refused".into()));
-    assert_eq!(rig.0.rest(), PAUSES.0);
+    assert_eq!(rig.0.next_wakeup(), PAUSES.0);
     let dialled = rig.step(Input::Tick(PAUSES.0));
     assert!(matches!(dialled[..], [Output::Dial { attempt: 2, address: 1 }]), "{dialled:?}");
     rig.step(Input::Failed(2, "refused".into()));
-    assert_eq!(rig.0.rest(), Ticks(2 * PAUSES.0.0));
+    assert_eq!(rig.0.next_wakeup(), Ticks(2 * PAUSES.0.0));
     rig.step(Input::Addresses(1));
-    assert_eq!(rig.0.rest(), PAUSES.0);
+    assert_eq!(rig.0.next_wakeup(), PAUSES.0);
     let dialled = rig.step(Input::Tick(PAUSES.0));
     assert!(matches!(dialled[..], [Output::Dial { attempt: 3, address: 0 }]), "{dialled:?}");
     rig.step(Input::Reached(3));
-    assert!(rig.0.rest() <= Ticks(SECOND), "the next beat is due before the answer");
+    assert!(rig.0.next_wakeup() <= Ticks(SECOND), "the next beat is due before the answer");
 }
 
 #[test]
-fn addresses_that_fail_in_different_ways_are_told_of_once_each() {
-    let (mut rig, mut told) = (Rig::new(), 0);
+fn each_address_reports_its_error_once() {
+    let (mut rig, mut reports) = (Rig::new(), 0);
     for attempt in 1..=6 {
         rig.pass(2 * SECOND);
-        told += news(&rig.step(Input::Failed(attempt, format!("reason {}", attempt % 2)))).len();
+        reports +=
+            notices(&rig.step(Input::Failed(attempt, format!("reason {}", attempt % 2)))).len();
     }
-    assert_eq!(told, 2);
+    assert_eq!(reports, 2);
 }
 
 /// Advances the time until the link dials, and returns the attempt.

@@ -19,18 +19,19 @@
 //! simulator also uses.
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
+mod authentication;
 mod auto_compaction;
 mod backup;
+mod bootstrap;
 mod callers;
 mod codec;
-mod comparison;
+mod corruption_check;
 mod discovery;
-mod founding;
 mod fuzz;
 mod keep_alive;
+mod large_requests;
 mod link;
 mod lock;
-mod log_ins;
 mod member;
 mod migration;
 mod newcomer;
@@ -39,7 +40,6 @@ mod planted_leases;
 mod proxy;
 mod quorum;
 mod raft;
-mod receiving;
 mod requests;
 mod retries;
 mod router;

@@ -49,7 +49,7 @@ fn the_world_finds_mistakes_with_copies_and_outdated_logs() {
 }
 
 #[test]
-fn the_way_back_stays_open_until_a_quorum_of_each_configuration_is_fenced() {
+fn rollback_stays_possible_until_a_quorum_of_each_configuration_is_fenced() {
     let [first, second, third] = [1, 2, 3].map(|id| fenced(id, 10, &[&[1, 2, 3]]));
     assert!(!offers(&first, &[]));
     assert!(offers(&first, &[&second]));

@@ -7,14 +7,14 @@ use quorate_testkit::wal::disk::Disk;
 
 /// A machine behind a firewall neither responds nor refuses the connection.
 #[test]
-fn founders_do_not_wait_for_a_member_that_stays_silent() {
-    let (talks, silent) = (NodeId(2), NodeId(3));
-    let mut newcomer = Newcomer::new([talks, silent]);
+fn bootstrap_does_not_wait_for_a_silent_member() {
+    let (responsive, silent) = (NodeId(2), NodeId(3));
+    let mut newcomer = Newcomer::new([responsive, silent]);
     let mut out = Vec::new();
     newcomer.step(Input::Tick(Ticks(1)), &mut out);
-    assert_eq!(out, [Output::Ask(talks), Output::Ask(silent)]);
-    let answer = JoinReply::Remembered { founder: true, joined: false };
-    newcomer.step(Input::Answered(talks, answer), &mut out);
+    assert_eq!(out, [Output::Ask(responsive), Output::Ask(silent)]);
+    let reply = JoinReply::Remembered { founder: true, joined: false };
+    newcomer.step(Input::Answered(responsive, reply), &mut out);
     assert_eq!(newcomer.verdict(), None, "the other one may just be slow");
     newcomer.step(Input::Tick(Ticks(100)), &mut out);
     assert_eq!(newcomer.verdict(), Some(Verdict::Join));
@@ -22,7 +22,7 @@ fn founders_do_not_wait_for_a_member_that_stays_silent() {
 
 /// The other peer has lost its directory, and would bootstrap the cluster again.
 #[test]
-fn who_has_heard_of_the_cluster_does_not_forget_it_when_that_member_goes_down() {
+fn evidence_of_an_existing_cluster_outlasts_the_peer_that_gave_it() {
     let (old, emptied) = (NodeId(2), NodeId(3));
     let mut newcomer = Newcomer::new([old, emptied]);
     for input in [
@@ -37,13 +37,13 @@ fn who_has_heard_of_the_cluster_does_not_forget_it_when_that_member_goes_down() 
 
 /// One peer has recorded another directory, which may have joined. The others outvote it.
 #[test]
-fn who_is_refused_by_one_may_still_be_let_in_by_a_quorum() {
+fn a_quorum_can_admit_a_directory_that_one_peer_rejects() {
     let mut newcomer = Newcomer::new((2..=5).map(NodeId));
     let joined = JoinReply::Remembered { founder: false, joined: true };
-    let answers = [JoinReply::Refused(Refusal::Seen), joined, joined, joined];
-    for (from, answer) in (2..).map(NodeId).zip(answers) {
+    let replies = [JoinReply::Refused(Refusal::Seen), joined, joined, joined];
+    for (from, reply) in (2..).map(NodeId).zip(replies) {
         assert_eq!(newcomer.verdict(), None);
-        newcomer.step(Input::Answered(from, answer), &mut Vec::new());
+        newcomer.step(Input::Answered(from, reply), &mut Vec::new());
     }
     assert_eq!(newcomer.verdict(), Some(Verdict::Join));
 }
@@ -62,7 +62,7 @@ fn a_directory_that_never_joined_makes_way_for_one_that_has() {
 }
 
 #[test]
-fn what_a_directory_remembers_is_read_as_it_was_saved() {
+fn the_identity_file_round_trips() {
     let (mut disk, mut remembered) = (Disk::default(), None);
     for token in 1..40 {
         let roster = Roster::start(remembered, Some(true), Incarnation(7), token);

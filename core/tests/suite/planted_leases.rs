@@ -59,9 +59,9 @@ fn forgotten_negative_leases_make_members_differ() {
         revoke(&mut node, -1);
         (node.store.keys(), node.store.state_hash())
     };
-    let (sound, ill) = (left(None), left(Some(Bug::NegativeLeasesForgotten)));
-    assert_eq!((sound.0, ill.0), (0, 1));
-    assert_ne!(sound.1, ill.1);
+    let (correct, buggy) = (left(None), left(Some(Bug::NegativeLeasesForgotten)));
+    assert_eq!((correct.0, buggy.0), (0, 1));
+    assert_ne!(correct.1, buggy.1);
 }
 
 #[test]
@@ -83,8 +83,8 @@ fn a_checkpoint_that_is_not_stored_is_gone_after_a_restart() {
     let remaining = |planted| {
         let mut node = node(planted, 1);
         grant(&mut node, 1);
-        let told = LeaseRemaining { id: 1, since: 1, remaining: Some(300) };
-        node.run(Action::LeaseCheckpoint(LeaseCheckpoint { leases: vec![told] }));
+        let checkpoint = LeaseRemaining { id: 1, since: 1, remaining: Some(300) };
+        node.run(Action::LeaseCheckpoint(LeaseCheckpoint { leases: vec![checkpoint] }));
         node.flush();
         let span = |store: &Store| store.leases().find(|(id, _)| *id == LeaseId(1)).unwrap().1;
         let before = span(&node.store).remaining;
@@ -97,14 +97,14 @@ fn a_checkpoint_that_is_not_stored_is_gone_after_a_restart() {
 
 /// Replays a trace up to the command `last`, followed by `tail`, with the bug in every member.
 /// Returns the output of the final block.
-fn caused(trace: &str, last: &str, planted: Option<Bug>, tail: &str) -> String {
+fn final_output(trace: &str, last: &str, planted: Option<Bug>, tail: &str) -> String {
     let path = format!("{}/../traces/lease/{trace}.trace", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(path).unwrap();
     let (before, _) = text.split_once(&format!("\n{last}\n")).unwrap();
     let text = format!("{before}\n{last}\n{tail}\n----\n");
     Bug::activate(planted);
     let transcript = script::replay(&text);
-    let transcript = transcript.unwrap_or_else(|(line, why)| panic!("{trace}:{line}: {why}"));
+    let transcript = transcript.unwrap_or_else(|(line, error)| panic!("{trace}:{line}: {error}"));
     transcript.rsplit("----\n").next().unwrap().to_owned()
 }
 
@@ -182,10 +182,10 @@ fn each_bug_of_consensus_breaks_a_promise() {
             "n3: answer n3.1.1 ttl 0",
         ),
     ];
-    for (bug, trace, last, tail, sound, ill) in cases {
-        let found = caused(trace, last, None, tail);
-        assert!(found.contains(sound) && !found.contains(ill), "without {bug}: {found}");
-        let found = caused(trace, last, Some(bug), tail);
-        assert!(found.contains(ill), "{bug}: {found}");
+    for (bug, trace, last, tail, correct, buggy) in cases {
+        let found = final_output(trace, last, None, tail);
+        assert!(found.contains(correct) && !found.contains(buggy), "without {bug}: {found}");
+        let found = final_output(trace, last, Some(bug), tail);
+        assert!(found.contains(buggy), "{bug}: {found}");
     }
 }

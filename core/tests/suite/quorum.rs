@@ -60,6 +60,6 @@ fn agreed_is_right_for_every_small_cluster() {
 
 #[test]
 #[should_panic(expected = "without voters")]
-fn nobody_agrees_on_nothing() {
+fn an_empty_voter_set_panics() {
     let _ = majority_value::<u64>(&mut []);
 }

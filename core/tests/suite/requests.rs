@@ -4,7 +4,7 @@ use quorate_testkit::requests::checker::Counts;
 use quorate_testkit::requests::world;
 
 #[test]
-fn members_keep_their_promises_to_clients_in_any_order_of_events() {
+fn client_guarantees_hold_in_any_interleaving() {
     let sum = |sum: [u64; 5], Counts { written, renewed, expired, failed, changes }| {
         [sum[0] + written, sum[1] + renewed, sum[2] + expired, sum[3] + failed, sum[4] + changes]
     };

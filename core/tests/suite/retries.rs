@@ -3,6 +3,6 @@
 use quorate_testkit::retries::world;
 
 #[test]
-fn whoever_tries_again_is_neither_hasty_nor_idle() {
+fn retries_are_neither_early_nor_late() {
     (0..2000).for_each(world);
 }

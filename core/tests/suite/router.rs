@@ -14,11 +14,11 @@ use quorate_core::api::wire::{self, AuthCommand, Command};
 use quorate_core::api::{Credentials, Method, Refusal, Response as Applied, Unavailable};
 use quorate_core::raft::{Entry, RoleKind, View};
 use quorate_core::random::Random;
-use quorate_core::request::{self, MAX_REQUEST_BYTES, Request as Question};
-use quorate_core::request::{Answer, RequestLimits};
+use quorate_core::request::{self, MAX_REQUEST_BYTES, Request as ConsensusRequest};
+use quorate_core::request::{RequestLimits, RequestOutcome};
 use quorate_core::router::{
-    Admission, Call, Caller, Limits, MemberState, Next, Request, Response, Room, Route, WaitLimits,
-    Waiters,
+    Admission, Call, Caller, Limits, MemberState, Next, Request, Response, Route, WaitLimits,
+    Waiters, WriteCapacity,
 };
 use quorate_core::store::{InParts, Step, Store};
 use quorate_core::types::{
@@ -40,8 +40,8 @@ fn id(n: u64) -> RequestId {
 /// Returns a bootstrapped store with these keys.
 fn store(keys: &[&str]) -> Store {
     let mut store = Store::new();
-    let founding = request::found(vec![Member { id: 1, ..Default::default() }]);
-    store.apply(&[Entry { index: Index(1), term: Term(1), command: founding }]);
+    let bootstrap = request::bootstrap_command(vec![Member { id: 1, ..Default::default() }]);
+    store.apply(&[Entry { index: Index(1), term: Term(1), command: bootstrap }]);
     keys.iter().for_each(|key| put(&mut store, key));
     store
 }
@@ -50,7 +50,7 @@ fn put(store: &mut Store, key: &str) {
     let index = store.applied().index.next();
     let put = PutRequest { key: key.to_owned().into(), ..Default::default() };
     let command = match request::put(id(index.0), put, MAX_REQUEST_BYTES).unwrap() {
-        Question::Propose(command) => command,
+        ConsensusRequest::Propose(command) => command,
         other => panic!("a put became {other:?}"),
     };
     store.apply(&[Entry { index, term: Term(1), command }]);
@@ -67,7 +67,7 @@ fn everything(serializable: bool) -> Request {
 }
 
 #[test]
-fn clients_wait_for_readiness_and_only_then_hear_that_there_is_no_leader() {
+fn clients_wait_for_readiness_before_getting_a_no_leader_error() {
     let client = |needs_leader| Caller::Client { needs_leader, credentials: Credentials::None };
     let no_leader = Admission::Refuse(Unavailable::NoLeader);
     let not_ready = Admission::Refuse(Unavailable::NotReady);
@@ -82,18 +82,18 @@ fn clients_wait_for_readiness_and_only_then_hear_that_there_is_no_leader() {
         (Caller::Health, Request::HashKv(0), [Admission::Enter; 3]),
         (Caller::System, Request::Resign, [Admission::Enter; 3]),
     ];
-    for (caller, request, wanted) in cases {
+    for (caller, request, expected) in cases {
         let call = Call { caller, request };
-        let stands = [(false, false), (true, false), (true, true)];
-        let told = stands.map(|(ready, led)| call.admission(MemberState { ready, led, ..READY }));
-        assert_eq!(told, wanted, "{call:?}");
+        let states = [(false, false), (true, false), (true, true)];
+        let actual = states.map(|(ready, led)| call.admission(MemberState { ready, led, ..READY }));
+        assert_eq!(actual, expected, "{call:?}");
     }
 }
 
 /// A learner may lag far behind (CL-10).
 #[test]
-fn a_learner_answers_only_for_itself() {
-    for (request, wanted) in [
+fn a_learner_serves_only_local_requests() {
+    for (request, expected) in [
         (everything(true), Admission::Enter),
         (everything(false), Admission::Refuse(Unavailable::Learner)),
         (Request::Status, Admission::Enter),
@@ -102,12 +102,12 @@ fn a_learner_answers_only_for_itself() {
         (large(1), Admission::Refuse(Unavailable::Learner)),
     ] {
         let call = Call::of_client(request);
-        assert_eq!(call.admission(MemberState { learner: true, ..READY }), wanted, "{call:?}");
+        assert_eq!(call.admission(MemberState { learner: true, ..READY }), expected, "{call:?}");
     }
 }
 
 #[test]
-fn who_waits_is_counted_until_it_is_answered_or_goes() {
+fn a_waiter_uses_capacity_until_it_completes_or_is_canceled() {
     let mut waiters = Waiters::new(NodeId(1), 1, WaitLimits { calls: 3, bytes: 100 });
     let first = waiters.catch_up().unwrap();
     assert_eq!(first.to_string(), "request 1.1.1 catch up");
@@ -115,15 +115,22 @@ fn who_waits_is_counted_until_it_is_answered_or_goes() {
     let early = waiters.wait_until_ready("early").unwrap();
     let gone = waiters.wait_until_ready("gone").unwrap();
     assert_eq!(waiters.take(gone), Some("gone"));
-    let asks = waiters.id();
-    assert_eq!(waiters.wait(asks, 101, "long"), Err(Unavailable::TooManyRequests));
-    assert_eq!(waiters.wait(asks, 100, "asks"), Ok(()));
+    let pending = waiters.id();
+    assert_eq!(waiters.wait(pending, 101, "long"), Err(Unavailable::TooManyRequests));
+    assert_eq!(waiters.wait(pending, 100, "asks"), Ok(()));
     assert_eq!(waiters.wait(id(9), 1, "too much"), Err(Unavailable::TooManyRequests));
 
-    let mut told = Vec::new();
-    let answers = [(asks, Answer::Readable), (asks, Answer::Moved), (id(1), Answer::Readable)];
-    waiters.settle(answers, |id, who, answer| told.push((id, who, answer)));
-    assert_eq!(told, [(asks, "asks", Answer::Readable), (early, "early", Answer::Ready)]);
+    let mut delivered = Vec::new();
+    let responses = [
+        (pending, RequestOutcome::Readable),
+        (pending, RequestOutcome::Moved),
+        (id(1), RequestOutcome::Readable),
+    ];
+    waiters.settle(responses, |id, name, response| delivered.push((id, name, response)));
+    assert_eq!(
+        delivered,
+        [(pending, "asks", RequestOutcome::Readable), (early, "early", RequestOutcome::Ready)]
+    );
     assert!(waiters.is_ready() && waiters.is_empty());
 
     assert_eq!(waiters.wait(id(10), 100, "last"), Ok(()), "capacity is free again");
@@ -132,12 +139,12 @@ fn who_waits_is_counted_until_it_is_answered_or_goes() {
 }
 
 #[test]
-fn who_gives_up_before_the_member_is_ready_leaves_nothing() {
+fn canceling_before_readiness_leaks_nothing() {
     let new = || Waiters::new(NodeId(1), 1, WaitLimits { calls: 1, bytes: 1 });
     let mut waiters = new();
     let gone = waiters.wait_until_ready(()).unwrap();
     waiters.take(gone);
-    quorate_testkit::footprint::assert_holds_no_more(&waiters, &new());
+    quorate_testkit::footprint::assert_no_leaks(&waiters, &new());
 }
 
 #[test]
@@ -145,16 +152,21 @@ fn the_pages_of_a_read_show_one_revision() {
     let mut store = store(&["a", "b", "c"]);
     let mut route = route(everything(false)).unwrap();
     assert_eq!(route.next(), Next::Ask, "it needs a read index");
-    assert_eq!(route.ask(id(1), Room::ENDLESS, &LIMITS), Ok(Question::Read));
-    route.answered(Answer::Readable).unwrap();
+    assert_eq!(
+        route.consensus_request(id(1), WriteCapacity::ENDLESS, &LIMITS),
+        Ok(ConsensusRequest::Read)
+    );
+    route.on_outcome(RequestOutcome::Readable).unwrap();
     let mut pages = 0;
     while route.next() == Next::Look {
-        route.look(&store, |_| None, || unreachable!("a range asks nobody else"), &LIMITS).unwrap();
+        route
+            .read_store(&store, |_| None, || unreachable!("a range asks nobody else"), &LIMITS)
+            .unwrap();
         put(&mut store, "c");
         pages += 1;
     }
     let Response::Range(found) = route.finish() else { panic!("a range was asked for") };
-    let newest = found.response().kvs.iter().map(|pair| pair.mod_revision).collect::<Vec<_>>();
+    let newest = found.response().kvs.iter().map(|kv| kv.mod_revision).collect::<Vec<_>>();
     assert_eq!((pages, found.revision(), newest), (3, 4, vec![2, 3, 4]));
 }
 
@@ -168,7 +180,9 @@ fn send_pages(
     let mut pages = Vec::new();
     loop {
         match route.next() {
-            Next::Look => route.look(store, |_| None, || unreachable!("nobody else"), &LIMITS)?,
+            Next::Look => {
+                route.read_store(store, |_| None, || unreachable!("nobody else"), &LIMITS)?;
+            }
             Next::Send => {
                 meanwhile(store);
                 pages.push(route.page().response());
@@ -230,7 +244,7 @@ fn a_streamed_range_continues_at_its_revision_across_compactions() {
         })
         .unwrap();
     let shown = pages.iter().chain([&last]).flat_map(|page| &page.kvs);
-    let shown = shown.map(|pair| pair.mod_revision).collect::<Vec<_>>();
+    let shown = shown.map(|kv| kv.mod_revision).collect::<Vec<_>>();
     assert_eq!((shown, last.count, last.more), (vec![2, 3], 4, true));
     assert_eq!((pages.len(), last.header.unwrap().revision), (2, 5));
 
@@ -240,8 +254,10 @@ fn a_streamed_range_continues_at_its_revision_across_compactions() {
         let (index, revision) = (store.applied().index.next(), store.revision());
         let compaction = Action::Compact(CompactionRequest { revision, physical: false });
         let sizes = RequestLimits::USUAL;
-        let question = request::command(id(index.0).into(), compaction, Seconds(2), sizes);
-        let Ok(Question::Propose(command)) = question else { panic!("a compaction is proposed") };
+        let proposal = request::command(id(index.0).into(), compaction, Seconds(2), sizes);
+        let Ok(ConsensusRequest::Propose(command)) = proposal else {
+            panic!("a compaction is proposed")
+        };
         store.apply(&[Entry { index, term: Term(1), command }]);
         store.sweep(usize::MAX);
     })
@@ -250,7 +266,7 @@ fn a_streamed_range_continues_at_its_revision_across_compactions() {
 }
 
 #[test]
-fn a_read_of_the_present_begins_anew_if_a_snapshot_replaces_the_store() {
+fn a_read_at_the_current_revision_restarts_after_a_snapshot_install() {
     let (before, mut after) = (store(&["a", "b", "c"]), Node::new());
     for key in ["a", "b", "c", "a", "d"] {
         after.put(key, "");
@@ -262,7 +278,7 @@ fn a_read_of_the_present_begins_anew_if_a_snapshot_replaces_the_store() {
         let mut route = route(Request::Range(RangeRequest { revision, ..range }))?;
         let mut stores = [&before].into_iter().chain(std::iter::repeat_n(&after.store, 9));
         while route.next() == Next::Look {
-            route.look(
+            route.read_store(
                 stores.next().unwrap(),
                 |_| None,
                 || unreachable!("nobody else"),
@@ -276,7 +292,7 @@ fn a_read_of_the_present_begins_anew_if_a_snapshot_replaces_the_store() {
 }
 
 #[test]
-fn a_transaction_that_is_refused_on_a_later_page_does_not_begin_anew() {
+fn a_transaction_that_fails_on_a_later_page_does_not_restart() {
     let Request::Range(all) = everything(true) else { panic!("a range") };
     let compare =
         Compare { key: all.key.clone(), range_end: all.key.clone(), ..Compare::default() };
@@ -289,7 +305,8 @@ fn a_transaction_that_is_refused_on_a_later_page_does_not_begin_anew() {
         node.put(key, "");
     }
     node.compact(4).unwrap();
-    let mut look = || route.look(&node.store, |_| None, || unreachable!("nobody else"), &LIMITS);
+    let mut look =
+        || route.read_store(&node.store, |_| None, || unreachable!("nobody else"), &LIMITS);
     assert_eq!(look(), Ok(()), "its compare takes several pages");
     assert_eq!((0..9).find_map(|_| look().err()), Some(Refusal::Compacted));
 }
@@ -298,21 +315,29 @@ fn a_transaction_that_is_refused_on_a_later_page_does_not_begin_anew() {
 fn a_renewal_shows_the_revision_from_before_the_leader_was_asked() {
     let mut store = store(&["a"]);
     let mut route = route(Request::KeepAlive(LeaseId(7))).unwrap();
-    route.look(&store, |_| None, || unreachable!("a renewal asks nobody else"), &LIMITS).unwrap();
-    assert_eq!(route.ask(id(1), Room::ENDLESS, &LIMITS), Ok(Question::KeepAlive(LeaseId(7))));
+    route
+        .read_store(&store, |_| None, || unreachable!("a renewal asks nobody else"), &LIMITS)
+        .unwrap();
+    assert_eq!(
+        route.consensus_request(id(1), WriteCapacity::ENDLESS, &LIMITS),
+        Ok(ConsensusRequest::KeepAlive(LeaseId(7)))
+    );
     put(&mut store, "a"); // This revision could also be the lease's expiry.
     let life = LeaseLife { granted: Seconds(5), left: Seconds(5) };
-    route.answered(Answer::Lease(Some(life))).unwrap();
+    route.on_outcome(RequestOutcome::Lease(Some(life))).unwrap();
     let Response::KeepAlive(renewed) = route.finish() else { panic!("a renewal was asked for") };
     assert_eq!((renewed.header.unwrap().revision, renewed.ttl), (2, 5));
 }
 
 #[test]
-fn what_is_malformed_is_refused_before_consensus_hears_of_it() {
+fn malformed_requests_are_rejected_before_they_are_proposed() {
     let range = Request::Range(RangeRequest::default());
     assert_eq!(route(range).err(), Some(Refusal::EmptyKey));
     let mut route = route(Request::Put(PutRequest::default())).unwrap();
-    assert_eq!(route.ask(id(1), Room::ENDLESS, &LIMITS), Err(Refusal::EmptyKey));
+    assert_eq!(
+        route.consensus_request(id(1), WriteCapacity::ENDLESS, &LIMITS),
+        Err(Refusal::EmptyKey)
+    );
 }
 
 /// Builds a transaction with `count` puts.
@@ -327,8 +352,8 @@ fn large(bytes: usize) -> Request {
 }
 
 #[test]
-fn a_lone_member_reads_at_once_what_it_has_applied() {
-    let lone = View {
+fn a_caught_up_sole_voter_reads_without_read_index() {
+    let sole_voter = View {
         term: Term(1),
         vote: None,
         role: RoleKind::Leader,
@@ -344,23 +369,31 @@ fn a_lone_member_reads_at_once_what_it_has_applied() {
         leases: LeaseCounts::default(),
     };
     let store = store(&["a"]);
-    let looks = |view: View, seems_alone| {
-        let mut route = route(everything(false)).unwrap().at_lone_member(seems_alone);
+    let steps_of = |view: View, seems_alone| {
+        let mut route = route(everything(false)).unwrap().with_sole_voter(seems_alone);
         let mut steps = vec![route.next()];
         while route.next() == Next::Look {
-            route.look(&store, |_| None, || view, &LIMITS).unwrap();
+            route.read_store(&store, |_| None, || view, &LIMITS).unwrap();
             steps.push(route.next());
         }
         steps
     };
-    assert_eq!(looks(lone, true), [Next::Look, Next::Done]);
-    let asks = [Next::Look, Next::Ask];
-    assert_eq!(looks(View { commit: Index(3), ..lone }, true), asks, "an entry is not applied");
-    assert_eq!(looks(View { alone: false, ..lone }, true), asks, "it has another voter by now");
-    assert_eq!(looks(lone, false), [Next::Ask]);
+    assert_eq!(steps_of(sole_voter, true), [Next::Look, Next::Done]);
+    let pending = [Next::Look, Next::Ask];
+    assert_eq!(
+        steps_of(View { commit: Index(3), ..sole_voter }, true),
+        pending,
+        "an entry is not applied"
+    );
+    assert_eq!(
+        steps_of(View { alone: false, ..sole_voter }, true),
+        pending,
+        "it has another voter by now"
+    );
+    assert_eq!(steps_of(sole_voter, false), [Next::Ask]);
 
     let health = Call { caller: Caller::Health, request: everything(false) };
-    let health = Route::new(health, false, &LIMITS).unwrap().at_lone_member(true);
+    let health = Route::new(health, false, &LIMITS).unwrap().with_sole_voter(true);
     assert_eq!(health.next(), Next::Ask, "a health check must exercise consensus");
 }
 
@@ -373,7 +406,7 @@ fn each_member_limits_its_own_clients_and_applies_what_others_let_through() {
             wire::member_change::Change::Add(Member { id: 9, peer_ur_ls, ..Member::default() });
         Request::ChangeMembers(wire::MemberChange { change: Some(change), ..Default::default() })
     };
-    for (request, limits, refusal) in [
+    for (request, limits, error) in [
         (add(17_000), LIMITS, Some(Refusal::TooLarge)),
         (puts(129), LIMITS, Some(Refusal::TooManyOps)),
         (puts(300), limited(10_000, 300), None),
@@ -383,26 +416,26 @@ fn each_member_limits_its_own_clients_and_applies_what_others_let_through() {
         (large(100), limited(100, 0), Some(Refusal::TooLarge)),
     ] {
         let mut route = Route::new(Call::of_client(request), false, &limits).unwrap();
-        match route.ask(id(2), Room::ENDLESS, &limits) {
-            Ok(Question::Propose(command)) => {
+        match route.consensus_request(id(2), WriteCapacity::ENDLESS, &limits) {
+            Ok(ConsensusRequest::Propose(command)) => {
                 let mut store = store(&[]);
                 store.apply(&[Entry { index: Index(2), term: Term(1), command }]);
-                assert_eq!((store.revision(), refusal), (2, None));
+                assert_eq!((store.revision(), error), (2, None));
             }
-            other => assert_eq!(other.err(), refusal),
+            other => assert_eq!(other.err(), error),
         }
     }
     let published = Request::Publish("a long name".to_owned(), vec![]);
     let call = Call { caller: Caller::System, request: published };
     let mut route = Route::new(call, false, &limited(1, 0)).unwrap();
     assert!(
-        route.ask(id(1), Room::ENDLESS, &limited(1, 0)).is_ok(),
+        route.consensus_request(id(1), WriteCapacity::ENDLESS, &limited(1, 0)).is_ok(),
         "a member's own commands have no such limit"
     );
 }
 
 #[test]
-fn what_would_stop_a_member_of_the_first_release_is_refused_while_there_is_one() {
+fn requests_that_would_stop_a_first_release_member_are_rejected() {
     let state = |outdated| MemberState { outdated, ..READY };
     for (request, is_new) in [
         (puts(128), false),
@@ -413,78 +446,81 @@ fn what_would_stop_a_member_of_the_first_release_is_refused_while_there_is_one()
         (Request::Alarm(AlarmRequest::default()), true),
     ] {
         for call in [Call::of_client(request.clone()), Call { caller: Caller::System, request }] {
-            let refused = Admission::Refuse(Unavailable::OldMember);
+            let rejected = Admission::Refuse(Unavailable::OldMember);
             assert_eq!(call.admission(state(false)), Admission::Enter);
-            assert_eq!(call.admission(state(true)) == refused, is_new);
+            assert_eq!(call.admission(state(true)) == rejected, is_new);
         }
     }
 }
 
 /// Routes a downgrade request, and returns the command that it proposes, if any.
-fn about_downgrades(
+fn route_downgrade(
     store: &Store,
     action: DowngradeAction,
     version: &str,
 ) -> Result<Option<Action>, Refusal> {
-    let ask = DowngradeRequest { action: action.into(), version: version.to_owned() };
-    let mut route = route(Request::Downgrade(ask))?;
-    assert_eq!(route.ask(id(50), Room::ENDLESS, &LIMITS), Ok(Question::Read));
-    route.answered(Answer::Readable).unwrap();
-    route.look(store, |_| None, || unreachable!("it needs no view"), &LIMITS)?;
+    let request = DowngradeRequest { action: action.into(), version: version.to_owned() };
+    let mut route = route(Request::Downgrade(request))?;
+    assert_eq!(
+        route.consensus_request(id(50), WriteCapacity::ENDLESS, &LIMITS),
+        Ok(ConsensusRequest::Read)
+    );
+    route.on_outcome(RequestOutcome::Readable).unwrap();
+    route.read_store(store, |_| None, || unreachable!("it needs no view"), &LIMITS)?;
     if route.next() == Next::Done {
-        let Response::Applied(Applied::Downgrade(answer)) = route.finish() else {
+        let Response::Applied(Applied::Downgrade(response)) = route.finish() else {
             panic!("another answer")
         };
-        assert_eq!(answer.version, store.version().release.to_string());
+        assert_eq!(response.version, store.version().release.to_string());
         return Ok(None);
     }
-    match route.ask(id(51), Room::ENDLESS, &LIMITS)? {
-        Question::Propose(command) => Ok(Command::decode(command).unwrap().action),
+    match route.consensus_request(id(51), WriteCapacity::ENDLESS, &LIMITS)? {
+        ConsensusRequest::Propose(command) => Ok(Command::decode(command).unwrap().action),
         other => panic!("a downgrade became {other:?}"),
     }
 }
 
 #[test]
-fn only_what_changes_a_downgrade_gets_into_the_log() {
+fn only_downgrade_state_changes_are_proposed() {
     use DowngradeAction::{Cancel, Enable, Validate};
     let mut store = store(&[]);
     let target = Some(wire::Release { major: 3, minor: 5 });
     let begin = Action::Downgrade(wire::Downgrade { target });
     let cancel = Action::Downgrade(wire::Downgrade { target: None });
     for action in [Validate, Enable] {
-        for (text, refusal) in [
+        for (text, error) in [
             ("", Refusal::WrongTargetFormat),
             ("three", Refusal::WrongTargetFormat),
             ("3.4", Refusal::InvalidTarget),
             ("3.6", Refusal::InvalidTarget),
         ] {
-            assert_eq!(about_downgrades(&store, action, text), Err(refusal), "{text:?}");
+            assert_eq!(route_downgrade(&store, action, text), Err(error), "{text:?}");
         }
     }
-    assert_eq!(about_downgrades(&store, Validate, "3.5"), Ok(None));
-    assert_eq!(about_downgrades(&store, Cancel, ""), Ok(None));
-    assert_eq!(about_downgrades(&store, Enable, "3.5.0"), Ok(Some(begin.clone())));
+    assert_eq!(route_downgrade(&store, Validate, "3.5"), Ok(None));
+    assert_eq!(route_downgrade(&store, Cancel, ""), Ok(None));
+    assert_eq!(route_downgrade(&store, Enable, "3.5.0"), Ok(Some(begin.clone())));
     let command = Command { member: 0, boot: 0, n: 0, caller: None, action: Some(begin) };
     let command = command.encode_to_vec().into();
     store.apply(&[Entry { index: Index(2), term: Term(1), command }]);
     let runs = Err(Refusal::DowngradeRuns);
-    assert_eq!(about_downgrades(&store, Validate, "3.5"), runs);
-    assert_eq!(about_downgrades(&store, Enable, "3.5"), runs);
-    assert_eq!(about_downgrades(&store, Cancel, ""), Ok(Some(cancel)));
+    assert_eq!(route_downgrade(&store, Validate, "3.5"), runs);
+    assert_eq!(route_downgrade(&store, Enable, "3.5"), runs);
+    assert_eq!(route_downgrade(&store, Cancel, ""), Ok(Some(cancel)));
     let unknown = DowngradeRequest { action: 3, version: String::new() };
     let mut route = route(Request::Downgrade(unknown)).unwrap();
-    route.answered(Answer::Readable).unwrap();
-    let looked = route.look(&store, |_| None, || unreachable!("it needs no view"), &LIMITS);
-    assert_eq!(looked, Err(Refusal::UnknownMethod));
+    route.on_outcome(RequestOutcome::Readable).unwrap();
+    let result = route.read_store(&store, |_| None, || unreachable!("it needs no view"), &LIMITS);
+    assert_eq!(result, Err(Refusal::UnknownMethod));
 }
 
 #[test]
-fn a_downgrade_begins_only_when_every_member_can_read_that() {
+fn a_downgrade_requires_support_from_every_member() {
     let call = |action: DowngradeAction| {
-        let ask = DowngradeRequest { action: action.into(), version: "3.5".to_owned() };
-        Call::of_client(Request::Downgrade(ask))
+        let request = DowngradeRequest { action: action.into(), version: "3.5".to_owned() };
+        Call::of_client(Request::Downgrade(request))
     };
-    let told = |releases: &[(u64, Option<Release>)]| {
+    let admission = |releases: &[(u64, Option<Release>)]| {
         let mut known = Releases::default();
         releases.iter().for_each(|(member, release)| known.note(NodeId(*member), *release));
         let versions = known.can_read_versions([NodeId(1), NodeId(2)].into_iter());
@@ -494,37 +530,39 @@ fn a_downgrade_begins_only_when_every_member_can_read_that() {
         call(DowngradeAction::Enable).admission(state)
     };
     let new = Some(Release::FIRST);
-    assert_eq!(told(&[(1, new), (2, new)]), Admission::Enter);
-    assert_eq!(told(&[(1, new), (2, None)]), Admission::Refuse(Unavailable::OldMember));
-    assert_eq!(told(&[(1, new)]), Admission::Refuse(Unavailable::UnknownRelease));
+    assert_eq!(admission(&[(1, new), (2, new)]), Admission::Enter);
+    assert_eq!(admission(&[(1, new), (2, None)]), Admission::Refuse(Unavailable::OldMember));
+    assert_eq!(admission(&[(1, new)]), Admission::Refuse(Unavailable::UnknownRelease));
 }
 
 #[test]
-fn a_member_without_room_raises_its_alarm_once_and_refuses() {
+fn a_member_over_quota_raises_its_alarm_once_and_rejects_writes() {
     let mut store = store(&[]);
-    let room = |store: &Store| Room::new(Some(1000), store, NodeId(1));
+    let quota = |store: &Store| WriteCapacity::new(Some(1000), store, NodeId(1));
     let mut small = route(large(100)).unwrap();
-    assert!(small.ask(id(2), room(&store), &LIMITS).is_ok(), "it fits the quota");
-    small.answered(Answer::Applied(Ok(Applied::Done))).unwrap();
+    assert!(small.consensus_request(id(2), quota(&store), &LIMITS).is_ok(), "it fits the quota");
+    small.on_outcome(RequestOutcome::Applied(Ok(Applied::Done))).unwrap();
     let mut first = route(large(1000)).unwrap();
-    let Ok(Question::Propose(command)) = first.ask(id(3), room(&store), &LIMITS) else {
+    let Ok(ConsensusRequest::Propose(command)) =
+        first.consensus_request(id(3), quota(&store), &LIMITS)
+    else {
         panic!("no alarm is raised")
     };
     store.apply(&[Entry { index: Index(2), term: Term(1), command }]);
-    assert!(store.is_without_room(NodeId(1)));
-    let refused = first.answered(Answer::Failed(Unavailable::Timeout));
-    assert_eq!(refused, Err(Refusal::NoSpace.into()), "whatever became of the alarm");
-    let again = |room| route(large(1000)).unwrap().ask(id(4), room, &LIMITS).err();
-    assert_eq!(again(room(&store)), Some(Refusal::NoSpace));
+    assert!(store.has_nospace_alarm(NodeId(1)));
+    let rejected = first.on_outcome(RequestOutcome::Failed(Unavailable::Timeout));
+    assert_eq!(rejected, Err(Refusal::NoSpace.into()), "whatever became of the alarm");
+    let again = |quota| route(large(1000)).unwrap().consensus_request(id(4), quota, &LIMITS).err();
+    assert_eq!(again(quota(&store)), Some(Refusal::NoSpace));
     // A member of the first release would stop on the alarm entry.
-    let before = Room::new(Some(0), &Store::new(), NodeId(1));
+    let before = WriteCapacity::new(Some(0), &Store::new(), NodeId(1));
     assert_eq!(again(before.among_old_members(true)), Some(Refusal::NoSpace));
     let mut delete = route(Request::DeleteRange(Default::default())).unwrap();
-    assert_ne!(delete.ask(id(5), before, &LIMITS).err(), Some(Refusal::NoSpace));
+    assert_ne!(delete.consensus_request(id(5), before, &LIMITS).err(), Some(Refusal::NoSpace));
 }
 
 #[test]
-fn a_value_that_a_put_keeps_counts_for_the_quota_and_for_what_may_wait() {
+fn a_value_kept_by_ignore_value_counts_toward_quota_and_queue_limits() {
     let mut node = Node::new();
     node.put("a", &"v".repeat(10_000));
     let keeps = |key: &'static str| PutRequest {
@@ -537,7 +575,7 @@ fn a_value_that_a_put_keeps_counts_for_the_quota_and_for_what_may_wait() {
         ..Default::default()
     };
     let nested = otherwise(Op::RequestTxn(otherwise(Op::RequestPut(keeps("a")))));
-    let room = Room::new(Some(20_000), &node.store, NodeId(1)).among_old_members(true);
+    let quota = WriteCapacity::new(Some(20_000), &node.store, NodeId(1)).among_old_members(true);
     for (request, is_large) in [
         (Request::Put(keeps("a")), true),
         (Request::Txn(nested), true),
@@ -545,9 +583,14 @@ fn a_value_that_a_put_keeps_counts_for_the_quota_and_for_what_may_wait() {
     ] {
         let mut route = route(request).unwrap();
         assert_eq!(route.next(), Next::Look);
-        route.look(&node.store, |_| None, || unreachable!("it needs no view"), &LIMITS).unwrap();
+        route
+            .read_store(&node.store, |_| None, || unreachable!("it needs no view"), &LIMITS)
+            .unwrap();
         assert_eq!((route.next(), route.weight() > 10_000), (Next::Ask, is_large));
-        assert_eq!(route.ask(id(2), room, &LIMITS).err(), is_large.then_some(Refusal::NoSpace));
+        assert_eq!(
+            route.consensus_request(id(2), quota, &LIMITS).err(),
+            is_large.then_some(Refusal::NoSpace)
+        );
     }
     assert_eq!(
         route(large(1)).unwrap().next(),
@@ -563,9 +606,9 @@ fn kept_values_are_limited_and_do_not_hide_that_a_transaction_is_invalid() {
     let keeps = PutRequest { key: "a".into(), ignore_value: true, ..Default::default() };
     let success = vec![RequestOp { request: Some(Op::RequestPut(keeps)) }; 2];
     let mut twice = route(Request::Txn(TxnRequest { success, ..Default::default() })).unwrap();
-    let room = Room::new(Some(2 << 20), &node.store, NodeId(1));
+    let quota = WriteCapacity::new(Some(2 << 20), &node.store, NodeId(1));
     assert_eq!(twice.next(), Next::Ask);
-    assert_eq!(twice.ask(id(2), room, &LIMITS), Err(Refusal::DuplicateKey));
+    assert_eq!(twice.consensus_request(id(2), quota, &LIMITS), Err(Refusal::DuplicateKey));
 
     let value = "v".repeat(1 << 20);
     let success = (0..260).map(|key| {
@@ -577,7 +620,10 @@ fn kept_values_are_limited_and_do_not_hide_that_a_transaction_is_invalid() {
     let txn = Request::Txn(TxnRequest { success: success.collect(), ..Default::default() });
     let limits = Limits { requests: RequestLimits::LARGEST, ..LIMITS };
     let mut heavy = Route::new(Call::of_client(txn), false, &limits).unwrap();
-    heavy.look(&node.store, |_| None, || unreachable!("it needs no view"), &limits).unwrap();
+    heavy.read_store(&node.store, |_| None, || unreachable!("it needs no view"), &limits).unwrap();
     assert_eq!(heavy.weight() >> 20, 256);
-    assert_eq!(heavy.ask(id(3), Room::ENDLESS, &limits), Err(Refusal::TooLarge));
+    assert_eq!(
+        heavy.consensus_request(id(3), WriteCapacity::ENDLESS, &limits),
+        Err(Refusal::TooLarge)
+    );
 }

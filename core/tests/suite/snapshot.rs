@@ -6,9 +6,9 @@ use quorate_core::api::etcdserverpb::LeaseGrantRequest;
 use quorate_core::api::wire::command::Action;
 use quorate_core::member::Input;
 use quorate_core::snap::{
-    Chunk, IncomingId, Opening, OutgoingId, Piece, SnapshotFiles, SnapshotRoom,
+    Chunk, IncomingId, Opening, OutgoingId, ReceivedChunk, SnapshotFiles, SnapshotSpace,
 };
-use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter};
+use quorate_core::snapshotter::{SnapshotRejection, Snapshotter};
 use quorate_core::store::{Loader, Reader, Refill, RefillStep, Store};
 use quorate_core::types::{ClusterId, Index, LogId, NodeId, Term};
 use quorate_core::wal::{FileOp, Identity, ReadDisk};
@@ -29,13 +29,17 @@ fn filled(keys: usize) -> Node {
     node.compact(node.store.revision() / 2).expect("a revision of the past");
     for id in [-1, 7, i64::MIN, i64::MAX] {
         let grant = LeaseGrantRequest { ttl: 60, id };
-        node.answer(Action::LeaseGrant(grant)).expect("a free id");
+        node.execute(Action::LeaseGrant(grant)).expect("a free id");
     }
     node
 }
 
 /// Captures a snapshot in chunks, calling `between` to change the store between them.
-fn parts(node: &mut Node, budget: usize, mut between: impl FnMut(&mut Node)) -> Vec<Chunk> {
+fn capture_chunks(
+    node: &mut Node,
+    budget: usize,
+    mut between: impl FnMut(&mut Node),
+) -> Vec<Chunk> {
     let mut capture = node.store.capture(CLUSTER);
     let mut parts = vec![capture.next(&node.store, budget)];
     while !parts[parts.len() - 1].last {
@@ -48,16 +52,16 @@ fn parts(node: &mut Node, budget: usize, mut between: impl FnMut(&mut Node)) -> 
 fn read(parts: &[Bytes], announced: LogId) -> Result<Store, String> {
     let mut reader = Reader::new(CLUSTER, Loader::new());
     let taken = parts.iter().try_for_each(|part| reader.part(part));
-    taken.and_then(|()| reader.finish(announced)).map_err(|damage| damage.to_string())
+    taken.and_then(|()| reader.finish(announced)).map_err(|error| error.to_string())
 }
 
 #[test]
-fn what_was_captured_arrives_though_apply_goes_on() {
+fn a_snapshot_is_consistent_despite_concurrent_applies() {
     for budget in [1, 100, 700, 1 << 20] {
         let mut node = filled(300);
         let before = node.store.clone();
         let (at, full) = (before.applied(), before.full_hash());
-        let sent = parts(&mut node, budget, |node| {
+        let sent = capture_chunks(&mut node, budget, |node| {
             node.put("key7", "changed since");
             node.sweep(50);
         });
@@ -78,11 +82,11 @@ fn what_was_captured_arrives_though_apply_goes_on() {
 
 /// Covers bit flips, truncation, and missing, duplicated or reordered chunks.
 #[test]
-fn a_snapshot_that_was_changed_is_refused() {
+fn a_corrupted_snapshot_is_rejected() {
     let mut node = filled(30);
     let at = node.store.applied();
     let good: Vec<Bytes> =
-        parts(&mut node, 300, |_| {}).into_iter().map(|part| part.bytes).collect();
+        capture_chunks(&mut node, 300, |_| {}).into_iter().map(|part| part.bytes).collect();
     assert!(good.len() > 4 && read(&good, at).is_ok());
     for (n, part) in good.iter().enumerate() {
         let mut changed = good.clone();
@@ -109,7 +113,7 @@ fn a_snapshot_that_was_changed_is_refused() {
 }
 
 #[test]
-fn no_part_is_captured_of_a_store_that_has_replaced_the_first_one() {
+fn a_capture_stops_when_its_store_is_replaced() {
     let identity = Identity { cluster: CLUSTER, member: NodeId(1) };
     let mut snapshotter = Snapshotter::new(identity, 300, SnapshotFiles::default(), None);
     let (first, second, outgoing) = (filled(300).store, filled(300).store, OutgoingId(1));
@@ -125,22 +129,22 @@ fn no_part_is_captured_of_a_store_that_has_replaced_the_first_one() {
 
 /// The data is complete, but the sender announces more chunks.
 #[test]
-fn a_snapshot_that_goes_on_behind_its_end_is_refused() {
+fn a_snapshot_that_continues_after_its_end_is_rejected() {
     let identity = Identity { cluster: CLUSTER, member: NodeId(1) };
     let mut snapshotter = Snapshotter::new(identity, 300, SnapshotFiles::default(), None);
-    let (mut ops, mut damage) = (Vec::new(), None);
-    for chunk in parts(&mut filled(30), 300, |_| {}) {
-        assert_eq!(damage, None);
+    let (mut ops, mut error) = (Vec::new(), None);
+    for chunk in capture_chunks(&mut filled(30), 300, |_| {}) {
+        assert_eq!(error, None);
         let chunk = Chunk { last: false, ..chunk };
-        let piece = Piece { incoming: IncomingId(1), from: NodeId(2), chunk };
-        (_, damage) = snapshotter.keep(&piece, SnapshotRoom::ENDLESS, &mut ops);
+        let piece = ReceivedChunk { incoming: IncomingId(1), from: NodeId(2), chunk };
+        (_, error) = snapshotter.keep(&piece, SnapshotSpace::ENDLESS, &mut ops);
     }
-    let damage = damage.map(|damage| damage.to_string());
-    assert_eq!(damage.as_deref(), Some("a received snapshot is truncated"));
+    let error = error.map(|error| error.to_string());
+    assert_eq!(error.as_deref(), Some("a received snapshot is truncated"));
 }
 
 #[test]
-fn a_snapshot_needs_room_for_its_file_and_for_what_its_store_has_more_than_the_old_one() {
+fn a_snapshot_needs_disk_space_for_its_file_and_for_backend_growth() {
     let mib = |size: u64| size << 20;
     for (total, offset, store, needed) in [
         (100, 0, 0, 256),
@@ -152,37 +156,39 @@ fn a_snapshot_needs_room_for_its_file_and_for_what_its_store_has_more_than_the_o
     ] {
         let (bytes, offset, total) = (Bytes::new(), mib(offset), mib(total));
         let chunk = Chunk { snapshot: id(1, 1), offset, bytes, last: false, total };
-        let lacks = |free| SnapshotRoom { free, store: mib(store) }.lacks(&chunk);
+        let lacks = |free| SnapshotSpace { free, store: mib(store) }.lacks(&chunk);
         assert_eq!([lacks(mib(needed)), lacks(mib(needed) - 1)], [None, Some(1)], "{chunk}");
     }
 }
 
 #[test]
-fn nothing_more_is_kept_of_a_snapshot_once_the_room_is_gone() {
+fn a_snapshot_is_dropped_when_disk_space_runs_out() {
     let identity = Identity { cluster: CLUSTER, member: NodeId(1) };
     let mut snapshotter = Snapshotter::new(identity, 300, SnapshotFiles::default(), None);
-    let rooms = [SnapshotRoom::ENDLESS, SnapshotRoom { free: 0, store: 0 }, SnapshotRoom::ENDLESS];
-    let keep = |(chunk, room)| {
-        let (piece, mut ops) = (Piece { incoming: IncomingId(1), from: NodeId(2), chunk }, vec![]);
-        let (_, why) = snapshotter.keep(&piece, room, &mut ops);
+    let spaces =
+        [SnapshotSpace::ENDLESS, SnapshotSpace { free: 0, store: 0 }, SnapshotSpace::ENDLESS];
+    let keep = |(chunk, space)| {
+        let (piece, mut ops) =
+            (ReceivedChunk { incoming: IncomingId(1), from: NodeId(2), chunk }, vec![]);
+        let (_, rejection) = snapshotter.keep(&piece, space, &mut ops);
         (
-            matches!(why, Some(SnapshotRefusal::NoRoom(_))),
+            matches!(rejection, Some(SnapshotRejection::NoRoom(_))),
             !ops.is_empty(),
             snapshotter.holds_store(),
         )
     };
     let kept: Vec<_> =
-        parts(&mut filled(30), 300, |_| {}).into_iter().zip(rooms).map(keep).collect();
+        capture_chunks(&mut filled(30), 300, |_| {}).into_iter().zip(spaces).map(keep).collect();
     assert_eq!(kept, [(false, true, true), (true, false, false), (false, false, false)]);
 }
 
 /// The position row is deleted first and written last, so a partly filled backend is treated as
 /// empty.
 #[test]
-fn a_refill_leaves_a_table_without_a_position_until_it_is_whole() {
+fn the_backend_has_no_position_row_until_an_install_completes() {
     let mut node = filled(100);
     let (mut refill, mut steps) = Refill::begin(CLUSTER);
-    for part in parts(&mut node, 200, |_| {}) {
+    for part in capture_chunks(&mut node, 200, |_| {}) {
         steps.push(refill.part(&part.bytes).expect("a good part"));
     }
     steps.extend(refill.end().expect("a whole snapshot"));
@@ -215,7 +221,7 @@ fn a_refill_leaves_a_table_without_a_position_until_it_is_whole() {
 /// Directory changes may become durable in any order, and startup removes temporary files without
 /// an fsync.
 #[test]
-fn a_snapshot_gets_its_name_when_its_draft_is_durable_under_its_own() {
+fn a_snapshot_is_renamed_only_after_its_temporary_file_is_durable() {
     let (bytes, mut ops) = (Bytes::from_static(b"s"), Vec::new());
     let chunk = Chunk { snapshot: id(7, 2), offset: 0, bytes, last: true, total: 1 };
     SnapshotFiles::default().keep(&chunk, &mut ops);
@@ -241,7 +247,7 @@ impl ReadDisk for Names {
 }
 
 #[test]
-fn every_state_of_the_disk_has_one_way_on() {
+fn startup_chooses_between_backend_and_snapshot_in_every_state() {
     let (snapshot, bytes) = (id(40, 5), Bytes::from("x"));
     let part = |last| Chunk { snapshot, offset: 0, bytes: bytes.clone(), last, total: 1 };
     let (mut snapshot_files, mut ops) = (SnapshotFiles::default(), Vec::new());
@@ -271,8 +277,8 @@ fn every_state_of_the_disk_has_one_way_on() {
     let install = Ok(Opening::Install { snapshot: id(40, 5), name: whole });
     assert_eq!(snapshot_files.decide(id(40, 5), Some(id(35, 4))), install, "not installed yet");
     assert_eq!(snapshot_files.decide(id(40, 5), None), install, "being installed");
-    for (base, what) in [(id(41, 5), "a later one is needed"), (id(40, 6), "another one")] {
-        let refused = snapshot_files.decide(base, Some(id(35, 4))).expect_err(what);
-        assert!(refused.contains("there is no received snapshot of that entry"), "{refused}");
+    for (base, case) in [(id(41, 5), "a later one is needed"), (id(40, 6), "another one")] {
+        let error = snapshot_files.decide(base, Some(id(35, 4))).expect_err(case);
+        assert!(error.contains("there is no received snapshot of that entry"), "{error}");
     }
 }

@@ -21,8 +21,8 @@ use quorate_core::startup::{
 use quorate_core::types::{NodeId, Ticks};
 
 /// The delay between two join requests, and the timeout for a response.
-const PAUSE: Ticks = Ticks(20);
-const PATIENCE: Ticks = Ticks(100);
+const RETRY_DELAY: Ticks = Ticks(20);
+const TIMEOUT: Ticks = Ticks(100);
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Member {
@@ -43,15 +43,15 @@ struct Disk {
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Process {
     Down,
-    Asks(Newcomer),
-    Runs,
-    Refused,
+    Joining(Newcomer),
+    Running,
+    Rejected,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Call {
-    Asked(Introduction),
-    Answered(JoinReply, Introduction),
+    Request(Introduction),
+    Response(JoinReply, Introduction),
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -70,10 +70,10 @@ struct State {
 enum Commit {
     Done,
     /// A handshake within the quorum failed.
-    Deaf,
+    Disconnected,
     /// The protocol's known limitation: no member of the quorum has any record of participating, so
     /// they bootstrap a new cluster.
-    Anew,
+    Rebootstrapped,
     /// The last write is lost.
     Forgotten,
 }
@@ -82,9 +82,9 @@ enum Commit {
 #[derive(Default, Debug)]
 struct Seen {
     states: usize,
-    refused: usize,
+    rejected: usize,
     writes: usize,
-    founded_anew: usize,
+    rebootstrapped: usize,
 }
 
 fn id(at: usize) -> NodeId {
@@ -120,8 +120,8 @@ impl State {
         let roster = roster.expect("its log is there");
         let others = self.others(at).map(id);
         self.members[at].process = match roster.has_joined() {
-            true => Process::Runs,
-            false => Process::Asks(Newcomer::new(others)),
+            true => Process::Running,
+            false => Process::Joining(Newcomer::new(others)),
         };
         self.members[at].disk = Some(Disk { roster, promised, holds });
     }
@@ -145,29 +145,31 @@ impl State {
     }
 
     /// Lets member `at` check and record a peer's introduction.
-    fn meet(&mut self, at: usize, said: &Introduction) -> JoinReply {
+    fn meet(&mut self, at: usize, introduction: &Introduction) -> JoinReply {
         let disk = self.disk_mut(at);
         let status = Status { promised: disk.promised, ..Status::default() };
-        JoinReply::new(disk.roster.meet(said, status), disk.roster.has_joined())
+        JoinReply::new(disk.roster.meet(introduction, status), disk.roster.has_joined())
     }
 
-    fn tell(&mut self, at: usize, input: Input) {
-        let Process::Asks(newcomer) = &mut self.members[at].process else { return };
+    fn handle(&mut self, at: usize, input: Input) {
+        let Process::Joining(newcomer) = &mut self.members[at].process else { return };
         let mut out = Vec::new();
         newcomer.step(input, &mut out);
         for output in out {
             match output {
                 Output::Ask(to) => {
-                    let said = self.introduce(at);
-                    self.calls.entry((at, to.0 as usize - 1)).or_insert(Call::Asked(said));
+                    let introduction = self.introduce(at);
+                    self.calls
+                        .entry((at, to.0 as usize - 1))
+                        .or_insert(Call::Request(introduction));
                 }
                 Output::Decided(Verdict::Join) => {
                     self.disk_mut(at).roster.join();
-                    self.members[at].process = Process::Runs;
+                    self.members[at].process = Process::Running;
                 }
                 Output::Decided(Verdict::Refuse(_)) => {
                     self.stop(at);
-                    self.members[at].process = Process::Refused;
+                    self.members[at].process = Process::Rejected;
                 }
             }
         }
@@ -176,18 +178,18 @@ impl State {
     /// Delivers a request or its response.
     fn deliver(&mut self, (from, to): (usize, usize)) {
         match self.calls.remove(&(from, to)) {
-            Some(Call::Asked(said)) => match self.members[to].process {
-                Process::Down | Process::Refused => self.tell(from, Input::Unreached(id(to))),
-                Process::Asks(_) | Process::Runs => {
-                    let answer = self.meet(to, &said);
-                    let answer = Call::Answered(answer, self.introduce(to));
-                    self.calls.insert((from, to), answer);
+            Some(Call::Request(introduction)) => match self.members[to].process {
+                Process::Down | Process::Rejected => self.handle(from, Input::Unreached(id(to))),
+                Process::Joining(_) | Process::Running => {
+                    let reply = self.meet(to, &introduction);
+                    let reply = Call::Response(reply, self.introduce(to));
+                    self.calls.insert((from, to), reply);
                 }
             },
-            Some(Call::Answered(answer, said)) => {
-                let known = matches!(self.meet(from, &said), JoinReply::Remembered { .. });
-                let input = Input::Answered(id(to), answer);
-                self.tell(from, if known { input } else { Input::Unreached(id(to)) });
+            Some(Call::Response(reply, introduction)) => {
+                let known = matches!(self.meet(from, &introduction), JoinReply::Remembered { .. });
+                let input = Input::Answered(id(to), reply);
+                self.handle(from, if known { input } else { Input::Unreached(id(to)) });
             }
             None => {}
         }
@@ -196,7 +198,7 @@ impl State {
     /// The connection breaks.
     fn lose(&mut self, call: (usize, usize)) {
         if self.calls.remove(&call).is_some() {
-            self.tell(call.0, Input::Unreached(id(call.1)));
+            self.handle(call.0, Input::Unreached(id(call.1)));
         }
     }
 
@@ -205,16 +207,16 @@ impl State {
         let (leader, followers) = quorum.split_first().expect("a quorum is not empty");
         for follower in followers {
             for (at, by) in [(*leader, *follower), (*follower, *leader)] {
-                let said = self.introduce(by);
-                if !matches!(self.meet(at, &said), JoinReply::Remembered { .. }) {
-                    return Commit::Deaf;
+                let introduction = self.introduce(by);
+                if !matches!(self.meet(at, &introduction), JoinReply::Remembered { .. }) {
+                    return Commit::Disconnected;
                 }
             }
         }
         let disks = || quorum.iter().map(|at| self.disk(*at));
         if !disks().any(|disk| disk.holds == self.writes) {
-            let nobody_took_part = disks().all(|disk| !disk.promised);
-            return if nobody_took_part { Commit::Anew } else { Commit::Forgotten };
+            let none_participated = disks().all(|disk| !disk.promised);
+            return if none_participated { Commit::Rebootstrapped } else { Commit::Forgotten };
         }
         self.writes += 1;
         let newest = self.writes;
@@ -227,7 +229,7 @@ impl State {
 
     fn quorums(&self) -> Vec<Vec<usize>> {
         let members = self.members.len();
-        let running = |at: &usize| matches!(self.members[*at].process, Process::Runs);
+        let running = |at: &usize| matches!(self.members[*at].process, Process::Running);
         let mut quorums = Vec::new();
         for set in 0_u32..1 << members {
             let set: Vec<usize> = (0..members).filter(|at| set >> at & 1 == 1).collect();
@@ -263,32 +265,32 @@ fn successors(state: &State, writes: u8, seen: &mut Seen) -> Vec<State> {
                     });
                 }
             }
-            Process::Asks(_) if !state.slow => {
+            Process::Joining(_) if !state.slow => {
                 for other in state.others(at) {
-                    let ask = |state: &mut State| {
-                        let said = state.introduce(at);
-                        state.calls.insert((at, other), Call::Asked(said));
+                    let send = |state: &mut State| {
+                        let introduction = state.introduce(at);
+                        state.calls.insert((at, other), Call::Request(introduction));
                         state.deliver((at, other));
                     };
                     step(&mut |state| {
-                        ask(state);
+                        send(state);
                         state.deliver((at, other));
                     });
                     step(&mut |state| {
-                        ask(state);
+                        send(state);
                         state.lose((at, other));
                     });
-                    step(&mut |state| state.tell(at, Input::Unreached(id(other))));
+                    step(&mut |state| state.handle(at, Input::Unreached(id(other))));
                 }
             }
-            Process::Asks(_) => {
+            Process::Joining(_) => {
                 let waits = state.calls.keys().any(|(from, _)| *from == at);
-                let span = if waits { PATIENCE } else { PAUSE };
-                step(&mut |state| state.tell(at, Input::Tick(span)));
+                let span = if waits { TIMEOUT } else { RETRY_DELAY };
+                step(&mut |state| state.handle(at, Input::Tick(span)));
             }
-            Process::Runs | Process::Refused => {}
+            Process::Running | Process::Rejected => {}
         }
-        if state.crashes > 0 && matches!(member.process, Process::Asks(_) | Process::Runs) {
+        if state.crashes > 0 && matches!(member.process, Process::Joining(_) | Process::Running) {
             step(&mut |state| {
                 state.crashes -= 1;
                 state.stop(at);
@@ -307,8 +309,8 @@ fn successors(state: &State, writes: u8, seen: &mut Seen) -> Vec<State> {
                     seen.writes += 1;
                     next.push(state);
                 }
-                Commit::Deaf => {}
-                Commit::Anew => seen.founded_anew += 1,
+                Commit::Disconnected => {}
+                Commit::Rebootstrapped => seen.rebootstrapped += 1,
                 Commit::Forgotten => panic!("write {} is lost by {quorum:?}", state.writes),
             }
         }
@@ -325,8 +327,8 @@ fn settle(mut state: State) -> State {
     }
     for _ in 0..4 {
         for at in 0..state.members.len() {
-            state.tell(at, Input::Tick(PATIENCE));
-            state.tell(at, Input::Tick(PAUSE));
+            state.handle(at, Input::Tick(TIMEOUT));
+            state.handle(at, Input::Tick(RETRY_DELAY));
         }
         while let Some(call) = state.calls.keys().next().copied() {
             state.deliver(call);
@@ -346,13 +348,13 @@ fn explore(members: usize, crashes: u8, losses: u8, writes: u8) -> Seen {
     let mut known = BTreeSet::from([fingerprint(&first)]);
     let mut open = vec![first];
     while let Some(state) = open.pop() {
-        let refused = state.members.iter().filter(|member| member.process == Process::Refused);
-        let refused = refused.count();
-        seen.refused += refused;
+        let rejected = state.members.iter().filter(|member| member.process == Process::Rejected);
+        let rejected = rejected.count();
+        seen.rejected += rejected;
         if state.losses == losses {
-            assert_eq!(refused, 0, "refused, though no directory was lost");
+            assert_eq!(rejected, 0, "refused, though no directory was lost");
             let settled = settle(state.clone());
-            let run = settled.members.iter().all(|member| member.process == Process::Runs);
+            let run = settled.members.iter().all(|member| member.process == Process::Running);
             assert!(run, "a member never joins");
         }
         for next in successors(&state, writes, &mut seen) {
@@ -366,23 +368,23 @@ fn explore(members: usize, crashes: u8, losses: u8, writes: u8) -> Seen {
 }
 
 #[test]
-fn two_members_forget_nothing_and_do_not_wait_for_ever() {
+fn two_members_lose_no_write_and_always_join() {
     let seen = explore(2, 2, 1, 2);
     println!("{seen:?}");
-    assert!(seen.refused > 0 && seen.writes > 0, "{seen:?}");
+    assert!(seen.rejected > 0 && seen.writes > 0, "{seen:?}");
 }
 
 #[test]
-fn three_members_forget_nothing_and_do_not_wait_for_ever() {
+fn three_members_lose_no_write_and_always_join() {
     let seen = explore(3, 1, 1, 2);
     println!("{seen:?}");
-    assert!(seen.refused > 0 && seen.writes > 0 && seen.founded_anew > 0, "{seen:?}");
+    assert!(seen.rejected > 0 && seen.writes > 0 && seen.rebootstrapped > 0, "{seen:?}");
 }
 
 /// A peer has recorded a directory's third start. An earlier copy is then restarted repeatedly in
 /// isolation.
 #[test]
-fn a_copy_is_known_however_often_it_was_started() {
+fn a_copy_is_detected_after_many_restarts() {
     let start = |roster: Roster, token| {
         Roster::start(Some(roster), Some(true), Incarnation(0), token).expect("its log is there")
     };
@@ -403,19 +405,19 @@ fn a_copy_is_known_however_often_it_was_started() {
 
 /// Every peer is retried, but never while a request to it is pending.
 #[test]
-fn who_does_not_answer_is_asked_again_after_a_while() {
+fn join_requests_are_retried_after_a_timeout() {
     let mut newcomer = Newcomer::new([id(1), id(2)]);
-    let mut asked = Vec::new();
+    let mut requests = Vec::new();
     for tick in 0..1000 {
         let mut out = Vec::new();
         newcomer.step(Input::Tick(Ticks(1)), &mut out);
-        asked.extend(out.into_iter().map(|output| (tick, output)));
+        requests.extend(out.into_iter().map(|output| (tick, output)));
         if tick == 300 {
             newcomer.step(Input::Unreached(id(1)), &mut Vec::new());
         }
     }
     let of = |member| -> Vec<u64> {
-        let of_it = asked.iter().filter(|(_, output)| *output == Output::Ask(id(member)));
+        let of_it = requests.iter().filter(|(_, output)| *output == Output::Ask(id(member)));
         of_it.map(|(tick, _)| *tick).collect()
     };
     assert_eq!(of(1), [0, 120, 240, 320, 440, 560, 680, 800, 920]);
@@ -424,7 +426,7 @@ fn who_does_not_answer_is_asked_again_after_a_while() {
 
 /// The removal takes precedence over the member's own claims.
 #[test]
-fn a_removed_member_is_refused() {
+fn a_removed_member_is_rejected() {
     let removed = Status { removed: true, ..Status::default() };
     let mut other = Roster::new(Incarnation(6));
     for joined in [false, true] {

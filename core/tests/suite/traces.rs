@@ -12,24 +12,24 @@ use crate::script;
 const TRACES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../traces");
 
 #[test]
-fn every_trace_tells_what_happens() {
+fn every_trace_matches_its_output() {
     let update = std::env::var_os("INSTA_UPDATE").is_some_and(|mode| mode == "always");
     let traces = traces_under(Path::new(TRACES));
     assert!(!traces.is_empty(), "no traces under {TRACES}");
-    let complaints: Vec<String> =
-        traces.iter().filter_map(|path| judge(path, update).err()).collect();
+    let errors: Vec<String> =
+        traces.iter().filter_map(|path| check_trace(path, update).err()).collect();
     assert!(
-        complaints.is_empty(),
+        errors.is_empty(),
         "{} of {} traces differ; if that is right, `make traces` rewrites them:\n\n{}",
-        complaints.len(),
+        errors.len(),
         traces.len(),
-        complaints.join("\n")
+        errors.join("\n")
     );
 }
 
 #[test]
-fn a_wrong_script_is_refused_with_its_line() {
-    for (command, complaint) in [
+fn a_script_error_reports_its_line() {
+    for (command, message) in [
         ("dance n1", "there is no command \"dance\""),
         ("sync n1 often", "\"often\" is no such number"),
         ("view n1 now", "what is \"now\" for?"),
@@ -39,7 +39,7 @@ fn a_wrong_script_is_refused_with_its_line() {
         ("cluster n1 patience=9", "\"patience=9\" is neither node nor option"),
     ] {
         let text = format!("# A header.\n\ncluster n1 n2 # A remark.\n{command}\n----\n");
-        assert_eq!(script::replay(&text), Err((4, complaint.to_string())));
+        assert_eq!(script::replay(&text), Err((4, message.to_string())));
     }
 }
 
@@ -57,11 +57,11 @@ fn traces_under(folder: &Path) -> Vec<PathBuf> {
     traces
 }
 
-fn judge(path: &Path, update: bool) -> Result<(), String> {
+fn check_trace(path: &Path, update: bool) -> Result<(), String> {
     let name = path.strip_prefix(TRACES).unwrap_or(path).display();
     let expected = fs::read_to_string(path).map_err(|error| format!("traces/{name}: {error}"))?;
     let actual = script::replay(&expected)
-        .map_err(|(line, complaint)| format!("traces/{name}:{line}: {complaint}\n"))?;
+        .map_err(|(line, message)| format!("traces/{name}:{line}: {message}\n"))?;
     if actual == expected {
         return Ok(());
     }

@@ -3,6 +3,6 @@
 use quorate_testkit::waiters::world;
 
 #[test]
-fn whoever_waits_has_room_and_is_told_once() {
+fn waiters_respect_the_limits_and_get_one_response() {
     (0..300).for_each(world);
 }

@@ -12,15 +12,15 @@ pub(super) struct Facts {
     pub(super) title: String,
     /// One or two facts, printed as (A) and (B).
     pub(super) facts: Vec<String>,
-    pub(super) why: String,
+    pub(super) reason: String,
 }
 
-fn facts(title: &str, facts: &[String], why: &str) -> Facts {
-    Facts { title: title.to_owned(), facts: facts.to_vec(), why: why.to_owned() }
+fn facts(title: &str, facts: &[String], reason: &str) -> Facts {
+    Facts { title: title.to_owned(), facts: facts.to_vec(), reason: reason.to_owned() }
 }
 
 /// Describes a violation. It must have been found in `history`.
-pub(super) fn of(history: &History, finding: &Finding) -> Facts {
+pub(super) fn of_finding(history: &History, finding: &Finding) -> Facts {
     match finding {
         Finding::Order(rejection) => of_rejection(history, rejection),
         Finding::Watch(fault) => of_watch(history, fault),
@@ -34,17 +34,17 @@ fn of_rejection(history: &History, rejection: &Rejection) -> Facts {
         Rejection::Content(fault) => of_content(history, fault),
         Rejection::NoPlacement(unseen, closest) => {
             let closest = of_rejection(history, closest);
-            let why = format!(
+            let reason = format!(
                 "{}. {unseen} indeterminate writes or lease expirations may have taken effect in \
                  between. Every ordering of them contradicts a response; this is the conflict in \
                  the ordering that got furthest",
-                closest.why,
+                closest.reason,
             );
-            Facts { why, ..closest }
+            Facts { reason, ..closest }
         }
         Rejection::NoOrder { required, placed, stuck } => facts(
             "no linearization is consistent with all responses",
-            &[sentence(history, stuck)],
+            &[describe_witness(history, stuck)],
             &format!(
                 "The longest partial linearization has {placed} of {required} operations, and \
                  cannot be extended with this one",
@@ -58,7 +58,7 @@ fn find(history: &History, number: OpNumber) -> Option<&Operation> {
 }
 
 /// Describes the operation, lock or lease expiration that a witness refers to.
-fn sentence(history: &History, witness: &Witness) -> String {
+fn describe_witness(history: &History, witness: &Witness) -> String {
     match witness.number.and_then(|number| find(history, number)) {
         Some(operation) => of_operation(operation),
         None if witness.client.is_some() => of_lock(witness),
@@ -84,25 +84,28 @@ fn of_lock(witness: &Witness) -> String {
 
 fn of_operation(operation: &Operation) -> String {
     let Operation { number: OpNumber(number), client, invoked, request, outcome, .. } = operation;
-    let came = phrases::came(outcome);
-    let answer = match operation.returned() {
-        Some(returned) => format!("response at {} us: {came}", returned.0),
-        None => came,
+    let outcome_text = phrases::format_outcome(outcome);
+    let response = match operation.returned() {
+        Some(returned) => format!("response at {} us: {outcome_text}", returned.0),
+        None => outcome_text,
     };
-    let asked = phrases::asked(request);
-    format!("client {} sent at {} us: {asked}; {answer} [operation {number}]", client.0, invoked.0)
+    let asked = phrases::format_request(request);
+    format!(
+        "client {} sent at {} us: {asked}; {response} [operation {number}]",
+        client.0, invoked.0
+    )
 }
 
 /// Returns the latest acknowledged write to the keys of an incorrect response. It is shown next to
 /// that response if the violation names no other operation.
 pub(super) fn last_writer(history: &History, fault: &ContentFault) -> Option<OpNumber> {
-    let looking = find(history, fault.op.number?)?;
-    let looked: Vec<KeyRange<'_>> = ranges(&looking.request);
+    let reader = find(history, fault.op.number?)?;
+    let read_ranges: Vec<KeyRange<'_>> = ranges(&reader.request);
     let writes = history.operations().iter().filter(|operation| {
         let written = written(&operation.request);
-        operation.number != looking.number
+        operation.number != reader.number
             && matches!(operation.outcome, Outcome::Ok { .. })
-            && written.iter().any(|keys| looked.iter().any(|other| keys.meets(other)))
+            && written.iter().any(|keys| read_ranges.iter().any(|other| keys.meets(other)))
     });
     let before = writes.filter_map(|operation| {
         let revision = operation.response()?.revision();
@@ -151,50 +154,52 @@ fn written(request: &Request) -> Vec<KeyRange<'_>> {
 }
 
 fn of_order(history: &History, fault: &OrderFault) -> Facts {
-    let told = |witness: &Witness| sentence(history, witness);
-    let grow = "Revisions never decrease";
+    let describe = |witness: &Witness| describe_witness(history, witness);
+    let monotonic = "Revisions never decrease";
     match fault {
         OrderFault::StaleRead { earlier, read } => facts(
             "a read returned stale data",
-            &[told(earlier), told(read)],
-            &format!("{grow}, and (A) completed before (B) started, so (B) must see what (A) saw"),
+            &[describe(earlier), describe(read)],
+            &format!(
+                "{monotonic}, and (A) completed before (B) started, so (B) must see what (A) saw"
+            ),
         ),
         OrderFault::WriteOrder { earlier, later } => facts(
             "a later write has an earlier revision",
-            &[told(earlier), told(later)],
+            &[describe(earlier), describe(later)],
             &format!(
-                "{grow}, and (A) completed before (B) started, so (B) must have the higher \
+                "{monotonic}, and (A) completed before (B) started, so (B) must have the higher \
                  revision"
             ),
         ),
         OrderFault::ReadFromFuture { read, write } => facts(
             "a response includes a write that had not started",
-            &[told(read), told(write)],
+            &[describe(read), describe(write)],
             "(A) completed before (B) started, but its revision includes (B)",
         ),
         OrderFault::RevisionWentBack { scope, earlier, later } => facts(
             &format!("the revision decreased {scope}"),
-            &[told(earlier), told(later)],
-            &format!("{grow}, and (A) completed before (B) started"),
+            &[describe(earlier), describe(later)],
+            &format!("{monotonic}, and (A) completed before (B) started"),
         ),
         OrderFault::DuplicateRevision(one, other) => facts(
             "two writes have the same revision",
-            &[told(one), told(other)],
+            &[describe(one), describe(other)],
             "Each revision is created by exactly one write",
         ),
         OrderFault::UnjustRefusal { earlier, read } => facts(
             "an existing revision was rejected as a future revision",
-            &[told(earlier), told(read)],
+            &[describe(earlier), describe(read)],
             "(A) had observed that revision before (B) started",
         ),
         OrderFault::MarkWentBack(earlier, later) => facts(
             "a compaction succeeded at an already compacted revision",
-            &[told(earlier), told(later)],
+            &[describe(earlier), describe(later)],
             "Each compaction must have a higher revision than the previous one",
         ),
         OrderFault::CompactedRead { compaction, read } => facts(
             "a read returned a compacted revision",
-            &[told(compaction), told(read)],
+            &[describe(compaction), describe(read)],
             "After (A), reads below its compaction revision must fail",
         ),
         OrderFault::RevisionOutOfRange(op, _)
@@ -204,53 +209,53 @@ fn of_order(history: &History, fault: &OrderFault) -> Facts {
         | OrderFault::WrongGrant(op, ..)
         | OrderFault::NoReason(op, _) => facts(
             "a response is invalid in every possible state",
-            &[told(op)],
-            &capital(&fault.to_string()),
+            &[describe(op)],
+            &capitalize(&fault.to_string()),
         ),
     }
 }
 
 fn of_content(history: &History, fault: &ContentFault) -> Facts {
     let others = fault.witnesses().into_iter().filter(|other| *other != &fault.op);
-    let mut list: Vec<String> = others.map(|other| sentence(history, other)).collect();
+    let mut list: Vec<String> = others.map(|other| describe_witness(history, other)).collect();
     if list.is_empty() {
         let writer = last_writer(history, fault).and_then(|number| find(history, number));
         list.extend(writer.map(of_operation));
     }
-    list.push(sentence(history, &fault.op));
+    list.push(describe_witness(history, &fault.op));
     let letter = if list.len() > 1 { "(B)" } else { "(A)" };
-    let why = format!("{letter} must reflect revision {}, but {}", fault.at.0, fault.flaw);
-    facts("a response does not match the state of the keyspace", &list, &why)
+    let reason = format!("{letter} must reflect revision {}, but {}", fault.at.0, fault.flaw);
+    facts("a response does not match the state of the keyspace", &list, &reason)
 }
 
 fn of_watch(history: &History, fault: &Fault) -> Facts {
     let Fault { guarantee, watch, message, at, evidence, what } = fault;
-    let (title, why) = promise(*guarantee);
+    let (title, reason) = describe_guarantee(*guarantee);
     let shown = format!("watch {} (response {message}, at {} us) received {what}", watch.0, at.0);
-    let other = |number, place: usize| {
+    let other = |number, index: usize| {
         let watch = history.watches().iter().find(|watch| watch.number == number)?;
-        let message = watch.messages.get(place)?;
-        let said = phrases::message(message);
+        let message = watch.messages.get(index)?;
+        let text = phrases::format_message(message);
         Some(format!(
-            "watch {} (response {place}, at {} us) received: {said}",
+            "watch {} (response {index}, at {} us) received: {text}",
             number.0, message.at.0
         ))
     };
     let mut list = vec![shown];
     list.extend(match evidence {
         Evidence::Operation(op) => find(history, *op).map(of_operation),
-        Evidence::Watch(number, place) => other(*number, *place),
+        Evidence::Watch(number, index) => other(*number, *index),
         Evidence::Log(revision) if revision.0 > 1 => {
             Some(format!("the server's log of revision {} contradicts this", revision.0))
         }
-        Evidence::Message(place) if place != message => other(*watch, *place),
+        Evidence::Message(index) if index != message => other(*watch, *index),
         Evidence::Log(_) | Evidence::Message(_) | Evidence::Request | Evidence::Compactions => None,
     });
-    facts(title, &list, &format!("Guarantee: {why}"))
+    facts(title, &list, &format!("Guarantee: {reason}"))
 }
 
 /// Returns the title for a violation of `guarantee`, and the guarantee's definition.
-fn promise(guarantee: Guarantee) -> (&'static str, &'static str) {
+fn describe_guarantee(guarantee: Guarantee) -> (&'static str, &'static str) {
     match guarantee {
         Guarantee::Created => (
             "a watch has a missing or duplicate creation response",
@@ -320,9 +325,9 @@ fn of_lease(history: &History, fault: &lease::Fault) -> Facts {
         lease::Rule::KeyLeft => "a key outlived its lease",
         lease::Rule::KeyTaken => "a key was deleted with a lease that it was not attached to",
     };
-    let mut list = vec![sentence(history, &fault.earlier)];
+    let mut list = vec![describe_witness(history, &fault.earlier)];
     if fault.earlier != fault.later {
-        list.push(sentence(history, &fault.later));
+        list.push(describe_witness(history, &fault.later));
     }
     facts(title, &list, &format!("Lease {}: {}", fault.lease, fault.what))
 }
@@ -333,11 +338,11 @@ pub(super) fn of_lock_fault(history: &History, fault: &lock::Fault) -> Facts {
         lock::Rule::OneHolder => "a lock was granted to a client that could not hold it",
         lock::Rule::Fenced => "a former lock holder's write succeeded",
     };
-    let list = [sentence(history, &fault.earlier), sentence(history, &fault.later)];
+    let list = [describe_witness(history, &fault.earlier), describe_witness(history, &fault.later)];
     facts(title, &list, &format!("Conflict: {}", fault.what))
 }
 
-fn capital(text: &str) -> String {
+fn capitalize(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().map_or(String::new(), |first| first.to_uppercase().chain(letters).collect())
 }

@@ -6,7 +6,7 @@ use crate::history::{
 };
 
 /// Formats a request: `put "a" = "x"`.
-pub(super) fn asked(request: &Request) -> String {
+pub(super) fn format_request(request: &Request) -> String {
     match request {
         Request::Put(put) => {
             let lease = put.lease.map_or(String::new(), |lease| format!(" with lease {lease}"));
@@ -22,7 +22,7 @@ pub(super) fn asked(request: &Request) -> String {
             format!("{what} {}{at}{stale}", range.keys())
         }
         Request::DeleteRange(delete) => format!("delete {}", delete.keys()),
-        Request::Txn(txn) => transaction(txn),
+        Request::Txn(txn) => format_txn(txn),
         Request::Compact(compact) => format!("compact {}", compact.revision.0),
         Request::LeaseGrant(grant) => match grant.lease {
             Some(lease) => format!("grant lease {lease}, TTL {} s", grant.ttl),
@@ -36,29 +36,29 @@ pub(super) fn asked(request: &Request) -> String {
 }
 
 /// Formats a transaction: `if "a" has version = 0 then put "a" = "x" else get "a"`.
-fn transaction(txn: &TxnRequest) -> String {
+fn format_txn(txn: &TxnRequest) -> String {
     let list = |branch: &[TxnOperation]| {
-        let all: Vec<String> = branch.iter().map(inside).collect();
+        let all: Vec<String> = branch.iter().map(format_txn_operation).collect();
         if all.is_empty() { "nothing".to_owned() } else { all.join(", ") }
     };
     let then = list(&txn.success);
     if txn.compare.is_empty() {
         return format!("txn: {then}");
     }
-    let compares: Vec<String> = txn.compare.iter().map(compared).collect();
+    let compares: Vec<String> = txn.compare.iter().map(format_compare).collect();
     format!("if {} then {then} else {}", compares.join(" and "), list(&txn.failure))
 }
 
-fn inside(operation: &TxnOperation) -> String {
+fn format_txn_operation(operation: &TxnOperation) -> String {
     match operation {
-        TxnOperation::Put(put) => asked(&Request::Put(put.clone())),
-        TxnOperation::Range(range) => asked(&Request::Range(range.clone())),
-        TxnOperation::DeleteRange(delete) => asked(&Request::DeleteRange(delete.clone())),
-        TxnOperation::Txn(txn) => format!("({})", transaction(txn)),
+        TxnOperation::Put(put) => format_request(&Request::Put(put.clone())),
+        TxnOperation::Range(range) => format_request(&Request::Range(range.clone())),
+        TxnOperation::DeleteRange(delete) => format_request(&Request::DeleteRange(delete.clone())),
+        TxnOperation::Txn(txn) => format!("({})", format_txn(txn)),
     }
 }
 
-fn compared(compare: &Compare) -> String {
+fn format_compare(compare: &Compare) -> String {
     let (what, given) = match &compare.target {
         Target::Version(version) => ("version", version.to_string()),
         Target::CreateRevision(revision) => ("create_revision", revision.0.to_string()),
@@ -76,15 +76,15 @@ fn compared(compare: &Compare) -> String {
 }
 
 /// Formats an outcome: `wrote revision 2`.
-pub(super) fn came(outcome: &Outcome) -> String {
+pub(super) fn format_outcome(outcome: &Outcome) -> String {
     match outcome {
-        Outcome::Ok { response, .. } => told(response),
+        Outcome::Ok { response, .. } => format_response(response),
         Outcome::Refused { refusal, .. } => format!("rejected: {}", refusal.message),
         Outcome::Unknown { why } => format!("outcome unknown ({why})"),
     }
 }
 
-fn told(response: &Response) -> String {
+fn format_response(response: &Response) -> String {
     let at = response.revision().0;
     match response {
         Response::Put(_) => format!("wrote revision {at}"),
@@ -99,13 +99,15 @@ fn told(response: &Response) -> String {
         Response::Txn(txn) => {
             let branch = if txn.succeeded { "success branch" } else { "failure branch" };
             let made = if changed(&txn.responses) { "wrote" } else { "at" };
-            format!("{branch}{}, {made} revision {at}", inner(&txn.responses))
+            format!("{branch}{}, {made} revision {at}", format_txn_reads(&txn.responses))
         }
         Response::Compact(_) | Response::LeaseRevoke(_) => format!("done, at revision {at}"),
         Response::LeaseGrant(grant) => {
             format!("lease {}, TTL {} s, at revision {at}", grant.lease, grant.ttl)
         }
-        Response::LeaseKeepAlive(kept) if kept.ttl > 0 => format!("renewed, TTL {} s", kept.ttl),
+        Response::LeaseKeepAlive(renewal) if renewal.ttl > 0 => {
+            format!("renewed, TTL {} s", renewal.ttl)
+        }
         Response::LeaseKeepAlive(_) => "lease not found".to_owned(),
         Response::LeaseTimeToLive(left) if left.is_gone() => "lease not found".to_owned(),
         Response::LeaseTimeToLive(left) => format!("{} s left", left.ttl),
@@ -113,7 +115,7 @@ fn told(response: &Response) -> String {
     }
 }
 
-fn inner(responses: &[TxnResult]) -> String {
+fn format_txn_reads(responses: &[TxnResult]) -> String {
     let seen = responses.iter().filter_map(|response| match response {
         TxnResult::Range(range) => Some(pairs(&range.kvs)),
         TxnResult::Put(_) | TxnResult::DeleteRange(_) | TxnResult::Txn(_) => None,
@@ -122,40 +124,40 @@ fn inner(responses: &[TxnResult]) -> String {
 }
 
 /// Formats key-values with their mod revisions: `"a" = "x" (2)`.
-pub(super) fn pairs(pairs: &[KeyValue]) -> String {
-    if pairs.is_empty() {
+pub(super) fn pairs(kvs: &[KeyValue]) -> String {
+    if kvs.is_empty() {
         return "nothing".to_owned();
     }
-    let pair = |pair: &KeyValue| format!("{} = {} ({})", pair.key, pair.value, pair.mod_revision.0);
-    pairs.iter().map(pair).collect::<Vec<_>>().join(", ")
+    let kv = |kv: &KeyValue| format!("{} = {} ({})", kv.key, kv.value, kv.mod_revision.0);
+    kvs.iter().map(kv).collect::<Vec<_>>().join(", ")
 }
 
-pub(super) fn watched(watch: &Watch) -> String {
+pub(super) fn format_watch(watch: &Watch) -> String {
     watch.request.to_string()
 }
 
 /// Formats a watch response, with each event's revision: `2: put "a" = "x", 4: delete "a"`.
-pub(super) fn message(message: &WatchMessage) -> String {
-    let header = message.revision.0;
-    if message.canceled {
-        return match message.compact_revision {
-            Some(mark) => format!("canceled: compacted at {}", mark.0),
+pub(super) fn format_message(format_message: &WatchMessage) -> String {
+    let header = format_message.revision.0;
+    if format_message.canceled {
+        return match format_message.compact_revision {
+            Some(compacted) => format!("canceled: compacted at {}", compacted.0),
             None => "canceled".to_owned(),
         };
     }
-    if message.created {
+    if format_message.created {
         return format!("created, at revision {header}");
     }
-    if message.events.is_empty() {
+    if format_message.events.is_empty() {
         return format!("progress: revision {header}");
     }
-    let part = if message.fragment { " (fragment)" } else { "" };
-    let events = message.events.iter().map(event).collect::<Vec<_>>().join(", ");
+    let part = if format_message.fragment { " (fragment)" } else { "" };
+    let events = format_message.events.iter().map(format_event).collect::<Vec<_>>().join(", ");
     format!("{events}{part}")
 }
 
-fn event(event: &WatchEvent) -> String {
-    let WatchEvent { kind, kv, .. } = event;
+fn format_event(format_event: &WatchEvent) -> String {
+    let WatchEvent { kind, kv, .. } = format_event;
     match kind {
         EventKind::Put => format!("{}: put {} = {}", kv.mod_revision.0, kv.key, kv.value),
         EventKind::Delete => format!("{}: delete {}", kv.mod_revision.0, kv.key),
@@ -163,7 +165,7 @@ fn event(event: &WatchEvent) -> String {
 }
 
 /// Describes how a watch ended, if no response shows it.
-pub(super) fn ended(end: &WatchEnd) -> Option<String> {
+pub(super) fn format_watch_end(end: &WatchEnd) -> Option<String> {
     match end {
         WatchEnd::Running | WatchEnd::Canceled { .. } => None,
         WatchEnd::Dropped { .. } => Some("dropped by the client".to_owned()),

@@ -17,7 +17,7 @@ use crate::linearizable::Witness;
 use crate::lock;
 use crate::watch::Evidence;
 
-const MOST: usize = 16;
+const MAX_OPERATIONS: usize = 16;
 
 /// The records, keys and leases involved in a violation. A `char` is a fact's label, A or B.
 #[derive(Default)]
@@ -27,7 +27,7 @@ pub(super) struct Topic {
     watches: BTreeSet<WatchNumber>,
     keys: Vec<(ByteString, ByteString)>,
     leases: BTreeSet<Lease>,
-    end: Option<char>,
+    lease_end: Option<char>,
     /// Names of locks.
     locks: BTreeSet<Vec<u8>>,
     /// The lock acquisitions among the two facts, by client and invocation time.
@@ -36,7 +36,7 @@ pub(super) struct Topic {
 
 /// A column of the timeline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Who {
+enum Column {
     Client(ClientId),
     Watch(WatchNumber),
     Store,
@@ -44,64 +44,76 @@ enum Who {
 
 /// Builds the timeline of the records that are relevant to `topic`.
 pub(super) fn table(history: &History, mut topic: Topic) -> Table {
-    topic.learn(history);
-    let mut rows: Vec<(Micros, u8, Who, String, Option<char>)> = Vec::new();
+    topic.add_keys_and_leases(history);
+    let mut rows: Vec<(Micros, u8, Column, String, Option<char>)> = Vec::new();
     let (shown, hidden) = topic.operations(history);
     for operation in shown {
-        let who = Who::Client(operation.client);
+        let column = Column::Client(operation.client);
         let mark = topic.operations.get(&operation.number).copied();
-        let asked = format!("{}: {}", operation.number.0, phrases::asked(&operation.request));
-        rows.push((operation.invoked, 1, who, asked, mark));
+        let request =
+            format!("{}: {}", operation.number.0, phrases::format_request(&operation.request));
+        rows.push((operation.invoked, 1, column, request, mark));
         if let Some(returned) = operation.returned() {
-            let came = format!("'- {}: {}", operation.number.0, phrases::came(&operation.outcome));
-            rows.push((returned, 0, who, came, mark));
+            let outcome = format!(
+                "'- {}: {}",
+                operation.number.0,
+                phrases::format_outcome(&operation.outcome)
+            );
+            rows.push((returned, 0, column, outcome, mark));
         }
     }
     for watch in history.watches().iter().filter(|watch| topic.watches.contains(&watch.number)) {
-        let who = Who::Watch(watch.number);
-        rows.push((watch.invoked, 1, who, phrases::watched(watch), None));
-        for (place, message) in watch.messages.iter().enumerate() {
-            let mark = topic.messages.get(&(watch.number, place)).copied();
-            rows.push((message.at, 0, who, phrases::message(message), mark));
+        let column = Column::Watch(watch.number);
+        rows.push((watch.invoked, 1, column, phrases::format_watch(watch), None));
+        for (index, message) in watch.messages.iter().enumerate() {
+            let mark = topic.messages.get(&(watch.number, index)).copied();
+            rows.push((message.at, 0, column, phrases::format_message(message), mark));
         }
-        let end = watch.end.at().zip(phrases::ended(&watch.end));
-        rows.extend(end.map(|(at, end)| (at, 2, who, end, None)));
+        let end = watch.end.at().zip(phrases::format_watch_end(&watch.end));
+        rows.extend(end.map(|(at, end)| (at, 2, column, end, None)));
     }
     for end in history.lease_ends().iter().filter(|end| topic.leases.contains(&end.lease)) {
-        let made =
-            end.revision.map_or(String::new(), |made| format!(", wrote revision {}", made.0));
-        rows.push((end.at, 0, Who::Store, format!("lease {} removed{made}", end.lease), topic.end));
+        let revision = end
+            .revision
+            .map_or(String::new(), |revision| format!(", wrote revision {}", revision.0));
+        rows.push((
+            end.at,
+            0,
+            Column::Store,
+            format!("lease {} removed{revision}", end.lease),
+            topic.lease_end,
+        ));
     }
     for lock in history.locks().iter().filter(|lock| topic.locks.contains(lock.name())) {
-        let who = Who::Client(lock.client);
+        let column = Column::Client(lock.client);
         let mark = topic.grants.get(&(lock.client, lock.invoked)).copied();
-        rows.push((lock.invoked, 1, who, format!("lock {}", lock.key), mark));
+        rows.push((lock.invoked, 1, column, format!("lock {}", lock.key), mark));
         let granted = format!("'- acquired, token {}", lock.created.0);
-        rows.push((lock.returned, 0, who, granted, mark));
+        rows.push((lock.returned, 0, column, granted, mark));
     }
-    rows.sort_by_key(|(at, turn, who, ..)| (*at, *turn, *who));
-    draw(rows, hidden)
+    rows.sort_by_key(|(at, rank, column, ..)| (*at, *rank, *column));
+    lay_out(rows, hidden)
 }
 
-fn draw(rows: Vec<(Micros, u8, Who, String, Option<char>)>, hidden: usize) -> Table {
-    let all: BTreeSet<Who> = rows.iter().map(|(_, _, who, ..)| *who).collect();
-    let name = |who: &Who| match who {
-        Who::Client(ClientId(client)) => format!("client {client}"),
-        Who::Watch(WatchNumber(watch)) => format!("watch {watch}"),
-        Who::Store => "server".to_owned(),
+fn lay_out(rows: Vec<(Micros, u8, Column, String, Option<char>)>, hidden: usize) -> Table {
+    let all: BTreeSet<Column> = rows.iter().map(|(_, _, column, ..)| *column).collect();
+    let name = |column: &Column| match column {
+        Column::Client(ClientId(client)) => format!("client {client}"),
+        Column::Watch(WatchNumber(watch)) => format!("watch {watch}"),
+        Column::Store => "server".to_owned(),
     };
     let columns = all.iter().map(name).collect();
-    let place = |who: Who| all.iter().position(|other| *other == who).unwrap_or(0);
+    let index = |column: Column| all.iter().position(|other| *other == column).unwrap_or(0);
     let rows = rows
         .into_iter()
-        .map(|(at, _, who, text, mark)| Row { at, column: place(who), text, mark })
+        .map(|(at, _, column, text, mark)| Row { at, column: index(column), text, mark })
         .collect();
-    let left_out = match hidden {
+    let footer = match hidden {
         0 => String::new(),
         1 => "1 less relevant operation omitted".to_owned(),
         more => format!("{more} less relevant operations omitted"),
     };
-    Table { columns, rows, left_out }
+    Table { columns, rows, footer }
 }
 
 impl Topic {
@@ -116,7 +128,7 @@ impl Topic {
                 if rejection.content().is_some() {
                     witnesses.reverse();
                 }
-                topic.marked(&witnesses);
+                topic.mark_witnesses(&witnesses);
                 if let (Some(fault), 1) = (rejection.content(), witnesses.len()) {
                     let writer = facts::last_writer(history, fault);
                     if let Some(writer) = writer {
@@ -126,7 +138,7 @@ impl Topic {
                 }
             }
             Finding::Lease(fault, _) => {
-                topic.marked(&[&fault.earlier, &fault.later]);
+                topic.mark_witnesses(&[&fault.earlier, &fault.later]);
                 topic.leases.insert(fault.lease);
             }
             Finding::Watch(fault) => {
@@ -161,13 +173,13 @@ impl Topic {
     /// Returns the topic of a lock violation.
     pub(super) fn of_lock(fault: &lock::Fault) -> Self {
         let mut topic = Self::default();
-        topic.marked(&[&fault.earlier, &fault.later]);
+        topic.mark_witnesses(&[&fault.earlier, &fault.later]);
         topic.leases.insert(fault.lock.lease);
         topic.locks.insert(fault.lock.name().to_vec());
         topic
     }
 
-    fn marked(&mut self, witnesses: &[&Witness]) {
+    fn mark_witnesses(&mut self, witnesses: &[&Witness]) {
         for (witness, mark) in witnesses.iter().zip(['A', 'B']) {
             match witness.number {
                 Some(number) => {
@@ -175,14 +187,14 @@ impl Topic {
                 }
                 None => match witness.client {
                     Some(client) => drop(self.grants.insert((client, witness.invoked), mark)),
-                    None => self.end = Some(mark),
+                    None => self.lease_end = Some(mark),
                 },
             }
         }
     }
 
     /// Adds the keys and leases that the marked operations refer to.
-    fn learn(&mut self, history: &History) {
+    fn add_keys_and_leases(&mut self, history: &History) {
         let marked: Vec<&Operation> = history
             .operations()
             .iter()
@@ -203,7 +215,7 @@ impl Topic {
             let marked = self.operations.contains_key(&operation.number);
             (!marked, std::cmp::Reverse(operation.invoked))
         });
-        shown.truncate(MOST);
+        shown.truncate(MAX_OPERATIONS);
         let hidden = all.len() - shown.len();
         (shown, hidden)
     }

@@ -29,14 +29,14 @@ pub(super) struct Table {
     pub(super) columns: Vec<String>,
     pub(super) rows: Vec<Row>,
     /// A note about omitted operations, or empty.
-    pub(super) left_out: String,
+    pub(super) footer: String,
 }
 
-const WIDE: usize = 64;
+const MAX_CELL_CHARS: usize = 64;
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let cells: Vec<String> = self.rows.iter().map(|row| shortened(&row.text)).collect();
+        let cells: Vec<String> = self.rows.iter().map(|row| truncate_cell(&row.text)).collect();
         let width = |column: usize| {
             let own = self.rows.iter().zip(&cells).filter(|(row, _)| row.column == column);
             let widest = own.map(|(_, cell)| cell.chars().count()).max().unwrap_or(0);
@@ -54,8 +54,8 @@ impl fmt::Display for Table {
             texts[row.column] = cell;
             line(f, &texts, &widths)?;
         }
-        if !self.left_out.is_empty() {
-            writeln!(f, "({})", self.left_out)?;
+        if !self.footer.is_empty() {
+            writeln!(f, "({})", self.footer)?;
         }
         Ok(())
     }
@@ -64,8 +64,8 @@ impl fmt::Display for Table {
 /// Writes one line, omitting trailing empty cells.
 fn line(f: &mut fmt::Formatter<'_>, texts: &[&str], widths: &[usize]) -> fmt::Result {
     let last = texts.iter().rposition(|text| !text.is_empty()).unwrap_or(0);
-    for (place, (text, width)) in texts.iter().zip(widths).enumerate().take(last + 1) {
-        if place < last {
+    for (index, (text, width)) in texts.iter().zip(widths).enumerate().take(last + 1) {
+        if index < last {
             write!(f, " | {text:<width$}")?;
         } else {
             write!(f, " | {text}")?;
@@ -74,11 +74,11 @@ fn line(f: &mut fmt::Formatter<'_>, texts: &[&str], widths: &[usize]) -> fmt::Re
     writeln!(f)
 }
 
-fn shortened(text: &str) -> String {
-    if text.chars().count() <= WIDE {
+fn truncate_cell(text: &str) -> String {
+    if text.chars().count() <= MAX_CELL_CHARS {
         return text.to_owned();
     }
-    let mut short: String = text.chars().take(WIDE - 3).collect();
+    let mut short: String = text.chars().take(MAX_CELL_CHARS - 3).collect();
     short.push_str("...");
     short
 }

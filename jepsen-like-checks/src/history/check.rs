@@ -56,9 +56,9 @@ impl fmt::Display for Malformed {
             Self::WatchUsedTwice(WatchNumber(watch)) => {
                 write!(f, "duplicate watch {watch}; watch numbers must be unique")
             }
-            Self::WatchOutOfTime(WatchNumber(watch), Micros(at), Micros(least)) => write!(
+            Self::WatchOutOfTime(WatchNumber(watch), Micros(at), Micros(previous)) => write!(
                 f,
-                "watch {watch} has timestamp {at} after timestamp {least}; its request, messages \
+                "watch {watch} has timestamp {at} after timestamp {previous}; its request, messages \
                  and end must be in chronological order",
             ),
             Self::EndsBeforeItBegins(Micros(from), Micros(until)) => {
@@ -110,23 +110,25 @@ pub(super) fn operation(operation: &Operation) -> Result<(), Malformed> {
     if let Some(returned) = operation.returned().filter(|returned| *returned < invoked) {
         return Err(Malformed::ReturnedBeforeInvoked(number, invoked, returned));
     }
-    let asked = operation.request.kind();
-    if let Some(answered) = operation.response().map(Response::kind).filter(|kind| *kind != asked) {
-        return Err(Malformed::WrongResponse(number, asked, answered));
+    let request_kind = operation.request.kind();
+    if let Some(response_kind) =
+        operation.response().map(Response::kind).filter(|kind| *kind != request_kind)
+    {
+        return Err(Malformed::WrongResponse(number, request_kind, response_kind));
     }
-    match impossible(&operation.request) {
+    match invalid_revision(&operation.request) {
         Some(revision) => Err(Malformed::NoSuchRevision(number, revision)),
         None => Ok(()),
     }
 }
 
 /// Returns a read revision below 1, which a history must record as `None`.
-fn impossible(request: &Request) -> Option<Revision> {
-    let of = |range: &RangeRequest| range.revision.filter(|revision| revision.0 < 1);
+fn invalid_revision(request: &Request) -> Option<Revision> {
+    let check_range = |range: &RangeRequest| range.revision.filter(|revision| revision.0 < 1);
     match request {
-        Request::Range(range) => of(range),
+        Request::Range(range) => check_range(range),
         Request::Txn(txn) => txn.operations().find_map(|operation| match operation {
-            TxnOperation::Range(range) => of(range),
+            TxnOperation::Range(range) => check_range(range),
             TxnOperation::Put(_) | TxnOperation::DeleteRange(_) | TxnOperation::Txn(_) => None,
         }),
         Request::Put(_)
@@ -141,8 +143,8 @@ fn impossible(request: &Request) -> Option<Revision> {
 }
 
 fn watch(watch: &Watch) -> Result<(), Malformed> {
-    let mut moments = watch.messages.iter().map(|message| message.at).chain(watch.end.at());
-    moments
+    let mut times = watch.messages.iter().map(|message| message.at).chain(watch.end.at());
+    times
         .try_fold(watch.invoked, |before, at| {
             if at < before {
                 Err(Malformed::WatchOutOfTime(watch.number, at, before))

@@ -42,8 +42,8 @@ impl Operation {
     /// that it executed, in order.
     pub(crate) fn parts(&self) -> impl Iterator<Item = Exchange<'_>> {
         let (mut own, mut inner) = (self.exchange(), Vec::new());
-        if let Some(Exchange::Txn(asked, told)) = own {
-            add_parts(asked.branch(told.succeeded), &told.responses, &mut inner);
+        if let Some(Exchange::Txn(request, response)) = own {
+            add_parts(request.branch(response.succeeded), &response.responses, &mut inner);
             own = None;
         }
         own.into_iter().chain(inner)
@@ -53,8 +53,8 @@ impl Operation {
     pub(crate) fn current_reads(&self) -> impl Iterator<Item = (&RangeRequest, &RangeResponse)> {
         let is_current = !self.request.is_serializable();
         self.parts().filter_map(move |part| {
-            let Exchange::Range(asked, told) = part else { return None };
-            (is_current && asked.revision.is_none()).then_some((asked, told))
+            let Exchange::Range(request, response) = part else { return None };
+            (is_current && request.revision.is_none()).then_some((request, response))
         })
     }
 
@@ -62,27 +62,31 @@ impl Operation {
     #[must_use]
     pub fn exchange(&self) -> Option<Exchange<'_>> {
         Some(match (&self.request, self.response()?) {
-            (Request::Put(asked), Response::Put(told)) => Exchange::Put(asked, told),
-            (Request::Range(asked), Response::Range(told)) => Exchange::Range(asked, told),
-            (Request::DeleteRange(asked), Response::DeleteRange(told)) => {
-                Exchange::DeleteRange(asked, told)
+            (Request::Put(request), Response::Put(response)) => Exchange::Put(request, response),
+            (Request::Range(request), Response::Range(response)) => {
+                Exchange::Range(request, response)
             }
-            (Request::Txn(asked), Response::Txn(told)) => Exchange::Txn(asked, told),
-            (Request::Compact(asked), Response::Compact(told)) => Exchange::Compact(asked, told),
-            (Request::LeaseGrant(asked), Response::LeaseGrant(told)) => {
-                Exchange::LeaseGrant(asked, told)
+            (Request::DeleteRange(request), Response::DeleteRange(response)) => {
+                Exchange::DeleteRange(request, response)
             }
-            (Request::LeaseRevoke(asked), Response::LeaseRevoke(told)) => {
-                Exchange::LeaseRevoke(asked, told)
+            (Request::Txn(request), Response::Txn(response)) => Exchange::Txn(request, response),
+            (Request::Compact(request), Response::Compact(response)) => {
+                Exchange::Compact(request, response)
             }
-            (Request::LeaseKeepAlive(asked), Response::LeaseKeepAlive(told)) => {
-                Exchange::LeaseKeepAlive(asked, told)
+            (Request::LeaseGrant(request), Response::LeaseGrant(response)) => {
+                Exchange::LeaseGrant(request, response)
             }
-            (Request::LeaseTimeToLive(asked), Response::LeaseTimeToLive(told)) => {
-                Exchange::LeaseTimeToLive(asked, told)
+            (Request::LeaseRevoke(request), Response::LeaseRevoke(response)) => {
+                Exchange::LeaseRevoke(request, response)
             }
-            (Request::LeaseLeases(asked), Response::LeaseLeases(told)) => {
-                Exchange::LeaseLeases(asked, told)
+            (Request::LeaseKeepAlive(request), Response::LeaseKeepAlive(response)) => {
+                Exchange::LeaseKeepAlive(request, response)
+            }
+            (Request::LeaseTimeToLive(request), Response::LeaseTimeToLive(response)) => {
+                Exchange::LeaseTimeToLive(request, response)
+            }
+            (Request::LeaseLeases(request), Response::LeaseLeases(response)) => {
+                Exchange::LeaseLeases(request, response)
             }
             // In a valid history, a response has the same kind as its request.
             (
@@ -102,20 +106,24 @@ impl Operation {
     }
 }
 
-fn add_parts<'h>(branch: &'h [TxnOperation], told: &'h [TxnResult], parts: &mut Vec<Exchange<'h>>) {
-    for pair in branch.iter().zip(told) {
+fn add_parts<'h>(
+    branch: &'h [TxnOperation],
+    response: &'h [TxnResult],
+    parts: &mut Vec<Exchange<'h>>,
+) {
+    for pair in branch.iter().zip(response) {
         match pair {
-            (TxnOperation::Put(asked), TxnResult::Put(told)) => {
-                parts.push(Exchange::Put(asked, told));
+            (TxnOperation::Put(request), TxnResult::Put(response)) => {
+                parts.push(Exchange::Put(request, response));
             }
-            (TxnOperation::Range(asked), TxnResult::Range(told)) => {
-                parts.push(Exchange::Range(asked, told));
+            (TxnOperation::Range(request), TxnResult::Range(response)) => {
+                parts.push(Exchange::Range(request, response));
             }
-            (TxnOperation::DeleteRange(asked), TxnResult::DeleteRange(told)) => {
-                parts.push(Exchange::DeleteRange(asked, told));
+            (TxnOperation::DeleteRange(request), TxnResult::DeleteRange(response)) => {
+                parts.push(Exchange::DeleteRange(request, response));
             }
-            (TxnOperation::Txn(asked), TxnResult::Txn(told)) => {
-                add_parts(asked.branch(told.succeeded), &told.responses, parts);
+            (TxnOperation::Txn(request), TxnResult::Txn(response)) => {
+                add_parts(request.branch(response.succeeded), &response.responses, parts);
             }
             // The linearizability checker reports mismatched kinds.
             (

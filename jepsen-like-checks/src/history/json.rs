@@ -164,8 +164,8 @@ impl<R: BufRead> Reader<R> {
             records.push(record?);
             lines.push(self.line);
         }
-        let history = History::of(records).map_err(|(place, malformed)| ReadError {
-            line: lines[place],
+        let history = History::of(records).map_err(|(index, malformed)| ReadError {
+            line: lines[index],
             problem: Problem::Malformed(malformed),
         })?;
         Ok(history.with_locks(self.locks))
@@ -208,16 +208,20 @@ impl<R: BufRead> Reader<R> {
     fn advance(&mut self) -> Result<bool, Problem> {
         self.line += 1;
         self.buffer.clear();
-        let most = (self.limit as u64).saturating_add(1);
-        self.input.by_ref().take(most).read_until(b'\n', &mut self.buffer).map_err(Problem::Io)?;
-        let some = !self.buffer.is_empty();
+        let max_bytes = (self.limit as u64).saturating_add(1);
+        self.input
+            .by_ref()
+            .take(max_bytes)
+            .read_until(b'\n', &mut self.buffer)
+            .map_err(Problem::Io)?;
+        let has_line = !self.buffer.is_empty();
         if self.buffer.ends_with(b"\n") {
             self.buffer.pop();
         }
         if self.buffer.len() > self.limit {
             return Err(Problem::TooLong(self.limit));
         }
-        Ok(some)
+        Ok(has_line)
     }
 }
 

@@ -142,14 +142,14 @@ pub struct RangeRequest {
 
 impl RangeRequest {
     /// Whether the response lists every key in the range.
-    pub(crate) fn is_whole(&self, told: &RangeResponse) -> bool {
-        !(told.more || self.count_only || self.is_filtered())
+    pub(crate) fn lists_all_keys(&self, response: &RangeResponse) -> bool {
+        !(response.more || self.count_only || self.is_filtered())
     }
 
     /// Whether the response proves that `key` does not exist.
-    pub(crate) fn misses(&self, told: &RangeResponse, key: &[u8]) -> bool {
-        let is_shown = || told.kvs.binary_search_by(|pair| pair.key[..].cmp(key)).is_ok();
-        self.is_whole(told) && self.keys().contains(key) && !is_shown()
+    pub(crate) fn proves_absent(&self, response: &RangeResponse, key: &[u8]) -> bool {
+        let is_returned = || response.kvs.binary_search_by(|kv| kv.key[..].cmp(key)).is_ok();
+        self.lists_all_keys(response) && self.keys().contains(key) && !is_returned()
     }
 
     /// Returns the key range to read.
@@ -170,10 +170,10 @@ impl RangeRequest {
     /// Whether a key with these revisions passes the revision filters.
     #[must_use]
     pub fn admits(&self, create: Revision, modified: Revision) -> bool {
-        self.min_mod_revision.is_none_or(|least| least <= modified)
-            && self.max_mod_revision.is_none_or(|most| modified <= most)
-            && self.min_create_revision.is_none_or(|least| least <= create)
-            && self.max_create_revision.is_none_or(|most| create <= most)
+        self.min_mod_revision.is_none_or(|min| min <= modified)
+            && self.max_mod_revision.is_none_or(|max| modified <= max)
+            && self.min_create_revision.is_none_or(|min| min <= create)
+            && self.max_create_revision.is_none_or(|max| create <= max)
     }
 }
 
@@ -416,7 +416,7 @@ impl Response {
     }
 
     /// Returns the revision that a put, delete or transaction created, if it changed anything.
-    pub(crate) fn made(&self) -> Option<Revision> {
+    pub(crate) fn written_revision(&self) -> Option<Revision> {
         let changes = match self {
             Self::Put(_) => true,
             Self::DeleteRange(delete) => delete.deleted > 0,

@@ -219,7 +219,7 @@ impl Request {
     pub(crate) fn puts(&self) -> impl Iterator<Item = &PutRequest> {
         let own = if let Self::Put(put) = self { Some(put) } else { None };
         own.into_iter().chain(
-            self.of_txn()
+            self.txn_operations()
                 .filter_map(|it| if let TxnOperation::Put(put) = it { Some(put) } else { None }),
         )
     }
@@ -227,12 +227,12 @@ impl Request {
     /// Returns all deletes that the request may execute, in any branch.
     pub(crate) fn deletes(&self) -> impl Iterator<Item = &DeleteRangeRequest> {
         let own = if let Self::DeleteRange(delete) = self { Some(delete) } else { None };
-        own.into_iter().chain(self.of_txn().filter_map(|it| {
+        own.into_iter().chain(self.txn_operations().filter_map(|it| {
             if let TxnOperation::DeleteRange(delete) = it { Some(delete) } else { None }
         }))
     }
 
-    fn of_txn(&self) -> impl Iterator<Item = &TxnOperation> {
+    fn txn_operations(&self) -> impl Iterator<Item = &TxnOperation> {
         let txn = if let Self::Txn(txn) = self { Some(txn) } else { None };
         txn.into_iter().flat_map(TxnRequest::operations)
     }

@@ -19,7 +19,7 @@ use crate::model::kv::Refused;
 
 /// An operation or recorded expiration that reveals something about a lease.
 pub(super) struct Statement<'h> {
-    by: By<'h>,
+    source: Source<'h>,
     pub(super) invoked: Micros,
     pub(super) returned: Option<Micros>,
     /// The granted or renewed TTL in seconds, or 0 for other statements.
@@ -32,16 +32,16 @@ pub(super) struct Statement<'h> {
 }
 
 /// The record that the statement is from.
-enum By<'h> {
+enum Source<'h> {
     Operation(&'h Operation),
     RecordedEnd(&'h LeaseEnd),
 }
 
 impl Statement<'_> {
     pub(super) fn witness(&self) -> Witness {
-        match self.by {
-            By::Operation(operation) => Witness::from(operation),
-            By::RecordedEnd(end) => Witness::from(end),
+        match self.source {
+            Source::Operation(operation) => Witness::from(operation),
+            Source::RecordedEnd(end) => Witness::from(end),
         }
     }
 
@@ -62,9 +62,9 @@ impl Statement<'_> {
 }
 
 /// An index that finds the latest-invoked statement among those that returned before a given one.
-pub(super) struct Latest<'s, 'h>(Vec<(Micros, &'s Statement<'h>)>);
+pub(super) struct LatestBefore<'s, 'h>(Vec<(Micros, &'s Statement<'h>)>);
 
-impl<'s, 'h> Latest<'s, 'h> {
+impl<'s, 'h> LatestBefore<'s, 'h> {
     pub(super) fn of(statements: &'s [Statement<'h>]) -> Self {
         let ended = statements.iter().filter_map(|it| Some((it.returned?, it)));
         let mut ended: Vec<_> = ended.collect();
@@ -82,9 +82,9 @@ impl<'s, 'h> Latest<'s, 'h> {
 }
 
 /// Statements sorted by invocation time.
-pub(super) struct Begun<'s, 'h>(Vec<&'s Statement<'h>>);
+pub(super) struct ByInvocation<'s, 'h>(Vec<&'s Statement<'h>>);
 
-impl<'s, 'h> Begun<'s, 'h> {
+impl<'s, 'h> ByInvocation<'s, 'h> {
     pub(super) fn of(statements: impl IntoIterator<Item = &'s Statement<'h>>) -> Self {
         let mut all: Vec<_> = statements.into_iter().collect();
         all.sort_by_key(|it| it.invoked);
@@ -146,7 +146,7 @@ pub(super) struct Evidence<'h> {
     pub(super) grants: Vec<Statement<'h>>,
     pub(super) attempts: Vec<Statement<'h>>,
     pub(super) revokes: Vec<Statement<'h>>,
-    pub(super) deaths: Vec<Statement<'h>>,
+    pub(super) removals: Vec<Statement<'h>>,
     pub(super) alive: Vec<Statement<'h>>,
     pub(super) reads: Vec<Statement<'h>>,
 }
@@ -169,14 +169,14 @@ pub(super) fn of_leases(history: &History) -> BTreeMap<Lease, Evidence<'_>> {
     for (lease, read) in super::vanished::reads(history) {
         // If the ID was granted more than once, any of those leases may have deleted the key.
         if let Some(evidence) = all.get_mut(&lease).filter(|evidence| evidence.grants.len() == 1) {
-            evidence.deaths.push(statement(read, 0));
+            evidence.removals.push(statement(read, 0));
         }
     }
     for end in history.lease_ends() {
         if let Some(evidence) = all.get_mut(&end.lease) {
             let at = end.at;
-            evidence.deaths.push(Statement {
-                by: By::RecordedEnd(end),
+            evidence.removals.push(Statement {
+                source: Source::RecordedEnd(end),
                 invoked: at,
                 returned: Some(at),
                 ttl: 0,
@@ -190,10 +190,10 @@ pub(super) fn of_leases(history: &History) -> BTreeMap<Lease, Evidence<'_>> {
 }
 
 fn add_grant<'h>(all: &mut BTreeMap<Lease, Evidence<'h>>, operation: &'h Operation) {
-    let Request::LeaseGrant(asked) = &operation.request else { return };
+    let Request::LeaseGrant(request) = &operation.request else { return };
     let (lease, ttl) = match (&operation.outcome, operation.response()) {
-        (_, Some(Response::LeaseGrant(told))) => (Some(told.lease), told.ttl),
-        (Outcome::Unknown { .. }, _) => (asked.lease, asked.ttl),
+        (_, Some(Response::LeaseGrant(response))) => (Some(response.lease), response.ttl),
+        (Outcome::Unknown { .. }, _) => (request.lease, request.ttl),
         (Outcome::Ok { .. } | Outcome::Refused { .. }, _) => (None, 0),
     };
     let Some(lease) = lease else { return };
@@ -207,13 +207,13 @@ fn add_grant<'h>(all: &mut BTreeMap<Lease, Evidence<'h>>, operation: &'h Operati
 
 fn statement(operation: &Operation, ttl: i64) -> Statement<'_> {
     let applied = match operation.response() {
-        Some(Response::LeaseGrant(told)) => Some(told.revision),
-        Some(Response::LeaseRevoke(told)) => Some(told.revision),
+        Some(Response::LeaseGrant(response)) => Some(response.revision),
+        Some(Response::LeaseRevoke(response)) => Some(response.revision),
         Some(_) | None => None,
     };
     Statement {
         applied,
-        by: By::Operation(operation),
+        source: Source::Operation(operation),
         invoked: operation.invoked,
         returned: operation.returned(),
         ttl,
@@ -243,10 +243,10 @@ fn named_lease(request: &Request) -> Option<Lease> {
 impl<'h> Evidence<'h> {
     fn add(&mut self, operation: &'h Operation) {
         match &operation.outcome {
-            Outcome::Ok { .. } => self.add_answered(operation),
+            Outcome::Ok { .. } => self.add_successful(operation),
             Outcome::Refused { refusal, .. } => match Refused::of(&refusal.message) {
                 Some(Refused::LeaseExists) => self.alive.push(statement(operation, 0)),
-                Some(Refused::LeaseNotFound) => self.deaths.push(statement(operation, 0)),
+                Some(Refused::LeaseNotFound) => self.removals.push(statement(operation, 0)),
                 Some(_) | None => {}
             },
             Outcome::Unknown { .. } => match &operation.request {
@@ -264,22 +264,22 @@ impl<'h> Evidence<'h> {
         }
     }
 
-    fn add_answered(&mut self, operation: &'h Operation) {
+    fn add_successful(&mut self, operation: &'h Operation) {
         let Some(exchange) = operation.exchange() else { return };
         match exchange {
-            Exchange::LeaseKeepAlive(_, told) if told.ttl > 0 => {
-                self.acknowledged.push(statement(operation, told.ttl));
-                self.attempts.push(statement(operation, told.ttl));
-                self.alive.push(statement(operation, told.ttl));
+            Exchange::LeaseKeepAlive(_, response) if response.ttl > 0 => {
+                self.acknowledged.push(statement(operation, response.ttl));
+                self.attempts.push(statement(operation, response.ttl));
+                self.alive.push(statement(operation, response.ttl));
             }
-            Exchange::LeaseKeepAlive(..) => self.deaths.push(statement(operation, 0)),
-            Exchange::LeaseTimeToLive(_, told) if told.is_gone() => {
-                self.deaths.push(statement(operation, 0));
+            Exchange::LeaseKeepAlive(..) => self.removals.push(statement(operation, 0)),
+            Exchange::LeaseTimeToLive(_, response) if response.is_gone() => {
+                self.removals.push(statement(operation, 0));
             }
             Exchange::LeaseTimeToLive(..) => self.alive.push(statement(operation, 0)),
             Exchange::LeaseRevoke(..) => {
                 self.revokes.push(statement(operation, 0));
-                self.deaths.push(statement(operation, 0));
+                self.removals.push(statement(operation, 0));
                 self.alive.push(statement(operation, 0));
             }
             Exchange::Put(..)
@@ -296,10 +296,11 @@ impl<'h> Evidence<'h> {
 /// Records the leases that have attached keys, according to a put or a linearizable read of the
 /// current revision.
 fn add_attached<'h>(all: &mut BTreeMap<Lease, Evidence<'h>>, operation: &'h Operation) {
-    let shown = operation.current_reads().flat_map(|(_, told)| &told.kvs).map(|pair| pair.lease);
+    let shown =
+        operation.current_reads().flat_map(|(_, response)| &response.kvs).map(|kv| kv.lease);
     let put = operation.parts().map(|part| {
-        let Exchange::Put(asked, _) = part else { return None };
-        asked.lease
+        let Exchange::Put(request, _) = part else { return None };
+        request.lease
     });
     let mut leases: Vec<Lease> = shown.chain(put).flatten().collect();
     leases.sort_unstable();

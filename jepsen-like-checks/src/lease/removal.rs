@@ -15,24 +15,24 @@ use crate::history::{EventKind, History, Lease, Request, Revealed, Revision, Wat
 use crate::linearizable::Witness;
 
 /// A lease expiration or revocation that created a revision.
-struct End {
+struct Removal {
     lease: Lease,
     witness: Witness,
     /// Whether it certainly created the revision. A revocation may just report the current one.
-    sure: bool,
+    is_certain: bool,
 }
 
 pub(super) fn check(history: &History, counters: &mut Counters) -> Result<(), Box<Fault>> {
     let mut log: Vec<&Revealed> = history.revealed().iter().collect();
     log.sort_by_key(|revealed| revealed.revision);
-    let ends = ends(history);
+    let removals = removals_by_revision(history);
     let mut leases: BTreeMap<&[u8], Lease> = BTreeMap::new();
     let mut attached: BTreeMap<Lease, BTreeSet<&[u8]>> = BTreeMap::new();
     for (revealed, expected) in log.into_iter().zip(2..) {
         if revealed.revision != Revision(expected) {
             return Ok(()); // A revision is missing, so it is not known what was attached.
         }
-        if let Some(end) = ends.get(&revealed.revision) {
+        if let Some(end) = removals.get(&revealed.revision) {
             counters.removals += 1;
             check_removal(end, attached.entry(end.lease).or_default(), &revealed.events)?;
         }
@@ -51,16 +51,20 @@ pub(super) fn check(history: &History, counters: &mut Counters) -> Result<(), Bo
 
 /// Returns the removals by revision: recorded expirations, and revocations whose revision no other
 /// write can have created.
-fn ends(history: &History) -> BTreeMap<Revision, End> {
-    let written: BTreeSet<Revision> =
-        history.operations().iter().filter_map(|operation| operation.response()?.made()).collect();
+fn removals_by_revision(history: &History) -> BTreeMap<Revision, Removal> {
+    let written: BTreeSet<Revision> = history
+        .operations()
+        .iter()
+        .filter_map(|operation| operation.response()?.written_revision())
+        .collect();
     let revokes = history.operations().iter().filter_map(|operation| {
-        let (Request::LeaseRevoke(asked), Some(response)) =
+        let (Request::LeaseRevoke(request), Some(response)) =
             (&operation.request, operation.response())
         else {
             return None;
         };
-        let end = End { lease: asked.lease, witness: Witness::from(operation), sure: false };
+        let end =
+            Removal { lease: request.lease, witness: Witness::from(operation), is_certain: false };
         Some((response.revision(), end))
     });
     let deletes: BTreeSet<Revision> = history
@@ -78,38 +82,38 @@ fn ends(history: &History) -> BTreeMap<Revision, End> {
     let revokes = revokes.filter(|(revision, _)| {
         !unknown && deletes.contains(revision) && !written.contains(revision)
     });
-    let mut ends: BTreeMap<Revision, End> = revokes.collect();
+    let mut removals: BTreeMap<Revision, Removal> = revokes.collect();
     for end in history.lease_ends() {
         if let Some(revision) = end.revision {
             let witness = Witness::from(end);
-            ends.insert(revision, End { lease: end.lease, witness, sure: true });
+            removals.insert(revision, Removal { lease: end.lease, witness, is_certain: true });
         }
     }
-    ends
+    removals
 }
 
 /// Compares the events of a removal with the keys that were attached to the lease.
 fn check_removal(
-    end: &End,
-    ours: &BTreeSet<&[u8]>,
+    end: &Removal,
+    attached: &BTreeSet<&[u8]>,
     events: &[WatchEvent],
 ) -> Result<(), Box<Fault>> {
     let fault = |rule, what: String| {
         let (earlier, later) = (end.witness.clone(), end.witness.clone());
         Err(Box::new(Fault { rule, lease: end.lease, earlier, later, what }))
     };
-    if !end.sure && events.iter().all(|event| !ours.contains(&event.kv.key[..])) {
+    if !end.is_certain && events.iter().all(|event| !attached.contains(&event.kv.key[..])) {
         return Ok(()); // Removing another lease created the revision.
     }
     for event in events {
-        if event.kind != EventKind::Delete || !ours.contains(&event.kv.key[..]) {
+        if event.kind != EventKind::Delete || !attached.contains(&event.kv.key[..]) {
             let what =
                 format!("its removal changed {}, which was not attached to it", event.kv.key);
             return fault(Rule::KeyTaken, what);
         }
     }
-    let gone: BTreeSet<&[u8]> = events.iter().map(|event| &event.kv.key[..]).collect();
-    match ours.difference(&gone).next() {
+    let deleted: BTreeSet<&[u8]> = events.iter().map(|event| &event.kv.key[..]).collect();
+    match attached.difference(&deleted).next() {
         Some(key) => {
             let what = format!("its removal did not delete \"{}\"", key.escape_ascii());
             fault(Rule::KeyLeft, what)

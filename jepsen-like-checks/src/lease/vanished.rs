@@ -28,10 +28,10 @@ type Write<'h> = (KeyRange<'h>, Option<Lease>);
 #[derive(Default)]
 struct Pass<'h> {
     /// Keys that only the removal of their lease can delete, with the return time of their put.
-    there: BTreeMap<&'h [u8], (Lease, Micros)>,
+    leased_keys: BTreeMap<&'h [u8], (Lease, Micros)>,
     /// Invoked writes, by key (`None` for a range) and by the latest time at which they can take
     /// effect.
-    begun: HashMap<Option<&'h [u8]>, BTreeMap<Micros, Vec<Write<'h>>>>,
+    invoked_writes: HashMap<Option<&'h [u8]>, BTreeMap<Micros, Vec<Write<'h>>>>,
     missed: Vec<(Lease, &'h Operation)>,
 }
 
@@ -64,41 +64,49 @@ impl<'h> Pass<'h> {
         for (keys, lease) in writes(operation) {
             let others = self.within(keys).filter(|(_, (own, _))| Some(*own) != lease);
             let others: Vec<&[u8]> = others.map(|(key, _)| key).collect();
-            others.into_iter().for_each(|key| _ = self.there.remove(key));
+            others.into_iter().for_each(|key| _ = self.leased_keys.remove(key));
             let key = matches!(keys, KeyRange::One(_)).then(|| keys.first());
-            self.begun.entry(key).or_default().entry(until).or_default().push((keys, lease));
+            self.invoked_writes
+                .entry(key)
+                .or_default()
+                .entry(until)
+                .or_default()
+                .push((keys, lease));
         }
     }
 
     fn end(&mut self, operation: &'h Operation, at: Micros) {
-        for (asked, told) in operation.current_reads().filter(|(asked, told)| asked.is_whole(told))
+        for (request, response) in
+            operation.current_reads().filter(|(request, response)| request.lists_all_keys(response))
         {
-            let due = self.within(asked.keys()).filter(|(_, (_, put))| *put < operation.invoked);
-            let gone: Vec<_> = due.filter(|(key, _)| asked.misses(told, key)).collect();
+            let due = self.within(request.keys()).filter(|(_, (_, put))| *put < operation.invoked);
+            let gone: Vec<_> =
+                due.filter(|(key, _)| request.proves_absent(response, key)).collect();
             for (key, (lease, _)) in gone {
-                self.there.remove(key);
+                self.leased_keys.remove(key);
                 self.missed.push((lease, operation));
             }
         }
         for part in operation.parts() {
             if let Exchange::Put(put, _) = part
                 && let Some(lease) = put.lease
-                && !self.may_be_undone(&put.key, lease, operation.invoked)
+                && !self.may_be_detached(&put.key, lease, operation.invoked)
             {
-                self.there.entry(&put.key).or_insert((lease, at));
+                self.leased_keys.entry(&put.key).or_insert((lease, at));
             }
         }
     }
 
     /// Whether an invoked write may detach `key` from `lease` at or after `from`.
-    fn may_be_undone(&self, key: &'h [u8], lease: Lease, from: Micros) -> bool {
-        let begun = [Some(key), None].into_iter().filter_map(|key| self.begun.get(&key));
-        let mut writes = begun.flat_map(|begun| begun.range(from..)).flat_map(|(_, writes)| writes);
+    fn may_be_detached(&self, key: &'h [u8], lease: Lease, from: Micros) -> bool {
+        let invoked = [Some(key), None].into_iter().filter_map(|key| self.invoked_writes.get(&key));
+        let mut writes =
+            invoked.flat_map(|invoked| invoked.range(from..)).flat_map(|(_, writes)| writes);
         writes.any(|(keys, other)| *other != Some(lease) && keys.contains(key))
     }
 
     fn within(&self, range: KeyRange<'_>) -> impl Iterator<Item = (&'h [u8], (Lease, Micros))> {
-        let from_first = self.there.range::<[u8], _>((Included(range.first()), Unbounded));
+        let from_first = self.leased_keys.range::<[u8], _>((Included(range.first()), Unbounded));
         from_first.map(|(key, put)| (*key, *put)).take_while(move |(key, _)| range.contains(key))
     }
 }
@@ -108,6 +116,6 @@ fn writes(operation: &Operation) -> impl Iterator<Item = Write<'_>> {
     let puts = operation.request.puts().filter(|put| !put.ignore_lease);
     let puts = puts.map(|put| (KeyRange::One(&put.key), put.lease));
     let deletes = operation.request.deletes().map(|delete| (delete.keys(), None));
-    let is_refused = matches!(operation.outcome, Outcome::Refused { .. });
-    puts.chain(deletes).filter(move |_| !is_refused)
+    let is_rejected = matches!(operation.outcome, Outcome::Refused { .. });
+    puts.chain(deletes).filter(move |_| !is_rejected)
 }

@@ -18,9 +18,9 @@
 //!
 //! - `index.rs`, `role.rs`, `partial_index.rs`, `keys.rs`, `txn_keys.rs`: sort the history by
 //!   revision.
-//! - `order.rs`, `refusals.rs`: check the rules that need no state.
+//! - `order.rs`, `errors.rs`: check the rules that need no state.
 //! - `gaps.rs`, `effects.rs`: find revisions without an acknowledged write.
-//! - `search.rs`, `store_state.rs`, `lease_states.rs`, `answers.rs`, `state_dependent.rs`,
+//! - `search.rs`, `store_state.rs`, `lease_states.rs`, `responses.rs`, `state_dependent.rs`,
 //!   `diagnose.rs`: replay the writes and compare the responses.
 //! - `candidate_writes.rs`, `fitting.rs`, `lease_timelines.rs`: find the writes that can fill a
 //!   gap.
@@ -33,12 +33,12 @@
 use super::{Budget, Counters, Rejection, Undecided, Verdict};
 use crate::history::History;
 
-mod answers;
 mod backjumping;
 mod candidate_writes;
 mod conflict;
 mod diagnose;
 mod effects;
+mod errors;
 mod fact_collector;
 mod fast_map;
 mod fitting;
@@ -52,7 +52,7 @@ mod lookahead;
 mod order;
 mod partial_index;
 mod passes;
-mod refusals;
+mod responses;
 mod role;
 mod search;
 mod state_dependent;
@@ -63,7 +63,7 @@ mod watched;
 
 use gaps::Gaps;
 use index::HistoryIndex;
-use search::{End, Search};
+use search::{Search, SearchResult};
 use watched::Watched;
 
 pub use passes::Passes;
@@ -71,7 +71,7 @@ pub use passes::Passes;
 /// Checks that a history is linearizable, using its revisions to order the writes.
 #[must_use]
 pub fn judge(history: &History, budget: Budget) -> Verdict {
-    judge_with(history, budget, Passes::suiting(history.operations().len()))
+    judge_with(history, budget, Passes::for_size(history.operations().len()))
 }
 
 /// Like `judge`, with control over parallelism. The verdict does not depend on `passes`.
@@ -86,8 +86,8 @@ pub fn judge_with(history: &History, budget: Budget, passes: Passes) -> Verdict 
 fn decide(history: &History, budget: Budget, passes: Passes) -> Result<Verdict, Box<Rejection>> {
     let index = HistoryIndex::new(history, passes)?;
     let order = order::check(&index)?;
-    let refusals = || {
-        refusals::check(&index, &order)?;
+    let check_errors = || {
+        errors::check(&index, &order)?;
         Ok(Counters::of(history))
     };
     let replay = || {
@@ -95,17 +95,17 @@ fn decide(history: &History, budget: Budget, passes: Passes) -> Result<Verdict, 
         let watched = Watched::new(history.watches(), &index, &gaps);
         Ok(Search::new(&index, &gaps, &order, watched).run(budget.steps))
     };
-    let (counters, end) = passes.both(refusals, replay)?;
+    let (counters, end) = passes.try_join(check_errors, replay)?;
     match end {
-        End::Agreed { took_effect, steps } => {
+        SearchResult::Agreed { took_effect, steps } => {
             let counters = Counters { took_effect, steps, ..counters };
             Ok(Verdict::Linearizable(counters))
         }
-        End::Disagreed { closest, tried: false } => Err(closest),
-        End::Disagreed { closest, tried: true } => {
-            let unseen = index.unanswered_writes.len() + index.known_leases.granted.len();
+        SearchResult::Disagreed { closest, tried: false } => Err(closest),
+        SearchResult::Disagreed { closest, tried: true } => {
+            let unseen = index.indeterminate_writes.len() + index.known_leases.granted.len();
             Err(Box::new(Rejection::NoPlacement(unseen, closest)))
         }
-        End::Spent => Ok(Verdict::Unknown(Undecided::Steps(budget.steps))),
+        SearchResult::BudgetExhausted => Ok(Verdict::Unknown(Undecided::Steps(budget.steps))),
     }
 }

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use super::informative_refusal;
+use super::informative_error;
 use crate::history::{
     History, Lease, LeaseGrantRequest, Micros, Operation, Outcome, Request, Response, TxnOperation,
     TxnRequest, TxnResult,
@@ -41,7 +41,7 @@ impl KnownLeases {
         });
         if !recorded && history.lease_ends().is_empty() {
             known_leases.always_alive = unnamed();
-        } else if let Some(invoked) = nameless(operations) {
+        } else if let Some(invoked) = first_anonymous_grant(operations) {
             known_leases.possibly_granted =
                 unnamed().into_iter().map(|lease| (lease, invoked)).collect();
             known_leases.granted.extend(&known_leases.possibly_granted);
@@ -51,8 +51,8 @@ impl KnownLeases {
 
     /// Like the free function of the same name, but ignores "lease not found" for leases that the
     /// history does not record.
-    pub(super) fn informative_refusal(&self, operation: &Operation) -> Option<Refused> {
-        let reason = informative_refusal(operation)?;
+    pub(super) fn informative_error(&self, operation: &Operation) -> Option<Refused> {
+        let reason = informative_error(operation)?;
         if reason != Refused::LeaseNotFound || self.always_alive.is_empty() {
             return Some(reason);
         }
@@ -65,8 +65,8 @@ impl KnownLeases {
 /// Returns the lease that an operation may have granted, if its ID is known.
 pub(super) fn granted_by(operation: &Operation) -> Option<Lease> {
     match (&operation.request, &operation.outcome) {
-        (_, Outcome::Ok { response: Response::LeaseGrant(told), .. }) => Some(told.lease),
-        (Request::LeaseGrant(asked), Outcome::Unknown { .. }) => asked.lease,
+        (_, Outcome::Ok { response: Response::LeaseGrant(response), .. }) => Some(response.lease),
+        (Request::LeaseGrant(request), Outcome::Unknown { .. }) => request.lease,
         (_, Outcome::Ok { .. } | Outcome::Refused { .. } | Outcome::Unknown { .. }) => None,
     }
 }
@@ -77,12 +77,12 @@ fn granted(operations: &[Operation]) -> Vec<(Lease, Micros)> {
 }
 
 /// Returns the invocation time of the first indeterminate grant without an ID.
-fn nameless(operations: &[Operation]) -> Option<Micros> {
-    let nameless = operations.iter().filter(|operation| {
+fn first_anonymous_grant(operations: &[Operation]) -> Option<Micros> {
+    let anonymous = operations.iter().filter(|operation| {
         matches!(operation.request, Request::LeaseGrant(LeaseGrantRequest { lease: None, .. }))
             && matches!(operation.outcome, Outcome::Unknown { .. })
     });
-    nameless.map(|operation| operation.invoked).min()
+    anonymous.map(|operation| operation.invoked).min()
 }
 
 /// Returns the leases that a request may need.
@@ -95,18 +95,18 @@ pub(super) fn used_by(request: &Request) -> impl Iterator<Item = Lease> {
 /// Returns the leases used in the branches that a transaction executed.
 pub(super) fn used_by_txn(txn: &TxnRequest, response: &Response) -> Vec<Lease> {
     let mut leases = Vec::new();
-    if let Response::Txn(told) = response {
-        used_in(txn.branch(told.succeeded), &told.responses, &mut leases);
+    if let Response::Txn(reported) = response {
+        used_in(txn.branch(reported.succeeded), &reported.responses, &mut leases);
     }
     leases
 }
 
-fn used_in(branch: &[TxnOperation], told: &[TxnResult], leases: &mut Vec<Lease>) {
-    for (asked, told) in branch.iter().zip(told) {
-        match (asked, told) {
+fn used_in(branch: &[TxnOperation], response: &[TxnResult], leases: &mut Vec<Lease>) {
+    for (request, response) in branch.iter().zip(response) {
+        match (request, response) {
             (TxnOperation::Put(put), _) => leases.extend(put.lease),
-            (TxnOperation::Txn(nested), TxnResult::Txn(told)) => {
-                used_in(nested.branch(told.succeeded), &told.responses, leases);
+            (TxnOperation::Txn(nested), TxnResult::Txn(response)) => {
+                used_in(nested.branch(response.succeeded), &response.responses, leases);
             }
             (TxnOperation::Range(_) | TxnOperation::DeleteRange(_) | TxnOperation::Txn(_), _) => {}
         }

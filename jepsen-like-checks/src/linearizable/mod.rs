@@ -14,11 +14,11 @@
 
 use std::fmt;
 
+mod display;
 pub mod guided;
 mod known_leases;
 mod rejection;
 pub mod wgl;
-mod words;
 
 pub use rejection::{ContentFault, Flaw, OrderFault, Rejection, Scope, Witness};
 
@@ -127,10 +127,10 @@ impl Counters {
 
 /// Returns the error of a rejected operation, if it reveals the state of the store. Other errors
 /// are independent of the state, or ambiguous.
-fn informative_refusal(operation: &Operation) -> Option<Refused> {
+fn informative_error(operation: &Operation) -> Option<Refused> {
     let Outcome::Refused { refusal, .. } = &operation.outcome else { return None };
     let reason = Refused::of(&refusal.message)?;
-    let says_something = match &operation.request {
+    let is_informative = match &operation.request {
         Request::Range(range) => {
             let is_too_early = reason == Refused::FutureRevision && range.revision.is_some();
             !range.serializable && (is_too_early || reason == Refused::Compacted)
@@ -156,7 +156,7 @@ fn informative_refusal(operation: &Operation) -> Option<Refused> {
         | Request::LeaseTimeToLive(_)
         | Request::LeaseLeases(_) => false,
     };
-    says_something.then_some(reason)
+    is_informative.then_some(reason)
 }
 
 impl fmt::Display for Verdict {

@@ -32,11 +32,11 @@
 use std::collections::HashSet;
 
 use super::known_leases::KnownLeases;
-use super::{Budget, Counters, Rejection, Undecided, Verdict, Witness, informative_refusal};
+use super::{Budget, Counters, Rejection, Undecided, Verdict, Witness, informative_error};
 use crate::history::{
     History, LeaseGrantRequest, Micros, Operation, Outcome, Request, Response, Revision,
 };
-use crate::model::kv::{MOST_TTL, State};
+use crate::model::kv::{MAX_TTL, State};
 
 mod pending;
 
@@ -77,7 +77,7 @@ fn entry<'h>(known_leases: &KnownLeases, operation: &'h Operation) -> Option<Ent
     let returned = match (&operation.request, &operation.outcome) {
         (_, Outcome::Ok { returned, .. }) => Some(*returned),
         (_, Outcome::Refused { returned, .. }) => {
-            known_leases.informative_refusal(operation)?;
+            known_leases.informative_error(operation)?;
             Some(*returned)
         }
         // `KnownLeases::possibly_granted` covers the leases that it may have created.
@@ -100,7 +100,7 @@ struct Search<'h> {
     /// The placed entries in order, each with the state before it.
     placed: Vec<(usize, State)>,
     /// The Zobrist hash of the set of placed entries.
-    set: u128,
+    placed_hash: u128,
     seen: HashSet<(u128, u128)>,
     budget: Budget,
     steps: u64,
@@ -114,7 +114,7 @@ impl<'h> Search<'h> {
             pending: Pending::new(entries),
             state,
             placed: Vec::new(),
-            set: 0,
+            placed_hash: 0,
             seen: HashSet::new(),
             budget,
             steps: 0,
@@ -125,14 +125,14 @@ impl<'h> Search<'h> {
     fn run(mut self, history: &History) -> Verdict {
         let mut cursor = self.pending.first();
         while !self.pending.is_done() {
-            if let Some(undecided) = self.spent() {
+            if let Some(undecided) = self.charge_step() {
                 return Verdict::Unknown(undecided);
             }
             cursor = match self.pending.candidate(cursor) {
                 Some(entry) if self.place(entry) => self.pending.first(),
                 Some(_) => self.pending.after(cursor),
-                None => match self.take_back() {
-                    Some(entry) => self.pending.after(self.pending.place_of(entry)),
+                None => match self.backtrack() {
+                    Some(entry) => self.pending.after(self.pending.cursor_at(entry)),
                     None => return Verdict::Illegal(Box::new(self.stuck())),
                 },
             };
@@ -140,7 +140,7 @@ impl<'h> Search<'h> {
         Verdict::Linearizable(self.counters(history))
     }
 
-    fn spent(&mut self) -> Option<Undecided> {
+    fn charge_step(&mut self) -> Option<Undecided> {
         self.steps += 1;
         if self.steps > self.budget.steps {
             return Some(Undecided::Steps(self.budget.steps));
@@ -151,29 +151,29 @@ impl<'h> Search<'h> {
     /// Tries to place an entry next. Fails if the model disagrees, or if the same entries have led
     /// to the same state before.
     fn place(&mut self, entry: usize) -> bool {
-        let Some(after) = accepted(&self.state, self.pending.event(entry)) else {
+        let Some(after) = apply_event(&self.state, self.pending.event(entry)) else {
             return false;
         };
-        let set = self.set ^ zobrist_key(entry);
+        let set = self.placed_hash ^ zobrist_key(entry);
         if !self.seen.insert((set, after.digest())) {
             return false;
         }
-        self.set = set;
+        self.placed_hash = set;
         self.placed.push((entry, std::mem::replace(&mut self.state, after)));
-        self.pending.take_out(entry);
+        self.pending.remove(entry);
         true
     }
 
     /// Undoes the last placement, and returns its entry.
-    fn take_back(&mut self) -> Option<usize> {
+    fn backtrack(&mut self) -> Option<usize> {
         let stuck = self.pending.first_return();
         if self.deepest.is_none_or(|(placed, _)| placed < self.placed.len()) {
             self.deepest = stuck.map(|entry| (self.placed.len(), entry));
         }
         let (entry, state) = self.placed.pop()?;
         self.state = state;
-        self.set ^= zobrist_key(entry);
-        self.pending.put_back(entry);
+        self.placed_hash ^= zobrist_key(entry);
+        self.pending.restore(entry);
         Some(entry)
     }
 
@@ -203,9 +203,9 @@ impl<'h> Search<'h> {
 }
 
 /// Returns the state after an event, if the model agrees with its recorded result.
-fn accepted(state: &State, event: Event<'_>) -> Option<State> {
+fn apply_event(state: &State, event: Event<'_>) -> Option<State> {
     match event {
-        Event::Operation(operation) => explained(state, operation),
+        Event::Operation(operation) => apply_operation(state, operation),
         Event::RecordedEnd(end) => {
             let after = state.end_lease(end.lease)?;
             (Some(after.revision()) == end.revision && after.revision() > state.revision())
@@ -216,25 +216,25 @@ fn accepted(state: &State, event: Event<'_>) -> Option<State> {
     }
 }
 
-fn explained(state: &State, operation: &Operation) -> Option<State> {
+fn apply_operation(state: &State, operation: &Operation) -> Option<State> {
     let request = &operation.request;
     match &operation.outcome {
         Outcome::Ok { response: Response::LeaseGrant(granted), .. } => {
-            let Request::LeaseGrant(asked) = request else { return None };
+            let Request::LeaseGrant(grant) = request else { return None };
             let fits = granted.revision == state.revision()
-                && asked.lease.is_none_or(|lease| lease == granted.lease)
-                && granted.ttl >= asked.ttl.max(1)
-                && asked.ttl <= MOST_TTL;
+                && grant.lease.is_none_or(|lease| lease == granted.lease)
+                && granted.ttl >= grant.ttl.max(1)
+                && grant.ttl <= MAX_TTL;
             fits.then(|| state.granted(granted.lease, granted.ttl)).flatten()
         }
         // These reveal only a revision of the replicated state. The lease checker covers the rest.
-        Outcome::Ok { response, .. } if is_of_the_leader(request) => {
+        Outcome::Ok { response, .. } if is_unlogged_lease_request(request) => {
             let seen = response.revision();
             (Revision(1) <= seen && seen <= state.revision()).then(|| state.clone())
         }
         Outcome::Ok { response, .. } if request.is_serializable() => {
-            let answer = state.read_as_of(response.revision(), request)?;
-            (answer.ok().as_ref() == Some(response)).then(|| state.clone())
+            let expected = state.read_as_of(response.revision(), request)?;
+            (expected.ok().as_ref() == Some(response)).then(|| state.clone())
         }
         Outcome::Ok { response, .. } => {
             // Fast path that avoids running the model: a step creates at most one revision.
@@ -242,11 +242,11 @@ fn explained(state: &State, operation: &Operation) -> Option<State> {
             if seen < before || seen > Revision(before.0 + 1) {
                 return None;
             }
-            let (after, answer) = state.step(request).ok()?;
-            (answer == *response).then_some(after)
+            let (after, expected) = state.step(request).ok()?;
+            (expected == *response).then_some(after)
         }
         Outcome::Refused { .. } => {
-            let reason = informative_refusal(operation)?;
+            let reason = informative_error(operation)?;
             state.refuses(request, reason).then(|| state.clone())
         }
         Outcome::Unknown { .. } => {
@@ -258,7 +258,7 @@ fn explained(state: &State, operation: &Operation) -> Option<State> {
 }
 
 /// Whether this is a lease request that bypasses the Raft log.
-fn is_of_the_leader(request: &Request) -> bool {
+fn is_unlogged_lease_request(request: &Request) -> bool {
     matches!(
         request,
         Request::LeaseKeepAlive(_) | Request::LeaseTimeToLive(_) | Request::LeaseLeases(_)
@@ -267,11 +267,11 @@ fn is_of_the_leader(request: &Request) -> bool {
 
 /// Returns an entry's pseudorandom Zobrist key. A set's hash is the XOR of its entries' keys.
 fn zobrist_key(entry: usize) -> u128 {
-    u128::from(mixed(2 * entry as u64)) << 64 | u128::from(mixed(2 * entry as u64 + 1))
+    u128::from(splitmix64(2 * entry as u64)) << 64 | u128::from(splitmix64(2 * entry as u64 + 1))
 }
 
 /// The finalizer of splitmix64.
-fn mixed(number: u64) -> u64 {
+fn splitmix64(number: u64) -> u64 {
     let mut z = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ z >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ z >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);

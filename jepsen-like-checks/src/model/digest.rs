@@ -21,9 +21,9 @@ pub(super) fn change(
     digest.number(revision.0);
     digest.bytes(key);
     digest.number(i64::from(version.is_some()));
-    if let Some(pair) = version {
-        digest.bytes(&pair.value);
-        digest.number(pair.lease.map_or(0, Lease::id));
+    if let Some(kv) = version {
+        digest.bytes(&kv.value);
+        digest.number(kv.lease.map_or(0, Lease::id));
     }
     digest.0
 }

@@ -31,7 +31,8 @@ use std::sync::Arc;
 use rpds::RedBlackTreeMapSync as Map;
 
 use super::digest;
-pub use super::refused::Refused;
+pub use super::error::Refused;
+pub use crate::compat::model_kv::*;
 use crate::history::{
     ByteString, CompactRequest, CompactResponse, DeleteRangeRequest, DeleteRangeResponse,
     EventKind, KeyRange, KeyValue, Lease, PutRequest, PutResponse, RangeRequest, RangeResponse,
@@ -39,7 +40,7 @@ use crate::history::{
 };
 
 /// The longest time to live that a lease may be granted, in seconds (LE-2).
-pub const MOST_TTL: i64 = 9_000_000_000;
+pub const MAX_TTL: i64 = 9_000_000_000;
 
 /// A key-value, or `None` for a tombstone.
 type Version = Option<Arc<KeyValue>>;
@@ -118,14 +119,14 @@ impl State {
                 check_put(put)?;
                 self.admit(put)?;
                 let mut after = self.clone();
-                let response = after.put(self.next(), put);
+                let response = after.put(self.next_revision(), put);
                 Ok((after, Response::Put(response)))
             }
             Request::Range(range) => Ok((self.clone(), Response::Range(self.now().range(range)?))),
             Request::DeleteRange(delete) => {
                 check_key(&delete.key)?;
                 let mut after = self.clone();
-                let response = after.delete_range(self.next(), delete);
+                let response = after.delete_range(self.next_revision(), delete);
                 Ok((after, Response::DeleteRange(response)))
             }
             Request::Txn(txn) => {
@@ -147,8 +148,8 @@ impl State {
             Request::LeaseKeepAlive(keep) => {
                 Ok((self.clone(), Response::LeaseKeepAlive(self.keep_alive(keep))))
             }
-            Request::LeaseTimeToLive(left) => {
-                Ok((self.clone(), Response::LeaseTimeToLive(self.time_to_live(left))))
+            Request::LeaseTimeToLive(query) => {
+                Ok((self.clone(), Response::LeaseTimeToLive(self.time_to_live(query))))
             }
             Request::LeaseLeases(_) => {
                 Ok((self.clone(), Response::LeaseLeases(self.lease_leases())))
@@ -163,18 +164,18 @@ impl State {
     /// Returns the error with which that member must reject the request.
     pub fn read_as_of(
         &self,
-        member: Revision,
+        applied: Revision,
         request: &Request,
     ) -> Option<Result<Response, Refused>> {
-        if member < Revision(1) || member > self.revision {
+        if applied < Revision(1) || applied > self.revision {
             return None;
         }
         match request {
-            Request::Range(range) => Some(self.as_of(member).range(range).map(Response::Range)),
+            Request::Range(range) => Some(self.as_of(applied).range(range).map(Response::Range)),
             Request::Txn(txn) if txn.is_read_only() => {
-                let read = self.as_of(member).read_only(txn);
+                let read = self.as_of(applied).read_only(txn);
                 Some(read.map(|(succeeded, responses)| {
-                    Response::Txn(TxnResponse { revision: member, succeeded, responses })
+                    Response::Txn(TxnResponse { revision: applied, succeeded, responses })
                 }))
             }
             Request::Txn(_)
@@ -195,10 +196,10 @@ impl State {
     pub fn refuses(&self, request: &Request, reason: Refused) -> bool {
         match (request, reason) {
             (Request::Put(put), Refused::KeyNotFound) => {
-                let keeps = put.ignore_value || put.ignore_lease;
-                keeps && self.pair(&put.key, self.revision).is_none()
+                let needs_key = put.ignore_value || put.ignore_lease;
+                needs_key && self.kv_at(&put.key, self.revision).is_none()
             }
-            (request, reason) => self.step(request).is_err_and(|refused| refused == reason),
+            (request, reason) => self.step(request).is_err_and(|error| error == reason),
         }
     }
 
@@ -209,12 +210,12 @@ impl State {
 
     /// Returns the view of a member that has applied up to a revision. Compactions create no
     /// revision, so it may not have applied those at that revision yet.
-    fn as_of(&self, member: Revision) -> View<'_> {
-        let compact_revision = value_at(&self.compactions, Revision(member.0 - 1)).copied();
-        View { state: self, at: member, compact_revision }
+    fn as_of(&self, applied: Revision) -> View<'_> {
+        let compact_revision = value_at(&self.compactions, Revision(applied.0 - 1)).copied();
+        View { state: self, at: applied, compact_revision }
     }
 
-    pub(super) fn next(&self) -> Revision {
+    pub(super) fn next_revision(&self) -> Revision {
         Revision(self.revision.0 + 1)
     }
 
@@ -223,8 +224,8 @@ impl State {
         if put.lease.is_some_and(|lease| !self.is_alive(lease)) {
             return Err(Refused::LeaseNotFound);
         }
-        let keeps = put.ignore_value || put.ignore_lease;
-        if keeps && self.pair(&put.key, self.revision).is_none() {
+        let needs_key = put.ignore_value || put.ignore_lease;
+        if needs_key && self.kv_at(&put.key, self.revision).is_none() {
             return Err(Refused::KeyNotFound);
         }
         Ok(())
@@ -232,16 +233,16 @@ impl State {
 
     /// Applies a put at a revision: the next one, or that of the transaction that it is part of.
     pub(super) fn put(&mut self, revision: Revision, request: &PutRequest) -> PutResponse {
-        let before = self.pair(&request.key, self.revision);
+        let before = self.kv_at(&request.key, self.revision);
         let kept = |keep| before.filter(|_| keep);
         let after = KeyValue {
             key: request.key.clone(),
             value: kept(request.ignore_value)
-                .map_or_else(|| request.value.clone(), |pair| pair.value.clone()),
-            create_revision: before.map_or(revision, |pair| pair.create_revision),
+                .map_or_else(|| request.value.clone(), |kv| kv.value.clone()),
+            create_revision: before.map_or(revision, |kv| kv.create_revision),
             mod_revision: revision,
-            version: before.map_or(0, |pair| pair.version) + 1,
-            lease: kept(request.ignore_lease).map_or(request.lease, |pair| pair.lease),
+            version: before.map_or(0, |kv| kv.version) + 1,
+            lease: kept(request.ignore_lease).map_or(request.lease, |kv| kv.lease),
         };
         let prev_kv = before.filter(|_| request.prev_kv).cloned();
         self.change(revision, &request.key, Some(after));
@@ -254,9 +255,9 @@ impl State {
         revision: Revision,
         request: &DeleteRangeRequest,
     ) -> DeleteRangeResponse {
-        let found = self.pairs(request.keys(), self.revision);
-        let prev_kvs = found.iter().filter(|_| request.prev_kv).map(|&pair| pair.clone()).collect();
-        let keys: Vec<ByteString> = found.iter().map(|pair| pair.key.clone()).collect();
+        let found = self.kvs_at(request.keys(), self.revision);
+        let prev_kvs = found.iter().filter(|_| request.prev_kv).map(|&kv| kv.clone()).collect();
+        let keys: Vec<ByteString> = found.iter().map(|kv| kv.key.clone()).collect();
         keys.iter().for_each(|key| self.change(revision, key, None));
         DeleteRangeResponse { revision: self.revision, deleted: int(keys.len()), prev_kvs }
     }
@@ -272,16 +273,16 @@ impl State {
             return Err(Refused::FutureRevision);
         }
         let mut after = self.clone();
-        let told =
+        let digest_of =
             |compact_revision: Revision| digest::of(&[1, self.revision.0, compact_revision.0]);
-        let replaced = self.compactions.get(&self.revision).copied().map_or(0, told);
-        after.unordered_digest ^= replaced ^ told(compact_revision);
+        let replaced = self.compactions.get(&self.revision).copied().map_or(0, digest_of);
+        after.unordered_digest ^= replaced ^ digest_of(compact_revision);
         after.compactions.insert_mut(self.revision, compact_revision);
         Ok((after, CompactResponse { revision: self.revision }))
     }
 
     /// Returns the key-values in a range at revision `at`, in key order.
-    pub(super) fn pairs(&self, range: KeyRange<'_>, at: Revision) -> Vec<&KeyValue> {
+    pub(super) fn kvs_at(&self, range: KeyRange<'_>, at: Revision) -> Vec<&KeyValue> {
         self.keys
             .range::<[u8], _>((Bound::Included(range.first()), Bound::Unbounded))
             .take_while(|(key, _)| !range.ends_before(key))
@@ -289,7 +290,7 @@ impl State {
             .collect()
     }
 
-    fn pair(&self, key: &ByteString, at: Revision) -> Option<&KeyValue> {
+    fn kv_at(&self, key: &ByteString, at: Revision) -> Option<&KeyValue> {
         value_at(self.keys.get(key)?, at)?.as_deref()
     }
 
@@ -323,7 +324,7 @@ impl State {
     #[must_use]
     pub fn events(&self) -> Vec<WatchEvent> {
         let event = |(key, version): &(ByteString, Version)| {
-            let prev_kv = self.pair(key, Revision(self.revision.0 - 1)).cloned();
+            let prev_kv = self.kv_at(key, Revision(self.revision.0 - 1)).cloned();
             match version.as_deref() {
                 Some(pair) => {
                     let prev_kv = prev_kv.filter(|_| pair.version > 1);
@@ -364,17 +365,18 @@ impl View<'_> {
 
     pub(super) fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Refused> {
         self.admit(request)?;
-        let found = self.state.pairs(request.keys(), request.revision.unwrap_or(self.at));
+        let found = self.state.kvs_at(request.keys(), request.revision.unwrap_or(self.at));
         let count = int(found.len());
-        let admitted = found.iter().filter(|pair| {
-            !request.count_only && request.admits(pair.create_revision, pair.mod_revision)
+        let matching = found.iter().filter(|kv| {
+            !request.count_only && request.admits(kv.create_revision, kv.mod_revision)
         });
-        let most = request
+        let max = request
             .limit
             .map_or(usize::MAX, |limit| usize::try_from(limit.get()).unwrap_or(usize::MAX));
-        let mut kvs: Vec<KeyValue> = admitted.map(|pair| shown(pair, request.keys_only)).collect();
-        let more = kvs.len() > most;
-        kvs.truncate(most);
+        let mut kvs: Vec<KeyValue> =
+            matching.map(|kv| to_returned(kv, request.keys_only)).collect();
+        let more = kvs.len() > max;
+        kvs.truncate(max);
         Ok(RangeResponse { revision: self.at, kvs, more, count })
     }
 }
@@ -396,12 +398,12 @@ pub(super) fn check_key(key: &[u8]) -> Result<(), Refused> {
 }
 
 /// Copies a key-value for a range response.
-fn shown(pair: &KeyValue, keys_only: bool) -> KeyValue {
-    let mut shown = pair.clone();
+fn to_returned(kv: &KeyValue, keys_only: bool) -> KeyValue {
+    let mut returned = kv.clone();
     if keys_only {
-        shown.value = ByteString::default();
+        returned.value = ByteString::default();
     }
-    shown
+    returned
 }
 
 pub(super) fn int(size: usize) -> i64 {

@@ -5,7 +5,7 @@
 //! revision. The ID may then be granted again, as a new lease.
 
 use super::digest;
-use super::kv::{MOST_TTL, Refused, State};
+use super::kv::{MAX_TTL, Refused, State};
 use crate::history::{
     ByteString, KeyRange, Lease, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
     LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
@@ -32,9 +32,9 @@ impl State {
     /// Returns the keys attached to a lease, in order.
     #[must_use]
     pub fn attached(&self, lease: Lease) -> Vec<ByteString> {
-        let all = self.pairs(KeyRange::From(&[]), self.revision());
-        let ours = all.into_iter().filter(|pair| pair.lease == Some(lease));
-        ours.map(|pair| pair.key.clone()).collect()
+        let all = self.kvs_at(KeyRange::From(&[]), self.revision());
+        let attached = all.into_iter().filter(|kv| kv.lease == Some(lease));
+        attached.map(|kv| kv.key.clone()).collect()
     }
 
     pub(super) fn grant(
@@ -42,7 +42,7 @@ impl State {
         request: &LeaseGrantRequest,
     ) -> Result<(Self, LeaseGrantResponse), Refused> {
         let LeaseGrantRequest { ttl, .. } = *request;
-        if ttl > MOST_TTL {
+        if ttl > MAX_TTL {
             return Err(Refused::TtlTooLarge);
         }
         let lease = request.lease.or_else(|| self.unused_id()).ok_or(Refused::LeaseExists)?;
@@ -84,7 +84,7 @@ impl State {
     pub fn end_lease(&self, lease: Lease) -> Option<Self> {
         self.ttl(lease)?;
         let mut ended = self.with_lease(lease, None);
-        self.attached(lease).iter().for_each(|key| ended.change(self.next(), key, None));
+        self.attached(lease).iter().for_each(|key| ended.change(self.next_revision(), key, None));
         Some(ended)
     }
 

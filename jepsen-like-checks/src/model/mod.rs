@@ -8,7 +8,7 @@
 //! - `lease.rs`: leases and their attached keys.
 
 mod digest;
+mod error;
 pub mod kv;
 mod lease;
-mod refused;
 pub mod txn;

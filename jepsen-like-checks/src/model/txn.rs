@@ -20,7 +20,8 @@ impl State {
         check(txn)?;
         self.admit_all(txn)?;
         let mut after = self.clone();
-        let NestedResponse { succeeded, responses } = after.run(&self.now(), self.next(), txn);
+        let NestedResponse { succeeded, responses } =
+            after.run(&self.now(), self.next_revision(), txn);
         let revision = after.revision();
         Ok((after, TxnResponse { revision, succeeded, responses }))
     }
@@ -28,7 +29,7 @@ impl State {
     /// Validates the operations of the chosen branches against the initial state.
     fn admit_all(&self, txn: &TxnRequest) -> Result<(), Refused> {
         let now = self.now();
-        for operation in txn.branch(now.hold(&txn.compare)) {
+        for operation in txn.branch(now.all_hold(&txn.compare)) {
             match operation {
                 TxnOperation::Put(put) => self.admit(put)?,
                 TxnOperation::Range(range) => now.admit(range)?,
@@ -41,17 +42,17 @@ impl State {
 
     /// Runs a validated transaction. Compares use `before`, the state before the outermost
     /// transaction.
-    fn run(&mut self, before: &View<'_>, main: Revision, txn: &TxnRequest) -> NestedResponse {
-        let succeeded = before.hold(&txn.compare);
+    fn run(&mut self, before: &View<'_>, revision: Revision, txn: &TxnRequest) -> NestedResponse {
+        let succeeded = before.all_hold(&txn.compare);
         let responses = txn.branch(succeeded).iter().map(|operation| match operation {
-            TxnOperation::Put(put) => TxnResult::Put(self.put(main, put)),
+            TxnOperation::Put(put) => TxnResult::Put(self.put(revision, put)),
             TxnOperation::Range(range) => {
                 TxnResult::Range(self.now().range(range).expect("checked before anything was run"))
             }
             TxnOperation::DeleteRange(delete) => {
-                TxnResult::DeleteRange(self.delete_range(main, delete))
+                TxnResult::DeleteRange(self.delete_range(revision, delete))
             }
-            TxnOperation::Txn(nested) => TxnResult::Txn(self.run(before, main, nested)),
+            TxnOperation::Txn(nested) => TxnResult::Txn(self.run(before, revision, nested)),
         });
         NestedResponse { succeeded, responses: responses.collect() }
     }
@@ -61,39 +62,39 @@ impl View<'_> {
     /// Runs a read-only transaction on this view.
     pub(super) fn read_only(&self, txn: &TxnRequest) -> Result<(bool, Vec<TxnResult>), Refused> {
         check(txn)?;
-        let succeeded = self.hold(&txn.compare);
+        let succeeded = self.all_hold(&txn.compare);
         let ranges = txn.branch(succeeded).iter().filter_map(|operation| match operation {
             TxnOperation::Range(range) => Some(range),
             TxnOperation::Put(_) | TxnOperation::DeleteRange(_) | TxnOperation::Txn(_) => None,
         });
-        let told: Result<Vec<_>, _> =
+        let responses: Result<Vec<_>, _> =
             ranges.map(|range| self.range(range).map(TxnResult::Range)).collect();
-        Ok((succeeded, told?))
+        Ok((succeeded, responses?))
     }
 
     /// Whether all compares hold.
-    fn hold(&self, compares: &[Compare]) -> bool {
+    fn all_hold(&self, compares: &[Compare]) -> bool {
         compares.iter().all(|compare| {
-            let found = self.state.pairs(compare.keys(), self.at);
+            let found = self.state.kvs_at(compare.keys(), self.at);
             if found.is_empty() {
                 return holds(compare, None);
             }
-            found.into_iter().all(|pair| holds(compare, Some(pair)))
+            found.into_iter().all(|kv| holds(compare, Some(kv)))
         })
     }
 }
 
 /// Evaluates a compare on a key-value, or on a missing key (TX-4, TX-5).
 #[must_use]
-pub fn holds(compare: &Compare, pair: Option<&KeyValue>) -> bool {
-    let number = |of: fn(&KeyValue) -> i64| pair.map_or(0, of);
+pub fn holds(compare: &Compare, kv: Option<&KeyValue>) -> bool {
+    let number = |field: fn(&KeyValue) -> i64| kv.map_or(0, field);
     let order = match &compare.target {
-        Target::Version(given) => number(|pair| pair.version).cmp(given),
-        Target::CreateRevision(given) => number(|pair| pair.create_revision.0).cmp(&given.0),
-        Target::ModRevision(given) => number(|pair| pair.mod_revision.0).cmp(&given.0),
-        Target::Lease(given) => number(|pair| pair.lease.map_or(0, Lease::id)).cmp(given),
-        Target::Value(given) => match pair {
-            Some(pair) => (*pair.value).cmp(given),
+        Target::Version(operand) => number(|kv| kv.version).cmp(operand),
+        Target::CreateRevision(operand) => number(|kv| kv.create_revision.0).cmp(&operand.0),
+        Target::ModRevision(operand) => number(|kv| kv.mod_revision.0).cmp(&operand.0),
+        Target::Lease(operand) => number(|kv| kv.lease.map_or(0, Lease::id)).cmp(operand),
+        Target::Value(operand) => match kv {
+            Some(kv) => (*kv.value).cmp(operand),
             None => return false,
         },
     };

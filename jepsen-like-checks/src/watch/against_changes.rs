@@ -14,8 +14,8 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use super::messages::{CheckedWatch, Named};
-use super::proven_changes::{Change, ProvenChanges, Put, RevisionChanges, source};
+use super::messages::{CheckedWatch, EventSummary};
+use super::proven_changes::{Change, ProvenChanges, PutDetail, RevisionChanges, source};
 use super::{Counters, Fault, Guarantee};
 use crate::history::{ByteString, EventKind, KeyValue, Revision, WatchEvent};
 
@@ -55,17 +55,17 @@ pub(super) fn check(
     let mut next = start;
     let mut guarantee = Guarantee::Resumable;
     for group in groups(checked) {
-        let (place, event) = group[0];
+        let (index, event) = group[0];
         let revision = event.revision();
-        check_left_out(checked, proven_changes, (next, before(revision)), guarantee, place)?;
+        check_skipped(checked, proven_changes, (next, before(revision)), guarantee, index)?;
         if let Some(proven) = proven_changes.of_revision(revision) {
-            check_shown(checked, revision, proven, group, counters)?;
+            check_delivered(checked, revision, proven, group, counters)?;
         }
         next = Revision(revision.0.saturating_add(1));
         guarantee = Guarantee::Reliable;
     }
-    if let Some((last, place)) = checked.bookmark {
-        check_left_out(checked, proven_changes, (next, last), Guarantee::Bookmarkable, place)?;
+    if let Some((last, index)) = checked.bookmark {
+        check_skipped(checked, proven_changes, (next, last), Guarantee::Bookmarkable, index)?;
     }
     Ok(())
 }
@@ -77,12 +77,12 @@ fn before(revision: Revision) -> Revision {
 fn fault(
     checked: &CheckedWatch<'_>,
     guarantee: Guarantee,
-    place: usize,
+    index: usize,
     change: &Change<'_>,
     what: String,
 ) -> Box<Fault> {
-    let (watch, at) = (checked.watch.number, checked.watch.messages[place].at);
-    Box::new(Fault { guarantee, watch, message: place, at, evidence: change.by, what })
+    let (watch, at) = (checked.watch.number, checked.watch.messages[index].at);
+    Box::new(Fault { guarantee, watch, message: index, at, evidence: change.evidence, what })
 }
 
 /// Whether a change matches the watch's key range and filters.
@@ -96,12 +96,12 @@ fn wants(checked: &CheckedWatch<'_>, change: &Change<'_>) -> bool {
 }
 
 /// Checks that the skipped revisions `from..=to` have no change that the watch must receive.
-fn check_left_out(
+fn check_skipped(
     checked: &CheckedWatch<'_>,
     proven_changes: &ProvenChanges<'_>,
     (from, to): (Revision, Revision),
     guarantee: Guarantee,
-    place: usize,
+    index: usize,
 ) -> Result<(), Box<Fault>> {
     for (revision, proven) in proven_changes.between(from, to) {
         if let Some(change) = proven.changes.iter().find(|change| wants(checked, change)) {
@@ -110,9 +110,9 @@ fn check_left_out(
                 revision.0,
                 verb(change.kind),
                 change.key,
-                source(change.by),
+                source(change.evidence),
             );
-            return Err(fault(checked, guarantee, place, change, what));
+            return Err(fault(checked, guarantee, index, change, what));
         }
     }
     Ok(())
@@ -126,7 +126,7 @@ fn verb(kind: EventKind) -> &'static str {
 }
 
 /// Checks the events of a delivered revision against its known changes.
-fn check_shown(
+fn check_delivered(
     checked: &CheckedWatch<'_>,
     revision: Revision,
     proven: &RevisionChanges<'_>,
@@ -134,23 +134,22 @@ fn check_shown(
     counters: &mut Counters,
 ) -> Result<(), Box<Fault>> {
     let (last, _) = group[group.len() - 1];
-    let shown = ByKey::new(group);
+    let by_key = ByKey::new(group);
     let mut deletes: HashMap<&[u8], usize> = HashMap::new();
     for change in proven.changes.iter().filter(|change| wants(checked, change)) {
-        let mut events = shown.of(change.key).iter();
+        let mut events = by_key.of(change.key).iter();
         let found = if checked.may_repeat(change.key) {
-            let mut alike = events.filter(|(_, event)| event.kind == change.kind);
+            let mut same_kind = events.filter(|(_, event)| event.kind == change.kind);
             match change.kind {
-                EventKind::Put => alike.next(),
-                EventKind::Delete => {
-                    alike.nth(*deletes.entry(change.key).and_modify(|nth| *nth += 1).or_insert(0))
-                }
+                EventKind::Put => same_kind.next(),
+                EventKind::Delete => same_kind
+                    .nth(*deletes.entry(change.key).and_modify(|nth| *nth += 1).or_insert(0)),
             }
         } else {
             events.next()
         };
-        let Some((place, event)) = found else {
-            if checked.is_cut_short(last) {
+        let Some((index, event)) = found else {
+            if checked.is_truncated(last) {
                 continue;
             }
             let what = format!(
@@ -158,26 +157,27 @@ fn check_shown(
                 revision.0,
                 verb(change.kind),
                 change.key,
-                source(change.by),
+                source(change.evidence),
             );
             return Err(fault(checked, Guarantee::Atomic, last, change, what));
         };
-        if let Some(wrong) = differs(event, change) {
-            let what = format!("{}, but {} {wrong}", Named(event), source(change.by));
-            return Err(fault(checked, Guarantee::Content, *place, change, what));
+        if let Some(difference) = differs(event, change) {
+            let what =
+                format!("{}, but {} {difference}", EventSummary(event), source(change.evidence));
+            return Err(fault(checked, Guarantee::Content, *index, change, what));
         }
         counters.confirmed += 1;
         counters.required += 1;
     }
-    let Some(by) = proven.whole else { return Ok(()) };
+    let Some(by) = proven.proof_of_completeness else { return Ok(()) };
     let mut known = proven.changes.iter();
-    for (place, event) in group {
+    for (index, event) in group {
         let is_same =
             |change: &Change<'_>| *change.key == event.kv.key && change.kind == event.kind;
         if known.any(is_same) {
             continue;
         }
-        let named = Named(event);
+        let named = EventSummary(event);
         let other = proven.changes.iter().find(|change| is_same(change));
         let (guarantee, what) = match other {
             Some(_) => {
@@ -188,8 +188,8 @@ fn check_shown(
                 (Guarantee::Content, what)
             }
         };
-        let (watch, at) = (checked.watch.number, checked.watch.messages[*place].at);
-        return Err(Box::new(Fault { guarantee, watch, message: *place, at, evidence: by, what }));
+        let (watch, at) = (checked.watch.number, checked.watch.messages[*index].at);
+        return Err(Box::new(Fault { guarantee, watch, message: *index, at, evidence: by, what }));
     }
     Ok(())
 }
@@ -200,23 +200,25 @@ fn differs(event: &WatchEvent, change: &Change<'_>) -> Option<String> {
         return Some(format!("shows a {}", verb(change.kind)));
     }
     match change.put {
-        Put::Pair(pair) if shown(&event.kv) != shown(pair) => {
-            Some(format!("shows a different value or lease (value {})", pair.value))
+        PutDetail::Complete(kv) if value_and_lease(&event.kv) != value_and_lease(kv) => {
+            Some(format!("shows a different value or lease (value {})", kv.value))
         }
-        Put::Pair(pair) if event.kv != *pair && event.is_create() == is_create(pair) => {
-            Some(format!("shows version {}", pair.version))
+        PutDetail::Complete(kv) if event.kv != *kv && event.is_create() == is_create(kv) => {
+            Some(format!("shows version {}", kv.version))
         }
-        Put::Asked(value, lease) if (&event.kv.value, event.kv.lease) != (value, lease) => {
+        PutDetail::Requested(value, lease)
+            if (&event.kv.value, event.kv.lease) != (value, lease) =>
+        {
             Some(format!("wrote a different value or lease (value {value})"))
         }
-        Put::Pair(_) | Put::Asked(..) | Put::Unknown => None,
+        PutDetail::Complete(_) | PutDetail::Requested(..) | PutDetail::Unknown => None,
     }
 }
 
-fn is_create(pair: &KeyValue) -> bool {
-    pair.create_revision == pair.mod_revision
+fn is_create(kv: &KeyValue) -> bool {
+    kv.create_revision == kv.mod_revision
 }
 
-fn shown(pair: &KeyValue) -> (&[u8], Option<crate::history::Lease>) {
-    (&pair.value, pair.lease)
+fn value_and_lease(kv: &KeyValue) -> (&[u8], Option<crate::history::Lease>) {
+    (&kv.value, kv.lease)
 }

@@ -13,54 +13,54 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use super::against_changes::{ByKey, groups};
-use super::messages::{CheckedWatch, Named};
+use super::messages::{CheckedWatch, EventSummary};
 use super::proven_changes::source;
 use super::{Counters, Evidence, Fault, Guarantee};
 use crate::history::{KeyValue, Revision, WatchEvent};
 
 /// An event, and the first watch that received it.
-struct Told<'h> {
+struct SeenChange<'h> {
     event: &'h WatchEvent,
     by: Evidence,
 }
 
 /// All changes that any watch received, by revision, key and [`CheckedWatch::is_repeated_put`].
-type ToldChanges<'h> = BTreeMap<(Revision, &'h [u8], bool), Told<'h>>;
+type SeenChanges<'h> = BTreeMap<(Revision, &'h [u8], bool), SeenChange<'h>>;
 
 pub(super) fn check(
     watches: &[CheckedWatch<'_>],
     counters: &mut Counters,
 ) -> Result<(), Box<Fault>> {
-    let mut told_changes = ToldChanges::new();
+    let mut seen_changes = SeenChanges::new();
     for checked in watches {
-        collect(checked, &mut told_changes, counters)?;
+        collect(checked, &mut seen_changes, counters)?;
     }
-    watches.iter().try_for_each(|checked| check_complete(checked, &told_changes))
+    watches.iter().try_for_each(|checked| check_complete(checked, &seen_changes))
 }
 
 /// Adds a watch's events, and compares them with those of earlier watches.
 fn collect<'h>(
     checked: &CheckedWatch<'h>,
-    told_changes: &mut ToldChanges<'h>,
+    seen_changes: &mut SeenChanges<'h>,
     counters: &mut Counters,
 ) -> Result<(), Box<Fault>> {
-    for (place, event) in &checked.events {
-        match told_changes.entry((event.revision(), &event.kv.key, checked.is_repeated_put(event)))
+    for (index, event) in &checked.events {
+        match seen_changes.entry((event.revision(), &event.kv.key, checked.is_repeated_put(event)))
         {
             Entry::Vacant(new) => {
-                new.insert(Told { event, by: Evidence::Watch(checked.watch.number, *place) });
+                new.insert(SeenChange { event, by: Evidence::Watch(checked.watch.number, *index) });
             }
-            Entry::Occupied(told) => {
-                let told = told.get();
+            Entry::Occupied(seen) => {
+                let seen = seen.get();
                 counters.agreed += 1;
-                if let Some(guarantee) = differs(event, told.event) {
+                if let Some(guarantee) = differs(event, seen.event) {
                     let what = format!(
                         "{}, but {} reports {}",
-                        Shown(event),
-                        source(told.by),
-                        Shown(told.event),
+                        Detailed(event),
+                        source(seen.by),
+                        Detailed(seen.event),
                     );
-                    return Err(fault(checked, guarantee, *place, told.by, what));
+                    return Err(fault(checked, guarantee, *index, seen.by, what));
                 }
             }
         }
@@ -71,12 +71,12 @@ fn collect<'h>(
 fn fault(
     checked: &CheckedWatch<'_>,
     guarantee: Guarantee,
-    place: usize,
+    index: usize,
     evidence: Evidence,
     what: String,
 ) -> Box<Fault> {
-    let (watch, at) = (checked.watch.number, checked.watch.messages[place].at);
-    Box::new(Fault { guarantee, watch, message: place, at, evidence, what })
+    let (watch, at) = (checked.watch.number, checked.watch.messages[index].at);
+    Box::new(Fault { guarantee, watch, message: index, at, evidence, what })
 }
 
 /// Returns the guarantee that is violated if two events for the same change differ.
@@ -97,78 +97,82 @@ fn differs(one: &WatchEvent, other: &WatchEvent) -> Option<Guarantee> {
 /// Checks that a watch received every matching event that others did, up to its own progress.
 fn check_complete(
     checked: &CheckedWatch<'_>,
-    told_changes: &ToldChanges<'_>,
+    seen_changes: &SeenChanges<'_>,
 ) -> Result<(), Box<Fault>> {
     let Some(start) = checked.start else { return Ok(()) };
     let mut next = start;
     let mut guarantee = Guarantee::Resumable;
     for group in groups(checked) {
-        let (place, event) = group[0];
+        let (index, event) = group[0];
         let revision = event.revision();
-        check_left_out(checked, told_changes, (next, revision), guarantee, place)?;
-        let cut_short = checked.is_cut_short(group[group.len() - 1].0);
-        let shown = ByKey::new(group);
-        for told in
-            from(told_changes, revision).take_while(|told| told.event.revision() == revision)
+        check_skipped(checked, seen_changes, (next, revision), guarantee, index)?;
+        let is_truncated = checked.is_truncated(group[group.len() - 1].0);
+        let by_key = ByKey::new(group);
+        for seen in changes_from(seen_changes, revision)
+            .take_while(|seen| seen.event.revision() == revision)
         {
-            let has = shown.of(&told.event.kv.key).iter().any(|(_, it)| it.kind == told.event.kind);
-            if checked.watch.request.wants(told.event) && !has && !cut_short {
+            let is_delivered =
+                by_key.of(&seen.event.kv.key).iter().any(|(_, it)| it.kind == seen.event.kind);
+            if checked.watch.request.wants(seen.event) && !is_delivered && !is_truncated {
                 let what = format!(
                     "only part of revision {}: {}, known from {}, is missing",
                     revision.0,
-                    Named(told.event),
-                    source(told.by),
+                    EventSummary(seen.event),
+                    source(seen.by),
                 );
-                return Err(fault(checked, Guarantee::Atomic, place, told.by, what));
+                return Err(fault(checked, Guarantee::Atomic, index, seen.by, what));
             }
         }
         next = Revision(revision.0.saturating_add(1));
         guarantee = Guarantee::Reliable;
     }
-    if let Some((last, place)) = checked.bookmark {
+    if let Some((last, index)) = checked.bookmark {
         let end = Revision(last.0.saturating_add(1));
-        check_left_out(checked, told_changes, (next, end), Guarantee::Bookmarkable, place)?;
+        check_skipped(checked, seen_changes, (next, end), Guarantee::Bookmarkable, index)?;
     }
     Ok(())
 }
 
 /// Checks that no other watch received a matching event in the skipped revisions `first..to`.
-fn check_left_out(
+fn check_skipped(
     checked: &CheckedWatch<'_>,
-    told_changes: &ToldChanges<'_>,
+    seen_changes: &SeenChanges<'_>,
     (first, to): (Revision, Revision),
     guarantee: Guarantee,
-    place: usize,
+    index: usize,
 ) -> Result<(), Box<Fault>> {
     if to <= first {
         return Ok(());
     }
-    let mut told = from(told_changes, first).take_while(|told| told.event.revision() < to);
-    match told.find(|told| checked.watch.request.wants(told.event)) {
-        Some(told) => {
+    let mut seen = changes_from(seen_changes, first).take_while(|seen| seen.event.revision() < to);
+    match seen.find(|seen| checked.watch.request.wants(seen.event)) {
+        Some(seen) => {
             let what = format!(
                 "an update that skips revision {}: {}, known from {}, is missing",
-                told.event.revision().0,
-                Named(told.event),
-                source(told.by),
+                seen.event.revision().0,
+                EventSummary(seen.event),
+                source(seen.by),
             );
-            Err(fault(checked, guarantee, place, told.by, what))
+            Err(fault(checked, guarantee, index, seen.by, what))
         }
         None => Ok(()),
     }
 }
 
 /// Returns the changes at or after revision `first`.
-fn from<'t, 'h>(told: &'t ToldChanges<'h>, first: Revision) -> impl Iterator<Item = &'t Told<'h>> {
-    told.range((first, &[][..], false)..).map(|(_, told)| told)
+fn changes_from<'t, 'h>(
+    seen: &'t SeenChanges<'h>,
+    first: Revision,
+) -> impl Iterator<Item = &'t SeenChange<'h>> {
+    seen.range((first, &[][..], false)..).map(|(_, seen)| seen)
 }
 
 /// Formats an event with its create revision and version.
-struct Shown<'e>(&'e WatchEvent);
+struct Detailed<'e>(&'e WatchEvent);
 
-impl std::fmt::Display for Shown<'_> {
+impl std::fmt::Display for Detailed<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let KeyValue { create_revision, version, .. } = &self.0.kv;
-        write!(f, "{} (created at {}, version {version})", Named(self.0), create_revision.0)
+        write!(f, "{} (created at {}, version {version})", EventSummary(self.0), create_revision.0)
     }
 }

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use super::messages::{CheckedWatch, Named};
+use super::messages::{CheckedWatch, EventSummary};
 use super::{Evidence, Fault, Guarantee};
 use crate::history::{
     EventKind, Exchange, History, OpNumber, RangeRequest, RangeResponse, Response, Revision,
@@ -19,9 +19,9 @@ use crate::history::{
 #[derive(Default)]
 pub(super) struct Reads<'h> {
     /// The reads of each revision.
-    at: HashMap<Revision, Vec<(OpNumber, &'h RangeRequest, &'h RangeResponse)>>,
+    by_revision: HashMap<Revision, Vec<(OpNumber, &'h RangeRequest, &'h RangeResponse)>>,
     /// For each key and mod revision, the latest revision at which it was read, and that read.
-    lasted: BTreeMap<(&'h [u8], Revision), (Revision, OpNumber)>,
+    last_seen: BTreeMap<(&'h [u8], Revision), (Revision, OpNumber)>,
     /// The events that were already checked for any watch: key, revision, and whether it is a put.
     checked: HashSet<(&'h [u8], Revision, bool)>,
 }
@@ -31,16 +31,17 @@ impl<'h> Reads<'h> {
         let mut reads = Self::default();
         for operation in history.operations() {
             // A read inside a writing transaction may see a partial revision.
-            let told = operation.response().filter(|told| told.made().is_none());
-            let Some(present) = told.map(Response::revision) else { continue };
+            let response =
+                operation.response().filter(|response| response.written_revision().is_none());
+            let Some(current) = response.map(Response::revision) else { continue };
             for part in operation.parts() {
-                let Exchange::Range(asked, told) = part else { continue };
-                let (at, by) = (asked.revision.unwrap_or(present), operation.number);
-                reads.at.entry(at).or_default().push((by, asked, told));
-                for pair in &told.kvs {
-                    let lasted = reads.lasted.entry((&pair.key, pair.mod_revision));
-                    let lasted = lasted.or_insert((at, by));
-                    *lasted = (at, by).max(*lasted);
+                let Exchange::Range(request, response) = part else { continue };
+                let (at, reader) = (request.revision.unwrap_or(current), operation.number);
+                reads.by_revision.entry(at).or_default().push((reader, request, response));
+                for kv in &response.kvs {
+                    let last_seen = reads.last_seen.entry((&kv.key, kv.mod_revision));
+                    let last_seen = last_seen.or_insert((at, reader));
+                    *last_seen = (at, reader).max(*last_seen);
                 }
             }
         }
@@ -49,16 +50,21 @@ impl<'h> Reads<'h> {
 
     /// Returns a read that contradicts an event, and what it found. If the key `may_repeat`, the
     /// same revision may have deleted it again.
-    fn against(&self, event: &'h WatchEvent, may_repeat: bool) -> Option<(OpNumber, String)> {
+    fn contradicting_read(
+        &self,
+        event: &'h WatchEvent,
+        may_repeat: bool,
+    ) -> Option<(OpNumber, String)> {
         let (key, revision) = (&event.kv.key[..], event.revision());
-        let earlier = self.lasted.range((key, Revision(i64::MIN))..(key, revision)).next_back();
-        if let Some(((_, put), (at, by))) = earlier.filter(|(_, (at, _))| *at >= revision) {
-            return Some((*by, format!("mod revision {} at revision {}", put.0, at.0)));
+        let earlier = self.last_seen.range((key, Revision(i64::MIN))..(key, revision)).next_back();
+        if let Some(((_, put), (at, reader))) = earlier.filter(|(_, (at, _))| *at >= revision) {
+            return Some((*reader, format!("mod revision {} at revision {}", put.0, at.0)));
         }
         let must_exist = event.kind == EventKind::Put && !may_repeat;
-        let mut reads = self.at.get(&revision).filter(|_| must_exist)?.iter();
-        let (by, ..) = reads.find(|(_, asked, told)| asked.misses(told, key))?;
-        Some((*by, "no such key at that revision".to_owned()))
+        let mut reads = self.by_revision.get(&revision).filter(|_| must_exist)?.iter();
+        let (reader, ..) =
+            reads.find(|(_, request, response)| request.proves_absent(response, key))?;
+        Some((*reader, "no such key at that revision".to_owned()))
     }
 }
 
@@ -69,11 +75,13 @@ pub(super) fn check<'h>(
     for (message, event) in checked.events.iter().copied() {
         let is_new =
             reads.checked.insert((&event.kv.key, event.revision(), event.kind == EventKind::Put));
-        if is_new && let Some((by, shown)) = reads.against(event, checked.may_repeat(&event.kv.key))
+        if is_new
+            && let Some((reader, found)) =
+                reads.contradicting_read(event, checked.may_repeat(&event.kv.key))
         {
             let (watch, at) = (checked.watch.number, checked.watch.messages[message].at);
-            let (guarantee, evidence) = (Guarantee::Content, Evidence::Operation(by));
-            let what = format!("{}, but operation {} found {shown}", Named(event), by.0);
+            let (guarantee, evidence) = (Guarantee::Content, Evidence::Operation(reader));
+            let what = format!("{}, but operation {} found {found}", EventSummary(event), reader.0);
             return Err(Box::new(Fault { guarantee, watch, message, at, evidence, what }));
         }
     }

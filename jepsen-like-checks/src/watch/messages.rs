@@ -48,14 +48,14 @@ impl CheckedWatch<'_> {
 
     /// Whether a message is a fragment and the last one received, so that its revision may be
     /// incomplete.
-    pub(super) fn is_cut_short(&self, place: usize) -> bool {
+    pub(super) fn is_truncated(&self, index: usize) -> bool {
         let last = self.watch.messages.last();
-        place + 1 == self.watch.messages.len() && last.is_some_and(|message| message.fragment)
+        index + 1 == self.watch.messages.len() && last.is_some_and(|message| message.fragment)
     }
 
     /// Whether the state before `revision` may have been compacted by the time of a message.
-    pub(super) fn may_be_compacted(&self, place: usize, revision: Revision) -> bool {
-        self.compact_revisions[place].is_some_and(|compacted| revision <= compacted)
+    pub(super) fn may_be_compacted(&self, index: usize, revision: Revision) -> bool {
+        self.compact_revisions[index].is_some_and(|compacted| revision <= compacted)
     }
 }
 
@@ -70,7 +70,7 @@ struct Compaction {
 }
 
 /// Checks each watch in isolation.
-pub(super) fn all<'h>(
+pub(super) fn check_all<'h>(
     history: &'h History,
     counters: &mut Counters,
 ) -> Result<Vec<CheckedWatch<'h>>, Box<Fault>> {
@@ -106,10 +106,10 @@ struct MessageCheck<'h> {
     /// The revision of the latest event, and the index of its message.
     newest: Option<(Revision, usize)>,
     /// The index of the first fragment, while a fragmented response is incomplete.
-    parts: Option<usize>,
+    first_fragment: Option<usize>,
     /// How often each change was delivered.
-    shown: HashMap<(Revision, &'h [u8], bool), usize>,
-    ended: Option<usize>,
+    deliveries: HashMap<(Revision, &'h [u8], bool), usize>,
+    canceled_at: Option<usize>,
 }
 
 impl<'h> MessageCheck<'h> {
@@ -121,8 +121,8 @@ impl<'h> MessageCheck<'h> {
         let compact_revisions = watch.messages.iter().map(compacted).collect();
         let (start, events, bookmark) = (None, Vec::new(), None);
         let checked = CheckedWatch { watch, start, events, bookmark, compact_revisions, repeated };
-        let shown = HashMap::new();
-        Self { watch, checked, newest: None, parts: None, shown, ended: None }
+        let deliveries = HashMap::new();
+        Self { watch, checked, newest: None, first_fragment: None, deliveries, canceled_at: None }
     }
 
     fn fault<T>(
@@ -144,24 +144,24 @@ impl<'h> MessageCheck<'h> {
     ) -> Result<CheckedWatch<'h>, Box<Fault>> {
         counters.resumed += usize::from(self.watch.request.start_revision.is_some());
         counters.messages += self.watch.messages.len();
-        for (place, message) in self.watch.messages.iter().enumerate() {
-            if self.confirms_end(place, message) {
+        for (index, message) in self.watch.messages.iter().enumerate() {
+            if self.is_repeated_cancel(index, message) {
                 continue;
             }
-            self.check_bounds(place, message)?;
-            self.join_parts(place, message, counters)?;
+            self.check_bounds(index, message)?;
+            self.check_fragment(index, message, counters)?;
             if message.created {
                 self.created(message);
             }
             for event in &message.events {
-                self.event(place, message, event)?;
+                self.event(index, message, event)?;
             }
             if message.is_progress() {
-                self.progress(place, message)?;
+                self.progress(index, message)?;
                 counters.bookmarks += 1;
             }
             if message.canceled {
-                self.canceled(place, message)?;
+                self.canceled(index, message)?;
                 counters.cancels += 1;
                 counters.compacted += usize::from(message.compact_revision.is_some());
             }
@@ -173,8 +173,9 @@ impl<'h> MessageCheck<'h> {
 
     /// Whether a message acknowledges a cancel request right after a compaction canceled the watch,
     /// as etcd does (WA-17).
-    fn confirms_end(&self, place: usize, message: &WatchMessage) -> bool {
-        let before = self.ended.filter(|end| end + 1 == place).map(|end| &self.watch.messages[end]);
+    fn is_repeated_cancel(&self, index: usize, message: &WatchMessage) -> bool {
+        let before =
+            self.canceled_at.filter(|end| end + 1 == index).map(|end| &self.watch.messages[end]);
         before.is_some_and(|before| before.compact_revision.is_some())
             && matches!(self.watch.end, WatchEnd::Canceled { asked: Some(asked) } if asked <= message.at)
             && message.canceled
@@ -183,44 +184,44 @@ impl<'h> MessageCheck<'h> {
     }
 
     /// Checks that the creation response comes first, and that nothing follows a cancellation.
-    fn check_bounds(&self, place: usize, message: &WatchMessage) -> Result<(), Box<Fault>> {
-        if let Some(end) = self.ended {
+    fn check_bounds(&self, index: usize, message: &WatchMessage) -> Result<(), Box<Fault>> {
+        if let Some(end) = self.canceled_at {
             let what = format!("a response after its cancellation in response {end}");
-            return self.fault(Guarantee::Cancel, place, Evidence::Message(end), what);
+            return self.fault(Guarantee::Cancel, index, Evidence::Message(end), what);
         }
-        if message.created != (place == 0) {
+        if message.created != (index == 0) {
             let what = match message.created {
                 true => "a second creation response".to_owned(),
                 false => "a response before its creation response".to_owned(),
             };
-            return self.fault(Guarantee::Created, place, Evidence::Message(0), what);
+            return self.fault(Guarantee::Created, index, Evidence::Message(0), what);
         }
         Ok(())
     }
 
     /// Validates a fragment, and tracks which response it belongs to.
-    fn join_parts(
+    fn check_fragment(
         &mut self,
-        place: usize,
+        index: usize,
         message: &WatchMessage,
         counters: &mut Counters,
     ) -> Result<(), Box<Fault>> {
         if message.fragment && !self.watch.request.fragment {
             let what = "a fragment, although it had not requested fragmentation".to_owned();
-            return self.fault(Guarantee::Fragment, place, Evidence::Request, what);
+            return self.fault(Guarantee::Fragment, index, Evidence::Request, what);
         }
-        if let Some(first) = self.parts.filter(|_| message.events.is_empty()) {
+        if let Some(first) = self.first_fragment.filter(|_| message.events.is_empty()) {
             let what = format!("an unrelated response between the fragments of response {first}");
-            return self.fault(Guarantee::Fragment, place, Evidence::Message(first), what);
+            return self.fault(Guarantee::Fragment, index, Evidence::Message(first), what);
         }
         if message.fragment && message.events.is_empty() {
             let what = "a fragment without events".to_owned();
-            return self.fault(Guarantee::Fragment, place, Evidence::Message(place), what);
+            return self.fault(Guarantee::Fragment, index, Evidence::Message(index), what);
         }
         if !message.fragment {
-            counters.fragmented += usize::from(self.parts.is_some());
+            counters.fragmented += usize::from(self.first_fragment.is_some());
         }
-        self.parts = message.fragment.then(|| self.parts.unwrap_or(place));
+        self.first_fragment = message.fragment.then(|| self.first_fragment.unwrap_or(index));
         Ok(())
     }
 
@@ -233,80 +234,83 @@ impl<'h> MessageCheck<'h> {
 
     fn event(
         &mut self,
-        place: usize,
+        index: usize,
         message: &WatchMessage,
         event: &'h WatchEvent,
     ) -> Result<(), Box<Fault>> {
         let revision = event.revision();
-        let name = Named(event);
+        let name = EventSummary(event);
         if !self.watch.request.wants(event) {
             let what = format!("{name}, which it had not requested");
-            return self.fault(Guarantee::Filter, place, Evidence::Request, what);
+            return self.fault(Guarantee::Filter, index, Evidence::Request, what);
         }
         if let Some(start) = self.checked.start.filter(|start| revision < *start) {
             let what = format!("{name}, although its start revision is {}", start.0);
-            return self.fault(Guarantee::Resumable, place, Evidence::Request, what);
+            return self.fault(Guarantee::Resumable, index, Evidence::Request, what);
         }
-        if let Some((told, earlier)) = self.checked.bookmark.filter(|(told, _)| revision <= *told) {
+        if let Some((progress, earlier)) =
+            self.checked.bookmark.filter(|(progress, _)| revision <= *progress)
+        {
             let what = format!(
                 "{name}, although response {earlier} had reported progress up to revision {}",
-                told.0,
+                progress.0,
             );
-            return self.fault(Guarantee::Bookmarkable, place, Evidence::Message(earlier), what);
+            return self.fault(Guarantee::Bookmarkable, index, Evidence::Message(earlier), what);
         }
         let key = &event.kv.key[..];
         let allowed =
             1 + usize::from(event.kind == EventKind::Delete && self.checked.may_repeat(key));
-        let shown = self.shown.entry((revision, key, self.checked.is_repeated_put(event)));
-        if *shown.and_modify(|times| *times += 1).or_insert(1) > allowed {
+        let deliveries =
+            self.deliveries.entry((revision, key, self.checked.is_repeated_put(event)));
+        if *deliveries.and_modify(|times| *times += 1).or_insert(1) > allowed {
             let earlier = self
                 .checked
                 .events
                 .iter()
                 .find(|(_, old)| old.revision() == revision && old.kv.key == event.kv.key);
-            let earlier = earlier.map_or(place, |(place, _)| *place);
+            let earlier = earlier.map_or(index, |(index, _)| *index);
             let what = format!("{name}, which response {earlier} had already delivered");
-            return self.fault(Guarantee::Unique, place, Evidence::Message(earlier), what);
+            return self.fault(Guarantee::Unique, index, Evidence::Message(earlier), what);
         }
-        self.check_order(place, &name, revision)?;
+        self.check_order(index, &name, revision)?;
         if revision > message.revision {
             let what = format!("{name} with header revision {}", message.revision.0);
-            return self.fault(Guarantee::Ordered, place, Evidence::Message(place), what);
+            return self.fault(Guarantee::Ordered, index, Evidence::Message(index), what);
         }
-        self.newest = Some((revision, self.parts.unwrap_or(place)));
-        self.checked.events.push((place, event));
+        self.newest = Some((revision, self.first_fragment.unwrap_or(index)));
+        self.checked.events.push((index, event));
         Ok(())
     }
 
     fn check_order(
         &self,
-        place: usize,
-        name: &Named<'_>,
+        index: usize,
+        name: &EventSummary<'_>,
         revision: Revision,
     ) -> Result<(), Box<Fault>> {
         let Some((newest, earlier)) = self.newest else { return Ok(()) };
         if revision < newest {
             let what =
                 format!("{name} after an event at revision {} in response {earlier}", newest.0);
-            return self.fault(Guarantee::Ordered, place, Evidence::Message(earlier), what);
+            return self.fault(Guarantee::Ordered, index, Evidence::Message(earlier), what);
         }
         // All fragments of a response, including the last, count as one message.
-        let whole = self.parts.unwrap_or(place);
-        let open = self
+        let first_fragment = self.first_fragment.unwrap_or(index);
+        let continues_fragment = self
             .checked
             .events
             .last()
-            .is_some_and(|(last, _)| self.watch.messages[*last].fragment && *last + 1 == place);
-        if revision == newest && earlier != whole && !open {
+            .is_some_and(|(last, _)| self.watch.messages[*last].fragment && *last + 1 == index);
+        if revision == newest && earlier != first_fragment && !continues_fragment {
             let what = format!(
                 "{name}, although response {earlier} had delivered another event of that revision",
             );
-            return self.fault(Guarantee::Atomic, place, Evidence::Message(earlier), what);
+            return self.fault(Guarantee::Atomic, index, Evidence::Message(earlier), what);
         }
         Ok(())
     }
 
-    fn progress(&mut self, place: usize, message: &WatchMessage) -> Result<(), Box<Fault>> {
+    fn progress(&mut self, index: usize, message: &WatchMessage) -> Result<(), Box<Fault>> {
         let revision = message.revision;
         if let Some((newest, earlier)) = self.newest.filter(|(newest, _)| revision < *newest) {
             let what = format!(
@@ -314,44 +318,46 @@ impl<'h> MessageCheck<'h> {
                  revision {}",
                 revision.0, newest.0,
             );
-            return self.fault(Guarantee::Bookmarkable, place, Evidence::Message(earlier), what);
+            return self.fault(Guarantee::Bookmarkable, index, Evidence::Message(earlier), what);
         }
-        if let Some((told, earlier)) = self.checked.bookmark.filter(|(told, _)| revision < *told) {
+        if let Some((progress, earlier)) =
+            self.checked.bookmark.filter(|(progress, _)| revision < *progress)
+        {
             let what = format!(
                 "a progress notification for revision {}, after response {earlier} had reported \
                  revision {}",
-                revision.0, told.0,
+                revision.0, progress.0,
             );
-            return self.fault(Guarantee::Bookmarkable, place, Evidence::Message(earlier), what);
+            return self.fault(Guarantee::Bookmarkable, index, Evidence::Message(earlier), what);
         }
         if let Some(start) = self.watch.request.start_revision.filter(|start| revision < *start) {
             let what = format!(
                 "a progress notification for revision {}, before its start revision {}",
                 revision.0, start.0,
             );
-            return self.fault(Guarantee::Bookmarkable, place, Evidence::Request, what);
+            return self.fault(Guarantee::Bookmarkable, index, Evidence::Request, what);
         }
-        self.checked.bookmark = Some((revision, place));
+        self.checked.bookmark = Some((revision, index));
         Ok(())
     }
 
-    fn canceled(&mut self, place: usize, message: &WatchMessage) -> Result<(), Box<Fault>> {
-        self.ended = Some(place);
+    fn canceled(&mut self, index: usize, message: &WatchMessage) -> Result<(), Box<Fault>> {
+        self.canceled_at = Some(index);
         let Some(compacted) = message.compact_revision else {
-            let is_unasked = matches!(self.watch.end,
+            let is_unrequested = matches!(self.watch.end,
                 WatchEnd::Canceled { asked } if asked.is_none_or(|asked| asked > message.at));
-            if is_unasked && !message.created && message.cancel_reason.is_empty() {
+            if is_unrequested && !message.created && message.cancel_reason.is_empty() {
                 let what = "an unrequested cancellation without a reason".to_owned();
-                return self.fault(Guarantee::Cancel, place, Evidence::Request, what);
+                return self.fault(Guarantee::Cancel, index, Evidence::Request, what);
             }
             return Ok(());
         };
-        if !self.checked.may_be_compacted(place, compacted) {
+        if !self.checked.may_be_compacted(index, compacted) {
             let what = format!(
                 "compaction revision {}, although no such compaction was requested",
                 compacted.0,
             );
-            return self.fault(Guarantee::Compaction, place, Evidence::Compactions, what);
+            return self.fault(Guarantee::Compaction, index, Evidence::Compactions, what);
         }
         let next = self.next();
         if next.is_some_and(|next| compacted <= next) {
@@ -361,7 +367,7 @@ impl<'h> MessageCheck<'h> {
                 compacted.0,
                 next.map_or(0, |next| next.0),
             );
-            return self.fault(Guarantee::Compaction, place, Evidence::Request, what);
+            return self.fault(Guarantee::Compaction, index, Evidence::Request, what);
         }
         Ok(())
     }
@@ -370,7 +376,7 @@ impl<'h> MessageCheck<'h> {
     fn next(&self) -> Option<Revision> {
         let after = |revision: Revision| Revision(revision.0.saturating_add(1));
         let newest = self.newest.map(|(newest, _)| after(newest));
-        let bookmark = self.checked.bookmark.map(|(told, _)| after(told));
+        let bookmark = self.checked.bookmark.map(|(progress, _)| after(progress));
         self.checked.start.max(newest).max(bookmark)
     }
 
@@ -388,15 +394,16 @@ impl<'h> MessageCheck<'h> {
         else {
             return Ok(());
         };
-        let told = |message: &WatchMessage| !message.events.is_empty() || message.is_progress();
-        match self.watch.messages.iter().position(told) {
-            Some(place) => {
+        let has_update =
+            |message: &WatchMessage| !message.events.is_empty() || message.is_progress();
+        match self.watch.messages.iter().position(has_update) {
+            Some(index) => {
                 let what = format!(
                     "a response other than a cancellation, although its start revision {} is \
                      below compaction revision {}",
                     start.0, compaction.revision.0,
                 );
-                self.fault(Guarantee::Compaction, place, Evidence::Compactions, what)
+                self.fault(Guarantee::Compaction, index, Evidence::Compactions, what)
             }
             None => Ok(()),
         }
@@ -404,9 +411,9 @@ impl<'h> MessageCheck<'h> {
 }
 
 /// Formats an event briefly.
-pub(super) struct Named<'e>(pub(super) &'e WatchEvent);
+pub(super) struct EventSummary<'e>(pub(super) &'e WatchEvent);
 
-impl std::fmt::Display for Named<'_> {
+impl std::fmt::Display for EventSummary<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self(WatchEvent { kind, kv, .. }) = self;
         match kind {

@@ -21,19 +21,19 @@ use crate::history::{
 pub(crate) struct Change<'h> {
     pub(crate) key: &'h ByteString,
     pub(crate) kind: EventKind,
-    pub(crate) put: Put<'h>,
-    pub(crate) by: Evidence,
+    pub(crate) put: PutDetail<'h>,
+    pub(crate) evidence: Evidence,
 }
 
 /// What is known about the result of a put.
 #[derive(Clone, Copy)]
-pub(crate) enum Put<'h> {
+pub(crate) enum PutDetail<'h> {
     /// The change is a delete, or a put that keeps an unobserved value or lease.
     Unknown,
     /// The value and lease in the request.
-    Asked(&'h ByteString, Option<Lease>),
+    Requested(&'h ByteString, Option<Lease>),
     /// The complete key-value.
-    Pair(&'h KeyValue),
+    Complete(&'h KeyValue),
 }
 
 /// The known changes of one revision.
@@ -41,7 +41,7 @@ pub(crate) enum Put<'h> {
 pub(crate) struct RevisionChanges<'h> {
     pub(crate) changes: Vec<Change<'h>>,
     /// The evidence that `changes` is complete and in order, or `None` if there may be others.
-    pub(crate) whole: Option<Evidence>,
+    pub(crate) proof_of_completeness: Option<Evidence>,
 }
 
 /// The known changes of all revisions.
@@ -54,27 +54,34 @@ impl<'h> ProvenChanges<'h> {
     pub(crate) fn new(history: &'h History) -> Self {
         let mut proven_changes = Self { revisions: BTreeMap::new(), newest: newest(history) };
         for revealed in history.revealed() {
-            let by = Evidence::Log(revealed.revision);
+            let evidence = Evidence::Log(revealed.revision);
             let proven = proven_changes.revisions.entry(revealed.revision.0).or_default();
-            proven.whole = Some(by);
+            proven.proof_of_completeness = Some(evidence);
             proven.changes.extend(revealed.events.iter().map(|event| Change {
                 key: &event.kv.key,
                 kind: event.kind,
                 put: match event.kind {
-                    EventKind::Put => Put::Pair(&event.kv),
-                    EventKind::Delete => Put::Unknown,
+                    EventKind::Put => PutDetail::Complete(&event.kv),
+                    EventKind::Delete => PutDetail::Unknown,
                 },
-                by,
+                evidence,
             }));
         }
         history.operations().iter().for_each(|operation| proven_changes.add_write(operation));
-        history.operations().iter().for_each(|operation| proven_changes.add_shown_pairs(operation));
+        history
+            .operations()
+            .iter()
+            .for_each(|operation| proven_changes.add_returned_kvs(operation));
         proven_changes
     }
 
     /// Returns the numbers of completely and incompletely known revisions.
-    pub(crate) fn extent(&self) -> (usize, usize) {
-        let known = self.revisions.range(2..).filter(|(_, proven)| proven.whole.is_some()).count();
+    pub(crate) fn coverage(&self) -> (usize, usize) {
+        let known = self
+            .revisions
+            .range(2..)
+            .filter(|(_, proven)| proven.proof_of_completeness.is_some())
+            .count();
         let all = usize::try_from(self.newest.saturating_sub(1)).unwrap_or(0);
         (known, all.saturating_sub(known))
     }
@@ -97,39 +104,39 @@ impl<'h> ProvenChanges<'h> {
     fn add_write(&mut self, operation: &'h Operation) {
         let mut write = WriteChanges {
             changes: Vec::new(),
-            by: Evidence::Operation(operation.number),
-            whole: true,
+            evidence: Evidence::Operation(operation.number),
+            is_complete: true,
         };
         let Some(revision) = operation.response().map(Response::revision) else { return };
         for part in operation.parts() {
-            if let Exchange::Put(asked, _) = part {
-                write.put(asked);
-            } else if let Exchange::DeleteRange(asked, told) = part {
-                write.delete(asked, told);
+            if let Exchange::Put(request, _) = part {
+                write.put(request);
+            } else if let Exchange::DeleteRange(request, response) = part {
+                write.delete(request, response);
             }
         }
-        if write.changes.is_empty() && write.whole {
+        if write.changes.is_empty() && write.is_complete {
             return; // It changed nothing, so another write made the revision.
         }
         let proven = self.revisions.entry(revision.0).or_default();
-        if proven.whole.is_some() {
+        if proven.proof_of_completeness.is_some() {
             return; // Known from the log, or a duplicate that the linearizability checker reports.
         }
-        proven.whole = write.whole.then_some(write.by);
+        proven.proof_of_completeness = write.is_complete.then_some(write.evidence);
         proven.changes = write.changes;
     }
 
     /// Adds the puts that the key-values in a response reveal.
-    fn add_shown_pairs(&mut self, operation: &'h Operation) {
-        let by = Evidence::Operation(operation.number);
+    fn add_returned_kvs(&mut self, operation: &'h Operation) {
+        let evidence = Evidence::Operation(operation.number);
         // A transaction may return its own writes, which the linearizability checker verifies.
-        let made = operation.response().and_then(Response::made);
-        let is_earlier = |pair: &&KeyValue| Some(pair.mod_revision) != made;
+        let written = operation.response().and_then(Response::written_revision);
+        let is_earlier = |kv: &&KeyValue| Some(kv.mod_revision) != written;
         for part in operation.parts() {
-            let pairs = match part {
-                Exchange::Range(asked, told) if !asked.keys_only => &told.kvs[..],
-                Exchange::Put(_, told) => told.prev_kv.as_slice(),
-                Exchange::DeleteRange(_, told) => &told.prev_kvs,
+            let kvs = match part {
+                Exchange::Range(request, response) if !request.keys_only => &response.kvs[..],
+                Exchange::Put(_, response) => response.prev_kv.as_slice(),
+                Exchange::DeleteRange(_, response) => &response.prev_kvs,
                 Exchange::Range(..)
                 | Exchange::Txn(..)
                 | Exchange::Compact(..)
@@ -139,23 +146,25 @@ impl<'h> ProvenChanges<'h> {
                 | Exchange::LeaseTimeToLive(..)
                 | Exchange::LeaseLeases(..) => &[],
             };
-            pairs.iter().filter(is_earlier).for_each(|pair| self.pair(pair, by));
+            kvs.iter().filter(is_earlier).for_each(|kv| self.add_kv(kv, evidence));
         }
     }
 
-    fn pair(&mut self, pair: &'h KeyValue, by: Evidence) {
-        let proven = self.revisions.entry(pair.mod_revision.0).or_default();
-        let known = proven.changes.iter_mut().rfind(|change| *change.key == pair.key);
+    fn add_kv(&mut self, add_kv: &'h KeyValue, evidence: Evidence) {
+        let proven = self.revisions.entry(add_kv.mod_revision.0).or_default();
+        let known = proven.changes.iter_mut().rfind(|change| *change.key == add_kv.key);
         match known {
-            Some(change) if matches!(change.put, Put::Pair(_)) => {}
-            Some(change) if change.kind == EventKind::Put => change.put = Put::Pair(pair),
+            Some(change) if matches!(change.put, PutDetail::Complete(_)) => {}
+            Some(change) if change.kind == EventKind::Put => {
+                change.put = PutDetail::Complete(add_kv);
+            }
             Some(_) => {} // A contradiction, which the linearizability checker reports.
-            None if proven.whole.is_some() => {}
+            None if proven.proof_of_completeness.is_some() => {}
             None => proven.changes.push(Change {
-                key: &pair.key,
+                key: &add_kv.key,
                 kind: EventKind::Put,
-                put: Put::Pair(pair),
-                by,
+                put: PutDetail::Complete(add_kv),
+                evidence,
             }),
         }
     }
@@ -163,55 +172,60 @@ impl<'h> ProvenChanges<'h> {
 
 /// Returns the highest revision in any response or in the server's log.
 fn newest(history: &History) -> i64 {
-    let answers = history.operations().iter().filter_map(Operation::response);
-    let answers = answers.map(|response| response.revision().0);
+    let responses = history.operations().iter().filter_map(Operation::response);
+    let responses = responses.map(|response| response.revision().0);
     let messages = history.watches().iter().flat_map(|watch| &watch.messages);
     let messages = messages.map(|message| message.revision.0);
     let revealed = history.revealed().iter().map(|revealed| revealed.revision.0);
-    answers.chain(messages).chain(revealed).max().unwrap_or(1)
+    responses.chain(messages).chain(revealed).max().unwrap_or(1)
 }
 
 /// The changes of one write.
 struct WriteChanges<'h> {
     changes: Vec<Change<'h>>,
-    by: Evidence,
-    whole: bool,
+    evidence: Evidence,
+    is_complete: bool,
 }
 
 impl<'h> WriteChanges<'h> {
-    fn put(&mut self, asked: &'h PutRequest) {
-        let put = match asked {
+    fn put(&mut self, request: &'h PutRequest) {
+        let put = match request {
             PutRequest { ignore_value: false, ignore_lease: false, value, lease, .. } => {
-                Put::Asked(value, *lease)
+                PutDetail::Requested(value, *lease)
             }
-            PutRequest { .. } => Put::Unknown,
+            PutRequest { .. } => PutDetail::Unknown,
         };
-        self.changes.push(Change { key: &asked.key, kind: EventKind::Put, put, by: self.by });
+        self.changes.push(Change {
+            key: &request.key,
+            kind: EventKind::Put,
+            put,
+            evidence: self.evidence,
+        });
     }
 
-    fn delete(&mut self, asked: &'h DeleteRangeRequest, told: &'h DeleteRangeResponse) {
-        if told.deleted == 0 {
+    fn delete(&mut self, request: &'h DeleteRangeRequest, response: &'h DeleteRangeResponse) {
+        if response.deleted == 0 {
             return;
         }
-        let gone = |key: &'h ByteString| Change {
+        let deletion = |key: &'h ByteString| Change {
             key,
             kind: EventKind::Delete,
-            put: Put::Unknown,
-            by: self.by,
+            put: PutDetail::Unknown,
+            evidence: self.evidence,
         };
-        if let KeyRange::One(_) = asked.keys() {
-            self.changes.push(gone(&asked.key));
-        } else if asked.prev_kv {
-            self.changes.extend(told.prev_kvs.iter().map(|pair| gone(&pair.key)));
+        if let KeyRange::One(_) = request.keys() {
+            self.changes.push(deletion(&request.key));
+        } else if request.prev_kv {
+            self.changes.extend(response.prev_kvs.iter().map(|kv| deletion(&kv.key)));
         } else {
-            self.whole = false;
+            self.is_complete = false;
         }
     }
 }
 
 /// Describes a piece of evidence for a report.
-pub(crate) fn source(by: Evidence) -> String {
-    match by {
+pub(crate) fn source(evidence: Evidence) -> String {
+    match evidence {
         Evidence::Operation(OpNumber(op)) => format!("operation {op}"),
         Evidence::Log(_) => "the server's log".to_owned(),
         Evidence::Watch(number, message) => format!("response {message} of watch {}", number.0),

@@ -47,7 +47,7 @@ prop_compose! {
     }
 }
 
-fn pairs() -> impl Strategy<Value = Vec<KeyValue>> {
+fn key_values() -> impl Strategy<Value = Vec<KeyValue>> {
     proptest::collection::vec(key_value(), 0..4)
 }
 
@@ -75,7 +75,7 @@ prop_compose! {
         (serializable, count_only, keys_only, more) in any::<(bool, bool, bool, bool)>(),
         (header, count) in (number(), number()),
         filters in any::<[Option<i64>; 4]>(),
-        kvs in pairs(),
+        kvs in key_values(),
     ) -> (RangeRequest, RangeResponse) {
         let [min_mod_revision, max_mod_revision, min_create_revision, max_create_revision] =
             filters.map(|filter| filter.map(|filter| Revision(filter % 5)));
@@ -102,7 +102,7 @@ prop_compose! {
         range_end in byte_string(),
         prev_kv in any::<bool>(),
         (header, deleted) in (number(), number()),
-        prev_kvs in pairs(),
+        prev_kvs in key_values(),
     ) -> (DeleteRangeRequest, DeleteRangeResponse) {
         let request = DeleteRangeRequest { key, range_end, prev_kv };
         (request, DeleteRangeResponse { revision: Revision(header), deleted, prev_kvs })
@@ -130,16 +130,20 @@ fn compare() -> impl Strategy<Value = Compare> {
 /// An operation of a transaction, with a response of the same kind.
 fn inner() -> impl Strategy<Value = (TxnOperation, TxnResult)> {
     let leaf = prop_oneof![
-        put().prop_map(|(asked, told)| (TxnOperation::Put(asked), TxnResult::Put(told))),
-        range().prop_map(|(asked, told)| (TxnOperation::Range(asked), TxnResult::Range(told))),
-        delete().prop_map(|(asked, told)| {
-            (TxnOperation::DeleteRange(asked), TxnResult::DeleteRange(told))
+        put()
+            .prop_map(|(request, response)| (TxnOperation::Put(request), TxnResult::Put(response))),
+        range().prop_map(|(request, response)| (
+            TxnOperation::Range(request),
+            TxnResult::Range(response)
+        )),
+        delete().prop_map(|(request, response)| {
+            (TxnOperation::DeleteRange(request), TxnResult::DeleteRange(response))
         }),
     ];
     leaf.prop_recursive(3, 12, 3, |inner| {
-        txn(inner.boxed()).prop_map(|(asked, told)| {
-            let TxnResponse { succeeded, responses, .. } = told;
-            (TxnOperation::Txn(asked), TxnResult::Txn(NestedResponse { succeeded, responses }))
+        txn(inner.boxed()).prop_map(|(request, response)| {
+            let TxnResponse { succeeded, responses, .. } = response;
+            (TxnOperation::Txn(request), TxnResult::Txn(NestedResponse { succeeded, responses }))
         })
     })
 }
@@ -204,12 +208,14 @@ fn other() -> impl Strategy<Value = (Request, Response)> {
 
 fn exchange() -> impl Strategy<Value = (Request, Response)> {
     prop_oneof![
-        put().prop_map(|(asked, told)| (Request::Put(asked), Response::Put(told))),
-        range().prop_map(|(asked, told)| (Request::Range(asked), Response::Range(told))),
-        delete().prop_map(|(asked, told)| {
-            (Request::DeleteRange(asked), Response::DeleteRange(told))
+        put().prop_map(|(request, response)| (Request::Put(request), Response::Put(response))),
+        range()
+            .prop_map(|(request, response)| (Request::Range(request), Response::Range(response))),
+        delete().prop_map(|(request, response)| {
+            (Request::DeleteRange(request), Response::DeleteRange(response))
         }),
-        txn(inner().boxed()).prop_map(|(asked, told)| (Request::Txn(asked), Response::Txn(told))),
+        txn(inner().boxed())
+            .prop_map(|(request, response)| (Request::Txn(request), Response::Txn(response))),
         other(),
     ]
 }

@@ -22,38 +22,38 @@ use quorate_checks::history::{
 use quorate_checks::linearizable::{Budget, Flaw, OrderFault, Rejection, Verdict, guided, wgl};
 
 /// An operation that has no outcome yet.
-pub struct Draft {
+pub struct OperationBuilder {
     number: u64,
     client: u64,
     times: Range<u64>,
     request: Request,
 }
 
-pub fn put(number: u64, times: Range<u64>, key: &str, value: &str) -> Draft {
+pub fn put(number: u64, times: Range<u64>, key: &str, value: &str) -> OperationBuilder {
     let (key, value) = (ByteString::from(key), ByteString::from(value));
     draft(number, times, Request::Put(PutRequest { key, value, ..PutRequest::default() }))
 }
 
-pub fn get(number: u64, times: Range<u64>, key: &str) -> Draft {
+pub fn get(number: u64, times: Range<u64>, key: &str) -> OperationBuilder {
     range(number, times, key, "")
 }
 
-pub fn range(number: u64, times: Range<u64>, key: &str, end: &str) -> Draft {
+pub fn range(number: u64, times: Range<u64>, key: &str, end: &str) -> OperationBuilder {
     let (key, range_end) = (ByteString::from(key), ByteString::from(end));
     draft(number, times, Request::Range(RangeRequest { key, range_end, ..Default::default() }))
 }
 
-pub fn delete(number: u64, times: Range<u64>, key: &str, end: &str) -> Draft {
+pub fn delete(number: u64, times: Range<u64>, key: &str, end: &str) -> OperationBuilder {
     let (key, range_end) = (ByteString::from(key), ByteString::from(end));
     let request = DeleteRangeRequest { key, range_end, prev_kv: false };
     draft(number, times, Request::DeleteRange(request))
 }
 
-fn draft(number: u64, times: Range<u64>, request: Request) -> Draft {
-    Draft { number, client: number, times, request }
+fn draft(number: u64, times: Range<u64>, request: Request) -> OperationBuilder {
+    OperationBuilder { number, client: number, times, request }
 }
 
-pub fn txn_puts(number: u64, times: Range<u64>, puts: &[(&str, &str)]) -> Draft {
+pub fn txn_puts(number: u64, times: Range<u64>, puts: &[(&str, &str)]) -> OperationBuilder {
     let put = |(key, value): &(&str, &str)| {
         let (key, value) = (ByteString::from(*key), ByteString::from(*value));
         TxnOperation::Put(PutRequest { key, value, ..PutRequest::default() })
@@ -62,21 +62,21 @@ pub fn txn_puts(number: u64, times: Range<u64>, puts: &[(&str, &str)]) -> Draft 
     draft(number, times, Request::Txn(TxnRequest { success, ..TxnRequest::default() }))
 }
 
-pub fn compact(number: u64, times: Range<u64>, revision: i64) -> Draft {
+pub fn compact(number: u64, times: Range<u64>, revision: i64) -> OperationBuilder {
     let revision = Revision(revision);
     draft(number, times, Request::Compact(CompactRequest { revision, physical: false }))
 }
 
-pub fn request(number: u64, times: Range<u64>, request: Request) -> Draft {
+pub fn request(number: u64, times: Range<u64>, request: Request) -> OperationBuilder {
     draft(number, times, request)
 }
 
 /// Builds a watch whose messages arrive 1 us apart, starting at 100 us.
-pub struct Watching(Watch);
+pub struct WatchBuilder(Watch);
 
-pub fn watching(number: u64, key: &str, end: &str) -> Watching {
+pub fn watching(number: u64, key: &str, end: &str) -> WatchBuilder {
     let (key, range_end) = (ByteString::from(key), ByteString::from(end));
-    Watching(Watch {
+    WatchBuilder(Watch {
         number: WatchNumber(number),
         client: ClientId(number),
         stream: StreamId(number),
@@ -98,7 +98,7 @@ pub fn watching(number: u64, key: &str, end: &str) -> Watching {
     })
 }
 
-impl Watching {
+impl WatchBuilder {
     pub fn watch(self) -> Watch {
         self.0
     }
@@ -128,7 +128,7 @@ impl Watching {
         self
     }
 
-    pub fn cuts(mut self) -> Self {
+    pub fn allow_fragments(mut self) -> Self {
         self.0.request.fragment = true;
         self
     }
@@ -150,11 +150,11 @@ impl Watching {
         self
     }
 
-    pub fn tells(self, revision: i64, events: &[WatchEvent]) -> Self {
+    pub fn receives(self, revision: i64, events: &[WatchEvent]) -> Self {
         self.message(revision, |message| message.events = events.to_vec())
     }
 
-    pub fn part(self, revision: i64, events: &[WatchEvent]) -> Self {
+    pub fn fragment(self, revision: i64, events: &[WatchEvent]) -> Self {
         self.message(revision, |message| {
             message.events = events.to_vec();
             message.fragment = true;
@@ -169,10 +169,10 @@ impl Watching {
         self.message(revision, |message| message.canceled = true)
     }
 
-    pub fn compacted(self, mark: i64) -> Self {
+    pub fn compacted(self, compact_revision: i64) -> Self {
         self.message(0, |message| {
             message.canceled = true;
-            message.compact_revision = Some(Revision(mark));
+            message.compact_revision = Some(Revision(compact_revision));
         })
     }
 }
@@ -188,7 +188,7 @@ pub fn kv(key: &str, value: &str, create: i64, modified: i64, version: i64) -> K
     }
 }
 
-impl Draft {
+impl OperationBuilder {
     pub fn by(self, client: u64) -> Self {
         Self { client, ..self }
     }
@@ -240,7 +240,7 @@ impl Draft {
         self
     }
 
-    fn ends(self, outcome: impl FnOnce(Micros) -> Outcome) -> Operation {
+    fn finish(self, outcome: impl FnOnce(Micros) -> Outcome) -> Operation {
         Operation {
             number: OpNumber(self.number),
             client: ClientId(self.client),
@@ -251,71 +251,82 @@ impl Draft {
         }
     }
 
-    fn answers(self, response: Response) -> Operation {
-        self.ends(|returned| Outcome::Ok { returned, response })
+    fn succeed(self, response: Response) -> Operation {
+        self.finish(|returned| Outcome::Ok { returned, response })
     }
 
     /// Completes a put that created `revision`.
-    pub fn made(self, revision: i64) -> Operation {
+    pub fn wrote(self, revision: i64) -> Operation {
         self.replaced(revision, None)
     }
 
     /// Completes a put that created `revision` and returned `prev_kv`.
     pub fn replaced(self, revision: i64, prev_kv: Option<KeyValue>) -> Operation {
-        self.answers(Response::Put(PutResponse { revision: Revision(revision), prev_kv }))
+        self.succeed(Response::Put(PutResponse { revision: Revision(revision), prev_kv }))
     }
 
     /// Completes a range request with an untruncated result.
-    pub fn shows(self, revision: i64, kvs: &[KeyValue]) -> Operation {
-        self.shows_of(revision, kvs, false, kvs.len() as i64)
+    pub fn returns(self, revision: i64, kvs: &[KeyValue]) -> Operation {
+        self.returns_page(revision, kvs, false, kvs.len() as i64)
     }
 
     /// Completes a range request with explicit `more` and `count`.
-    pub fn shows_of(self, revision: i64, kvs: &[KeyValue], more: bool, count: i64) -> Operation {
+    pub fn returns_page(
+        self,
+        revision: i64,
+        kvs: &[KeyValue],
+        more: bool,
+        count: i64,
+    ) -> Operation {
         let revision = Revision(revision);
-        self.answers(Response::Range(RangeResponse { revision, kvs: kvs.to_vec(), more, count }))
+        self.succeed(Response::Range(RangeResponse { revision, kvs: kvs.to_vec(), more, count }))
     }
 
     /// Completes a delete that removed `deleted` keys.
     pub fn deleted(self, revision: i64, deleted: i64) -> Operation {
-        self.removed_of(revision, deleted, &[])
+        self.deleted_with_prev(revision, deleted, &[])
     }
 
     /// Completes a delete that also returned `prev_kvs`.
-    pub fn removed_of(self, revision: i64, deleted: i64, prev_kvs: &[KeyValue]) -> Operation {
+    pub fn deleted_with_prev(
+        self,
+        revision: i64,
+        deleted: i64,
+        prev_kvs: &[KeyValue],
+    ) -> Operation {
         let (revision, prev_kvs) = (Revision(revision), prev_kvs.to_vec());
-        self.answers(Response::DeleteRange(DeleteRangeResponse { revision, deleted, prev_kvs }))
+        self.succeed(Response::DeleteRange(DeleteRangeResponse { revision, deleted, prev_kvs }))
     }
 
     /// Completes a transaction of puts that created `revision`.
-    pub fn txn_made(self, revision: i64) -> Operation {
+    pub fn txn_wrote(self, revision: i64) -> Operation {
         let Request::Txn(txn) = &self.request else { panic!("only transactions have this") };
         let revision = Revision(revision);
         let put = |_| TxnResult::Put(PutResponse { revision, prev_kv: None });
         let responses = txn.success.iter().map(put).collect();
-        self.answers(Response::Txn(TxnResponse { revision, succeeded: true, responses }))
+        self.succeed(Response::Txn(TxnResponse { revision, succeeded: true, responses }))
     }
 
     /// Completes a compaction with `revision` in its header.
     pub fn compacted_at(self, revision: i64) -> Operation {
-        self.answers(Response::Compact(CompactResponse { revision: Revision(revision) }))
+        self.succeed(Response::Compact(CompactResponse { revision: Revision(revision) }))
     }
 
-    pub fn answered(self, response: Response) -> Operation {
-        self.answers(response)
+    pub fn with_response(self, response: Response) -> Operation {
+        self.succeed(response)
     }
 
-    pub fn refused(self) -> Operation {
-        self.refused_with("etcdserver: too many requests")
+    pub fn rejected(self) -> Operation {
+        self.rejected_with("etcdserver: too many requests")
     }
 
-    pub fn refused_with(self, message: &str) -> Operation {
+    pub fn rejected_with(self, message: &str) -> Operation {
         let refusal = Refusal { code: "Unknown".to_owned(), message: message.to_owned() };
-        self.ends(|returned| Outcome::Refused { returned, refusal })
+        self.finish(|returned| Outcome::Refused { returned, refusal })
     }
 
-    pub fn lost(self) -> Operation {
-        self.ends(|_| Outcome::Unknown { why: "timeout".to_owned() })
+    pub fn timed_out(self) -> Operation {
+        self.finish(|_| Outcome::Unknown { why: "timeout".to_owned() })
     }
 }
 

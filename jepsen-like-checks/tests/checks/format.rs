@@ -79,9 +79,10 @@ fn text_stays_text_and_other_bytes_are_hexadecimal() {
         assert_eq!(serde_json::to_string(&value).unwrap(), json);
         assert_eq!(serde_json::from_str::<ByteString>(json).unwrap(), value);
     }
-    for wrong in [r#"{"hex":"0"}"#, r#"{"hex":"0g"}"#, r#"{"hex":"00","x":"1"}"#, "{}", "[1]", "1"]
+    for invalid in
+        [r#"{"hex":"0"}"#, r#"{"hex":"0g"}"#, r#"{"hex":"00","x":"1"}"#, "{}", "[1]", "1"]
     {
-        assert!(serde_json::from_str::<ByteString>(wrong).is_err(), "{wrong}");
+        assert!(serde_json::from_str::<ByteString>(invalid).is_err(), "{invalid}");
     }
 }
 
@@ -96,7 +97,7 @@ fn a_line_is_as_documented() {
 }
 
 #[test]
-fn errors_name_the_line_and_what_would_be_right() {
+fn errors_report_the_line_and_what_was_expected() {
     for (lines, line, parts) in [
         (
             PUT.replace("\"client\":0,", ""),
@@ -138,7 +139,7 @@ fn errors_name_the_line_and_what_would_be_right() {
 const WATCH: &str = r#"{"watch":1,"client":0,"stream":0,"invoked":10,"request":{"key":"a","start_revision":2},"messages":[{"at":25,"revision":3,"watch_id":0,"created":true}],"end":"running"}"#;
 
 #[test]
-fn a_mark_of_the_byte_order_and_empty_lines_change_nothing() {
+fn a_byte_order_mark_and_empty_lines_are_ignored() {
     let saved = format!("\u{feff}{HEADER}\n{PUT}\n \n\n").replace('\n', "\r\n");
     let plain = format!("{HEADER}{PUT}\n");
     assert_eq!(History::read(saved.as_bytes()).unwrap(), History::read(plain.as_bytes()).unwrap());
@@ -146,9 +147,9 @@ fn a_mark_of_the_byte_order_and_empty_lines_change_nothing() {
 
 #[test]
 fn fields_that_are_zero_or_false_may_be_left_out() {
-    let call = |name: &str, asked: &str, told: &str| {
+    let call = |name: &str, request: &str, response: &str| {
         format!(
-            r#"{{"op":1,"client":0,"invoked":1,"returned":2,"request":{{"{name}":{asked}}},"outcome":{{"ok":{{"{name}":{{"revision":2{told}}}}}}}}}"#
+            r#"{{"op":1,"client":0,"invoked":1,"returned":2,"request":{{"{name}":{request}}},"outcome":{{"ok":{{"{name}":{{"revision":2{response}}}}}}}}}"#
         )
     };
     let delete = r#"},{"at":26,"revision":3,"events":[{"kind":"delete","kv":{"key":"a","mod_revision":3,"create_revision":0,"version":0}}]}]"#;
@@ -194,7 +195,7 @@ fn histories_of_the_first_version_are_read() {
 }
 
 #[test]
-fn errors_of_other_records_name_the_line_and_what_would_be_right() {
+fn errors_in_other_records_report_the_line_and_what_was_expected() {
     let fact = |fact: &str| fact.to_owned();
     for (line, parts) in [
         (WATCH.replace("\"running\"", "\"walking\""), &["not a watch", "`walking`"][..]),
@@ -237,7 +238,7 @@ fn errors_of_other_records_name_the_line_and_what_would_be_right() {
 }
 
 #[test]
-fn the_order_of_fields_does_not_tell_the_kind() {
+fn field_order_does_not_matter() {
     let moved = WATCH.replace("\"watch\":1,", "").replace(",\"end\"", ",\"watch\":1,\"end\"");
     let read = |line: &str| History::read(format!("{HEADER}{line}\n").as_bytes()).unwrap();
     assert_eq!(read(&moved), read(WATCH));
@@ -246,13 +247,13 @@ fn the_order_of_fields_does_not_tell_the_kind() {
 }
 
 #[test]
-fn a_read_at_revision_zero_is_no_request() {
+fn a_read_at_revision_zero_is_malformed() {
     let line = r#"{"op":1,"client":0,"invoked":1,"request":{"range":{"key":"a","revision":0}},"outcome":{"unknown":"cut"}}"#;
     assert!(error(line).contains("must be at least 1, or omitted"), "{}", error(line));
 }
 
 #[test]
-fn other_headers_are_refused() {
+fn invalid_headers_are_rejected() {
     for (text, part) in [
         ("", "the input is empty"),
         ("{}\n", "missing field `format`"),
@@ -266,7 +267,7 @@ fn other_headers_are_refused() {
 }
 
 #[test]
-fn a_line_over_the_limit_is_refused_and_ends_the_reading() {
+fn a_line_over_the_limit_stops_the_reader() {
     let text = format!("{HEADER}{}\n{PUT}\n", "x".repeat(1000));
     let mut reader = Reader::with_line_limit(text.as_bytes(), 999).unwrap();
     let error = reader.next().unwrap().unwrap_err();
@@ -299,14 +300,14 @@ fn ranges_follow_the_convention_of_the_wire() {
 }
 
 #[test]
-fn a_watch_ends_only_on_request_or_with_a_reason() {
-    let broken = |more: &str, end: &str| {
+fn a_watch_is_canceled_only_on_request_or_with_a_reason() {
+    let violation = |more: &str, end: &str| {
         let last = format!(r#"}},{{"at":30,"revision":3,"canceled":true{more}}}]"#);
         let line = WATCH.replace("}]", &last).replace(r#""running""#, end);
         let history = History::read(format!("{HEADER}{line}").as_bytes()).unwrap();
         quorate_checks::watch::check(&history).err().map(|fault| fault.guarantee.name())
     };
-    assert_eq!(broken("", r#"{"canceled":{}}"#), Some("cancel"));
-    assert_eq!(broken(r#","cancel_reason":"no leader""#, r#"{"canceled":{}}"#), None);
-    assert_eq!(broken(r#","compact_revision":0"#, r#"{"canceled":{"asked":26}}"#), None);
+    assert_eq!(violation("", r#"{"canceled":{}}"#), Some("cancel"));
+    assert_eq!(violation(r#","cancel_reason":"no leader""#, r#"{"canceled":{}}"#), None);
+    assert_eq!(violation(r#","compact_revision":0"#, r#"{"canceled":{"asked":26}}"#), None);
 }

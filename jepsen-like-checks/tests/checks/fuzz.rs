@@ -25,7 +25,7 @@ fn fuzz_histories() {
                 let written = history.write(Vec::new()).unwrap();
                 assert_eq!(History::read(&written[..]).unwrap(), history);
             }
-            Err(refusal) => assert!(refusal.to_string().starts_with("line ")),
+            Err(error) => assert!(error.to_string().starts_with("line ")),
         }
     });
 }

@@ -54,7 +54,7 @@ pub struct Shape {
     pub ranges: u64,
     pub serializable: u64,
     pub unknown: u64,
-    pub refused: u64,
+    pub rejected: u64,
     /// The number of distinct values. With few, different writes look identical.
     pub values: u64,
     /// The longest pause between two operations of a client. An operation takes up to 100.
@@ -68,7 +68,7 @@ pub struct Shape {
     /// The probability that a lease expires before each operation.
     pub expiries: u64,
     /// The share of expirations that the history records.
-    pub told: u64,
+    pub recorded_expiries: u64,
     /// The share of operations that are compactions.
     pub compactions: u64,
 }
@@ -109,11 +109,11 @@ pub fn timeline(shape: Shape, seed: u64) -> (History, Vec<(u64, Vec<WatchEvent>)
     let mut events = Vec::new();
     for slot in order {
         let at = slots[slot].effect;
-        let (after, told) = expire(shape, &mut rng, &state, at);
+        let (after, recorded) = expire(shape, &mut rng, &state, at);
         if after.revision() > state.revision() {
             events.push((at, after.events()));
         }
-        records.extend(told.map(|end| Some(Record::LeaseEnd(end))));
+        records.extend(recorded.map(|end| Some(Record::LeaseEnd(end))));
         let (served, operation) = operate(shape, &mut rng, &after, slot, &slots[slot]);
         if served.revision() > after.revision() {
             events.push((at, served.events()));
@@ -135,7 +135,7 @@ fn expire(shape: Shape, rng: &mut Rng, state: &State, at: u64) -> (State, Option
     let after = state.end_lease(lease).expect("it is alive");
     let revision = (after.revision() > state.revision()).then(|| after.revision());
     let end = LeaseEnd { lease, at: Micros(at + rng.below(50)), revision };
-    (after, rng.chance(shape.told).then_some(end))
+    (after, rng.chance(shape.recorded_expiries).then_some(end))
 }
 
 pub fn lease(id: i64) -> Lease {
@@ -151,12 +151,12 @@ fn slots(shape: Shape, rng: &mut Rng) -> Vec<Slot> {
         let returned = invoked + rng.below(100);
         *clock = returned + rng.below(shape.pause);
         let unknown = rng.chance(shape.unknown);
-        let refused = !unknown && rng.chance(shape.refused);
+        let rejected = !unknown && rng.chance(shape.rejected);
         // An indeterminate operation may take effect much later, or never.
         let late = if rng.chance(300) { 3_000 } else { 150 };
         let effect =
             invoked + if unknown { rng.below(late) } else { rng.below(returned - invoked + 1) };
-        let effective = if unknown { rng.chance(500) } else { !refused };
+        let effective = if unknown { rng.chance(500) } else { !rejected };
         let write = rng.chance(shape.writes);
         Slot { client, invoked, returned, effect, effective, unknown, write }
     });
@@ -172,7 +172,7 @@ fn operate(
 ) -> (State, Operation) {
     let number = number as u64;
     let request = request(shape, rng, state, number, slot.write);
-    let (after, told) = if slot.effective {
+    let (after, result) = if slot.effective {
         match serve(rng, state, &request) {
             Ok((after, response)) => (after, Ok(response)),
             Err(text) => (state.clone(), Err(text)),
@@ -181,7 +181,7 @@ fn operate(
         (state.clone(), Err("etcdserver: too many requests".to_owned()))
     };
     let returned = Micros(slot.returned);
-    let outcome = match told {
+    let outcome = match result {
         _ if slot.unknown => Outcome::Unknown { why: "timeout".to_owned() },
         Ok(response) => Outcome::Ok { returned, response },
         Err(message) => {
@@ -204,7 +204,7 @@ fn request(shape: Shape, rng: &mut Rng, state: &State, number: u64, writes: bool
         return Request::Txn(txn(shape, rng, state, number, 2));
     }
     if rng.chance(shape.leases) {
-        return about_leases(shape, rng, state);
+        return lease_request(shape, rng, state);
     }
     if rng.chance(shape.compactions) {
         let near = state.revision().0 - rng.signed(6) + i64::from(rng.chance(100));
@@ -217,12 +217,14 @@ fn serve(rng: &mut Rng, state: &State, request: &Request) -> Result<(State, Resp
     let member = Revision((state.revision().0 - rng.signed(4)).max(1));
     let stale = request.is_serializable().then(|| state.read_as_of(member, request)).flatten();
     match stale {
-        Some(told) => told.map(|told| (state.clone(), told)).map_err(|refused| refused.to_string()),
-        None => state.step(request).map_err(|refused| refused.to_string()),
+        Some(response) => response
+            .map(|response| (state.clone(), response))
+            .map_err(|rejected| rejected.to_string()),
+        None => state.step(request).map_err(|rejected| rejected.to_string()),
     }
 }
 
-fn about_leases(shape: Shape, rng: &mut Rng, state: &State) -> Request {
+fn lease_request(shape: Shape, rng: &mut Rng, state: &State) -> Request {
     let alive = state.leases();
     let some = alive.get(rng.below(alive.len() as u64) as usize).copied();
     let one = some.filter(|_| rng.chance(700)).unwrap_or_else(|| lease(1 + rng.signed(4)));
@@ -305,20 +307,20 @@ fn delete(shape: Shape, rng: &mut Rng) -> DeleteRangeRequest {
 }
 
 fn put(shape: Shape, rng: &mut Rng, number: u64) -> PutRequest {
-    let attach = if shape.leases == 0 {
+    let attached_lease = if shape.leases == 0 {
         rng.chance(100).then(|| lease(7))
     } else {
         rng.chance(300).then(|| lease(1 + rng.signed(6)))
     };
-    let keeps = shape.txns > 0 && rng.chance(100);
-    let value = if keeps { String::new() } else { format!("v{}", number % shape.values) };
+    let ignore_value = shape.txns > 0 && rng.chance(100);
+    let value = if ignore_value { String::new() } else { format!("v{}", number % shape.values) };
     PutRequest {
         key: key(shape, rng),
         value: ByteString::from(value),
-        lease: attach,
+        lease: attached_lease,
         prev_kv: rng.chance(300),
-        ignore_value: keeps,
-        ignore_lease: attach.is_none() && shape.txns > 0 && rng.chance(60),
+        ignore_value,
+        ignore_lease: attached_lease.is_none() && shape.txns > 0 && rng.chance(60),
     }
 }
 

@@ -17,20 +17,20 @@ fn a_lost_update() {
     let x = kv("a", "x", 2, 2, 1);
     let flaw = flaw(
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..30, "a", "y").made(3),
-            put(3, 40..50, "b", "z").made(4),
-            get(4, 60..70, "a").shows(4, std::slice::from_ref(&x)),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..30, "a", "y").wrote(3),
+            put(3, 40..50, "b", "z").wrote(4),
+            get(4, 60..70, "a").returns(4, std::slice::from_ref(&x)),
         ],
         &[2, 4],
     );
-    assert!(matches!(&flaw, Flaw::LostWrite(_, Some(shown)) if *shown == x), "{flaw}");
+    assert!(matches!(&flaw, Flaw::LostWrite(_, Some(returned)) if *returned == x), "{flaw}");
 }
 
 #[test]
 fn an_acknowledged_key_that_is_gone() {
     let flaw =
-        flaw(vec![put(1, 0..10, "a", "x").made(2), get(2, 20..30, "a").shows(2, &[])], &[1, 2]);
+        flaw(vec![put(1, 0..10, "a", "x").wrote(2), get(2, 20..30, "a").returns(2, &[])], &[1, 2]);
     assert!(matches!(flaw, Flaw::LostWrite(_, None)), "{flaw}");
 }
 
@@ -38,9 +38,9 @@ fn an_acknowledged_key_that_is_gone() {
 fn a_deleted_key_that_is_back() {
     let flaw = flaw(
         vec![
-            put(1, 0..10, "a", "x").made(2),
+            put(1, 0..10, "a", "x").wrote(2),
             delete(2, 20..30, "a", "").deleted(3, 1),
-            get(3, 40..50, "a").shows(3, &[kv("a", "x", 2, 2, 1)]),
+            get(3, 40..50, "a").returns(3, &[kv("a", "x", 2, 2, 1)]),
         ],
         &[2, 3],
     );
@@ -50,7 +50,7 @@ fn a_deleted_key_that_is_back() {
 #[test]
 fn a_stale_read() {
     let fault = order_fault(
-        vec![put(1, 0..10, "a", "x").made(2), get(2, 20..30, "a").shows(1, &[])],
+        vec![put(1, 0..10, "a", "x").wrote(2), get(2, 20..30, "a").returns(1, &[])],
         &[1, 2],
     );
     assert!(matches!(fault, OrderFault::StaleRead { .. }), "{fault}");
@@ -59,19 +59,19 @@ fn a_stale_read() {
 #[test]
 fn a_stale_delete_of_nothing() {
     let fault = order_fault(
-        vec![put(1, 0..10, "a", "x").made(2), delete(2, 20..30, "a", "").deleted(1, 0)],
+        vec![put(1, 0..10, "a", "x").wrote(2), delete(2, 20..30, "a", "").deleted(1, 0)],
         &[1, 2],
     );
     assert!(matches!(fault, OrderFault::StaleRead { .. }), "{fault}");
 }
 
 #[test]
-fn a_read_that_goes_back_behind_a_serializable_one() {
+fn a_read_older_than_an_earlier_serializable_read() {
     let fault = order_fault(
         vec![
-            put(1, 0..100, "a", "x").made(2),
-            get(2, 10..20, "a").serializable().shows(2, &[kv("a", "x", 2, 2, 1)]),
-            get(3, 30..40, "a").shows(1, &[]),
+            put(1, 0..100, "a", "x").wrote(2),
+            get(2, 10..20, "a").serializable().returns(2, &[kv("a", "x", 2, 2, 1)]),
+            get(3, 30..40, "a").returns(1, &[]),
         ],
         &[2, 3],
     );
@@ -79,11 +79,11 @@ fn a_read_that_goes_back_behind_a_serializable_one() {
 }
 
 #[test]
-fn a_value_that_nobody_wrote() {
+fn a_value_that_was_never_written() {
     let flaw = flaw(
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            get(2, 20..30, "a").shows(2, &[kv("a", "ghost", 2, 2, 1)]),
+            put(1, 0..10, "a", "x").wrote(2),
+            get(2, 20..30, "a").returns(2, &[kv("a", "ghost", 2, 2, 1)]),
         ],
         &[2],
     );
@@ -91,17 +91,17 @@ fn a_value_that_nobody_wrote() {
 }
 
 #[test]
-fn a_key_that_nobody_wrote() {
-    let flaw = flaw(vec![get(1, 0..10, "a").shows(2, &[kv("a", "ghost", 2, 2, 1)])], &[1]);
+fn a_key_that_was_never_written() {
+    let flaw = flaw(vec![get(1, 0..10, "a").returns(2, &[kv("a", "ghost", 2, 2, 1)])], &[1]);
     assert!(matches!(flaw, Flaw::NeverWritten(_)), "{flaw}");
 }
 
 #[test]
-fn a_refused_write_that_is_seen() {
+fn a_rejected_write_that_is_visible() {
     let flaw = flaw(
         vec![
-            put(1, 0..10, "a", "x").refused(),
-            get(2, 20..30, "a").shows(2, &[kv("a", "x", 2, 2, 1)]),
+            put(1, 0..10, "a", "x").rejected(),
+            get(2, 20..30, "a").returns(2, &[kv("a", "x", 2, 2, 1)]),
         ],
         &[1, 2],
     );
@@ -111,7 +111,7 @@ fn a_refused_write_that_is_seen() {
 #[test]
 fn two_writes_of_one_revision() {
     let fault = order_fault(
-        vec![put(1, 0..10, "a", "x").made(2), put(2, 0..10, "b", "y").made(2)],
+        vec![put(1, 0..10, "a", "x").wrote(2), put(2, 0..10, "b", "y").wrote(2)],
         &[1, 2],
     );
     assert!(matches!(fault, OrderFault::DuplicateRevision(..)), "{fault}");
@@ -119,23 +119,25 @@ fn two_writes_of_one_revision() {
 
 #[test]
 fn a_revision_that_no_write_made() {
-    let fault =
-        order_fault(vec![put(1, 0..10, "a", "x").made(2), put(2, 20..30, "a", "y").made(4)], &[2]);
+    let fault = order_fault(
+        vec![put(1, 0..10, "a", "x").wrote(2), put(2, 20..30, "a", "y").wrote(4)],
+        &[2],
+    );
     assert!(matches!(fault, OrderFault::NobodyWrote(Revision(3), _)), "{fault}");
 }
 
 #[test]
 fn a_write_below_the_first_revision() {
-    let fault = order_fault(vec![put(1, 0..10, "a", "x").made(1)], &[1]);
+    let fault = order_fault(vec![put(1, 0..10, "a", "x").wrote(1)], &[1]);
     assert!(matches!(fault, OrderFault::RevisionOutOfRange(_, Revision(2))), "{fault}");
-    let fault = order_fault(vec![get(1, 0..10, "a").shows(-3, &[])], &[1]);
+    let fault = order_fault(vec![get(1, 0..10, "a").returns(-3, &[])], &[1]);
     assert!(matches!(fault, OrderFault::RevisionOutOfRange(_, Revision(1))), "{fault}");
 }
 
 #[test]
 fn revisions_of_absurd_size() {
     let fault = order_fault(
-        vec![put(1, 0..10, "a", "x").lost(), put(2, 20..30, "a", "y").made(i64::MAX)],
+        vec![put(1, 0..10, "a", "x").timed_out(), put(2, 20..30, "a", "y").wrote(i64::MAX)],
         &[2],
     );
     assert!(matches!(fault, OrderFault::NobodyWrote(Revision(3), _)), "{fault}");
@@ -144,7 +146,7 @@ fn revisions_of_absurd_size() {
 #[test]
 fn revision_order_against_real_time() {
     let fault = order_fault(
-        vec![put(1, 0..10, "a", "x").made(3), put(2, 20..30, "a", "y").made(2)],
+        vec![put(1, 0..10, "a", "x").wrote(3), put(2, 20..30, "a", "y").wrote(2)],
         &[1, 2],
     );
     assert!(matches!(fault, OrderFault::WriteOrder { .. }), "{fault}");
@@ -154,8 +156,8 @@ fn revision_order_against_real_time() {
 fn a_read_from_the_future() {
     let fault = order_fault(
         vec![
-            get(1, 0..10, "a").shows(2, &[kv("a", "x", 2, 2, 1)]),
-            put(2, 20..30, "a", "x").made(2),
+            get(1, 0..10, "a").returns(2, &[kv("a", "x", 2, 2, 1)]),
+            put(2, 20..30, "a", "x").wrote(2),
         ],
         &[1, 2],
     );
@@ -163,12 +165,12 @@ fn a_read_from_the_future() {
 }
 
 #[test]
-fn a_pair_newer_than_the_header() {
+fn a_key_value_newer_than_the_header() {
     let flaw = flaw(
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..50, "a", "y").made(3),
-            get(3, 20..50, "a").shows(2, &[kv("a", "y", 2, 3, 2)]),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..50, "a", "y").wrote(3),
+            get(3, 20..50, "a").returns(2, &[kv("a", "y", 2, 3, 2)]),
         ],
         &[3],
     );
@@ -179,9 +181,9 @@ fn a_pair_newer_than_the_header() {
 fn an_old_read_of_a_revision_that_the_header_does_not_reach() {
     let fault = order_fault(
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..50, "a", "y").made(3),
-            get(3, 20..50, "a").at(3).shows(2, &[kv("a", "y", 2, 3, 2)]),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..50, "a", "y").wrote(3),
+            get(3, 20..50, "a").at(3).returns(2, &[kv("a", "y", 2, 3, 2)]),
         ],
         &[3],
     );
@@ -190,15 +192,15 @@ fn an_old_read_of_a_revision_that_the_header_does_not_reach() {
 
 #[test]
 fn an_empty_key_that_is_served() {
-    let fault = order_fault(vec![put(1, 0..10, "", "x").made(2)], &[1]);
+    let fault = order_fault(vec![put(1, 0..10, "", "x").wrote(2)], &[1]);
     assert!(matches!(fault, OrderFault::MustBeRefused(..)), "{fault}");
 }
 
 #[test]
-fn an_unjust_refusal() {
+fn an_existing_revision_rejected_as_future() {
     let future = "etcdserver: mvcc: required revision is a future revision";
     let fault = order_fault(
-        vec![put(1, 0..10, "a", "x").made(2), get(2, 20..30, "a").at(2).refused_with(future)],
+        vec![put(1, 0..10, "a", "x").wrote(2), get(2, 20..30, "a").at(2).rejected_with(future)],
         &[1, 2],
     );
     assert!(matches!(fault, OrderFault::UnjustRefusal { .. }), "{fault}");
@@ -208,8 +210,8 @@ fn an_unjust_refusal() {
 fn a_wrong_number_of_deleted_keys() {
     let deleted = |count| {
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..30, "b", "y").made(3),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..30, "b", "y").wrote(3),
             delete(3, 40..50, "a", "\0").deleted(4, count),
         ]
     };
@@ -218,35 +220,37 @@ fn a_wrong_number_of_deleted_keys() {
 }
 
 #[test]
-fn a_delete_that_denies_what_it_did() {
-    let flaw =
-        flaw(vec![put(1, 0..10, "a", "x").made(2), delete(2, 20..30, "a", "").deleted(2, 0)], &[2]);
+fn a_delete_that_misses_an_existing_key() {
+    let flaw = flaw(
+        vec![put(1, 0..10, "a", "x").wrote(2), delete(2, 20..30, "a", "").deleted(2, 0)],
+        &[2],
+    );
     assert_eq!(flaw, Flaw::WrongDeleted(1, 0));
 }
 
 #[test]
-fn wrong_algebra() {
-    let shows = |pair| {
+fn a_wrong_version_or_create_revision() {
+    let returning = |stored| {
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..30, "a", "y").made(3),
-            get(3, 40..50, "a").shows(3, &[pair]),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..30, "a", "y").wrote(3),
+            get(3, 40..50, "a").returns(3, &[stored]),
         ]
     };
-    let version = flaw(shows(kv("a", "y", 2, 3, 1)), &[3]);
+    let version = flaw(returning(kv("a", "y", 2, 3, 1)), &[3]);
     assert!(matches!(version, Flaw::WrongAlgebra("version", 2, _)), "{version}");
-    let create = flaw(shows(kv("a", "y", 3, 3, 2)), &[3]);
+    let create = flaw(returning(kv("a", "y", 3, 3, 2)), &[3]);
     assert!(matches!(create, Flaw::WrongAlgebra("create revision", 2, _)), "{create}");
 }
 
 #[test]
-fn a_new_life_begins_at_version_one() {
+fn a_recreated_key_that_keeps_its_version() {
     let flaw = flaw(
         vec![
-            put(1, 0..10, "a", "x").made(2),
+            put(1, 0..10, "a", "x").wrote(2),
             delete(2, 20..30, "a", "").deleted(3, 1),
-            put(3, 40..50, "a", "y").made(4),
-            get(4, 60..70, "a").shows(4, &[kv("a", "y", 2, 4, 2)]),
+            put(3, 40..50, "a", "y").wrote(4),
+            get(4, 60..70, "a").returns(4, &[kv("a", "y", 2, 4, 2)]),
         ],
         &[4],
     );
@@ -257,10 +261,10 @@ fn a_new_life_begins_at_version_one() {
 fn a_range_that_mixes_two_revisions() {
     let flaw = flaw(
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..30, "a", "y").made(3),
-            put(3, 40..50, "b", "z").made(4),
-            range(4, 60..70, "a", "\0").shows(4, &[kv("a", "x", 2, 2, 1), kv("b", "z", 4, 4, 1)]),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..30, "a", "y").wrote(3),
+            put(3, 40..50, "b", "z").wrote(4),
+            range(4, 60..70, "a", "\0").returns(4, &[kv("a", "x", 2, 2, 1), kv("b", "z", 4, 4, 1)]),
         ],
         &[4],
     );
@@ -269,14 +273,14 @@ fn a_range_that_mixes_two_revisions() {
 }
 
 #[test]
-fn a_lost_write_that_appears_and_disappears() {
+fn an_indeterminate_write_that_appears_and_disappears() {
     let flaw = flaw(
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..30, "a", "ghost").lost(),
-            get(3, 40..50, "a").shows(3, &[kv("a", "ghost", 2, 3, 2)]),
-            put(4, 60..70, "b", "y").made(4),
-            get(5, 80..90, "a").shows(4, &[kv("a", "x", 2, 2, 1)]),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..30, "a", "ghost").timed_out(),
+            get(3, 40..50, "a").returns(3, &[kv("a", "ghost", 2, 3, 2)]),
+            put(4, 60..70, "b", "y").wrote(4),
+            get(5, 80..90, "a").returns(4, &[kv("a", "x", 2, 2, 1)]),
         ],
         &[2, 5],
     );
@@ -284,11 +288,11 @@ fn a_lost_write_that_appears_and_disappears() {
 }
 
 #[test]
-fn a_lost_write_that_takes_effect_twice() {
+fn an_indeterminate_write_that_takes_effect_twice() {
     let flaw = illegal(
         vec![
-            put(1, 0..10, "a", "x").lost(),
-            get(2, 20..30, "a").shows(3, &[kv("a", "x", 2, 3, 2)]),
+            put(1, 0..10, "a", "x").timed_out(),
+            get(2, 20..30, "a").returns(3, &[kv("a", "x", 2, 3, 2)]),
         ],
         &[2],
     );
@@ -296,11 +300,11 @@ fn a_lost_write_that_takes_effect_twice() {
 }
 
 #[test]
-fn a_lost_write_seen_before_it_was_invoked() {
+fn an_indeterminate_write_seen_before_it_was_invoked() {
     let fault = order_fault(
         vec![
-            get(1, 0..10, "a").shows(2, &[kv("a", "x", 2, 2, 1)]),
-            put(2, 20..30, "a", "x").lost(),
+            get(1, 0..10, "a").returns(2, &[kv("a", "x", 2, 2, 1)]),
+            put(2, 20..30, "a", "x").timed_out(),
         ],
         &[1],
     );
@@ -308,15 +312,15 @@ fn a_lost_write_seen_before_it_was_invoked() {
 }
 
 #[test]
-fn lost_writes_that_fit_nowhere() {
+fn indeterminate_writes_that_cannot_fill_the_gaps() {
     // `a` is unchanged, so both gaps must be puts of `b`, but there is only one.
     let rejection = illegal(
         vec![
-            put(1, 0..1, "a", "x").made(2),
-            put(2, 2..3, "b", "y").lost(),
-            put(3, 2..3, "a", "z").lost(),
-            put(4, 10..11, "c", "w").made(5),
-            get(5, 20..30, "a").shows(5, &[kv("a", "x", 2, 2, 1)]),
+            put(1, 0..1, "a", "x").wrote(2),
+            put(2, 2..3, "b", "y").timed_out(),
+            put(3, 2..3, "a", "z").timed_out(),
+            put(4, 10..11, "c", "w").wrote(5),
+            get(5, 20..30, "a").returns(5, &[kv("a", "x", 2, 2, 1)]),
         ],
         &[4],
     );
@@ -324,15 +328,15 @@ fn lost_writes_that_fit_nowhere() {
 }
 
 #[test]
-fn a_choice_of_lost_writes_that_all_contradict() {
+fn indeterminate_writes_that_all_contradict_a_count() {
     // Either put at revision 3 gives two keys, not three.
     let rejection = illegal(
         vec![
-            put(1, 0..1, "a", "x").made(2),
-            put(2, 2..3, "b", "y").lost(),
-            put(3, 2..3, "c", "z").lost(),
-            put(4, 10..11, "a", "w").made(4),
-            range(5, 20..30, "a", "\0").count_only().shows_of(4, &[], false, 3),
+            put(1, 0..1, "a", "x").wrote(2),
+            put(2, 2..3, "b", "y").timed_out(),
+            put(3, 2..3, "c", "z").timed_out(),
+            put(4, 10..11, "a", "w").wrote(4),
+            range(5, 20..30, "a", "\0").count_only().returns_page(4, &[], false, 3),
         ],
         &[5],
     );
@@ -344,8 +348,8 @@ fn a_choice_of_lost_writes_that_all_contradict() {
 fn a_wrong_prev_kv() {
     let replaced = |prev| {
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..30, "a", "y").made(3),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..30, "a", "y").wrote(3),
             put(3, 40..50, "a", "z").prev().replaced(4, prev),
         ]
     };
@@ -358,24 +362,28 @@ fn a_wrong_prev_kv() {
 
 #[test]
 fn a_prev_kv_that_was_not_asked_for() {
-    let pair = kv("a", "x", 2, 2, 1);
+    let stored = kv("a", "x", 2, 2, 1);
     let flaw = flaw(
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..30, "a", "y").replaced(3, Some(pair.clone())),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..30, "a", "y").replaced(3, Some(stored.clone())),
         ],
         &[2],
     );
-    assert_eq!(flaw, Flaw::WrongPrevKv(None, Some(pair)));
+    assert_eq!(flaw, Flaw::WrongPrevKv(None, Some(stored)));
 }
 
 #[test]
 fn a_delete_that_removed_something_else() {
-    let pair = kv("b", "x", 2, 2, 1);
+    let stored = kv("b", "x", 2, 2, 1);
     let flaw = flaw(
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            delete(2, 20..30, "a", "\0").prev().removed_of(3, 1, std::slice::from_ref(&pair)),
+            put(1, 0..10, "a", "x").wrote(2),
+            delete(2, 20..30, "a", "\0").prev().deleted_with_prev(
+                3,
+                1,
+                std::slice::from_ref(&stored),
+            ),
         ],
         &[2],
     );
@@ -385,41 +393,41 @@ fn a_delete_that_removed_something_else() {
 #[test]
 fn a_wrong_count_or_more() {
     let (a, b) = (kv("a", "x", 2, 2, 1), kv("b", "y", 3, 3, 1));
-    let shows = |pairs: &[_], more, count| {
+    let returning = |kvs: &[_], more, count| {
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..30, "b", "y").made(3),
-            range(3, 40..50, "a", "\0").limit(1).shows_of(3, pairs, more, count),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..30, "b", "y").wrote(3),
+            range(3, 40..50, "a", "\0").limit(1).returns_page(3, kvs, more, count),
         ]
     };
     let one = std::slice::from_ref(&a);
-    assert_eq!(flaw(shows(one, true, 1), &[3]), Flaw::WrongCount(2, 1));
-    assert_eq!(flaw(shows(one, false, 2), &[3]), Flaw::WrongMore(true));
-    assert_eq!(flaw(shows(&[a.clone(), b], true, 2), &[3]), Flaw::TooManyPairs(2, 1));
+    assert_eq!(flaw(returning(one, true, 1), &[3]), Flaw::WrongCount(2, 1));
+    assert_eq!(flaw(returning(one, false, 2), &[3]), Flaw::WrongMore(true));
+    assert_eq!(flaw(returning(&[a.clone(), b], true, 2), &[3]), Flaw::TooManyPairs(2, 1));
 }
 
 #[test]
-fn a_list_that_is_wrong_in_itself() {
+fn an_unsorted_or_out_of_range_result() {
     let (a, b) = (kv("a", "x", 2, 2, 1), kv("b", "y", 3, 3, 1));
-    let shows = |key: &str, end: &str, pairs: &[_]| {
+    let returning = |key: &str, end: &str, kvs: &[_]| {
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..30, "b", "y").made(3),
-            range(3, 40..50, key, end).shows(3, pairs),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..30, "b", "y").wrote(3),
+            range(3, 40..50, key, end).returns(3, kvs),
         ]
     };
-    let disordered = flaw(shows("a", "\0", &[b.clone(), a.clone()]), &[3]);
+    let disordered = flaw(returning("a", "\0", &[b.clone(), a.clone()]), &[3]);
     assert_eq!(disordered, Flaw::OutOfOrder(a.clone()));
-    let outside = flaw(shows("a", "b", &[a, b.clone()]), &[3]);
+    let outside = flaw(returning("a", "b", &[a, b.clone()]), &[3]);
     assert_eq!(outside, Flaw::OutsideRange(b));
 }
 
 #[test]
-fn values_in_an_answer_with_keys_only() {
+fn values_in_a_keys_only_response() {
     let flaw = flaw(
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            get(2, 20..30, "a").keys_only().shows(2, &[kv("a", "x", 2, 2, 1)]),
+            put(1, 0..10, "a", "x").wrote(2),
+            get(2, 20..30, "a").keys_only().returns(2, &[kv("a", "x", 2, 2, 1)]),
         ],
         &[2],
     );
@@ -430,9 +438,9 @@ fn values_in_an_answer_with_keys_only() {
 fn a_serializable_read_of_uncommitted_data() {
     let flaw = flaw(
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..90, "a", "y").made(3),
-            get(3, 40..50, "a").serializable().shows(2, &[kv("a", "y", 2, 3, 2)]),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..90, "a", "y").wrote(3),
+            get(3, 40..50, "a").serializable().returns(2, &[kv("a", "y", 2, 3, 2)]),
         ],
         &[3],
     );
@@ -443,9 +451,9 @@ fn a_serializable_read_of_uncommitted_data() {
 fn rejections_read_as_sentences() {
     let rejection = illegal(
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..30, "a", "y").made(3),
-            get(3, 40..50, "a").shows(3, &[kv("a", "x", 2, 2, 1)]),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..30, "a", "y").wrote(3),
+            get(3, 40..50, "a").returns(3, &[kv("a", "x", 2, 2, 1)]),
         ],
         &[2, 3],
     );
@@ -458,7 +466,7 @@ fn rejections_read_as_sentences() {
 }
 
 /// Builds a transaction that puts `b` if `a` has this version, and otherwise reads `a`.
-fn compared(number: u64, at: u64, version: i64) -> crate::build::Draft {
+fn if_version(number: u64, at: u64, version: i64) -> crate::build::OperationBuilder {
     use quorate_checks::history::{
         Compare, Comparison, PutRequest, RangeRequest, Request, Target, TxnOperation, TxnRequest,
     };
@@ -474,21 +482,21 @@ fn compared(number: u64, at: u64, version: i64) -> crate::build::Draft {
     request(number, at..at + 10, Request::Txn(TxnRequest { compare, success, failure }))
 }
 
-fn txn_told(revision: i64, succeeded: bool, responses: Vec<TxnResult>) -> Response {
+fn txn_response(revision: i64, succeeded: bool, responses: Vec<TxnResult>) -> Response {
     Response::Txn(TxnResponse { revision: Revision(revision), succeeded, responses })
 }
 
-fn put_told(revision: i64) -> TxnResult {
+fn put_result(revision: i64) -> TxnResult {
     TxnResult::Put(PutResponse { revision: Revision(revision), prev_kv: None })
 }
 
 #[test]
 fn a_transaction_on_the_wrong_branch() {
-    let first = || put(1, 0..10, "a", "x").made(2);
-    let told = txn_told(3, true, vec![put_told(3)]);
-    let wrong = compared(2, 20, 2).answered(told);
+    let first = || put(1, 0..10, "a", "x").wrote(2);
+    let response = txn_response(3, true, vec![put_result(3)]);
+    let wrong = if_version(2, 20, 2).with_response(response);
     assert_eq!(flaw(vec![first(), wrong], &[2]), Flaw::WrongBranch(false));
-    let told = txn_told(
+    let response = txn_response(
         2,
         false,
         vec![TxnResult::Range(RangeResponse {
@@ -498,27 +506,29 @@ fn a_transaction_on_the_wrong_branch() {
             count: 1,
         })],
     );
-    let wrong = compared(2, 20, 1).answered(told);
+    let wrong = if_version(2, 20, 1).with_response(response);
     assert_eq!(flaw(vec![first(), wrong], &[2]), Flaw::WrongBranch(true));
 }
 
 #[test]
-fn a_header_inside_a_transaction() {
-    let told = txn_told(3, true, vec![put_told(2)]);
-    let operations = vec![put(1, 0..10, "a", "x").made(2), compared(2, 20, 1).answered(told)];
+fn a_wrong_header_inside_a_transaction() {
+    let response = txn_response(3, true, vec![put_result(2)]);
+    let operations =
+        vec![put(1, 0..10, "a", "x").wrote(2), if_version(2, 20, 1).with_response(response)];
     assert_eq!(flaw(operations, &[2]), Flaw::WrongHeader(Revision(3), Revision(2)));
 }
 
 #[test]
 fn responses_of_another_branch() {
-    let told = txn_told(3, false, vec![put_told(3)]);
-    let operations = vec![put(1, 0..10, "a", "x").made(2), compared(2, 20, 2).answered(told)];
+    let response = txn_response(3, false, vec![put_result(3)]);
+    let operations =
+        vec![put(1, 0..10, "a", "x").wrote(2), if_version(2, 20, 2).with_response(response)];
     assert!(matches!(order_fault(operations, &[2]), OrderFault::WrongShape(_)));
 }
 
 #[test]
 fn a_key_that_a_transaction_writes_twice() {
-    let twice = crate::build::txn_puts(1, 0..10, &[("a", "1"), ("a", "2")]).txn_made(2);
+    let twice = crate::build::txn_puts(1, 0..10, &[("a", "1"), ("a", "2")]).txn_wrote(2);
     let fault = order_fault(vec![twice], &[1]);
     assert!(matches!(fault, OrderFault::MustBeRefused(_, Refused::DuplicateKey)), "{fault}");
 }
@@ -527,8 +537,8 @@ fn a_key_that_a_transaction_writes_twice() {
 fn half_of_a_transaction() {
     let flaw = flaw(
         vec![
-            crate::build::txn_puts(1, 0..10, &[("a", "1"), ("b", "2")]).txn_made(2),
-            range(2, 20..30, "a", "\0").shows(2, &[kv("a", "1", 2, 2, 1)]),
+            crate::build::txn_puts(1, 0..10, &[("a", "1"), ("b", "2")]).txn_wrote(2),
+            range(2, 20..30, "a", "\0").returns(2, &[kv("a", "1", 2, 2, 1)]),
         ],
         &[1, 2],
     );
@@ -536,14 +546,14 @@ fn half_of_a_transaction() {
 }
 
 #[test]
-fn a_read_of_what_was_given_up() {
+fn a_read_of_a_compacted_revision() {
     let x = kv("a", "x", 2, 2, 1);
-    let operations = |at, by: std::ops::Range<u64>| {
+    let operations = |at, times: std::ops::Range<u64>| {
         vec![
-            put(1, 0..10, "a", "x").made(2),
-            put(2, 20..30, "a", "y").made(3),
+            put(1, 0..10, "a", "x").wrote(2),
+            put(2, 20..30, "a", "y").wrote(3),
             compact(3, 40..50, 3).compacted_at(3),
-            get(4, by, "a").at(2).shows(at, std::slice::from_ref(&x)),
+            get(4, times, "a").at(2).returns(at, std::slice::from_ref(&x)),
         ]
     };
     let fault = order_fault(operations(3, 60..70), &[3, 4]);
@@ -553,10 +563,10 @@ fn a_read_of_what_was_given_up() {
 }
 
 #[test]
-fn a_mark_that_goes_back() {
+fn a_compact_revision_that_decreases() {
     let fault = order_fault(
         vec![
-            put(1, 0..10, "a", "x").made(2),
+            put(1, 0..10, "a", "x").wrote(2),
             compact(2, 20..30, 2).compacted_at(2),
             compact(3, 40..50, 1).compacted_at(2),
         ],
@@ -566,11 +576,11 @@ fn a_mark_that_goes_back() {
 }
 
 #[test]
-fn a_refusal_for_no_reason() {
+fn an_error_that_does_not_apply() {
     let compacted = "etcdserver: mvcc: required revision has been compacted";
     let read = || get(2, 20..30, "a");
     for read in [read().at(2), read(), read().at(i64::MAX)] {
-        let history = vec![put(1, 0..10, "a", "x").made(2), read.refused_with(compacted)];
+        let history = vec![put(1, 0..10, "a", "x").wrote(2), read.rejected_with(compacted)];
         let fault = order_fault(history, &[2]);
         assert!(matches!(fault, OrderFault::NoReason(_, Refused::Compacted)), "{fault}");
     }
@@ -578,8 +588,8 @@ fn a_refusal_for_no_reason() {
     let fault = order_fault(
         vec![
             granted(1, 0, 1),
-            put(2, 20..30, "a", "x").leased(7).refused_with(no_lease),
-            put(3, 40..50, "a", "x").leased(7).made(2),
+            put(2, 20..30, "a", "x").leased(7).rejected_with(no_lease),
+            put(3, 40..50, "a", "x").leased(7).wrote(2),
         ],
         &[2],
     );
@@ -591,41 +601,43 @@ fn one_grant_is_not_revoked_many_times() {
     let revokes = (2..9).map(|number| revoked(number, 20 * number, 1));
     let history = history([granted(1, 0, 1)].into_iter().chain(revokes).collect());
     assert!(matches!(guided::judge(&history, Budget::default()), Verdict::Illegal(_)));
-    let in_turns =
+    let alternating =
         (1..9).map(|n| if n % 2 == 1 { granted(n, 20 * n, 1) } else { revoked(n, 20 * n, 1) });
-    let verdict = guided::judge(&crate::build::history(in_turns.collect()), Budget::default());
+    let verdict = guided::judge(&crate::build::history(alternating.collect()), Budget::default());
     assert!(matches!(verdict, Verdict::Linearizable(_)), "{verdict}");
 }
 
 fn granted(number: u64, at: u64, revision: i64) -> Operation {
-    let asked = LeaseGrantRequest { ttl: 5, lease: Lease::new(7) };
+    let body = LeaseGrantRequest { ttl: 5, lease: Lease::new(7) };
     let lease = Lease::new(7).expect("not 0");
-    let told = LeaseGrantResponse { revision: Revision(revision), lease, ttl: 5 };
-    request(number, at..at + 10, Request::LeaseGrant(asked)).answered(Response::LeaseGrant(told))
+    let response = LeaseGrantResponse { revision: Revision(revision), lease, ttl: 5 };
+    request(number, at..at + 10, Request::LeaseGrant(body))
+        .with_response(Response::LeaseGrant(response))
 }
 
 fn revoked(number: u64, at: u64, revision: i64) -> Operation {
-    let asked = LeaseRevokeRequest { lease: Lease::new(7).expect("not 0") };
-    let told = LeaseRevokeResponse { revision: Revision(revision) };
-    request(number, at..at + 10, Request::LeaseRevoke(asked)).answered(Response::LeaseRevoke(told))
+    let body = LeaseRevokeRequest { lease: Lease::new(7).expect("not 0") };
+    let response = LeaseRevokeResponse { revision: Revision(revision) };
+    request(number, at..at + 10, Request::LeaseRevoke(body))
+        .with_response(Response::LeaseRevoke(response))
 }
 
 #[test]
-fn a_put_with_a_lease_that_nobody_granted() {
-    let flaw = flaw(vec![revoked_in_vain(1, 0), put(2, 20..30, "a", "x").leased(7).made(2)], &[2]);
+fn a_put_with_a_lease_that_was_never_granted() {
+    let flaw = flaw(vec![failed_revoke(1, 0), put(2, 20..30, "a", "x").leased(7).wrote(2)], &[2]);
     assert!(matches!(flaw, Flaw::DeadLease(_)), "{flaw}");
 }
 
-fn revoked_in_vain(number: u64, at: u64) -> Operation {
-    let asked = LeaseRevokeRequest { lease: Lease::new(7).expect("not 0") };
-    request(number, at..at + 10, Request::LeaseRevoke(asked))
-        .refused_with("etcdserver: requested lease not found")
+fn failed_revoke(number: u64, at: u64) -> Operation {
+    let body = LeaseRevokeRequest { lease: Lease::new(7).expect("not 0") };
+    request(number, at..at + 10, Request::LeaseRevoke(body))
+        .rejected_with("etcdserver: requested lease not found")
 }
 
 #[test]
 fn a_put_with_a_lease_that_was_revoked() {
     let flaw = flaw(
-        vec![granted(1, 0, 1), revoked(2, 20, 1), put(3, 40..50, "a", "x").leased(7).made(2)],
+        vec![granted(1, 0, 1), revoked(2, 20, 1), put(3, 40..50, "a", "x").leased(7).wrote(2)],
         &[3],
     );
     assert!(matches!(flaw, Flaw::DeadLease(_)), "{flaw}");
@@ -633,21 +645,21 @@ fn a_put_with_a_lease_that_was_revoked() {
 
 #[test]
 fn a_revoke_that_leaves_a_key() {
-    let pair = KeyValue { lease: Lease::new(7), ..kv("a", "x", 2, 2, 1) };
-    let operations = |revision, shown: &[KeyValue]| {
+    let stored = KeyValue { lease: Lease::new(7), ..kv("a", "x", 2, 2, 1) };
+    let operations = |revision, returned: &[KeyValue]| {
         vec![
             granted(1, 0, 1),
-            put(2, 20..30, "a", "x").leased(7).made(2),
+            put(2, 20..30, "a", "x").leased(7).wrote(2),
             revoked(3, 40, revision),
-            get(4, 60..70, "a").shows(revision, shown),
+            get(4, 60..70, "a").returns(revision, returned),
         ]
     };
     assert!(matches!(
-        flaw(operations(2, std::slice::from_ref(&pair)), &[3]),
+        flaw(operations(2, std::slice::from_ref(&stored)), &[3]),
         Flaw::KeysOfLease(_, keys) if keys.len() == 1
     ));
     assert!(matches!(
-        flaw(operations(3, std::slice::from_ref(&pair)), &[3, 4]),
+        flaw(operations(3, std::slice::from_ref(&stored)), &[3, 4]),
         Flaw::LostWrite(..)
     ));
     crate::build::legal(operations(3, &[]));
@@ -658,10 +670,10 @@ fn a_grant_of_a_lease_that_is_alive() {
     let flaw = flaw(
         vec![
             granted(1, 0, 1),
-            put(2, 20..30, "a", "x").leased(7).made(2),
+            put(2, 20..30, "a", "x").leased(7).wrote(2),
             granted(3, 40, 2),
             get(4, 60..70, "a")
-                .shows(2, &[KeyValue { lease: Lease::new(7), ..kv("a", "x", 2, 2, 1) }]),
+                .returns(2, &[KeyValue { lease: Lease::new(7), ..kv("a", "x", 2, 2, 1) }]),
         ],
         &[3],
     );
@@ -672,7 +684,7 @@ fn a_grant_of_a_lease_that_is_alive() {
 #[test]
 fn a_write_that_makes_an_impossible_revision() {
     for revision in [i64::MIN, -1, i64::MAX] {
-        let history = history(vec![put(1, 0..10, "a", "x").made(revision)]);
+        let history = history(vec![put(1, 0..10, "a", "x").wrote(revision)]);
         let verdict = wgl::judge(&history, Budget::default());
         assert!(matches!(verdict, Verdict::Illegal(_)), "{revision}: {verdict}");
     }

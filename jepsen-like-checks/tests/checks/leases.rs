@@ -10,43 +10,44 @@ use quorate_checks::lease::{self, Bounds, Counters, Fault, Rule};
 use quorate_checks::linearizable::Verdict;
 use quorate_checks::{examine, judge};
 
-use crate::build::{Draft, get, kv, put, request};
+use crate::build::{OperationBuilder, get, kv, put, request};
 use crate::generate::{Rng, lease};
 
 const SECOND: u64 = 1_000_000;
 
 fn grant(number: u64, at: u64, id: i64, ttl: i64) -> Operation {
-    let asked = LeaseGrantRequest { ttl, lease: Some(lease(id)) };
-    let told = LeaseGrantResponse { revision: Revision(1), lease: lease(id), ttl };
-    call(number, at, Request::LeaseGrant(asked)).answered(Response::LeaseGrant(told))
+    let body = LeaseGrantRequest { ttl, lease: Some(lease(id)) };
+    let response = LeaseGrantResponse { revision: Revision(1), lease: lease(id), ttl };
+    call(number, at, Request::LeaseGrant(body)).with_response(Response::LeaseGrant(response))
 }
 
-fn call(number: u64, at: u64, asked: Request) -> Draft {
-    request(number, at..at + 10, asked)
+fn call(number: u64, at: u64, body: Request) -> OperationBuilder {
+    request(number, at..at + 10, body)
 }
 
-fn keep_alive(number: u64, at: u64, id: i64) -> Draft {
+fn keep_alive(number: u64, at: u64, id: i64) -> OperationBuilder {
     call(number, at, Request::LeaseKeepAlive(LeaseKeepAliveRequest { lease: lease(id) }))
 }
 
-fn kept(number: u64, at: u64, id: i64, ttl: i64) -> Operation {
-    let told = LeaseKeepAliveResponse { revision: Revision(1), ttl };
-    keep_alive(number, at, id).answered(Response::LeaseKeepAlive(told))
+fn renewed(number: u64, at: u64, id: i64, ttl: i64) -> Operation {
+    let response = LeaseKeepAliveResponse { revision: Revision(1), ttl };
+    keep_alive(number, at, id).with_response(Response::LeaseKeepAlive(response))
 }
 
-fn left(number: u64, at: u64, id: i64, ttl: i64) -> Operation {
-    let asked = LeaseTimeToLiveRequest { lease: lease(id), keys: false };
-    let told = LeaseTimeToLiveResponse { revision: Revision(1), ttl, ..Default::default() };
-    call(number, at, Request::LeaseTimeToLive(asked)).answered(Response::LeaseTimeToLive(told))
+fn time_to_live(number: u64, at: u64, id: i64, ttl: i64) -> Operation {
+    let body = LeaseTimeToLiveRequest { lease: lease(id), keys: false };
+    let response = LeaseTimeToLiveResponse { revision: Revision(1), ttl, ..Default::default() };
+    call(number, at, Request::LeaseTimeToLive(body))
+        .with_response(Response::LeaseTimeToLive(response))
 }
 
-fn revoke(number: u64, at: u64, id: i64) -> Draft {
+fn revoke(number: u64, at: u64, id: i64) -> OperationBuilder {
     call(number, at, Request::LeaseRevoke(LeaseRevokeRequest { lease: lease(id) }))
 }
 
 fn revoked(number: u64, at: u64, id: i64, revision: i64) -> Operation {
-    let told = LeaseRevokeResponse { revision: Revision(revision) };
-    revoke(number, at, id).answered(Response::LeaseRevoke(told))
+    let response = LeaseRevokeResponse { revision: Revision(revision) };
+    revoke(number, at, id).with_response(Response::LeaseRevoke(response))
 }
 
 fn end(id: i64, at: u64, revision: Option<i64>) -> Record {
@@ -57,7 +58,7 @@ fn end(id: i64, at: u64, revision: Option<i64>) -> Record {
     })
 }
 
-fn well(from: u64, until: u64) -> Record {
+fn healthy(from: u64, until: u64) -> Record {
     Record::Healthy(Healthy { from: Micros(from), until: Micros(until) })
 }
 
@@ -68,17 +69,17 @@ fn check(operations: Vec<Operation>, facts: Vec<Record>) -> Result<Counters, Box
 }
 
 #[test]
-fn a_life_in_order() {
+fn a_valid_lease_lifecycle() {
     let counters = check(
         vec![
             grant(1, 0, 7, 5),
-            kept(2, 3 * SECOND, 7, 5),
-            kept(3, 6 * SECOND, 7, 5),
-            left(4, 7 * SECOND, 7, 4),
-            kept(5, 12 * SECOND, 7, 0),
-            left(6, 13 * SECOND, 7, -1),
+            renewed(2, 3 * SECOND, 7, 5),
+            renewed(3, 6 * SECOND, 7, 5),
+            time_to_live(4, 7 * SECOND, 7, 4),
+            renewed(5, 12 * SECOND, 7, 0),
+            time_to_live(6, 13 * SECOND, 7, -1),
         ],
-        vec![end(7, 11_500_000, None), well(0, 60 * SECOND)],
+        vec![end(7, 11_500_000, None), healthy(0, 60 * SECOND)],
     )
     .expect("fine");
     assert_eq!((counters.leases, counters.deaths, counters.renewals), (1, 3, 2));
@@ -86,31 +87,32 @@ fn a_life_in_order() {
 }
 
 #[test]
-fn a_lease_whose_end_is_late_is_not_dead() {
-    let asked = LeaseTimeToLiveRequest { lease: lease(7), keys: false };
-    let told = LeaseTimeToLiveResponse { ttl: -1, granted_ttl: 2, ..Default::default() };
-    let late = call(2, 4 * SECOND, Request::LeaseTimeToLive(asked));
-    let late = late.answered(Response::LeaseTimeToLive(told));
-    let life = |second| check(vec![grant(1, 0, 7, 2), second, kept(3, 5 * SECOND, 7, 2)], vec![]);
+fn an_overdue_lease_may_still_be_renewed() {
+    let body = LeaseTimeToLiveRequest { lease: lease(7), keys: false };
+    let response = LeaseTimeToLiveResponse { ttl: -1, granted_ttl: 2, ..Default::default() };
+    let late = call(2, 4 * SECOND, Request::LeaseTimeToLive(body));
+    let late = late.with_response(Response::LeaseTimeToLive(response));
+    let life =
+        |second| check(vec![grant(1, 0, 7, 2), second, renewed(3, 5 * SECOND, 7, 2)], vec![]);
     assert!(life(late).is_ok(), "the next leader may renew it");
-    assert_eq!(life(left(2, 4 * SECOND, 7, -1)).unwrap_err().rule, Rule::RenewedDead);
+    assert_eq!(life(time_to_live(2, 4 * SECOND, 7, -1)).unwrap_err().rule, Rule::RenewedDead);
 }
 
 /// A revocation and a new grant are concurrent, and afterward the lease does not exist.
 #[test]
-fn a_revoke_explains_an_end_unless_its_revision_shows_that_the_grant_came_later() {
+fn a_revoke_explains_a_removal_unless_the_grant_has_a_later_revision() {
     let history = |revoked: i64, granted: i64| {
-        let (revoke, grant_anew) = (
+        let (revoke, regrant) = (
             Request::LeaseRevoke(LeaseRevokeRequest { lease: lease(7) }),
             Request::LeaseGrant(LeaseGrantRequest { ttl: 6, lease: Some(lease(7)) }),
         );
-        let told = LeaseRevokeResponse { revision: Revision(revoked) };
-        let anew = LeaseGrantResponse { revision: Revision(granted), lease: lease(7), ttl: 6 };
+        let response = LeaseRevokeResponse { revision: Revision(revoked) };
+        let regranted = LeaseGrantResponse { revision: Revision(granted), lease: lease(7), ttl: 6 };
         vec![
             grant(1, 0, 7, 1),
-            request(2, 950_000..1_500_000, revoke).answered(Response::LeaseRevoke(told)),
-            request(3, 960_000..1_500_000, grant_anew).answered(Response::LeaseGrant(anew)),
-            left(4, 1_600_000, 7, -1),
+            request(2, 950_000..1_500_000, revoke).with_response(Response::LeaseRevoke(response)),
+            request(3, 960_000..1_500_000, regrant).with_response(Response::LeaseGrant(regranted)),
+            time_to_live(4, 1_600_000, 7, -1),
         ]
     };
     check(history(5, 5), vec![]).expect("it may have been granted, and revoked after that");
@@ -119,14 +121,14 @@ fn a_revoke_explains_an_end_unless_its_revision_shows_that_the_grant_came_later(
 }
 
 #[test]
-fn a_renewal_may_overlap_an_end_if_the_id_is_granted_again_meanwhile() {
+fn a_renewal_may_overlap_an_expiry_if_the_id_is_granted_again() {
     let late = 6 * SECOND;
-    let (end, renewal) = (left(2, late, 7, -1), kept(3, late + 2, 7, 5));
+    let (end, renewal) = (time_to_live(2, late, 7, -1), renewed(3, late + 2, 7, 5));
     check(vec![grant(1, 0, 7, 5), end, renewal, grant(4, late + 4, 7, 5)], vec![]).expect("fine");
 }
 
 #[test]
-fn each_rule_is_broken_by_name() {
+fn each_violation_reports_its_rule() {
     let second = |ttl| vec![grant(1, 0, 7, ttl)];
     let with = |more: Vec<Operation>| {
         let mut operations = vec![grant(1, 0, 7, 5)];
@@ -136,75 +138,86 @@ fn each_rule_is_broken_by_name() {
     let no_lease = "etcdserver: requested lease not found";
     let cases: Vec<(Rule, Vec<Operation>, Vec<Record>)> = vec![
         (Rule::EndedEarly, second(5), vec![end(7, 4 * SECOND, None)]),
-        (Rule::EndedEarly, with(vec![kept(2, 4 * SECOND, 7, 0)]), vec![]),
-        (Rule::EndedEarly, with(vec![left(2, 4 * SECOND, 7, -1)]), vec![]),
-        (Rule::EndedEarly, with(vec![revoke(2, SECOND, 7).refused_with(no_lease)]), vec![]),
+        (Rule::EndedEarly, with(vec![renewed(2, 4 * SECOND, 7, 0)]), vec![]),
+        (Rule::EndedEarly, with(vec![time_to_live(2, 4 * SECOND, 7, -1)]), vec![]),
+        (Rule::EndedEarly, with(vec![revoke(2, SECOND, 7).rejected_with(no_lease)]), vec![]),
         (
             Rule::EndedEarly,
-            with(vec![kept(2, 4 * SECOND, 7, 5), kept(3, 8 * SECOND, 7, 0)]),
+            with(vec![renewed(2, 4 * SECOND, 7, 5), renewed(3, 8 * SECOND, 7, 0)]),
             vec![],
         ),
         (
             Rule::EndedEarly,
-            with(vec![kept(2, 6 * SECOND, 7, 5)]),
+            with(vec![renewed(2, 6 * SECOND, 7, 5)]),
             vec![end(7, 6 * SECOND + 5, None)],
         ),
         (Rule::EndedEarly, with(vec![grant(2, 4 * SECOND, 7, 5)]), vec![]),
-        (Rule::RenewedDead, with(vec![kept(2, 7 * SECOND, 7, 5)]), vec![end(7, 6 * SECOND, None)]),
-        (Rule::RenewedDead, with(vec![revoked(2, 100, 7, 1), kept(3, 200, 7, 5)]), vec![]),
-        (Rule::Overdue, with(vec![left(2, 40 * SECOND, 7, 3)]), vec![well(0, 60 * SECOND)]),
+        (
+            Rule::RenewedDead,
+            with(vec![renewed(2, 7 * SECOND, 7, 5)]),
+            vec![end(7, 6 * SECOND, None)],
+        ),
+        (Rule::RenewedDead, with(vec![revoked(2, 100, 7, 1), renewed(3, 200, 7, 5)]), vec![]),
         (
             Rule::Overdue,
-            with(vec![put(2, 40 * SECOND..41 * SECOND, "a", "x").leased(7).made(2)]),
-            vec![well(0, 60 * SECOND)],
+            with(vec![time_to_live(2, 40 * SECOND, 7, 3)]),
+            vec![healthy(0, 60 * SECOND)],
+        ),
+        (
+            Rule::Overdue,
+            with(vec![put(2, 40 * SECOND..41 * SECOND, "a", "x").leased(7).wrote(2)]),
+            vec![healthy(0, 60 * SECOND)],
         ),
         (
             Rule::KeyLeft,
             with(vec![
-                put(2, 100..110, "a", "x").leased(7).made(2),
+                put(2, 100..110, "a", "x").leased(7).wrote(2),
                 revoked(3, 200, 7, 2),
-                get(4, 300..310, "a").shows(2, &[leased(kv("a", "x", 2, 2, 1))]),
+                get(4, 300..310, "a").returns(2, &[leased(kv("a", "x", 2, 2, 1))]),
             ]),
             vec![],
         ),
     ];
-    let mut broken: Vec<Rule> = Vec::new();
+    let mut covered: Vec<Rule> = Vec::new();
     for (at, (rule, operations, facts)) in cases.into_iter().enumerate() {
         let fault = check(operations, facts).expect_err("a fault");
         assert_eq!(fault.rule, rule, "case {at}: {fault}");
-        broken.push(rule);
+        covered.push(rule);
     }
-    broken.push(Rule::KeyTaken); // Tested below, because it needs the server's log.
+    covered.push(Rule::KeyTaken); // Tested below, because it needs the server's log.
     for rule in Rule::ALL {
-        assert!(broken.contains(&rule), "no case breaks {rule}");
+        assert!(covered.contains(&rule), "no case breaks {rule}");
     }
 }
 
-fn leased(pair: quorate_checks::history::KeyValue) -> quorate_checks::history::KeyValue {
-    quorate_checks::history::KeyValue { lease: Some(lease(7)), ..pair }
+fn leased(stored: quorate_checks::history::KeyValue) -> quorate_checks::history::KeyValue {
+    quorate_checks::history::KeyValue { lease: Some(lease(7)), ..stored }
 }
 
-fn page(revision: i64, events: Vec<WatchEvent>) -> Record {
+fn revealed(revision: i64, events: Vec<WatchEvent>) -> Record {
     Record::Revealed(Revealed { revision: Revision(revision), events })
 }
 
 #[test]
-fn an_end_removes_the_keys_of_its_lease_and_no_others() {
+fn an_expiry_deletes_exactly_the_attached_keys() {
     use quorate_checks::history::{EventKind, KeyValue};
-    let puts = |key: &str, revision, ours: bool| {
-        let pair = kv(key, "x", revision, revision, 1);
-        crate::random_watches::event(EventKind::Put, if ours { leased(pair) } else { pair })
+    let puts = |key: &str, revision, is_attached: bool| {
+        let stored = kv(key, "x", revision, revision, 1);
+        crate::random_watches::event(
+            EventKind::Put,
+            if is_attached { leased(stored) } else { stored },
+        )
     };
-    let gone = |key: &str| {
+    let deleted = |key: &str| {
         let kv = KeyValue { key: key.into(), mod_revision: Revision(5), ..KeyValue::default() };
         crate::random_watches::event(EventKind::Delete, kv)
     };
     let facts = |removed: &[&str]| {
         vec![
-            page(2, vec![puts("a", 2, true)]),
-            page(3, vec![puts("b", 3, true)]),
-            page(4, vec![puts("c", 4, false)]),
-            page(5, removed.iter().map(|key| gone(key)).collect()),
+            revealed(2, vec![puts("a", 2, true)]),
+            revealed(3, vec![puts("b", 3, true)]),
+            revealed(4, vec![puts("c", 4, false)]),
+            revealed(5, removed.iter().map(|key| deleted(key)).collect()),
             end(7, 6 * SECOND, Some(5)),
         ]
     };
@@ -219,25 +232,34 @@ fn an_end_removes_the_keys_of_its_lease_and_no_others() {
 }
 
 #[test]
-fn what_might_be_right_is_not_rejected() {
-    let fine = |operations, facts| check(operations, facts).expect("fine");
+fn ambiguous_histories_are_accepted() {
+    let assert_valid = |operations, facts| check(operations, facts).expect("fine");
     // It may have been revoked.
-    fine(vec![grant(1, 0, 7, 5), revoke(2, 100, 7).lost(), kept(3, 200, 7, 0)], vec![]);
+    assert_valid(
+        vec![grant(1, 0, 7, 5), revoke(2, 100, 7).timed_out(), renewed(3, 200, 7, 0)],
+        vec![],
+    );
     // It may have been granted again.
     let again = LeaseGrantRequest { ttl: 5, lease: Some(lease(7)) };
-    let again = call(3, 300, Request::LeaseGrant(again)).lost();
-    fine(vec![grant(1, 0, 7, 5), revoked(2, 100, 7, 1), again, kept(4, 400, 7, 5)], vec![]);
+    let again = call(3, 300, Request::LeaseGrant(again)).timed_out();
+    assert_valid(
+        vec![grant(1, 0, 7, 5), revoked(2, 100, 7, 1), again, renewed(4, 400, 7, 5)],
+        vec![],
+    );
     // It may have been renewed.
-    let maybe = keep_alive(2, 4 * SECOND, 7).lost();
-    let alive = left(3, 40 * SECOND, 7, 1);
-    fine(vec![grant(1, 0, 7, 5), maybe, alive], vec![well(0, 60 * SECOND)]);
+    let maybe = keep_alive(2, 4 * SECOND, 7).timed_out();
+    let alive = time_to_live(3, 40 * SECOND, 7, 1);
+    assert_valid(vec![grant(1, 0, 7, 5), maybe, alive], vec![healthy(0, 60 * SECOND)]);
     // The cluster was not healthy for long enough.
-    fine(vec![grant(1, 0, 7, 5), left(2, 40 * SECOND, 7, 1)], vec![well(30 * SECOND, 44 * SECOND)]);
+    assert_valid(
+        vec![grant(1, 0, 7, 5), time_to_live(2, 40 * SECOND, 7, 1)],
+        vec![healthy(30 * SECOND, 44 * SECOND)],
+    );
 }
 
 #[test]
 fn clocks_may_be_off_within_bounds() {
-    let early = vec![grant(1, 0, 7, 10), kept(2, 9_500_000, 7, 0)];
+    let early = vec![grant(1, 0, 7, 10), renewed(2, 9_500_000, 7, 0)];
     let history = History::new(early).expect("well formed");
     let fast = Bounds { fast: 100, ..Bounds::default() };
     assert!(lease::check(&history, Bounds::default()).is_err());
@@ -254,15 +276,15 @@ fn random(seed: u64) -> History {
     let mut now = 0;
     for id in 1..6 {
         let ttl = 6 + rng.signed(5);
-        let mut tell = |records: &mut Vec<Record>, make: &dyn Fn(u64) -> Operation| {
+        let mut push = |records: &mut Vec<Record>, make: &dyn Fn(u64) -> Operation| {
             number += 1;
             records.push(Record::Operation(make(number)));
         };
-        tell(&mut records, &|number| with_revision(grant(number, now, id, ttl), revision));
+        push(&mut records, &|number| with_revision(grant(number, now, id, ttl), revision));
         let mut last = now;
         for _ in 0..rng.below(4) {
             now = last + 20 + rng.below(ttl as u64 * SECOND - 30);
-            tell(&mut records, &|number| with_revision(kept(number, now, id, ttl), revision));
+            push(&mut records, &|number| with_revision(renewed(number, now, id, ttl), revision));
             last = now;
         }
         now = last + 20;
@@ -270,17 +292,17 @@ fn random(seed: u64) -> History {
         if keyed {
             revision += 1;
             let draft = |number| put(number, now..now + 10, &format!("k{id}"), "x").leased(id);
-            tell(&mut records, &|number| draft(number).made(revision));
+            push(&mut records, &|number| draft(number).wrote(revision));
         }
         // The TTL starts at some point between the request and the response.
         let due = last + rng.below(10) + ttl as u64 * SECOND + rng.below(3 * SECOND);
         revision += i64::from(keyed);
         records.push(end(id, due, keyed.then_some(revision)));
         now = due + 1;
-        tell(&mut records, &|number| with_revision(kept(number, now, id, 0), revision));
+        push(&mut records, &|number| with_revision(renewed(number, now, id, 0), revision));
         now += 20;
     }
-    records.push(well(0, now + 100 * SECOND));
+    records.push(healthy(0, now + 100 * SECOND));
     History::of(records).expect("well formed")
 }
 
@@ -288,8 +310,8 @@ fn with_revision(mut operation: Operation, revision: i64) -> Operation {
     use quorate_checks::history::Outcome;
     if let Outcome::Ok { response, .. } = &mut operation.outcome {
         match response {
-            Response::LeaseGrant(told) => told.revision = Revision(revision),
-            Response::LeaseKeepAlive(told) => told.revision = Revision(revision),
+            Response::LeaseGrant(reported) => reported.revision = Revision(revision),
+            Response::LeaseKeepAlive(reported) => reported.revision = Revision(revision),
             other => panic!("not here: {other:?}"),
         }
     }
@@ -298,21 +320,24 @@ fn with_revision(mut operation: Operation, revision: i64) -> Operation {
 
 #[test]
 fn correct_leases_are_never_rejected() {
-    let (mut deaths, mut renewals, mut overdue) = (0, 0, 0);
+    let (mut removals, mut renewals, mut overdue) = (0, 0, 0);
     for seed in 0..500 {
         let history = random(seed);
         let report = examine(&history, Bounds::default());
         let report = report.unwrap_or_else(|finding| panic!("seed {seed}: {finding}"));
         assert!(matches!(report.order, Verdict::Linearizable(_)), "seed {seed}: {}", report.order);
-        deaths += report.leases.deaths;
+        removals += report.leases.deaths;
         renewals += report.leases.renewals;
         overdue += report.leases.overdue;
     }
-    assert!(deaths > 2_000 && renewals > 2_000 && overdue > 1_000, "{deaths} {renewals} {overdue}");
+    assert!(
+        removals > 2_000 && renewals > 2_000 && overdue > 1_000,
+        "{removals} {renewals} {overdue}"
+    );
 }
 
 #[test]
-fn an_end_that_comes_early_is_noticed_wherever_it_is() {
+fn an_early_expiry_of_any_lease_is_detected() {
     for seed in 0..200 {
         let mut records = random(seed).into_records();
         let ends: Vec<&mut LeaseEnd> = records

@@ -6,9 +6,9 @@
 //! - `sessions.rs`: the revision rules that need no model.
 //! - `watches.rs`, `leases.rs`: a violation of each rule, and random valid histories.
 //! - `locks.rs`: mutual exclusion and fencing.
-//! - `clients_alone.rs`: violations that are detected without server-side facts.
+//! - `black_box.rs`: violations that are detected without server-side facts.
 //! - `explaining.rs`: snapshots of the explanations.
-//! - `both_judges.rs`: both linearizability checkers on random valid and corrupted histories.
+//! - `both_checkers.rs`: both linearizability checkers on random valid and corrupted histories.
 //! - `watched_writes.rs`: watch events that resolve indeterminate writes.
 //!
 //! Helpers:
@@ -19,9 +19,9 @@
 //! - `random_watches.rs`: correct watches for a generated history.
 
 mod arbitrary;
-mod both_judges;
+mod black_box;
+mod both_checkers;
 mod build;
-mod clients_alone;
 mod explaining;
 mod format;
 mod fuzz;

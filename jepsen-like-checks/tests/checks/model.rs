@@ -11,17 +11,17 @@ use quorate_checks::model::kv::{Refused, State};
 
 use crate::generate::Rng;
 
-type Pairs = BTreeMap<Vec<u8>, KeyValue>;
+type Keyspace = BTreeMap<Vec<u8>, KeyValue>;
 
 /// The keyspace at each revision, starting at 1.
-struct Naive(Vec<Pairs>);
+struct Naive(Vec<Keyspace>);
 
 impl Naive {
     fn revision(&self) -> i64 {
         self.0.len() as i64
     }
 
-    fn newest(&self) -> Pairs {
+    fn newest(&self) -> Keyspace {
         self.0.last().cloned().unwrap_or_default()
     }
 
@@ -39,36 +39,36 @@ impl Naive {
 
     fn put(&mut self, put: &PutRequest) -> PutResponse {
         let revision = Revision(self.revision() + 1);
-        let mut pairs = self.newest();
-        let before = pairs.get(&put.key[..]).cloned();
+        let mut keyspace = self.newest();
+        let before = keyspace.get(&put.key[..]).cloned();
         let after = KeyValue {
             key: put.key.clone(),
             value: put.value.clone(),
-            create_revision: before.as_ref().map_or(revision, |pair| pair.create_revision),
+            create_revision: before.as_ref().map_or(revision, |kv| kv.create_revision),
             mod_revision: revision,
-            version: before.as_ref().map_or(1, |pair| pair.version + 1),
+            version: before.as_ref().map_or(1, |kv| kv.version + 1),
             lease: put.lease,
         };
-        pairs.insert(put.key.to_vec(), after);
-        self.0.push(pairs);
+        keyspace.insert(put.key.to_vec(), after);
+        self.0.push(keyspace);
         PutResponse { revision, prev_kv: before.filter(|_| put.prev_kv) }
     }
 
     fn range(&self, range: &RangeRequest) -> Result<RangeResponse, Refused> {
         let at = range.revision.map_or(self.revision(), |revision| revision.0);
-        let Some(pairs) = self.0.get(at as usize - 1) else {
+        let Some(keyspace) = self.0.get(at as usize - 1) else {
             return Err(Refused::FutureRevision);
         };
-        let mut kvs: Vec<KeyValue> = pairs
+        let mut kvs: Vec<KeyValue> = keyspace
             .values()
-            .filter(|pair| inside(&range.key, &range.range_end, pair))
+            .filter(|kv| inside(&range.key, &range.range_end, kv))
             .cloned()
             .collect();
         let count = kvs.len();
-        let most = range.limit.map_or(count, |limit| limit.get() as usize);
-        kvs.truncate(if range.count_only { 0 } else { most });
+        let max = range.limit.map_or(count, |limit| limit.get() as usize);
+        kvs.truncate(if range.count_only { 0 } else { max });
         if range.keys_only {
-            kvs.iter_mut().for_each(|pair| pair.value = ByteString::default());
+            kvs.iter_mut().for_each(|kv| kv.value = ByteString::default());
         }
         let more = !range.count_only && kvs.len() < count;
         let revision = Revision(self.revision());
@@ -76,22 +76,22 @@ impl Naive {
     }
 
     fn delete(&mut self, delete: &DeleteRangeRequest) -> DeleteRangeResponse {
-        let (gone, kept): (Pairs, Pairs) = self
+        let (removed, kept): (Keyspace, Keyspace) = self
             .newest()
             .into_iter()
-            .partition(|(_, pair)| inside(&delete.key, &delete.range_end, pair));
-        let deleted = gone.len() as i64;
+            .partition(|(_, kv)| inside(&delete.key, &delete.range_end, kv));
+        let deleted = removed.len() as i64;
         if deleted > 0 {
             self.0.push(kept);
         }
-        let prev_kvs = if delete.prev_kv { gone.into_values().collect() } else { vec![] };
+        let prev_kvs = if delete.prev_kv { removed.into_values().collect() } else { vec![] };
         DeleteRangeResponse { revision: Revision(self.revision()), deleted, prev_kvs }
     }
 }
 
 /// An independent implementation of etcd's `range_end` convention.
-fn inside(key: &[u8], end: &[u8], pair: &KeyValue) -> bool {
-    let it: &[u8] = &pair.key;
+fn inside(key: &[u8], end: &[u8], kv: &KeyValue) -> bool {
+    let it: &[u8] = &kv.key;
     match end {
         [] => it == key,
         [0] => it >= key,
@@ -131,20 +131,20 @@ fn request(rng: &mut Rng) -> Request {
 }
 
 #[test]
-fn the_specification_answers_like_the_naive_one() {
+fn the_model_matches_the_naive_one() {
     for seed in 0..300 {
         let mut rng = Rng(seed);
-        let mut naive = Naive(vec![Pairs::new()]);
+        let mut naive = Naive(vec![Keyspace::new()]);
         let mut state = State::new();
         for _ in 0..100 {
             let request = request(&mut rng);
             let expected = naive.step(&request);
             let before = state.clone();
-            let told = state.step(&request).map(|(after, told)| {
+            let response = state.step(&request).map(|(after, response)| {
                 state = after;
-                told
+                response
             });
-            assert_eq!(told, expected, "seed {seed}: {request:?}");
+            assert_eq!(response, expected, "seed {seed}: {request:?}");
             assert_eq!(
                 state.revision(),
                 Revision(naive.revision()),
@@ -160,15 +160,15 @@ fn read_as_of(
     member: Revision,
     range: &RangeRequest,
 ) -> Result<RangeResponse, Refused> {
-    let told = state.read_as_of(member, &Request::Range(range.clone())).expect("a read");
-    told.map(|told| match told {
-        Response::Range(told) => told,
+    let response = state.read_as_of(member, &Request::Range(range.clone())).expect("a read");
+    response.map(|response| match response {
+        Response::Range(response) => response,
         other => panic!("not to a range: {other:?}"),
     })
 }
 
 #[test]
-fn the_timeline_of_the_header() {
+fn the_example_in_the_module_docs_is_correct() {
     let put = |key: &str, value: &str| {
         Request::Put(PutRequest { key: key.into(), value: value.into(), ..Default::default() })
     };
@@ -177,37 +177,37 @@ fn the_timeline_of_the_header() {
     for request in [put("a", "1"), put("a", "2"), delete, put("b", "3"), put("a", "4")] {
         state = state.step(&request).unwrap().0;
     }
-    let numbers = |key: &str, at| {
+    let metadata = |key: &str, at| {
         let request = RangeRequest {
             key: key.into(),
             revision: Some(Revision(at)),
             ..RangeRequest::default()
         };
-        let told = read_as_of(&state, state.revision(), &request).unwrap();
-        told.kvs.first().map(|pair| (pair.create_revision.0, pair.mod_revision.0, pair.version))
+        let response = read_as_of(&state, state.revision(), &request).unwrap();
+        response.kvs.first().map(|kv| (kv.create_revision.0, kv.mod_revision.0, kv.version))
     };
     let a = [None, Some((2, 2, 1)), Some((2, 3, 2)), None, None, Some((6, 6, 1))];
     let b = [None, None, None, None, Some((5, 5, 1)), Some((5, 5, 1))];
     for (at, (a, b)) in (1..).zip(a.into_iter().zip(b)) {
-        assert_eq!((numbers("a", at), numbers("b", at)), (a, b), "revision {at}");
+        assert_eq!((metadata("a", at), metadata("b", at)), (a, b), "revision {at}");
     }
 }
 
 #[test]
-fn a_stale_member_answers_from_its_own_revision() {
+fn a_stale_member_reads_at_its_own_revision() {
     let put = |value: &str| {
         Request::Put(PutRequest { key: "a".into(), value: value.into(), ..Default::default() })
     };
     let state = State::new().step(&put("1")).unwrap().0.step(&put("2")).unwrap().0;
     let get = RangeRequest { key: "a".into(), ..RangeRequest::default() };
-    let told = read_as_of(&state, Revision(2), &get).unwrap();
-    assert_eq!((told.revision, &told.kvs[0].value[..]), (Revision(2), &b"1"[..]));
+    let response = read_as_of(&state, Revision(2), &get).unwrap();
+    assert_eq!((response.revision, &response.kvs[0].value[..]), (Revision(2), &b"1"[..]));
     let ahead = RangeRequest { revision: Some(Revision(3)), ..get };
     assert_eq!(read_as_of(&state, Revision(2), &ahead), Err(Refused::FutureRevision));
 }
 
 fn step(state: &State, request: &Request) -> (State, Response) {
-    state.step(request).unwrap_or_else(|refused| panic!("{request}: {refused}"))
+    state.step(request).unwrap_or_else(|error| panic!("{request}: {error}"))
 }
 
 fn put(key: &str, value: &str) -> PutRequest {
@@ -223,7 +223,7 @@ fn compare(key: &str, end: &str, result: Comparison, target: Target) -> Compare 
 }
 
 /// Evaluates a compare in a state with a = 1 (version 2, lease 7) and b = 2.
-fn held(compare: Compare) -> bool {
+fn evaluate(compare: Compare) -> bool {
     let seven = crate::generate::lease(7);
     let state = State::new().granted(seven, 5).expect("the first of its kind");
     let (state, _) = step(&state, &Request::Put(put("a", "0")));
@@ -232,13 +232,13 @@ fn held(compare: Compare) -> bool {
     let (state, _) = step(&state, &Request::Put(put("b", "2")));
     let txn = TxnRequest { compare: vec![compare], ..TxnRequest::default() };
     match step(&state, &Request::Txn(txn)).1 {
-        Response::Txn(told) => told.succeeded,
+        Response::Txn(response) => response.succeeded,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn compares_look_at_pairs_and_at_missing_ones() {
+fn compares_on_existing_and_missing_keys() {
     use Comparison::{Equal, Greater, Less, NotEqual};
     for (key, end, result, target, holds) in [
         ("a", "", Equal, Target::Version(2), true),
@@ -260,7 +260,7 @@ fn compares_look_at_pairs_and_at_missing_ones() {
         ("x", "z", Less, Target::Value("x".into()), false),
     ] {
         let compare = compare(key, end, result, target);
-        assert_eq!(held(compare.clone()), holds, "{compare:?}");
+        assert_eq!(evaluate(compare.clone()), holds, "{compare:?}");
     }
 }
 
@@ -285,24 +285,24 @@ fn a_transaction_reads_its_own_writes_and_has_one_revision() {
         ],
         failure: vec![],
     };
-    let (after, told) = step(&state, &Request::Txn(txn));
-    let Response::Txn(told) = told else { panic!("{told:?}") };
-    assert_eq!((told.revision, after.revision()), (Revision(3), Revision(3)));
-    let range = |at: usize| match &told.responses[at] {
+    let (after, response) = step(&state, &Request::Txn(txn));
+    let Response::Txn(response) = response else { panic!("{response:?}") };
+    assert_eq!((response.revision, after.revision()), (Revision(3), Revision(3)));
+    let range = |at: usize| match &response.responses[at] {
         TxnResult::Range(range) => (range.revision.0, range.kvs[0].value.to_vec()),
         other => panic!("{other:?}"),
     };
     assert_eq!(range(0), (2, b"0".to_vec()));
     assert_eq!(range(2), (3, b"1".to_vec()));
     assert_eq!(range(3), (3, b"0".to_vec()));
-    assert!(matches!(&told.responses[4], TxnResult::Txn(nested) if nested.succeeded));
+    assert!(matches!(&response.responses[4], TxnResult::Txn(nested) if nested.succeeded));
     let keys: Vec<_> = after.events().iter().map(|event| event.kv.key.to_vec()).collect();
     assert_eq!(keys, [b"a", b"b"]);
 }
 
 #[test]
-fn a_transaction_is_refused_as_a_whole() {
-    let wrong = |success, failure| {
+fn an_invalid_operation_rejects_the_whole_transaction() {
+    let error_of = |success, failure| {
         let txn = Request::Txn(TxnRequest { compare: vec![], success, failure });
         State::new().step(&txn).map(|_| ()).unwrap_err()
     };
@@ -313,11 +313,11 @@ fn a_transaction_is_refused_as_a_whole() {
     let nest =
         |success, failure| TxnOperation::Txn(TxnRequest { compare: vec![], success, failure });
     let twice = Refused::DuplicateKey;
-    assert_eq!(wrong(vec![put("a"), put("a")], vec![]), twice);
-    assert_eq!(wrong(vec![put("a"), delete("a")], vec![]), twice);
-    assert_eq!(wrong(vec![], vec![delete("a"), put("a")]), twice);
-    assert_eq!(wrong(vec![put("a"), nest(vec![], vec![put("a")])], vec![]), twice);
-    assert_eq!(wrong(vec![put("a"), put("")], vec![]), Refused::EmptyKey);
+    assert_eq!(error_of(vec![put("a"), put("a")], vec![]), twice);
+    assert_eq!(error_of(vec![put("a"), delete("a")], vec![]), twice);
+    assert_eq!(error_of(vec![], vec![delete("a"), put("a")]), twice);
+    assert_eq!(error_of(vec![put("a"), nest(vec![], vec![put("a")])], vec![]), twice);
+    assert_eq!(error_of(vec![put("a"), put("")], vec![]), Refused::EmptyKey);
     let fine = TxnRequest {
         compare: vec![],
         success: vec![put("a"), nest(vec![put("b")], vec![put("b")])],
@@ -325,15 +325,18 @@ fn a_transaction_is_refused_as_a_whole() {
     };
     assert_eq!(step(&State::new(), &Request::Txn(fine)).0.revision(), Revision(2));
     let ahead = RangeRequest { revision: Some(Revision(2)), ..get("a") };
-    assert_eq!(wrong(vec![put("a"), TxnOperation::Range(ahead)], vec![]), Refused::FutureRevision);
+    assert_eq!(
+        error_of(vec![put("a"), TxnOperation::Range(ahead)], vec![]),
+        Refused::FutureRevision
+    );
     let leased = PutRequest { lease: Lease::new(7), ..self::put("b", "x") };
-    assert_eq!(wrong(vec![put("a"), TxnOperation::Put(leased)], vec![]), Refused::LeaseNotFound);
+    assert_eq!(error_of(vec![put("a"), TxnOperation::Put(leased)], vec![]), Refused::LeaseNotFound);
     let kept = PutRequest { ignore_value: true, ..self::put("b", "") };
-    assert_eq!(wrong(vec![put("a"), TxnOperation::Put(kept)], vec![]), Refused::KeyNotFound);
+    assert_eq!(error_of(vec![put("a"), TxnOperation::Put(kept)], vec![]), Refused::KeyNotFound);
 }
 
 #[test]
-fn compaction_gives_up_the_past_below_its_mark() {
+fn compaction_discards_older_revisions() {
     let compact = |state: &State, mark: i64| {
         let request = CompactRequest { revision: Revision(mark), physical: false };
         state.step(&Request::Compact(request)).map(|(after, _)| after)
@@ -360,7 +363,7 @@ fn compaction_gives_up_the_past_below_its_mark() {
 }
 
 #[test]
-fn a_lease_takes_its_keys_with_it_in_key_order() {
+fn removing_a_lease_deletes_its_keys_in_key_order() {
     let seven = Lease::new(7).unwrap();
     let state = State::new().granted(seven, 5).unwrap();
     let state = ["c", "a", "b"].iter().fold(state, |state, key| {
@@ -374,8 +377,8 @@ fn a_lease_takes_its_keys_with_it_in_key_order() {
     assert_eq!(state.attached(seven), ["a".into(), "c".into()]);
     let after = state.end_lease(seven).unwrap();
     assert_eq!(after.revision(), Revision(7));
-    let gone: Vec<_> = after.events().iter().map(|event| event.kv.key.to_vec()).collect();
-    assert_eq!(gone, [b"a", b"c"]);
+    let removed: Vec<_> = after.events().iter().map(|event| event.kv.key.to_vec()).collect();
+    assert_eq!(removed, [b"a", b"c"]);
     assert!(after.end_lease(seven).is_none() && !after.is_alive(seven));
     // Removing a lease without keys creates no revision.
     let bare = State::new().granted(seven, 5).unwrap().end_lease(seven).unwrap();

@@ -12,10 +12,10 @@ use quorate_checks::history::{
 use crate::generate::Rng;
 
 /// Returns a copy of the history with a random, bounded number of corruptions.
-pub fn corrupted(history: &History, seed: u64, most: u64) -> History {
+pub fn corrupted(history: &History, seed: u64, max_corruptions: u64) -> History {
     let mut rng = Rng(seed);
     let mut operations = history.operations().to_vec();
-    for _ in 0..=rng.below(most) {
+    for _ in 0..=rng.below(max_corruptions) {
         if !operations.is_empty() {
             corrupt(&mut operations, &mut rng);
         }
@@ -26,19 +26,19 @@ pub fn corrupted(history: &History, seed: u64, most: u64) -> History {
 }
 
 /// Returns a copy of the history in which one late read misses an acknowledged put.
-pub fn forgetful(history: &History) -> History {
+pub fn with_lost_write(history: &History) -> History {
     let mut operations = history.operations().to_vec();
     let puts: BTreeSet<Revision> = operations.iter().filter_map(acknowledged_put).collect();
-    let mut shown: BTreeMap<ByteString, KeyValue> = BTreeMap::new();
+    let mut last_read: BTreeMap<ByteString, KeyValue> = BTreeMap::new();
     let mut stale: Vec<(usize, KeyValue)> = Vec::new();
     for (at, operation) in operations.iter().enumerate() {
-        let Some(pair) = current_pair(operation) else { continue };
-        let older = shown.insert(pair.key.clone(), pair.clone());
-        let older = older.filter(|older| older.mod_revision < pair.mod_revision);
-        stale.extend(older.filter(|_| puts.contains(&pair.mod_revision)).map(|older| (at, older)));
+        let Some(kv) = current_kv(operation) else { continue };
+        let older = last_read.insert(kv.key.clone(), kv.clone());
+        let older = older.filter(|older| older.mod_revision < kv.mod_revision);
+        stale.extend(older.filter(|_| puts.contains(&kv.mod_revision)).map(|older| (at, older)));
     }
     let (at, older) = stale.swap_remove(stale.len() * 2 / 3);
-    pairs(&mut operations[at]).into_iter().for_each(|pair| *pair = older.clone());
+    kvs_mut(&mut operations[at]).into_iter().for_each(|kv| *kv = older.clone());
     History::new(operations).expect("corrupted, yet well formed")
 }
 
@@ -50,14 +50,14 @@ fn acknowledged_put(operation: &Operation) -> Option<Revision> {
 }
 
 /// Returns the result of a linearizable read of a single key.
-fn current_pair(operation: &Operation) -> Option<&KeyValue> {
-    let (Request::Range(asked), Response::Range(told)) =
+fn current_kv(operation: &Operation) -> Option<&KeyValue> {
+    let (Request::Range(request), Response::Range(result)) =
         (&operation.request, operation.response()?)
     else {
         return None;
     };
-    let plain = !asked.serializable && !asked.keys_only && asked.revision.is_none();
-    told.kvs.first().filter(|_| plain && asked.range_end.is_empty())
+    let plain = !request.serializable && !request.keys_only && request.revision.is_none();
+    result.kvs.first().filter(|_| plain && request.range_end.is_empty())
 }
 
 fn corrupt(operations: &mut Vec<Operation>, rng: &mut Rng) {
@@ -67,40 +67,40 @@ fn corrupt(operations: &mut Vec<Operation>, rng: &mut Rng) {
         0 => {
             operations.remove(at);
         }
-        1 => refuse(&mut operations[at]),
-        2 => forget(&mut operations[at]),
+        1 => make_rejected(&mut operations[at]),
+        2 => make_indeterminate(&mut operations[at]),
         3 => shift(&mut operations[at], rng),
         4 => swap_revisions(operations, at, other),
         5 => swap_responses(operations, at, other),
-        6 => strengthen(&mut operations[at]),
+        6 => make_linearizable(&mut operations[at]),
         7 => *revision(&mut operations[at]).unwrap_or(&mut Revision(0)) = Revision(rng.signed(30)),
         8 => change_list(&mut operations[at], rng),
         9 => change_number(&mut operations[at], rng),
-        _ => change_pair(operations, at, other, rng),
+        _ => change_kv(operations, at, other, rng),
     }
 }
 
-fn refuse(operation: &mut Operation) {
+fn make_rejected(operation: &mut Operation) {
     let returned = operation.returned().unwrap_or(Micros(operation.invoked.0 + 50));
     let refusal = Refusal { code: "Any".to_owned(), message: "no".to_owned() };
     operation.outcome = Outcome::Refused { returned, refusal };
 }
 
-fn forget(operation: &mut Operation) {
+fn make_indeterminate(operation: &mut Operation) {
     operation.outcome = Outcome::Unknown { why: "cut".to_owned() };
 }
 
 /// Moves an operation in time.
 fn shift(operation: &mut Operation, rng: &mut Rng) {
-    let by = rng.below(300);
-    operation.invoked = Micros((operation.invoked.0 + by).saturating_sub(150));
+    let delta = rng.below(300);
+    operation.invoked = Micros((operation.invoked.0 + delta).saturating_sub(150));
     if let Outcome::Ok { returned, .. } | Outcome::Refused { returned, .. } = &mut operation.outcome
     {
-        *returned = Micros((returned.0 + by).saturating_sub(150)).max(operation.invoked);
+        *returned = Micros((returned.0 + delta).saturating_sub(150)).max(operation.invoked);
     }
 }
 
-fn strengthen(operation: &mut Operation) {
+fn make_linearizable(operation: &mut Operation) {
     if let Request::Range(range) = &mut operation.request {
         range.serializable = false;
     }
@@ -142,24 +142,24 @@ fn swap_responses(operations: &mut [Operation], at: usize, other: usize) {
     }
 }
 
-fn pairs(operation: &mut Operation) -> Vec<&mut KeyValue> {
+fn kvs_mut(operation: &mut Operation) -> Vec<&mut KeyValue> {
     match response(operation) {
         Some(Response::Put(put)) => put.prev_kv.iter_mut().collect(),
         Some(Response::Range(range)) => range.kvs.iter_mut().collect(),
         Some(Response::DeleteRange(delete)) => delete.prev_kvs.iter_mut().collect(),
-        Some(Response::Txn(txn)) => inner(&mut txn.responses),
+        Some(Response::Txn(txn)) => txn_kvs_mut(&mut txn.responses),
         _ => Vec::new(),
     }
 }
 
-fn inner(responses: &mut [TxnResult]) -> Vec<&mut KeyValue> {
+fn txn_kvs_mut(responses: &mut [TxnResult]) -> Vec<&mut KeyValue> {
     let mut all = Vec::new();
     for response in responses {
         match response {
             TxnResult::Put(put) => all.extend(put.prev_kv.iter_mut()),
             TxnResult::Range(range) => all.extend(range.kvs.iter_mut()),
             TxnResult::DeleteRange(delete) => all.extend(delete.prev_kvs.iter_mut()),
-            TxnResult::Txn(nested) => all.extend(inner(&mut nested.responses)),
+            TxnResult::Txn(nested) => all.extend(txn_kvs_mut(&mut nested.responses)),
         }
     }
     all
@@ -188,38 +188,38 @@ fn change_list(operation: &mut Operation, rng: &mut Rng) {
 }
 
 fn change_number(operation: &mut Operation, rng: &mut Rng) {
-    let by = if rng.chance(500) { 1 } else { -1 };
+    let delta = if rng.chance(500) { 1 } else { -1 };
     match response(operation) {
         Some(Response::Range(range)) if rng.chance(500) => range.more = !range.more,
-        Some(Response::Range(range)) => range.count += by,
-        Some(Response::DeleteRange(delete)) => delete.deleted += by,
-        Some(Response::Put(put)) => put.revision.0 += by,
+        Some(Response::Range(range)) => range.count += delta,
+        Some(Response::DeleteRange(delete)) => delete.deleted += delta,
+        Some(Response::Put(put)) => put.revision.0 += delta,
         Some(Response::Txn(txn)) => match txn.responses.first_mut() {
-            Some(TxnResult::Put(put)) => put.revision.0 += by,
-            Some(TxnResult::Range(range)) => range.count += by,
-            Some(TxnResult::DeleteRange(delete)) => delete.deleted += by,
+            Some(TxnResult::Put(put)) => put.revision.0 += delta,
+            Some(TxnResult::Range(range)) => range.count += delta,
+            Some(TxnResult::DeleteRange(delete)) => delete.deleted += delta,
             Some(TxnResult::Txn(nested)) => nested.succeeded = !nested.succeeded,
             None => txn.succeeded = !txn.succeeded,
         },
-        Some(Response::LeaseGrant(grant)) => grant.ttl += by,
+        Some(Response::LeaseGrant(grant)) => grant.ttl += delta,
         _ => {}
     }
 }
 
-fn change_pair(operations: &mut [Operation], at: usize, other: usize, rng: &mut Rng) {
-    let theirs = pairs(&mut operations[other]).first().map(|pair| (*pair).clone());
+fn change_kv(operations: &mut [Operation], at: usize, other: usize, rng: &mut Rng) {
+    let theirs = kvs_mut(&mut operations[other]).first().map(|kv| (*kv).clone());
     let choice = rng.below(7);
-    let by = if rng.chance(500) { 1 } else { -1 };
-    let mut pairs = pairs(&mut operations[at]);
-    let place = rng.below(pairs.len() as u64) as usize;
-    let Some(pair) = pairs.get_mut(place) else { return };
+    let delta = if rng.chance(500) { 1 } else { -1 };
+    let mut kvs = kvs_mut(&mut operations[at]);
+    let index = rng.below(kvs.len() as u64) as usize;
+    let Some(kv) = kvs.get_mut(index) else { return };
     match (choice, theirs) {
-        (0, _) => pair.version += by,
-        (1, _) => pair.create_revision.0 += by,
-        (2, _) => pair.mod_revision.0 += by,
-        (3, _) => pair.lease = None,
-        (4, Some(theirs)) => pair.value = theirs.value,
-        (_, Some(theirs)) => **pair = theirs,
-        (_, None) => pair.version = 0,
+        (0, _) => kv.version += delta,
+        (1, _) => kv.create_revision.0 += delta,
+        (2, _) => kv.mod_revision.0 += delta,
+        (3, _) => kv.lease = None,
+        (4, Some(theirs)) => kv.value = theirs.value,
+        (_, Some(theirs)) => **kv = theirs,
+        (_, None) => kv.version = 0,
     }
 }

@@ -28,7 +28,7 @@ pub fn history(shape: Shape, watchers: u64, log: bool, seed: u64) -> History {
             let watch = watch(number, stream, &request, (from, to), &timeline, &mut rng);
             number += 1;
             // Resume after the last revision that was delivered.
-            request.start_revision = Some(Revision(next(&watch).0));
+            request.start_revision = Some(Revision(resume_revision(&watch).0));
             records.push(Record::Watch(watch));
             from = to;
         }
@@ -73,7 +73,7 @@ fn request(shape: Shape, rng: &mut Rng, newest: i64) -> WatchRequest {
 }
 
 /// Returns the revision at which to resume a watch.
-fn next(watch: &Watch) -> Revision {
+fn resume_revision(watch: &Watch) -> Revision {
     let created = watch.messages[0].revision.0 + 1;
     let start = watch.request.start_revision.map_or(created, |start| start.0);
     let seen = watch.messages.iter().flat_map(|message| {
@@ -92,26 +92,27 @@ fn watch(
     timeline: &Timeline,
     rng: &mut Rng,
 ) -> Watch {
-    let at = |place: usize| place.checked_sub(1).map_or(0, |place| timeline[place].0);
+    let at = |index: usize| index.checked_sub(1).map_or(0, |index| timeline[index].0);
     let invoked = at(from);
     let mut now = invoked + rng.below(20);
     let mut messages = vec![WatchMessage { created: true, ..message(now, from) }];
     let start = request.start_revision.map_or(from as i64 + 2, |start| start.0);
     let mut group = Vec::new();
     let first = usize::try_from(start.max(2) - 2).unwrap_or(0);
-    let behind = first.min(to);
-    for (place, (_, changes)) in timeline.iter().enumerate().take(to).skip(behind) {
+    let skipped = first.min(to);
+    for (index, (_, changes)) in timeline.iter().enumerate().take(to).skip(skipped) {
         let wanted = changes.iter().filter(|event| request.wants(event));
-        group.extend(wanted.map(|event| shown(request, event)));
-        let made = place + 1;
-        now = now.max(at(made)) + rng.below(10);
-        if !group.is_empty() && (rng.chance(700) || made == to) {
-            let header = made.max(from).max(made + rng.below((to - made) as u64 + 1) as usize);
+        group.extend(wanted.map(|event| as_delivered(request, event)));
+        let applied = index + 1;
+        now = now.max(at(applied)) + rng.below(10);
+        if !group.is_empty() && (rng.chance(700) || applied == to) {
+            let header =
+                applied.max(from).max(applied + rng.below((to - applied) as u64 + 1) as usize);
             now = now.max(at(header));
             send(&mut messages, &group, &message(now, header), request, rng);
             group.clear();
-        } else if group.is_empty() && rng.chance(150) && made as i64 + 1 >= start {
-            messages.push(message(now, made));
+        } else if group.is_empty() && rng.chance(150) && applied as i64 + 1 >= start {
+            messages.push(message(now, applied));
         }
     }
     let end = match rng.below(4) {
@@ -151,7 +152,7 @@ fn message(now: u64, changes: usize) -> WatchMessage {
     }
 }
 
-fn shown(request: &WatchRequest, event: &WatchEvent) -> WatchEvent {
+fn as_delivered(request: &WatchRequest, event: &WatchEvent) -> WatchEvent {
     let prev_kv = event.prev_kv.clone().filter(|_| request.prev_kv);
     WatchEvent { prev_kv, ..event.clone() }
 }
@@ -160,15 +161,15 @@ fn shown(request: &WatchRequest, event: &WatchEvent) -> WatchEvent {
 fn send(
     messages: &mut Vec<WatchMessage>,
     events: &[WatchEvent],
-    like: &WatchMessage,
+    template: &WatchMessage,
     request: &WatchRequest,
     rng: &mut Rng,
 ) {
     let size = if request.fragment && rng.chance(500) { 1 } else { events.len() };
-    let parts: Vec<_> = events.chunks(size).collect();
-    for (at, part) in parts.iter().enumerate() {
-        let fragment = at + 1 < parts.len();
-        messages.push(WatchMessage { fragment, events: part.to_vec(), ..like.clone() });
+    let fragments: Vec<_> = events.chunks(size).collect();
+    for (at, part) in fragments.iter().enumerate() {
+        let fragment = at + 1 < fragments.len();
+        messages.push(WatchMessage { fragment, events: part.to_vec(), ..template.clone() });
     }
 }
 

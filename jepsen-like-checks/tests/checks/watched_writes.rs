@@ -31,7 +31,7 @@ fn shape(operations: u64) -> Shape {
 
 fn with_watch(history: &History, revisions: &[(u64, Vec<WatchEvent>)]) -> History {
     let watch = revisions.iter().fold(watching(1_000_000, "\0", "\0"), |watch, (_, events)| {
-        watch.tells(events[0].revision().0, events)
+        watch.receives(events[0].revision().0, events)
     });
     let records = history.clone().into_records().into_iter();
     History::of(records.chain([Record::Watch(watch.watch())])).expect("well formed")

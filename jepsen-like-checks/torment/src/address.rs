@@ -12,13 +12,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct Address {
     name: String,
     port: u16,
-    life: AtomicU64,
+    incarnation: AtomicU64,
 }
 
 impl Address {
     /// Creates the address of a member that has not started yet.
     pub fn new(name: String, port: u16) -> Self {
-        Self { name, port, life: AtomicU64::new(0) }
+        Self { name, port, incarnation: AtomicU64::new(0) }
     }
 
     /// Returns the member's name in flags, logs and reports.
@@ -32,17 +32,17 @@ impl Address {
     }
 
     /// Returns the current incarnation.
-    pub fn life(&self) -> u64 {
-        self.life.load(Ordering::SeqCst)
+    pub fn incarnation(&self) -> u64 {
+        self.incarnation.load(Ordering::SeqCst)
     }
 
     /// Records that the member started or stopped.
-    pub fn turn(&self) {
-        self.life.fetch_add(1, Ordering::SeqCst);
+    pub fn next_incarnation(&self) {
+        self.incarnation.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Returns the endpoint name of an incarnation in a history.
-    pub fn endpoint(&self, life: u64) -> Arc<str> {
-        Arc::from(format!("{}.{life}", self.name))
+    pub fn endpoint(&self, incarnation: u64) -> Arc<str> {
+        Arc::from(format!("{}.{incarnation}", self.name))
     }
 }

@@ -17,23 +17,23 @@ use rustix::process::getppid;
 use crate::platform::die_with_parent;
 
 /// The first argument that makes this binary exec a member.
-const WORD: &str = "become-a-member-of";
+const EXEC_MARKER: &str = "become-a-member-of";
 
 /// This binary, even if its file has been replaced since it started.
-const OURSELVES: &str = "/proc/self/exe";
+const CURRENT_EXE: &str = "/proc/self/exe";
 
 /// Returns a command that runs `program` in its own process group, and is killed when this process
 /// exits.
 pub fn command(program: &str) -> Command {
-    let mut command = Command::new(OURSELVES);
-    command.arg(WORD).arg(id().to_string()).arg(program).process_group(0);
+    let mut command = Command::new(CURRENT_EXE);
+    command.arg(EXEC_MARKER).arg(id().to_string()).arg(program).process_group(0);
     command
 }
 
-/// Execs a member if the arguments start with `WORD`. Returns `None` if they do not, and an exit
-/// code on failure.
-pub fn become_member(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
-    if arguments.next()? != WORD {
+/// Execs a member if the arguments start with `EXEC_MARKER`. Returns `None` if they do not, and an
+/// exit code on failure.
+pub fn exec_member(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+    if arguments.next()? != EXEC_MARKER {
         return None;
     }
     let (parent, program) = (arguments.next()?, arguments.next()?);
@@ -42,8 +42,8 @@ pub fn become_member(mut arguments: impl Iterator<Item = OsString>) -> Option<Ex
         return Some(ExitCode::FAILURE);
     }
     // If the parent has already exited, the signal will never be sent.
-    let present = getppid().map(|parent| parent.as_raw_nonzero().to_string());
-    if present.as_deref() != parent.to_str() {
+    let current_parent = getppid().map(|parent| parent.as_raw_nonzero().to_string());
+    if current_parent.as_deref() != parent.to_str() {
         return Some(ExitCode::FAILURE);
     }
     let error = Command::new(&program).args(arguments).exec();

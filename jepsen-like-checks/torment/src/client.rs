@@ -26,23 +26,23 @@ use crate::wire::api::lease_client::LeaseClient;
 use crate::wire::{self, api};
 
 /// etcd's own request timeout is about seven seconds.
-pub const PATIENCE: Duration = Duration::from_secs(4);
-const CONNECTING: Duration = Duration::from_secs(1);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after a failure.
-const REST: Duration = Duration::from_millis(30);
+const BACKOFF: Duration = Duration::from_millis(30);
 /// On average, the client reconnects to a random member once in this many requests.
-const CHANGE: usize = 200;
+const RECONNECT_ONE_IN: usize = 200;
 /// Large enough for the whole keyspace.
-const LARGEST: usize = 256 << 20;
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// The result of a request.
 #[derive(Debug)]
 pub enum Reply {
     Ok(Response),
     /// The store rejected the request, which had no effect.
-    Refused,
+    Rejected,
     /// The outcome is unknown, or the request was not sent.
-    Lost,
+    Unknown,
 }
 
 /// A client of a cluster.
@@ -51,7 +51,7 @@ pub struct Client {
     recorder: Arc<Recorder>,
     members: Arc<[Address]>,
     /// The only member that it talks to, if there is one.
-    only: Option<usize>,
+    pinned_member: Option<usize>,
     random: Random,
     id: ClientId,
     connected: Option<(usize, Channel)>,
@@ -60,13 +60,13 @@ pub struct Client {
 impl Client {
     /// Creates a client that may connect to any member.
     pub fn new(recorder: Arc<Recorder>, members: Arc<[Address]>, random: Random) -> Self {
-        let id = recorder.client();
-        Self { recorder, members, only: None, random, id, connected: None }
+        let id = recorder.next_client();
+        Self { recorder, members, pinned_member: None, random, id, connected: None }
     }
 
     /// Restricts the client to one member.
-    pub fn of(mut self, member: usize) -> Self {
-        self.only = Some(member);
+    pub fn pinned_to(mut self, member: usize) -> Self {
+        self.pinned_member = Some(member);
         self
     }
 
@@ -76,54 +76,56 @@ impl Client {
     }
 
     /// Sends a request and records its outcome.
-    pub async fn ask(&mut self, request: Request) -> Reply {
-        self.ask_numbered(request).await.1
+    pub async fn call(&mut self, request: Request) -> Reply {
+        self.call_numbered(request).await.1
     }
 
-    /// Like `ask`, but also returns the operation's number, unless it was never sent.
-    pub async fn ask_numbered(&mut self, request: Request) -> (Option<OpNumber>, Reply) {
-        if self.random.below(CHANGE) == 0 {
+    /// Like `call`, but also returns the operation's number, unless it was never sent.
+    pub async fn call_numbered(&mut self, request: Request) -> (Option<OpNumber>, Reply) {
+        if self.random.below(RECONNECT_ONE_IN) == 0 {
             self.connected = None;
         }
         let Some((member, channel)) = self.channel().await else {
-            sleep(REST).await;
-            return (None, Reply::Lost);
+            sleep(BACKOFF).await;
+            return (None, Reply::Unknown);
         };
         let address = &self.members[member];
-        let (life, number, invoked) =
-            (address.life(), self.recorder.operation(), self.recorder.now());
-        let answer = timeout(PATIENCE, send(channel, &request)).await;
+        let (incarnation, number, invoked) =
+            (address.incarnation(), self.recorder.next_operation(), self.recorder.now());
+        let result = timeout(REQUEST_TIMEOUT, send(channel, &request)).await;
         let returned = self.recorder.now();
-        let endpoint = (address.life() == life).then(|| address.endpoint(life));
-        let (outcome, reply) = match answer {
+        let endpoint =
+            (address.incarnation() == incarnation).then(|| address.endpoint(incarnation));
+        let (outcome, reply) = match result {
             Ok(Ok(response)) => {
                 (Outcome::Ok { returned, response: response.clone() }, Reply::Ok(response))
             }
-            Ok(Err(status)) if is_refusal(&status) => {
+            Ok(Err(status)) if is_rejection(&status) => {
                 let code = format!("{:?}", status.code());
                 let refusal = Refusal { code, message: status.message().to_owned() };
-                (Outcome::Refused { returned, refusal }, Reply::Refused)
+                (Outcome::Refused { returned, refusal }, Reply::Rejected)
             }
             Ok(Err(status)) => {
                 let why = format!("{:?}: {}", status.code(), status.message());
-                (Outcome::Unknown { why }, Reply::Lost)
+                (Outcome::Unknown { why }, Reply::Unknown)
             }
-            Err(_) => (Outcome::Unknown { why: "no answer in time".to_owned() }, Reply::Lost),
+            Err(_) => (Outcome::Unknown { why: "no answer in time".to_owned() }, Reply::Unknown),
         };
         let client = self.id;
         let operation = Operation { number, client, endpoint, invoked, request, outcome };
-        self.recorder.keep(Record::Operation(operation));
-        if matches!(reply, Reply::Lost) {
-            self.id = self.recorder.client();
+        self.recorder.record(Record::Operation(operation));
+        if matches!(reply, Reply::Unknown) {
+            self.id = self.recorder.next_client();
             self.connected = None;
-            sleep(REST).await;
+            sleep(BACKOFF).await;
         }
         (Some(number), reply)
     }
 
     async fn channel(&mut self) -> Option<(usize, Channel)> {
         if self.connected.is_none() {
-            let member = self.only.unwrap_or_else(|| self.random.below(self.members.len()));
+            let member =
+                self.pinned_member.unwrap_or_else(|| self.random.below(self.members.len()));
             let channel = connect(&self.members[member]).await?;
             self.connected = Some((member, channel));
         }
@@ -133,13 +135,13 @@ impl Client {
 
 /// Connects to a member. Returns `None` on failure or timeout.
 pub async fn connect(address: &Address) -> Option<Channel> {
-    let endpoint = Endpoint::from_shared(address.url()).ok()?.connect_timeout(CONNECTING);
-    timeout(CONNECTING, endpoint.connect()).await.ok()?.ok()
+    let endpoint = Endpoint::from_shared(address.url()).ok()?.connect_timeout(CONNECT_TIMEOUT);
+    timeout(CONNECT_TIMEOUT, endpoint.connect()).await.ok()?.ok()
 }
 
 /// Whether an error guarantees that the request had no effect.
-fn is_refusal(status: &Status) -> bool {
-    let refused = matches!(
+fn is_rejection(status: &Status) -> bool {
+    let is_definite = matches!(
         status.code(),
         Code::InvalidArgument
             | Code::NotFound
@@ -148,66 +150,73 @@ fn is_refusal(status: &Status) -> bool {
             | Code::AlreadyExists
     );
     // The gRPC library uses the same codes for its own errors.
-    refused && status.message().starts_with("etcdserver: ")
+    is_definite && status.message().starts_with("etcdserver: ")
 }
 
 async fn send(channel: Channel, request: &Request) -> Result<Response, Status> {
-    let mut kv = KvClient::new(channel.clone()).max_decoding_message_size(LARGEST);
+    let mut kv = KvClient::new(channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
     let mut leases = LeaseClient::new(channel);
     Ok(match request {
-        Request::Put(ask) => {
-            Response::Put(wire::put_done(kv.put(wire::put(ask)).await?.into_inner()))
+        Request::Put(body) => {
+            Response::Put(wire::put_response(kv.put(wire::put(body)).await?.into_inner()))
         }
-        Request::Range(ask) => {
-            Response::Range(wire::range_done(kv.range(wire::range(ask)).await?.into_inner()))
+        Request::Range(body) => {
+            Response::Range(wire::range_response(kv.range(wire::range(body)).await?.into_inner()))
         }
-        Request::DeleteRange(ask) => {
-            let told = kv.delete_range(wire::delete(ask)).await?;
-            Response::DeleteRange(wire::delete_done(told.into_inner()))
+        Request::DeleteRange(body) => {
+            let response = kv.delete_range(wire::delete(body)).await?;
+            Response::DeleteRange(wire::delete_response(response.into_inner()))
         }
-        Request::Txn(ask) => {
-            Response::Txn(wire::txn_done(kv.txn(wire::txn(ask)).await?.into_inner()))
+        Request::Txn(body) => {
+            Response::Txn(wire::txn_response(kv.txn(wire::txn(body)).await?.into_inner()))
         }
-        Request::Compact(ask) => {
-            let ask = api::CompactionRequest { revision: ask.revision.0, physical: ask.physical };
-            let told = kv.compact(ask).await?.into_inner();
-            Response::Compact(CompactResponse { revision: wire::revision(told.header.as_ref()) })
-        }
-        Request::LeaseGrant(ask) => {
-            let id = ask.lease.map_or(0, Lease::id);
-            let told = leases.lease_grant(api::LeaseGrantRequest { ttl: ask.ttl, id }).await?;
-            let told = told.into_inner();
-            Response::LeaseGrant(LeaseGrantResponse {
-                revision: wire::revision(told.header.as_ref()),
-                lease: Lease::new(told.id).ok_or_else(|| nonsense("a lease with the id 0"))?,
-                ttl: told.ttl,
+        Request::Compact(body) => {
+            let body =
+                api::CompactionRequest { revision: body.revision.0, physical: body.physical };
+            let response = kv.compact(body).await?.into_inner();
+            Response::Compact(CompactResponse {
+                revision: wire::revision(response.header.as_ref()),
             })
         }
-        Request::LeaseRevoke(ask) => {
-            let ask = api::LeaseRevokeRequest { id: ask.lease.id() };
-            let told = leases.lease_revoke(ask).await?.into_inner();
-            let revision = wire::revision(told.header.as_ref());
+        Request::LeaseGrant(body) => {
+            let id = body.lease.map_or(0, Lease::id);
+            let response = leases.lease_grant(api::LeaseGrantRequest { ttl: body.ttl, id }).await?;
+            let response = response.into_inner();
+            Response::LeaseGrant(LeaseGrantResponse {
+                revision: wire::revision(response.header.as_ref()),
+                lease: Lease::new(response.id)
+                    .ok_or_else(|| protocol_error("a lease with the id 0"))?,
+                ttl: response.ttl,
+            })
+        }
+        Request::LeaseRevoke(body) => {
+            let body = api::LeaseRevokeRequest { id: body.lease.id() };
+            let response = leases.lease_revoke(body).await?.into_inner();
+            let revision = wire::revision(response.header.as_ref());
             Response::LeaseRevoke(LeaseRevokeResponse { revision })
         }
-        Request::LeaseKeepAlive(ask) => {
-            let ask = api::LeaseKeepAliveRequest { id: ask.lease.id() };
-            let mut told = leases.lease_keep_alive(tokio_stream::once(ask)).await?.into_inner();
-            let told =
-                told.message().await?.ok_or_else(|| nonsense("no answer to a keep-alive"))?;
-            let revision = wire::revision(told.header.as_ref());
-            Response::LeaseKeepAlive(LeaseKeepAliveResponse { revision, ttl: told.ttl })
+        Request::LeaseKeepAlive(body) => {
+            let body = api::LeaseKeepAliveRequest { id: body.lease.id() };
+            let mut response =
+                leases.lease_keep_alive(tokio_stream::once(body)).await?.into_inner();
+            let response = response
+                .message()
+                .await?
+                .ok_or_else(|| protocol_error("no answer to a keep-alive"))?;
+            let revision = wire::revision(response.header.as_ref());
+            Response::LeaseKeepAlive(LeaseKeepAliveResponse { revision, ttl: response.ttl })
         }
-        Request::LeaseTimeToLive(ask) => {
-            let ask = api::LeaseTimeToLiveRequest { id: ask.lease.id(), keys: ask.keys };
-            let told = leases.lease_time_to_live(ask).await?;
-            Response::LeaseTimeToLive(wire::time_to_live(told.into_inner()))
+        Request::LeaseTimeToLive(body) => {
+            let body = api::LeaseTimeToLiveRequest { id: body.lease.id(), keys: body.keys };
+            let response = leases.lease_time_to_live(body).await?;
+            Response::LeaseTimeToLive(wire::time_to_live(response.into_inner()))
         }
-        Request::LeaseLeases(_) => return Err(nonsense("nobody asks for all leases here")),
+        Request::LeaseLeases(_) => return Err(protocol_error("nobody asks for all leases here")),
     })
 }
 
-fn nonsense(what: &str) -> Status {
-    Status::unknown(what)
+fn protocol_error(message: &str) -> Status {
+    Status::unknown(message)
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::address::Address;
 use crate::client::connect;
 use crate::faults::disk;
-use crate::forward::{Forwarder, Groups, Rules};
+use crate::forward::{Forwarder, ProcessGroups, Rules};
 use crate::member::{Arguments, Member};
 use crate::schedule::Schedule;
 use crate::wire::api;
@@ -24,8 +24,8 @@ use crate::wire::api::maintenance_client::MaintenanceClient;
 
 /// The number of ports per member.
 pub const PORTS: u16 = 3;
-const QUESTION: Duration = Duration::from_secs(3);
-const PAUSE: Duration = Duration::from_millis(50);
+const RPC_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The members and their peer proxy.
 #[derive(Debug)]
@@ -48,23 +48,23 @@ impl Cluster {
         directory: &Path,
         port: u16,
     ) -> Result<Self, String> {
-        let places = || (0..).zip(1..=schedule.members);
-        let port = |place: u16, which: u16| port + PORTS * place + which;
+        let indexes = || (0..).zip(1..=schedule.members);
+        let port = |index: u16, offset: u16| port + PORTS * index + offset;
         let addresses: Arc<[Address]> =
-            places().map(|(n, name)| Address::new(format!("m{name}"), port(n, 0))).collect();
-        let groups = Arc::new(Groups::new(schedule.members));
-        let ways: Vec<(u16, u16)> = places().map(|(n, _)| (port(n, 2), port(n, 1))).collect();
-        let forwarder = Forwarder::start(&ways, Arc::clone(&groups)).await;
+            indexes().map(|(n, name)| Address::new(format!("m{name}"), port(n, 0))).collect();
+        let groups = Arc::new(ProcessGroups::new(schedule.members));
+        let routes: Vec<(u16, u16)> = indexes().map(|(n, _)| (port(n, 2), port(n, 1))).collect();
+        let forwarder = Forwarder::start(&routes, Arc::clone(&groups)).await;
         let forwarder =
             forwarder.map_err(|error| format!("cannot start the peer proxy: {error}"))?;
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let list = addresses
             .iter()
-            .zip(&ways)
-            .map(|(address, (way, _))| format!("{}={}", address.name(), url(*way)));
+            .zip(&routes)
+            .map(|(address, (proxy_port, _))| format!("{}={}", address.name(), url(*proxy_port)));
         let list = list.collect::<Vec<_>>().join(",");
-        let member = |(place, address): (usize, &Address)| {
-            let (way, peer) = ways[place];
+        let member = |(index, address): (usize, &Address)| {
+            let (proxy_port, peer) = routes[index];
             let data = directory.join(address.name()).join("data");
             let mut flags = vec![
                 format!("--name={}", address.name()),
@@ -72,19 +72,19 @@ impl Cluster {
                 format!("--listen-client-urls={}", address.url()),
                 format!("--advertise-client-urls={}", address.url()),
                 format!("--listen-peer-urls={}", url(peer)),
-                format!("--initial-advertise-peer-urls={}", url(way)),
+                format!("--initial-advertise-peer-urls={}", url(proxy_port)),
                 format!("--initial-cluster={list}"),
                 "--initial-cluster-state=new".to_owned(),
             ];
             flags.extend(schedule.flags.iter().cloned());
             let log = directory.join(format!("{}.log", address.name()));
             let arguments = Arguments { command: command.to_vec(), flags, data, log };
-            Member::new(place, Arc::clone(&addresses), Arc::clone(&groups), arguments)
+            Member::new(index, Arc::clone(&addresses), Arc::clone(&groups), arguments)
         };
         let members: Vec<Member> = addresses.iter().enumerate().map(member).collect();
-        for place in schedule.small_disks() {
-            let made = disk::make(members[place].disk());
-            made.map_err(|error| format!("cannot mount a size-limited file system: {error}"))?;
+        for index in schedule.small_disks() {
+            let mounted = disk::create(members[index].disk());
+            mounted.map_err(|error| format!("cannot mount a size-limited file system: {error}"))?;
         }
         Ok(Self { members, addresses, forwarder })
     }
@@ -96,8 +96,8 @@ impl Cluster {
     }
 
     /// Replaces the proxy's rules for all links.
-    pub fn obey(&self, rules: Rules) {
-        self.forwarder.obey(rules);
+    pub fn set_link_rules(&self, rules: Rules) {
+        self.forwarder.set_rules(rules);
     }
 
     /// Waits until every started member serves a linearizable read.
@@ -105,10 +105,10 @@ impl Cluster {
     /// # Errors
     /// A member times out or exits.
     pub async fn ready(&mut self, limit: Duration) -> Result<(), String> {
-        let end = Instant::now() + limit;
-        for place in 0..self.members.len() {
-            if self.members[place].is_started() {
-                self.answers(place, end).await?;
+        let deadline = Instant::now() + limit;
+        for index in 0..self.members.len() {
+            if self.members[index].is_started() {
+                self.wait_until_serving(index, deadline).await?;
             }
         }
         Ok(())
@@ -118,21 +118,25 @@ impl Cluster {
     ///
     /// # Errors
     /// The deadline passes, or the member exits.
-    pub async fn answers(&mut self, place: usize, end: Instant) -> Result<(), String> {
-        let name = self.members[place].name().to_owned();
+    pub async fn wait_until_serving(
+        &mut self,
+        index: usize,
+        deadline: Instant,
+    ) -> Result<(), String> {
+        let name = self.members[index].name().to_owned();
         let mut last = "connection failed".to_owned();
         loop {
-            if let Some(status) = self.members[place].ended() {
+            if let Some(status) = self.members[index].exit_status() {
                 return Err(format!("{name} exited unexpectedly ({status})"));
             }
-            if Instant::now() >= end {
+            if Instant::now() >= deadline {
                 return Err(format!("timed out waiting for {name}: {last}"));
             }
-            match read(&self.addresses[place]).await {
+            match read(&self.addresses[index]).await {
                 Ok(()) => return Ok(()),
-                Err(why) => last = why,
+                Err(error) => last = error,
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -144,12 +148,12 @@ impl Cluster {
         let channel = connect(&self.addresses[0]).await.ok_or("cannot connect to a member")?;
         let mut client = MaintenanceClient::new(channel);
         let list = api::AlarmRequest::default();
-        let alarms = timeout(QUESTION, client.alarm(list)).await;
+        let alarms = timeout(RPC_TIMEOUT, client.alarm(list)).await;
         let alarms = alarms.map_err(|_| "timed out listing alarms")?.map_err(|s| s.to_string())?;
         for api::AlarmMember { member_id, alarm } in alarms.into_inner().alarms {
             let action = api::alarm_request::AlarmAction::Deactivate.into();
             let disarm = api::AlarmRequest { action, member_id, alarm };
-            let disarmed = timeout(QUESTION, client.alarm(disarm)).await;
+            let disarmed = timeout(RPC_TIMEOUT, client.alarm(disarm)).await;
             disarmed
                 .map_err(|_| "timed out disarming an alarm")?
                 .map_err(|status| status.to_string())?;
@@ -161,11 +165,11 @@ impl Cluster {
     ///
     /// # Errors
     /// They still differ or fail to respond after `limit`.
-    pub async fn holds_one_state(&self, limit: Duration) -> Result<(), String> {
-        let end = Instant::now() + limit;
+    pub async fn wait_until_consistent(&self, limit: Duration) -> Result<(), String> {
+        let deadline = Instant::now() + limit;
         loop {
             let seen = self.hashes().await;
-            let why = match &seen {
+            let error = match &seen {
                 Ok(hashes) if hashes.windows(2).all(|two| two[0].1 == two[1].1) => return Ok(()),
                 Ok(hashes) => format!(
                     "members have diverged (hash, compaction revision): {}",
@@ -175,12 +179,12 @@ impl Cluster {
                         .collect::<Vec<_>>()
                         .join(", "),
                 ),
-                Err(why) => why.clone(),
+                Err(error) => error.clone(),
             };
-            if Instant::now() >= end {
-                return Err(why);
+            if Instant::now() >= deadline {
+                return Err(error);
             }
-            sleep(PAUSE * 4).await;
+            sleep(POLL_INTERVAL * 4).await;
         }
     }
 
@@ -191,7 +195,7 @@ impl Cluster {
         for address in self.addresses.iter() {
             let channel = connect(address).await.ok_or("cannot connect to a member")?;
             let mut client = MaintenanceClient::new(channel);
-            let status = timeout(QUESTION, client.status(api::StatusRequest {})).await;
+            let status = timeout(RPC_TIMEOUT, client.status(api::StatusRequest {})).await;
             let status =
                 status.map_err(|_| "Status request timed out")?.map_err(|s| s.to_string())?;
             newest = newest.max(status.into_inner().header.map_or(0, |header| header.revision));
@@ -200,14 +204,15 @@ impl Cluster {
         let mut hashes = Vec::new();
         for (name, mut client) in clients {
             // At an explicit compact revision, only some members may remember an earlier hash.
-            let ask = api::HashKvRequest { revision: 0 };
-            let told = timeout(QUESTION * 3, client.hash_kv(ask)).await;
-            let told = told.map_err(|_| format!("HashKV timed out on {name}"))?;
-            let told = told.map_err(|s| format!("HashKV failed on {name}: {}", s.message()))?;
-            if told.get_ref().header.is_none_or(|header| header.revision != newest) {
+            let request = api::HashKvRequest { revision: 0 };
+            let response = timeout(RPC_TIMEOUT * 3, client.hash_kv(request)).await;
+            let response = response.map_err(|_| format!("HashKV timed out on {name}"))?;
+            let response =
+                response.map_err(|s| format!("HashKV failed on {name}: {}", s.message()))?;
+            if response.get_ref().header.is_none_or(|header| header.revision != newest) {
                 return Err(format!("{name} is not at revision {newest}"));
             }
-            hashes.push((name, (told.get_ref().hash, told.get_ref().compact_revision)));
+            hashes.push((name, (response.get_ref().hash, response.get_ref().compact_revision)));
         }
         Ok(hashes)
     }
@@ -215,8 +220,8 @@ impl Cluster {
 
 async fn read(address: &Address) -> Result<(), String> {
     let channel = connect(address).await.ok_or("connection failed")?;
-    let ask = api::RangeRequest { key: b"k0".to_vec(), keys_only: true, ..Default::default() };
-    let answer = timeout(QUESTION, KvClient::new(channel).range(ask)).await;
-    let answer = answer.map_err(|_| "read timed out")?;
-    answer.map(|_| ()).map_err(|status| status.message().to_owned())
+    let request = api::RangeRequest { key: b"k0".to_vec(), keys_only: true, ..Default::default() };
+    let result = timeout(RPC_TIMEOUT, KvClient::new(channel).range(request)).await;
+    let result = result.map_err(|_| "read timed out")?;
+    result.map(|_| ()).map_err(|status| status.message().to_owned())
 }

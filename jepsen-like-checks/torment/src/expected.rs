@@ -21,11 +21,11 @@
 use clap::ValueEnum;
 use quorate_checks::lease::Bounds;
 
-use crate::schedule::{Harm, Kind};
+use crate::schedule::{Kind, StorageFault};
 
 /// The set of guarantees that a server is checked against.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum Promises {
+pub enum Guarantees {
     /// Guarantees that any etcd server provides
     Etcd,
     /// etcd's guarantees, plus detection of corrupt or outdated data directories, no early lease
@@ -35,19 +35,19 @@ pub enum Promises {
 
 /// What a member did when it was started after a storage fault.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Return {
+pub enum StartOutcome {
     /// It serves requests.
-    Whole,
+    Serving,
     /// It exited with this output.
-    Refused(String),
+    Exited(String),
 }
 
 /// Output that indicates a crash of a Rust or Go program.
-const CRASHES: [&str; 4] = ["panicked at", "panic: ", "fatal error: ", "SIGSEGV"];
+const CRASH_MARKERS: [&str; 4] = ["panicked at", "panic: ", "fatal error: ", "SIGSEGV"];
 /// The message for `ENOSPC`.
-const NO_ROOM: &str = "no space left";
+const NO_SPACE: &str = "no space left";
 
-impl Promises {
+impl Guarantees {
     /// Returns the faults that are injected by default.
     pub fn faults(self) -> Vec<Kind> {
         let all =
@@ -92,35 +92,43 @@ impl Promises {
     ///
     /// # Errors
     /// Describes why the reaction is not acceptable.
-    pub fn allow(self, harm: Harm, returned: &Return, file: Option<&str>) -> Result<(), String> {
-        let said = match (harm, returned) {
-            (Harm::Disk(_) | Harm::Flip(..), Return::Whole) => return Ok(()),
-            (Harm::Wipe(..) | Harm::Old(_), Return::Whole) => {
+    pub fn check_reaction(
+        self,
+        fault: StorageFault,
+        outcome: &StartOutcome,
+        file: Option<&str>,
+    ) -> Result<(), String> {
+        let output = match (fault, outcome) {
+            (StorageFault::Disk(_) | StorageFault::Flip(..), StartOutcome::Serving) => {
+                return Ok(());
+            }
+            (StorageFault::Wipe(..) | StorageFault::Old(_), StartOutcome::Serving) => {
                 return Err("it rejoined the cluster despite losing persisted state".to_owned());
             }
-            (_, Return::Refused(said)) => said,
+            (_, StartOutcome::Exited(output)) => output,
         };
-        let last = said.lines().rfind(|line| !line.trim().is_empty());
+        let last = output.lines().rfind(|line| !line.trim().is_empty());
         let last = last.ok_or("it exited without an error message")?;
-        if let Some(crash) = self.crash(said) {
+        if let Some(crash) = self.find_crash(output) {
             return Err(format!("it crashed: {crash}"));
         }
-        let names = |what: &str| said.to_lowercase().contains(&what.to_lowercase());
-        if matches!((self, harm), (Self::Quorate, Harm::Disk(_))) && !names(NO_ROOM) {
+        let mentions = |what: &str| output.to_lowercase().contains(&what.to_lowercase());
+        if matches!((self, fault), (Self::Quorate, StorageFault::Disk(_))) && !mentions(NO_SPACE) {
             return Err(format!("it exited without reporting that its disk is full: {last}"));
         }
-        match file.filter(|file| self == Self::Quorate && !names(file)) {
+        match file.filter(|file| self == Self::Quorate && !mentions(file)) {
             Some(file) => Err(format!("it exited with an error that does not name {file}: {last}")),
             None => Ok(()),
         }
     }
 
     /// Returns the first line of output that indicates a crash.
-    pub fn crash(self, said: &str) -> Option<&str> {
-        let is_crash = |line: &&str| CRASHES.iter().any(|mark| line.contains(mark));
+    pub fn find_crash(self, output: &str) -> Option<&str> {
+        let is_crash = |line: &&str| CRASH_MARKERS.iter().any(|marker| line.contains(marker));
         // etcd panics deliberately when its disk is full.
-        let full = |line: &&str| self == Self::Etcd && line.to_lowercase().contains(NO_ROOM);
-        said.lines().find(|line| is_crash(line) && !full(line))
+        let is_disk_full =
+            |line: &&str| self == Self::Etcd && line.to_lowercase().contains(NO_SPACE);
+        output.lines().find(|line| is_crash(line) && !is_disk_full(line))
     }
 }
 

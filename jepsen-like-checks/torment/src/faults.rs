@@ -4,10 +4,10 @@
 //! - Every fault is undone before the next step, or by [`heal`].
 //! - A member that was not stopped is still running.
 
-mod damaged;
 pub mod disk;
 mod files;
 mod migration;
+mod storage;
 
 pub use files::remove;
 pub use migration::migrate;
@@ -19,58 +19,62 @@ use rustix::process::Signal;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::Cluster;
-use crate::expected::Promises;
+use crate::expected::Guarantees;
 use crate::forward::Rules;
-use crate::schedule::{Cut, Fault, Members, Step};
+use crate::schedule::{Fault, Members, NetworkFault, Step};
 
 /// The reason why a round stopped early.
 #[derive(Debug)]
-pub enum Stop {
+pub enum RoundError {
     /// The cluster misbehaved.
-    Found(String),
+    Violation(String),
     /// The harness failed, which implies nothing about the server.
-    Unable(String),
+    Harness(String),
 }
 
 /// Errors from `Member` and `Cluster` are violations.
-impl From<String> for Stop {
-    fn from(what: String) -> Self {
-        Self::Found(what)
+impl From<String> for RoundError {
+    fn from(message: String) -> Self {
+        Self::Violation(message)
     }
 }
 
-impl Stop {
+impl RoundError {
     /// Returns the error message.
     pub fn into_text(self) -> String {
-        let (Self::Found(text) | Self::Unable(text)) = self;
+        let (Self::Violation(text) | Self::Harness(text)) = self;
         text
     }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
-fn unstarted(error: io::Error) -> Stop {
-    Stop::Unable(format!("cannot start a member: {error}"))
+fn start_failed(error: io::Error) -> RoundError {
+    RoundError::Harness(format!("cannot start a member: {error}"))
 }
 
 /// Injects the faults of one step, and undoes them.
 ///
 /// # Errors
 /// The cluster misbehaved, or the harness failed.
-pub async fn carry_out(cluster: &mut Cluster, step: &Step, promises: Promises) -> Result<(), Stop> {
-    sleep(step.after).await;
-    all_run(cluster)?;
-    if let Fault::Harm(harm) = step.fault {
-        return damaged::carry_out(cluster, harm, step.lasts, promises).await;
+pub async fn run_step(
+    cluster: &mut Cluster,
+    step: &Step,
+    guarantees: Guarantees,
+) -> Result<(), RoundError> {
+    sleep(step.delay).await;
+    check_running(cluster)?;
+    if let Fault::Storage(harm) = step.fault {
+        return storage::run(cluster, harm, step.duration, guarantees).await;
     }
     let begin = Instant::now();
-    make(cluster, &step.fault).await?;
-    if let Some((from, fault, lasts)) = &step.meanwhile {
+    inject(cluster, &step.fault).await?;
+    if let Some((from, fault, duration)) = &step.overlapping {
         sleep(*from).await;
-        make(cluster, fault).await?;
-        sleep(*lasts).await;
+        inject(cluster, fault).await?;
+        sleep(*duration).await;
         undo(cluster, fault)?;
     }
-    sleep_until(begin + step.lasts).await;
+    sleep_until(begin + step.duration).await;
     undo(cluster, &step.fault)
 }
 
@@ -78,94 +82,107 @@ pub async fn carry_out(cluster: &mut Cluster, step: &Step, promises: Promises) -
 ///
 /// # Errors
 /// One of them cannot be killed.
-pub async fn kill_all(cluster: &mut Cluster) -> Result<(), Stop> {
+pub async fn kill_all(cluster: &mut Cluster) -> Result<(), RoundError> {
     let all = Fault::Kill(Members((0..cluster.members.len()).collect()));
-    make(cluster, &all).await
+    inject(cluster, &all).await
 }
 
 /// Restores all links, and resumes or restarts all members.
 ///
 /// # Errors
 /// A process cannot be started.
-pub fn heal(cluster: &mut Cluster) -> Result<(), Stop> {
-    cluster.obey(Rules::default());
+pub fn heal(cluster: &mut Cluster) -> Result<(), RoundError> {
+    cluster.set_link_rules(Rules::default());
     for member in &mut cluster.members {
         member.signal(Signal::CONT);
         if !member.is_started() {
-            member.start().map_err(unstarted)?;
+            member.start().map_err(start_failed)?;
         }
     }
     Ok(())
 }
 
 /// Checks that no member has exited unexpectedly.
-fn all_run(cluster: &mut Cluster) -> Result<(), Stop> {
+fn check_running(cluster: &mut Cluster) -> Result<(), RoundError> {
     for member in &mut cluster.members {
-        if let Some(status) = member.ended() {
-            return Err(Stop::Found(format!("{} exited unexpectedly ({status})", member.name())));
+        if let Some(status) = member.exit_status() {
+            return Err(RoundError::Violation(format!(
+                "{} exited unexpectedly ({status})",
+                member.name()
+            )));
         }
     }
     Ok(())
 }
 
-async fn make(cluster: &mut Cluster, fault: &Fault) -> Result<(), Stop> {
+async fn inject(cluster: &mut Cluster, fault: &Fault) -> Result<(), RoundError> {
     match fault {
-        Fault::Kill(who) => {
+        Fault::Kill(targets) => {
             // Signal all members before waiting for any, so that they die simultaneously.
-            who.0.iter().for_each(|place| cluster.members[*place].signal(Signal::KILL));
-            for place in &who.0 {
-                cluster.members[*place].stop(Signal::KILL).await?;
+            targets.0.iter().for_each(|index| cluster.members[*index].signal(Signal::KILL));
+            for index in &targets.0 {
+                cluster.members[*index].stop(Signal::KILL).await?;
             }
         }
-        Fault::Terminate(who) => {
-            who.0.iter().for_each(|place| cluster.members[*place].signal(Signal::TERM));
-            for place in &who.0 {
-                cluster.members[*place].stop(Signal::TERM).await?;
+        Fault::Terminate(targets) => {
+            targets.0.iter().for_each(|index| cluster.members[*index].signal(Signal::TERM));
+            for index in &targets.0 {
+                cluster.members[*index].stop(Signal::TERM).await?;
             }
         }
-        Fault::Pause(who) => {
-            who.0.iter().for_each(|place| cluster.members[*place].signal(Signal::STOP));
+        Fault::Pause(targets) => {
+            targets.0.iter().for_each(|index| cluster.members[*index].signal(Signal::STOP));
         }
-        Fault::Cut(cut) => cluster.obey(rules(*cut, cluster.members.len())),
-        Fault::Harm(harm) => unreachable!("{harm} is handled separately"),
+        Fault::Network(partition) => {
+            cluster.set_link_rules(rules(*partition, cluster.members.len()));
+        }
+        Fault::Storage(harm) => unreachable!("{harm} is handled separately"),
     }
     Ok(())
 }
 
-fn undo(cluster: &mut Cluster, fault: &Fault) -> Result<(), Stop> {
+fn undo(cluster: &mut Cluster, fault: &Fault) -> Result<(), RoundError> {
     match fault {
-        Fault::Kill(who) | Fault::Terminate(who) => {
-            for place in &who.0 {
-                cluster.members[*place].start().map_err(unstarted)?;
+        Fault::Kill(targets) | Fault::Terminate(targets) => {
+            for index in &targets.0 {
+                cluster.members[*index].start().map_err(start_failed)?;
             }
         }
-        Fault::Pause(who) => {
-            who.0.iter().for_each(|place| cluster.members[*place].signal(Signal::CONT));
+        Fault::Pause(targets) => {
+            targets.0.iter().for_each(|index| cluster.members[*index].signal(Signal::CONT));
         }
-        Fault::Cut(_) => cluster.obey(Rules::default()),
-        Fault::Harm(harm) => unreachable!("{harm} is handled separately"),
+        Fault::Network(_) => cluster.set_link_rules(Rules::default()),
+        Fault::Storage(harm) => unreachable!("{harm} is handled separately"),
     }
     Ok(())
 }
 
 /// Returns the proxy rules that implement a network fault.
-fn rules(cut: Cut, members: usize) -> Rules {
-    let around = |one: usize| {
+fn rules(partition: NetworkFault, members: usize) -> Rules {
+    let links_of = |one: usize| {
         let others = (0..members).filter(move |other| *other != one);
         others.flat_map(move |other| [(one, other), (other, one)])
     };
-    match cut {
-        Cut::Alone(one) => Rules { refused: around(one).collect(), ..Rules::default() },
-        Cut::OneWay(from, to) => Rules { refused: [(from, to)].into(), ..Rules::default() },
-        Cut::HalfOpen(from, to) => Rules { held: [(from, to)].into(), ..Rules::default() },
-        Cut::Silent(one) => Rules { held: around(one).collect(), ..Rules::default() },
-        Cut::Slow(one, delay) => Rules { slow: around(one).collect(), delay, ..Rules::default() },
+    match partition {
+        NetworkFault::Isolate(one) => {
+            Rules { blocked: links_of(one).collect(), ..Rules::default() }
+        }
+        NetworkFault::OneWay(from, to) => {
+            Rules { blocked: [(from, to)].into(), ..Rules::default() }
+        }
+        NetworkFault::HalfOpen(from, to) => {
+            Rules { stalled: [(from, to)].into(), ..Rules::default() }
+        }
+        NetworkFault::Stall(one) => Rules { stalled: links_of(one).collect(), ..Rules::default() },
+        NetworkFault::Slow(one, delay) => {
+            Rules { slow: links_of(one).collect(), delay, ..Rules::default() }
+        }
     }
 }
 
 /// How long members may take to serve again after all faults are undone. Startup, election and
 /// snapshot take seconds, but debug builds on shared cores are slow.
-pub const RECOVERY: Duration = Duration::from_secs(60);
+pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
@@ -175,21 +192,22 @@ mod tests {
     use crate::schedule::Schedule;
 
     #[tokio::test]
-    async fn a_member_that_ends_is_a_finding_and_a_log_that_cannot_be_opened_is_not() {
+    async fn a_member_exit_is_a_violation_but_a_log_file_error_is_not() {
         let directory = tempfile::tempdir().unwrap();
-        let schedule = Schedule { members: 1, ..Schedule::draw(1, &[crate::schedule::Kind::Kill]) };
+        let schedule =
+            Schedule { members: 1, ..Schedule::generate(1, &[crate::schedule::Kind::Kill]) };
         // Only the last of a member's ports is listened on.
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let (command, port) = (["true".to_owned()], free + 1 - crate::cluster::PORTS);
         let mut cluster = Cluster::new(&schedule, &command, directory.path(), port).await.unwrap();
         let log = directory.path().join("m1.log");
         std::fs::create_dir(&log).unwrap();
-        assert!(matches!(heal(&mut cluster), Err(Stop::Unable(_))));
+        assert!(matches!(heal(&mut cluster), Err(RoundError::Harness(_))));
         std::fs::remove_dir(&log).unwrap();
         heal(&mut cluster).unwrap();
-        while cluster.members[0].ended().is_none() {
+        while cluster.members[0].exit_status().is_none() {
             sleep(Duration::from_millis(10)).await;
         }
-        assert!(matches!(all_run(&mut cluster), Err(Stop::Found(_))));
+        assert!(matches!(check_running(&mut cluster), Err(RoundError::Violation(_))));
     }
 }

@@ -10,7 +10,7 @@
 //!
 //! Invariants:
 //! - Bytes arrive in order and unchanged, or the connection is closed.
-//! - At most `QUEUE` chunks are queued per direction of a connection.
+//! - At most `QUEUE_CAPACITY` chunks are queued per direction of a connection.
 
 mod dialler;
 
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-pub use dialler::Groups;
+pub use dialler::ProcessGroups;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -29,8 +29,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 /// The number of chunks that may be queued per direction.
-const QUEUE: usize = 16;
-const PIECE: usize = 64 << 10;
+const QUEUE_CAPACITY: usize = 16;
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// A directed link `(from, to)`, as member indexes.
 pub type Link = (usize, usize);
@@ -39,9 +39,9 @@ pub type Link = (usize, usize);
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Rules {
     /// `from` cannot connect to `to`, and the connections that it opened are closed.
-    pub refused: BTreeSet<Link>,
+    pub blocked: BTreeSet<Link>,
     /// Data from `from` to `to` is silently held back, whichever side connected.
-    pub held: BTreeSet<Link>,
+    pub stalled: BTreeSet<Link>,
     /// Data from `from` to `to` arrives `delay` later.
     pub slow: BTreeSet<Link>,
     /// See `slow`.
@@ -60,13 +60,13 @@ impl Forwarder {
     ///
     /// # Errors
     /// A port is taken.
-    pub async fn start(ways: &[(u16, u16)], groups: Arc<Groups>) -> io::Result<Self> {
+    pub async fn start(routes: &[(u16, u16)], groups: Arc<ProcessGroups>) -> io::Result<Self> {
         let (rules, _) = watch::channel(Rules::default());
         let mut listeners = JoinSet::new();
-        for (to, (way, peer)) in ways.iter().enumerate() {
-            let listener = TcpListener::bind(("127.0.0.1", *way)).await?;
+        for (to, (proxy_port, peer)) in routes.iter().enumerate() {
+            let listener = TcpListener::bind(("127.0.0.1", *proxy_port)).await?;
             let (rules, groups) = (rules.subscribe(), Arc::clone(&groups));
-            listeners.spawn(listen(listener, to, (*way, *peer), rules, groups));
+            listeners.spawn(listen(listener, to, (*proxy_port, *peer), rules, groups));
         }
         Ok(Self { rules, listeners })
     }
@@ -77,7 +77,7 @@ impl Forwarder {
     }
 
     /// Replaces the rules, with immediate effect.
-    pub fn obey(&self, rules: Rules) {
+    pub fn set_rules(&self, rules: Rules) {
         self.rules.send_replace(rules);
     }
 }
@@ -85,81 +85,82 @@ impl Forwarder {
 async fn listen(
     listener: TcpListener,
     to: usize,
-    (way, port): (u16, u16),
+    (proxy_port, port): (u16, u16),
     rules: watch::Receiver<Rules>,
-    groups: Arc<Groups>,
+    groups: Arc<ProcessGroups>,
 ) {
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
-        let Ok((near, dialler)) = listener.accept().await else {
+        let Ok((inbound, dialler)) = listener.accept().await else {
             // For example, too many open files. The dialer will notice the failure.
             tokio::time::sleep(Duration::from_millis(20)).await;
             continue;
         };
         // Reading the socket table takes milliseconds. Once per connection, a busy machine would
         // fall behind the members' retries and never catch up.
-        let mut accepted = vec![(near, dialler)];
+        let mut accepted = vec![(inbound, dialler)];
         while let Poll::Ready(Ok(next)) =
             listener.poll_accept(&mut Context::from_waker(Waker::noop()))
         {
             accepted.push(next);
         }
-        let sockets = dialler::sockets_to(way);
-        for (near, dialler) in accepted {
+        let sockets = dialler::sockets_to(proxy_port);
+        for (inbound, dialler) in accepted {
             // Drop the connection if no member owns it anymore.
             if let Some(from) = sockets.get(&dialler.port()).and_then(|inode| groups.owner(inode))
-                && !rules.borrow().refused.contains(&(from, to))
+                && !rules.borrow().blocked.contains(&(from, to))
             {
-                connections.spawn(connect(near, (from, to), port, rules.clone()));
+                connections.spawn(connect(inbound, (from, to), port, rules.clone()));
             }
         }
     }
 }
 
-async fn connect(near: TcpStream, (from, to): Link, port: u16, rules: watch::Receiver<Rules>) {
-    let Ok(far) = TcpStream::connect(("127.0.0.1", port)).await else { return };
-    near.set_nodelay(true).ok();
-    far.set_nodelay(true).ok();
-    let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
-    let mut cut = rules.clone();
+async fn connect(inbound: TcpStream, (from, to): Link, port: u16, rules: watch::Receiver<Rules>) {
+    let Ok(outbound) = TcpStream::connect(("127.0.0.1", port)).await else { return };
+    inbound.set_nodelay(true).ok();
+    outbound.set_nodelay(true).ok();
+    let ((inbound_read, inbound_write), (outbound_read, outbound_write)) =
+        (inbound.into_split(), outbound.into_split());
+    let mut rule_changes = rules.clone();
     tokio::select! {
-        _ = cut.wait_for(|rules| rules.refused.contains(&(from, to))) => {}
+        _ = rule_changes.wait_for(|rules| rules.blocked.contains(&(from, to))) => {}
         () = async {
             tokio::join!(
-                pass(near_in, far_out, (from, to), rules.clone()),
-                pass(far_in, near_out, (to, from), rules.clone()),
+                relay(inbound_read, outbound_write, (from, to), rules.clone()),
+                relay(outbound_read, inbound_write, (to, from), rules.clone()),
             );
         } => {}
     }
 }
 
 /// Relays one direction until EOF, and then shuts down the write side.
-async fn pass(
+async fn relay(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
     link: Link,
     mut rules: watch::Receiver<Rules>,
 ) {
-    let (queue, mut waiting) = mpsc::channel::<(Instant, Vec<u8>)>(QUEUE);
+    let (queue, mut waiting) = mpsc::channel::<(Instant, Vec<u8>)>(QUEUE_CAPACITY);
     let read = async move {
         loop {
-            let mut piece = Vec::with_capacity(PIECE);
-            match from.read_buf(&mut piece).await {
-                Ok(1..) if queue.send((Instant::now(), piece)).await.is_ok() => {}
+            let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+            match from.read_buf(&mut chunk).await {
+                Ok(1..) if queue.send((Instant::now(), chunk)).await.is_ok() => {}
                 Ok(_) | Err(_) => break,
             }
         }
     };
     let write = async move {
-        while let Some((at, piece)) = waiting.recv().await {
-            let delay = match rules.wait_for(|rules| !rules.held.contains(&link)).await {
+        while let Some((at, chunk)) = waiting.recv().await {
+            let delay = match rules.wait_for(|rules| !rules.stalled.contains(&link)).await {
                 Ok(rules) if rules.slow.contains(&link) => rules.delay,
                 Ok(_) => Duration::ZERO,
                 Err(_) => break,
             };
             sleep_until(at + delay).await;
-            if to.write_all(&piece).await.is_err() {
+            if to.write_all(&chunk).await.is_err() {
                 break;
             }
         }

@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 
 use crate::address::Address;
 use crate::client::Client;
-use crate::expected::Promises;
+use crate::expected::Guarantees;
 use crate::random::Random;
 use crate::recorder::Recorder;
 
@@ -38,26 +38,26 @@ const WATCHERS: usize = 4;
 
 /// State shared by all clients.
 #[derive(Clone, Debug)]
-pub struct Scene {
+pub struct LoadContext {
     /// The history.
     pub recorder: Arc<Recorder>,
     /// The members.
     pub members: Arc<[Address]>,
     /// Whether watchers send progress requests.
-    pub asks_progress: bool,
-    over: Arc<AtomicBool>,
+    pub requests_progress: bool,
+    stopping: Arc<AtomicBool>,
     /// The revision up to which the journal has received all events.
     journaled: Arc<AtomicI64>,
 }
 
-impl Scene {
+impl LoadContext {
     /// Creates a context with an empty history.
-    pub fn new(members: Arc<[Address]>, promises: Promises) -> Self {
+    pub fn new(members: Arc<[Address]>, guarantees: Guarantees) -> Self {
         Self {
             recorder: Arc::new(Recorder::new()),
             members,
-            asks_progress: promises.progress_on_request(),
-            over: Arc::default(),
+            requests_progress: guarantees.progress_on_request(),
+            stopping: Arc::default(),
             journaled: Arc::new(AtomicI64::new(1)),
         }
     }
@@ -73,38 +73,38 @@ impl Scene {
     }
 
     /// Whether the clients should stop.
-    pub fn is_over(&self) -> bool {
-        self.over.load(Ordering::SeqCst)
+    pub fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::SeqCst)
     }
 }
 
 /// The running client tasks.
 #[derive(Debug)]
 pub struct Load {
-    scene: Scene,
+    context: LoadContext,
     clients: JoinSet<()>,
 }
 
 impl Load {
     /// Starts all workloads.
-    pub fn start(scene: &Scene, random: &mut Random) -> Self {
+    pub fn start(context: &LoadContext, random: &mut Random) -> Self {
         let mut clients = JoinSet::new();
         let compacts = random.chance(60);
         for _ in 0..MIXED {
-            clients.spawn(mixed::work(scene.clone(), random.fork(), compacts));
+            clients.spawn(mixed::run(context.clone(), random.fork(), compacts));
         }
         for _ in 0..LOCKS {
-            clients.spawn(lock::work(scene.clone(), random.fork()));
+            clients.spawn(lock::run(context.clone(), random.fork()));
         }
         for _ in 0..CONTENDERS {
-            clients.spawn(mutex::work(scene.clone(), random.fork()));
+            clients.spawn(mutex::run(context.clone(), random.fork()));
         }
-        clients.spawn(large::work(scene.clone(), random.fork()));
-        for place in 0..WATCHERS {
-            clients.spawn(watcher::work(scene.clone(), random.fork(), place));
+        clients.spawn(large::run(context.clone(), random.fork()));
+        for index in 0..WATCHERS {
+            clients.spawn(watcher::run(context.clone(), random.fork(), index));
         }
-        clients.spawn(watcher::journal(scene.clone(), random.fork()));
-        Self { scene: scene.clone(), clients }
+        clients.spawn(watcher::journal(context.clone(), random.fork()));
+        Self { context: context.clone(), clients }
     }
 
     /// Stops the clients, and waits until they have recorded their last operations.
@@ -112,7 +112,7 @@ impl Load {
     /// # Errors
     /// A client task panicked, which is a bug in the harness.
     pub async fn stop(mut self) -> Result<(), String> {
-        self.scene.over.store(true, Ordering::SeqCst);
+        self.context.stopping.store(true, Ordering::SeqCst);
         while let Some(client) = self.clients.join_next().await {
             client.map_err(|error| format!("a client task failed: {error}"))?;
         }
@@ -121,8 +121,8 @@ impl Load {
 }
 
 /// Sleeps for a random think time, which keeps the history small enough to check.
-async fn think(random: &mut Random, most: u64) {
-    tokio::time::sleep(random.millis(0, most.max(1))).await;
+async fn think(random: &mut Random, max_millis: u64) {
+    tokio::time::sleep(random.millis(0, max_millis.max(1))).await;
 }
 
 fn get(key: &str) -> Request {
@@ -138,6 +138,6 @@ fn delete(key: &str) -> DeleteRangeRequest {
 }
 
 /// Returns a third of the TTL.
-fn third(ttl: i64) -> Duration {
+fn keep_alive_interval(ttl: i64) -> Duration {
     Duration::from_millis(u64::try_from(ttl).unwrap_or(0) * 1000 / 3)
 }

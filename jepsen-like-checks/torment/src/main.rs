@@ -43,14 +43,14 @@ use clap::Parser;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::signal::unix::{SignalKind, signal};
 
-use expected::Promises;
+use expected::Guarantees;
 use options::Options;
-use report::{Failure, Total, say};
+use report::{Failure, Total, print_line};
 use round::{Outcome, Round};
 use schedule::{Kind, Schedule};
 
 fn main() -> ExitCode {
-    if let Some(code) = child::become_member(std::env::args_os().skip(1)) {
+    if let Some(code) = child::exec_member(std::env::args_os().skip(1)) {
         return code;
     }
     let mut options = Options::parse();
@@ -58,24 +58,24 @@ fn main() -> ExitCode {
         eprintln!("torment: fault injection into real processes requires Linux");
         return ExitCode::from(2);
     }
-    if let Err(why) = settle_faults(&mut options) {
-        eprintln!("torment: {why}");
+    if let Err(reason) = select_faults(&mut options) {
+        eprintln!("torment: {reason}");
         return ExitCode::from(2);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let ended = runtime.map_err(|error| error.to_string()).and_then(|runtime| {
+    let result = runtime.map_err(|error| error.to_string()).and_then(|runtime| {
         runtime.block_on(async {
             tokio::select! {
-                ended = torment(&options) => ended,
+                result = torment(&options) => result,
                 name = interrupted() => Err(format!("received {name}; stopped all members")),
             }
         })
     });
-    match ended {
+    match result {
         Ok(None) => ExitCode::SUCCESS,
         Ok(Some(failure)) => ExitCode::from(failure.code()),
-        Err(why) => {
-            eprintln!("torment: {why}");
+        Err(reason) => {
+            eprintln!("torment: {reason}");
             ExitCode::from(2)
         }
     }
@@ -83,20 +83,22 @@ fn main() -> ExitCode {
 
 /// Selects the requested faults, or by default all that the server's guarantees cover and this
 /// machine supports.
-fn settle_faults(options: &mut Options) -> Result<(), String> {
-    let asked = !options.faults.is_empty();
-    if !asked {
+fn select_faults(options: &mut Options) -> Result<(), String> {
+    let is_explicit = !options.faults.is_empty();
+    if !is_explicit {
         options.faults = options.promises.faults();
     }
     if !options.faults.contains(&Kind::Disk) {
         return Ok(());
     }
-    match faults::disk::own_mounts() {
-        Err(why) if asked => {
-            Err(format!("--faults disk: cannot mount a size-limited file system: {why}"))
+    match faults::disk::enter_mount_namespace() {
+        Err(error) if is_explicit => {
+            Err(format!("--faults disk: cannot mount a size-limited file system: {error}"))
         }
-        Err(why) => {
-            say(&format!("skipping disk faults: cannot mount a size-limited file system: {why}"));
+        Err(error) => {
+            print_line(&format!(
+                "skipping disk faults: cannot mount a size-limited file system: {error}"
+            ));
             options.faults.retain(|kind| *kind != Kind::Disk);
             Ok(())
         }
@@ -119,35 +121,35 @@ async fn interrupted() -> &'static str {
 
 /// Runs one round per requested minute, and stops at the first failure.
 async fn torment(options: &Options) -> Result<Option<Failure>, String> {
-    let first = options.seed.unwrap_or_else(any_seed);
+    let first = options.seed.unwrap_or_else(seed_from_clock);
     let words = |command: &String| command.split_whitespace().map(str::to_owned).collect();
-    let line = progress();
+    let progress_bar = progress();
     let mut total = Total::default();
-    for seed in (0..options.minutes).map(|place| first.wrapping_add(place)) {
-        let schedule = Schedule::draw(seed, &options.faults);
+    for seed in (0..options.minutes).map(|offset| first.wrapping_add(offset)) {
+        let schedule = Schedule::generate(seed, &options.faults);
         let ports = cluster::PORTS * u16::try_from(schedule.members).unwrap_or(0);
         let directory = options.directory.join(format!("seed-{seed}"));
         let scratch = Scratch::new(&directory)?;
-        let port = ports::row(options.port, ports)?;
-        line.set_prefix(format!("seed {seed}"));
+        let port = ports::find_range(options.port, ports)?;
+        progress_bar.set_prefix(format!("seed {seed}"));
         let round = Round {
             schedule,
             command: words(options.from.as_ref().unwrap_or(&options.server)),
             migrates_to: options.from.as_ref().map(|_| words(&options.server)),
-            promises: options.promises,
+            guarantees: options.promises,
             directory,
             port,
         };
-        line.suspend(|| say(&report::head(&round.schedule)));
-        let outcome = round.run(&line).await.inspect_err(|_| scratch.keep())?;
+        progress_bar.suspend(|| print_line(&report::heading(&round.schedule)));
+        let outcome = round.run(&progress_bar).await.inspect_err(|_| scratch.keep())?;
         total.add(&round, &outcome);
-        if let Some(failure) = conclude(options, &round, &outcome, &scratch, &line) {
-            say(&failure.summary(seed, &total));
+        if let Some(failure) = conclude(options, &round, &outcome, &scratch, &progress_bar) {
+            print_line(&failure.summary(seed, &total));
             return Ok(Some(failure));
         }
     }
-    line.finish_and_clear();
-    say(&format!("torment: no violations found; {total}"));
+    progress_bar.finish_and_clear();
+    print_line(&format!("torment: no violations found; {total}"));
     Ok(None)
 }
 
@@ -157,33 +159,33 @@ fn conclude(
     round: &Round,
     outcome: &Outcome,
     scratch: &Scratch,
-    line: &ProgressBar,
+    progress_bar: &ProgressBar,
 ) -> Option<Failure> {
     let Some((failure, explanation)) = report::failure(outcome) else {
         let seed = round.schedule.seed;
-        line.suspend(|| {
-            say(&format!("seed {seed}: no violations found in {} steps", outcome.steps));
+        progress_bar.suspend(|| {
+            print_line(&format!("seed {seed}: no violations found in {} steps", outcome.steps));
         });
         return None;
     };
-    line.finish_and_clear();
-    let again = again(options, round);
-    say(&format!("\n{explanation}\n\n{again}"));
+    progress_bar.finish_and_clear();
+    let instructions = rerun_instructions(options, round);
+    print_line(&format!("\n{explanation}\n\n{instructions}"));
     scratch.keep();
-    if let Err(error) = report::keep(round, outcome, &again) {
-        say(&format!("cannot save the history: {error}"));
+    if let Err(error) = report::save(round, outcome, &instructions) {
+        print_line(&format!("cannot save the history: {error}"));
     }
     Some(failure)
 }
 
 /// Returns the instructions for rerunning a round and rechecking its history.
-fn again(options: &Options, round: &Round) -> String {
+fn rerun_instructions(options: &Options, round: &Round) -> String {
     let kinds: Vec<String> = options.faults.iter().map(ToString::to_string).collect();
     let directory = round.directory.display();
     let server = match (&options.from, options.promises) {
         (Some(etcd), _) => format!("FROM=\"{etcd}\" "),
-        (None, Promises::Etcd) => format!("ETCD=\"{}\" ", options.server),
-        (None, Promises::Quorate) => String::new(),
+        (None, Guarantees::Etcd) => format!("ETCD=\"{}\" ", options.server),
+        (None, Guarantees::Quorate) => String::new(),
     };
     format!(
         "saved in {directory}\n\
@@ -196,9 +198,9 @@ fn again(options: &Options, round: &Round) -> String {
 
 fn progress() -> ProgressBar {
     let style = ProgressStyle::with_template("{spinner} {elapsed} {prefix}: {wide_msg}");
-    let line = ProgressBar::new_spinner().with_style(style.expect("a valid template"));
-    line.enable_steady_tick(Duration::from_millis(200));
-    line
+    let progress_bar = ProgressBar::new_spinner().with_style(style.expect("a valid template"));
+    progress_bar.enable_steady_tick(Duration::from_millis(200));
+    progress_bar
 }
 
 /// The directory of a round, which is deleted on drop unless `keep` was called.
@@ -218,8 +220,8 @@ impl Scratch {
             }
             Some(_) | None => faults::remove(directory),
         };
-        let made = cleared.and_then(|()| fs::create_dir_all(directory));
-        made.map_err(|error| format!("{}: {error}", directory.display()))?;
+        let created = cleared.and_then(|()| fs::create_dir_all(directory));
+        created.map_err(|error| format!("{}: {error}", directory.display()))?;
         Ok(Self { directory: directory.to_owned(), kept: Cell::new(false) })
     }
 
@@ -232,7 +234,7 @@ impl Drop for Scratch {
     fn drop(&mut self) {
         if !self.kept.get() {
             for member in fs::read_dir(&self.directory).into_iter().flatten().flatten() {
-                faults::disk::unmake(&member.path());
+                faults::disk::destroy(&member.path());
             }
             // A failed cleanup is harmless.
             faults::remove(&self.directory).ok();
@@ -240,7 +242,7 @@ impl Drop for Scratch {
     }
 }
 
-fn any_seed() -> u64 {
+fn seed_from_clock() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     now.as_millis() as u64 % 1_000_000_000
 }
@@ -253,28 +255,28 @@ mod tests {
     use super::*;
 
     /// Concludes a round. Returns its failure, and whether its history was kept.
-    fn concluded(is_decided: bool, wrong: &[&str]) -> (Option<Failure>, bool) {
+    fn concluded(is_decided: bool, problems: &[&str]) -> (Option<Failure>, bool) {
         let root = tempfile::tempdir().unwrap();
         let options = Options::parse_from(["torment", "--server", "unused"]);
         let round = Round {
-            schedule: Schedule::draw(7, &[Kind::Kill]),
+            schedule: Schedule::generate(7, &[Kind::Kill]),
             command: Vec::new(),
             migrates_to: None,
-            promises: options.promises,
+            guarantees: options.promises,
             directory: root.path().join("seed-7"),
             port: 0,
         };
         let history = History::default();
-        let mut judged = quorate_checks::examine_all(&history, round.promises.leases()).unwrap();
+        let mut checked = quorate_checks::examine_all(&history, round.guarantees.leases()).unwrap();
         if !is_decided {
-            judged.report.order = Verdict::Unknown(Undecided::Steps(1));
+            checked.report.order = Verdict::Unknown(Undecided::Steps(1));
         }
         let outcome = Outcome {
             history,
             tally: recorder::Tally::default(),
             steps: 0,
-            judged: Ok(judged),
-            wrong: wrong.iter().map(ToString::to_string).collect(),
+            checked: Ok(checked),
+            violations: problems.iter().map(ToString::to_string).collect(),
         };
         let scratch = Scratch::new(&round.directory).unwrap();
         let failure = conclude(&options, &round, &outcome, &scratch, &ProgressBar::hidden());
@@ -286,13 +288,13 @@ mod tests {
     fn an_undecided_round_fails_and_keeps_its_history() {
         assert_eq!(concluded(true, &[]), (None, false));
         assert_eq!(concluded(false, &[]), (Some(Failure::Undecided), true));
-        assert_eq!(concluded(false, &["m1 crashed"]), (Some(Failure::Found), true));
+        assert_eq!(concluded(false, &["m1 crashed"]), (Some(Failure::Violation), true));
         assert_eq!(Failure::Undecided.code(), 2);
         assert!(Failure::Undecided.summary(7, &Total::default()).starts_with("torment: UNDECIDED"));
     }
 
     #[test]
-    fn a_finding_outlasts_the_next_rounds_with_its_seed() {
+    fn a_saved_failure_survives_reruns_of_its_seed() {
         let root = tempfile::tempdir().unwrap();
         let directory = root.path().join("seed-7");
         for round in ["first", "second"] {

@@ -15,23 +15,23 @@ use tokio::time::{Instant, sleep};
 
 use crate::address::Address;
 use crate::child;
-use crate::forward::Groups;
+use crate::forward::ProcessGroups;
 
 /// How long a member may take to exit. A graceful shutdown transfers leadership first.
-const ENDING: Duration = Duration::from_secs(15);
-const LOOK: Duration = Duration::from_millis(5);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A member, running or not.
 #[derive(Debug)]
 pub struct Member {
-    place: usize,
+    index: usize,
     name: String,
     command: Vec<String>,
     flags: Vec<String>,
     data: PathBuf,
     log: PathBuf,
     members: Arc<[Address]>,
-    groups: Arc<Groups>,
+    groups: Arc<ProcessGroups>,
     process: Option<Child>,
 }
 
@@ -51,14 +51,14 @@ pub struct Arguments {
 impl Member {
     /// Creates a member without starting it.
     pub fn new(
-        place: usize,
+        index: usize,
         members: Arc<[Address]>,
-        groups: Arc<Groups>,
+        groups: Arc<ProcessGroups>,
         arguments: Arguments,
     ) -> Self {
         let Arguments { command, flags, data, log } = arguments;
-        let name = members[place].name().to_owned();
-        Self { place, name, command, flags, data, log, members, groups, process: None }
+        let name = members[index].name().to_owned();
+        Self { index, name, command, flags, data, log, members, groups, process: None }
     }
 
     /// Returns the member's name in flags and reports.
@@ -78,7 +78,7 @@ impl Member {
 
     /// Returns the client address.
     pub fn address(&self) -> &Address {
-        &self.members[self.place]
+        &self.members[self.index]
     }
 
     /// Sets the program and common flags for its later starts.
@@ -98,9 +98,9 @@ impl Member {
         command.args(common).args(&self.flags).stdin(Stdio::null());
         command.stdout(log.try_clone()?).stderr(log);
         let process = command.spawn()?;
-        self.groups.set(self.place, Some(process.id()));
+        self.groups.set(self.index, Some(process.id()));
         self.process = Some(process);
-        self.address().turn();
+        self.address().next_incarnation();
         Ok(())
     }
 
@@ -110,7 +110,7 @@ impl Member {
     }
 
     /// Returns the exit status, if the process has exited.
-    pub fn ended(&mut self) -> Option<ExitStatus> {
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.process.as_mut()?.try_wait().ok()?
     }
 
@@ -127,24 +127,24 @@ impl Member {
     /// # Errors
     /// It had to be killed after the timeout, or died from an unexpected signal.
     pub async fn stop(&mut self, signal: Signal) -> Result<(), String> {
-        self.address().turn();
+        self.address().next_incarnation();
         self.signal(signal);
-        let end = Instant::now() + ENDING;
-        while self.process.is_some() && self.ended().is_none() && Instant::now() < end {
-            sleep(LOOK).await;
+        let deadline = Instant::now() + EXIT_TIMEOUT;
+        while self.process.is_some() && self.exit_status().is_none() && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
         }
-        let (runs, ended) = (self.process.is_some(), self.ended());
+        let (was_started, ended) = (self.process.is_some(), self.exit_status());
         self.kill();
-        let is_foreign =
-            |died: &i32| ![Signal::KILL, Signal::TERM].map(Signal::as_raw).contains(died);
+        let is_unexpected =
+            |number: &i32| ![Signal::KILL, Signal::TERM].map(Signal::as_raw).contains(number);
         match ended {
-            Some(status) if status.signal().as_ref().is_some_and(is_foreign) => {
+            Some(status) if status.signal().as_ref().is_some_and(is_unexpected) => {
                 Err(format!("{} crashed ({status})", self.name))
             }
-            None if runs => Err(format!(
+            None if was_started => Err(format!(
                 "{} is still running {} s after {signal:?}",
                 self.name,
-                ENDING.as_secs()
+                EXIT_TIMEOUT.as_secs()
             )),
             Some(_) | None => Ok(()),
         }
@@ -156,11 +156,11 @@ impl Member {
         if let Some(mut process) = self.process.take() {
             process.wait().ok();
         }
-        self.groups.set(self.place, None);
+        self.groups.set(self.index, None);
     }
 
     /// Returns the member's log output, across all restarts.
-    pub fn said(&self) -> String {
+    pub fn output(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 }

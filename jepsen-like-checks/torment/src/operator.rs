@@ -17,7 +17,7 @@ use crate::wire::api::maintenance_client::MaintenanceClient;
 
 /// The delay between two actions.
 const PAUSE: Duration = Duration::from_millis(700);
-const PATIENCE: Duration = Duration::from_secs(5);
+const ACTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maintenance task, which is aborted on drop.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl Operator {
                     if backs_up { back_up(client).await } else { defragment(client).await }
                 };
                 // Failures are expected.
-                let _ = timeout(PATIENCE, act).await;
+                let _ = timeout(ACTION_TIMEOUT, act).await;
             }
         }))
     }

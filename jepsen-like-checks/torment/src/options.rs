@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
-use crate::expected::Promises;
+use crate::expected::Guarantees;
 use crate::schedule::Kind;
 
 /// Injects faults into a real etcd-compatible cluster on loopback and checks the client history.
@@ -30,7 +30,7 @@ pub struct Options {
 
     /// Set of guarantees to check the server against
     #[arg(long, value_name = "STORE", default_value = "etcd")]
-    pub promises: Promises,
+    pub promises: Guarantees,
 
     /// Number of rounds to run, about one minute each
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=1440))]

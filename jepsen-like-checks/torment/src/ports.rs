@@ -14,16 +14,16 @@ const LAST: u16 = 32_000;
 
 /// The number of ranges tried by this process, so that none is handed out twice in quick
 /// succession.
-static LOOKED: AtomicU16 = AtomicU16::new(0);
+static ATTEMPTS: AtomicU16 = AtomicU16::new(0);
 
 /// Returns the first of `count` consecutive free ports, which is `first` if that is given.
 ///
 /// # Errors
 /// A requested port is in use, or no range is free.
-pub fn row(first: Option<u16>, count: u16) -> Result<u16, String> {
-    let taken = |first: u16| (first..first + count).find(|port| !is_free(*port));
+pub fn find_range(first: Option<u16>, count: u16) -> Result<u16, String> {
+    let first_in_use = |first: u16| (first..first + count).find(|port| !is_free(*port));
     if let Some(first) = first {
-        return match taken(first) {
+        return match first_in_use(first) {
             None => Ok(first),
             Some(port) => Err(format!(
                 "port {port} is in use: stop the process that listens on it, or choose another \
@@ -32,11 +32,11 @@ pub fn row(first: Option<u16>, count: u16) -> Result<u16, String> {
         };
     }
     // Start at the process ID, so that concurrent runs try different ranges.
-    let rows = (LAST - FIRST) / count;
-    let next = || process::id() + u32::from(LOOKED.fetch_add(1, Ordering::Relaxed));
-    let row = || u16::try_from(next() % u32::from(rows)).expect("below the number of rows");
-    let firsts = (0..rows).map(|_| FIRST + row() * count);
-    let free = firsts.into_iter().find(|first| taken(*first).is_none());
+    let slots = (LAST - FIRST) / count;
+    let next = || process::id() + u32::from(ATTEMPTS.fetch_add(1, Ordering::Relaxed));
+    let next_slot = || u16::try_from(next() % u32::from(slots)).expect("below the number of rows");
+    let starts = (0..slots).map(|_| FIRST + next_slot() * count);
+    let free = starts.into_iter().find(|first| first_in_use(*first).is_none());
     free.ok_or_else(|| {
         format!("cannot find {count} consecutive free ports between {FIRST} and {LAST}")
     })

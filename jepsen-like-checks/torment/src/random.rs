@@ -32,8 +32,8 @@ impl Random {
     }
 
     /// Returns a random element of a nonempty slice.
-    pub fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
-        &of[self.below(of.len())]
+    pub fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
+        &items[self.below(items.len())]
     }
 
     /// Returns 64 random bits.

@@ -18,11 +18,11 @@ pub struct Recorder {
     begin: Instant,
     /// One counter for operations, clients and watches, so that every number is unique.
     numbers: AtomicU64,
-    kept: Mutex<Kept>,
+    recorded: Mutex<Recorded>,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct Recorded {
     records: Vec<Record>,
     locks: Vec<HeldLock>,
     tally: Tally,
@@ -32,7 +32,7 @@ struct Kept {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Tally {
     /// Operations that succeeded or were rejected.
-    pub answered: u64,
+    pub completed: u64,
     /// Operations with an unknown outcome.
     pub unknown: u64,
     /// Events that watchers received.
@@ -44,7 +44,7 @@ pub struct Tally {
 impl Recorder {
     /// Creates an empty history whose clock starts now.
     pub fn new() -> Self {
-        Self { begin: Instant::now(), numbers: AtomicU64::new(1), kept: Mutex::default() }
+        Self { begin: Instant::now(), numbers: AtomicU64::new(1), recorded: Mutex::default() }
     }
 
     /// Returns the current time on the shared clock.
@@ -54,57 +54,57 @@ impl Recorder {
 
     /// Returns a new client ID. A client needs one after an indeterminate request, which may still
     /// be in flight.
-    pub fn client(&self) -> ClientId {
+    pub fn next_client(&self) -> ClientId {
         ClientId(self.number())
     }
 
     /// Returns a new operation number.
-    pub fn operation(&self) -> OpNumber {
+    pub fn next_operation(&self) -> OpNumber {
         OpNumber(self.number())
     }
 
     /// Returns a new watch number, and the ID of a stream for that watch alone.
-    pub fn watch(&self) -> (WatchNumber, StreamId) {
+    pub fn next_watch(&self) -> (WatchNumber, StreamId) {
         let number = self.number();
         (WatchNumber(number), StreamId(number))
     }
 
     /// Appends a finished record.
-    pub fn keep(&self, record: Record) {
-        let mut kept = self.kept();
-        kept.tally.count(&record);
-        kept.records.push(record);
+    pub fn record(&self, record: Record) {
+        let mut recorded = self.recorded();
+        recorded.tally.count(&record);
+        recorded.records.push(record);
     }
 
     /// Appends a lock after its last use.
-    pub fn keep_lock(&self, lock: HeldLock) {
-        let mut kept = self.kept();
-        kept.tally.locks += 1;
-        kept.locks.push(lock);
+    pub fn record_lock(&self, lock: HeldLock) {
+        let mut recorded = self.recorded();
+        recorded.tally.locks += 1;
+        recorded.locks.push(lock);
     }
 
     /// Returns the current totals.
     pub fn tally(&self) -> Tally {
-        self.kept().tally
+        self.recorded().tally
     }
 
     /// Removes and returns all records.
     pub fn take(&self) -> Vec<Record> {
-        std::mem::take(&mut self.kept().records)
+        std::mem::take(&mut self.recorded().records)
     }
 
     /// Removes and returns all locks.
     pub fn take_locks(&self) -> Vec<HeldLock> {
-        std::mem::take(&mut self.kept().locks)
+        std::mem::take(&mut self.recorded().locks)
     }
 
     fn number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed)
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn recorded(&self) -> MutexGuard<'_, Recorded> {
         // A panic cannot leave the lists inconsistent, so poisoning is ignored.
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -112,7 +112,7 @@ impl Tally {
     fn count(&mut self, record: &Record) {
         match record {
             Record::Operation(operation) => match operation.outcome {
-                Outcome::Ok { .. } | Outcome::Refused { .. } => self.answered += 1,
+                Outcome::Ok { .. } | Outcome::Refused { .. } => self.completed += 1,
                 Outcome::Unknown { .. } => self.unknown += 1,
             },
             Record::Watch(watch) => {

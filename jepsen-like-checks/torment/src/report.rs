@@ -35,12 +35,12 @@ impl Total {
     pub fn add(&mut self, round: &Round, outcome: &Outcome) {
         self.rounds += 1;
         for step in &round.schedule.steps[..outcome.steps] {
-            let inner = step.meanwhile.as_ref().map(|(_, fault, _)| fault.kind());
+            let inner = step.overlapping.as_ref().map(|(_, fault, _)| fault.kind());
             for kind in inner.into_iter().chain([step.fault.kind()]) {
                 *self.faults.entry(kind).or_default() += 1;
             }
         }
-        self.tally.answered += outcome.tally.answered;
+        self.tally.completed += outcome.tally.completed;
         self.tally.unknown += outcome.tally.unknown;
         self.tally.events += outcome.tally.events;
         self.tally.locks += outcome.tally.locks;
@@ -51,11 +51,11 @@ impl std::fmt::Display for Total {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let faults: Vec<String> =
             self.faults.iter().map(|(kind, times)| format!("{kind} {times}")).collect();
-        let Tally { answered, unknown, events, locks } = self.tally;
+        let Tally { completed, unknown, events, locks } = self.tally;
         let rounds = if self.rounds == 1 { "round" } else { "rounds" };
         write!(
             f,
-            "{} {rounds}, faults: {}; {answered} responses, {unknown} unknown outcomes, {events} \
+            "{} {rounds}, faults: {}; {completed} responses, {unknown} unknown outcomes, {events} \
              events, {locks} locks",
             self.rounds,
             faults.join(", "),
@@ -64,23 +64,23 @@ impl std::fmt::Display for Total {
 }
 
 /// Prints a line, ignoring a closed stdout.
-pub fn say(text: &str) {
+pub fn print_line(text: &str) {
     writeln!(io::stdout(), "{text}").ok();
 }
 
 /// Returns the heading of a round.
-pub fn head(schedule: &Schedule) -> String {
-    let Schedule { seed, members, flags, first_life, steps: _ } = schedule;
-    let killed =
-        first_life.map(|after| format!(", killed {} ms into bootstrap", after.as_millis()));
+pub fn heading(schedule: &Schedule) -> String {
+    let Schedule { seed, members, flags, bootstrap_kill_delay, steps: _ } = schedule;
+    let killed = bootstrap_kill_delay
+        .map(|after| format!(", killed {} ms into bootstrap", after.as_millis()));
     format!("seed {seed}: members {members}, {}{}", flags.join(" "), killed.unwrap_or_default())
 }
 
 /// Formats the schedule, with the number of executed steps.
 fn schedule(schedule: &Schedule, done: usize) -> String {
-    let mut text = format!("{}\n{done} of these steps were executed:\n", head(schedule));
+    let mut text = format!("{}\n{done} of these steps were executed:\n", heading(schedule));
     for step in &schedule.steps {
-        writeln!(text, "{:5.1} s later  {step}", step.after.as_secs_f64())
+        writeln!(text, "{:5.1} s later  {step}", step.delay.as_secs_f64())
             .expect("writing to a String cannot fail");
     }
     text
@@ -90,7 +90,7 @@ fn schedule(schedule: &Schedule, done: usize) -> String {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failure {
     /// The cluster violated a guarantee.
-    Found,
+    Violation,
     /// The checker exhausted its budget, so the history may hide a violation.
     Undecided,
 }
@@ -99,7 +99,7 @@ impl Failure {
     /// Returns the exit code, which matches that of the checker's command-line example.
     pub fn code(self) -> u8 {
         match self {
-            Self::Found => 1,
+            Self::Violation => 1,
             Self::Undecided => 2,
         }
     }
@@ -107,7 +107,7 @@ impl Failure {
     /// Returns the last line of the output, which begins with the verdict.
     pub fn summary(self, seed: u64, total: &Total) -> String {
         let verdict = match self {
-            Self::Found => "FOUND a violation",
+            Self::Violation => "FOUND a violation",
             Self::Undecided => "UNDECIDED",
         };
         format!("torment: {verdict} with seed {seed}; {total}")
@@ -116,29 +116,31 @@ impl Failure {
 
 /// Returns why a round failed, with an explanation, or `None` if it passed.
 pub fn failure(outcome: &Outcome) -> Option<(Failure, String)> {
-    let (failure, explanation) = match outcome.judged.as_ref().map(|all| &all.report.order) {
+    let (failure, explanation) = match outcome.checked.as_ref().map(|all| &all.report.order) {
         Ok(Verdict::Linearizable(_)) => {
             (None, "The recorded client history passed all checks.".to_owned())
         }
-        Ok(Verdict::Unknown(why)) => (
+        Ok(Verdict::Unknown(reason)) => (
             Some(Failure::Undecided),
-            format!("UNDECIDED whether the history is linearizable: {why}"),
+            format!("UNDECIDED whether the history is linearizable: {reason}"),
         ),
-        Ok(Verdict::Illegal(rejection)) => (Some(Failure::Found), rejection.to_string()),
-        Err(finding) => (Some(Failure::Found), explain_any(&outcome.history, finding).to_string()),
+        Ok(Verdict::Illegal(rejection)) => (Some(Failure::Violation), rejection.to_string()),
+        Err(finding) => {
+            (Some(Failure::Violation), explain_any(&outcome.history, finding).to_string())
+        }
     };
-    if outcome.wrong.is_empty() {
+    if outcome.violations.is_empty() {
         return Some((failure?, explanation));
     }
-    Some((Failure::Found, format!("{}\n{explanation}", outcome.wrong.join("\n"))))
+    Some((Failure::Violation, format!("{}\n{explanation}", outcome.violations.join("\n"))))
 }
 
 /// Saves the schedule and history of a failed round.
 ///
 /// # Errors
 /// The directory cannot be written.
-pub fn keep(round: &Round, outcome: &Outcome, again: &str) -> io::Result<()> {
-    let text = format!("{again}\n\n{}", schedule(&round.schedule, outcome.steps));
+pub fn save(round: &Round, outcome: &Outcome, instructions: &str) -> io::Result<()> {
+    let text = format!("{instructions}\n\n{}", schedule(&round.schedule, outcome.steps));
     std::fs::write(round.directory.join(SCHEDULE), text)?;
     let file = File::create(round.directory.join("history.json"))?;
     outcome.history.write(BufWriter::new(file)).map(|_| ())

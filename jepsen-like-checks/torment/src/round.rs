@@ -23,22 +23,22 @@ use tokio::time::{Instant, sleep};
 
 use crate::client::Reply;
 use crate::cluster::Cluster;
-use crate::expected::Promises;
-use crate::faults::{self, RECOVERY, Stop};
-use crate::load::{Load, Scene};
+use crate::expected::Guarantees;
+use crate::faults::{self, RECOVERY_TIMEOUT, RoundError};
+use crate::load::{Load, LoadContext};
 use crate::operator::Operator;
 use crate::random::Random;
 use crate::recorder::Tally;
-use crate::report::say;
+use crate::report::print_line;
 use crate::schedule::Schedule;
 
-const SPAN: Duration = Duration::from_secs(42);
+const FAULT_PERIOD: Duration = Duration::from_secs(42);
 /// Covers a TTL of 2 s plus the time that a store may take to expire the lease.
-const CALM: Duration = Duration::from_secs(13);
+const QUIET_PERIOD: Duration = Duration::from_secs(13);
 /// How long members may take to converge after the writes stop.
-const AGREEING: Duration = Duration::from_secs(30);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// With less free disk space than this, a failure is not attributed to the server.
-const LEAST_ROOM: u64 = 128 << 20;
+const MIN_FREE_BYTES: u64 = 128 << 20;
 
 /// The configuration of a round.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub struct Round {
     /// The server that replaces it during the round, if any.
     pub migrates_to: Option<Vec<String>>,
     /// The guarantees to check.
-    pub promises: Promises,
+    pub guarantees: Guarantees,
     /// The round's working directory.
     pub directory: PathBuf,
     /// The first of its ports.
@@ -67,9 +67,9 @@ pub struct Outcome {
     /// The number of steps that were executed.
     pub steps: usize,
     /// The result of checking the history.
-    pub judged: Result<FullReport, AnyFinding>,
+    pub checked: Result<FullReport, AnyFinding>,
     /// Violations that were observed directly, such as a crash.
-    pub wrong: Vec<String>,
+    pub violations: Vec<String>,
 }
 
 impl Round {
@@ -77,88 +77,94 @@ impl Round {
     ///
     /// # Errors
     /// The harness failed, which implies nothing about the server.
-    pub async fn run(&self, line: &ProgressBar) -> Result<Outcome, String> {
+    pub async fn run(&self, progress_bar: &ProgressBar) -> Result<Outcome, String> {
         let mut cluster =
             Cluster::new(&self.schedule, &self.command, &self.directory, self.port).await?;
-        faults::heal(&mut cluster).map_err(Stop::into_text)?;
-        if let Some(span) = self.schedule.first_life {
-            sleep(span).await;
-            faults::kill_all(&mut cluster).await.map_err(Stop::into_text)?;
-            faults::heal(&mut cluster).map_err(Stop::into_text)?;
+        faults::heal(&mut cluster).map_err(RoundError::into_text)?;
+        if let Some(delay) = self.schedule.bootstrap_kill_delay {
+            sleep(delay).await;
+            faults::kill_all(&mut cluster).await.map_err(RoundError::into_text)?;
+            faults::heal(&mut cluster).map_err(RoundError::into_text)?;
         }
-        if let Err(why) = cluster.ready(RECOVERY).await {
-            return self.stillborn(cluster, &why).await;
+        if let Err(reason) = cluster.ready(RECOVERY_TIMEOUT).await {
+            return self.handle_failed_bootstrap(cluster, &reason).await;
         }
-        let scene = Scene::new(cluster.addresses.clone(), self.promises);
+        let context = LoadContext::new(cluster.addresses.clone(), self.guarantees);
         let mut random = Random::new(!self.schedule.seed);
-        let load = Load::start(&scene, &mut random);
+        let load = Load::start(&context, &mut random);
         let operator = Operator::start(cluster.addresses.clone(), random.fork());
-        let (steps, mut ended) = self.torment(&mut cluster, &scene, line).await;
-        if ended.is_ok() {
-            line.set_message("faults healed: waiting for all members");
-            ended = calm(&mut cluster, &scene, line).await;
+        let (steps, mut result) = self.inject_faults(&mut cluster, &context, progress_bar).await;
+        if result.is_ok() {
+            progress_bar.set_message("faults healed: waiting for all members");
+            result = recover(&mut cluster, &context, progress_bar).await;
         }
         drop(operator);
         load.stop().await?;
-        let mut wrong = Vec::from_iter(ended.err().map(|stop| self.finding(stop)).transpose()?);
-        if wrong.is_empty() {
-            line.set_message("running final requests and comparing hashes");
-            wrong.extend(last_words(&scene, &mut random).await.err());
-            wrong.extend(cluster.holds_one_state(AGREEING).await.err());
+        let mut violations =
+            Vec::from_iter(result.err().map(|stop| self.classify_error(stop)).transpose()?);
+        if violations.is_empty() {
+            progress_bar.set_message("running final requests and comparing hashes");
+            violations.extend(final_requests(&context, &mut random).await.err());
+            violations.extend(cluster.wait_until_consistent(CONVERGENCE_TIMEOUT).await.err());
         }
-        wrong.extend(stop(&mut cluster, self.promises).await);
+        violations.extend(stop(&mut cluster, self.guarantees).await);
         cluster.close().await;
-        line.set_message("checking the history");
-        let tally = scene.recorder.tally();
-        if wrong.is_empty() && tally.events == 0 {
-            wrong.push("no watcher received any event".to_owned());
+        progress_bar.set_message("checking the history");
+        let tally = context.recorder.tally();
+        if violations.is_empty() && tally.events == 0 {
+            violations.push("no watcher received any event".to_owned());
         }
-        let history = History::of(scene.recorder.take());
-        let history = history.map_err(|(_, why)| format!("the history is malformed: {why}"))?;
-        let history = history.with_locks(scene.recorder.take_locks());
-        let bounds = self.promises.leases();
-        let (history, judged) = tokio::task::spawn_blocking(move || {
-            let judged = judge(&history, bounds);
-            (history, judged)
+        let history = History::of(context.recorder.take());
+        let history =
+            history.map_err(|(_, reason)| format!("the history is malformed: {reason}"))?;
+        let history = history.with_locks(context.recorder.take_locks());
+        let bounds = self.guarantees.leases();
+        let (history, checked) = tokio::task::spawn_blocking(move || {
+            let checked = check_history(&history, bounds);
+            (history, checked)
         })
         .await
         .map_err(|error| format!("the checker failed: {error}"))?;
-        Ok(Outcome { history, tally, steps, judged, wrong })
+        Ok(Outcome { history, tally, steps, checked, violations })
     }
 
     /// Returns the message of a violation, or an error if the server is not at fault.
-    fn finding(&self, stop: Stop) -> Result<String, String> {
+    fn classify_error(&self, stop: RoundError) -> Result<String, String> {
         let free = statvfs(&self.directory).map(|disk| disk.f_bavail * disk.f_frsize);
         match stop {
-            Stop::Found(what) if free.is_ok_and(|free| free < LEAST_ROOM) => {
-                Err(format!("the disk of {} is nearly full, and {what}", self.directory.display()))
-            }
-            Stop::Found(what) => Ok(what),
-            Stop::Unable(why) => Err(why),
+            RoundError::Violation(message) if free.is_ok_and(|free| free < MIN_FREE_BYTES) => Err(
+                format!("the disk of {} is nearly full, and {message}", self.directory.display()),
+            ),
+            RoundError::Violation(message) => Ok(message),
+            RoundError::Harness(error) => Err(error),
         }
     }
 
     /// Handles a cluster that never became ready. That is a violation only if it was killed during
     /// bootstrap, and an undisturbed cluster does start.
-    async fn stillborn(&self, cluster: Cluster, why: &str) -> Result<Outcome, String> {
-        let said = cluster.members[0].said();
+    async fn handle_failed_bootstrap(
+        &self,
+        cluster: Cluster,
+        error: &str,
+    ) -> Result<Outcome, String> {
+        let output = cluster.members[0].output();
         cluster.close().await;
-        if self.schedule.first_life.is_none() || !self.starts_undisturbed().await {
-            let last = said.lines().last().unwrap_or("(no output)");
+        if self.schedule.bootstrap_kill_delay.is_none() || !self.starts_undisturbed().await {
+            let last = output.lines().last().unwrap_or("(no output)");
             return Err(format!(
-                "the cluster failed to start: {why}; last log line of m1: {last}; the full logs \
+                "the cluster failed to start: {error}; last log line of m1: {last}; the full logs \
                  are in {}",
                 self.directory.display()
             ));
         }
         let history = History::default();
         Ok(Outcome {
-            judged: judge(&history, self.promises.leases()),
+            checked: check_history(&history, self.guarantees.leases()),
             history,
             tally: Tally::default(),
             steps: 0,
-            wrong: vec![format!(
-                "the cluster failed to restart after being killed during bootstrap: {why}"
+            violations: vec![format!(
+                "the cluster failed to restart after being killed during bootstrap: {error}"
             )],
         })
     }
@@ -166,47 +172,47 @@ impl Round {
     async fn starts_undisturbed(&self) -> bool {
         let schedule = Schedule { steps: Vec::new(), ..self.schedule.clone() };
         let directory = self.directory.join("undisturbed");
-        let made = std::fs::create_dir(&directory).map_err(|error| error.to_string());
+        let created = std::fs::create_dir(&directory).map_err(|error| error.to_string());
         let started = async {
-            made?;
+            created?;
             let mut cluster = Cluster::new(&schedule, &self.command, &directory, self.port).await?;
-            faults::heal(&mut cluster).map_err(Stop::into_text)?;
-            cluster.ready(RECOVERY).await
+            faults::heal(&mut cluster).map_err(RoundError::into_text)?;
+            cluster.ready(RECOVERY_TIMEOUT).await
         };
         started.await.is_ok()
     }
 
     /// Runs the schedule until time is up. Returns the number of executed steps, and the result of
     /// the last.
-    async fn torment(
+    async fn inject_faults(
         &self,
         cluster: &mut Cluster,
-        scene: &Scene,
-        line: &ProgressBar,
-    ) -> (usize, Result<(), Stop>) {
-        let end = Instant::now() + SPAN;
+        context: &LoadContext,
+        progress_bar: &ProgressBar,
+    ) -> (usize, Result<(), RoundError>) {
+        let deadline = Instant::now() + FAULT_PERIOD;
         let report = |step: String| {
-            let at = scene.recorder.now().0 / 1_000_000;
-            line.suspend(|| say(&format!("{at:5} s  {step}")));
+            let at = context.recorder.now().0 / 1_000_000;
+            progress_bar.suspend(|| print_line(&format!("{at:5} s  {step}")));
         };
         if let Some(command) = &self.migrates_to {
             let mut random = Random::new(self.schedule.seed.rotate_left(32));
-            if let Err(why) = faults::migrate(cluster, command, &mut random, report).await {
-                return (0, Err(why));
+            if let Err(error) = faults::migrate(cluster, command, &mut random, report).await {
+                return (0, Err(error));
             }
         }
-        for (place, step) in self.schedule.steps.iter().enumerate() {
-            if Instant::now() >= end {
-                return (place, Ok(()));
+        for (index, step) in self.schedule.steps.iter().enumerate() {
+            if Instant::now() >= deadline {
+                return (index, Ok(()));
             }
             report(step.to_string());
-            let tally = scene.recorder.tally();
-            line.set_message(format!(
+            let tally = context.recorder.tally();
+            progress_bar.set_message(format!(
                 "{} responses, {} unknown: {step}",
-                tally.answered, tally.unknown
+                tally.completed, tally.unknown
             ));
-            if let Err(why) = faults::carry_out(cluster, step, self.promises).await {
-                return (place + 1, Err(why));
+            if let Err(error) = faults::run_step(cluster, step, self.guarantees).await {
+                return (index + 1, Err(error));
             }
         }
         (self.schedule.steps.len(), Ok(()))
@@ -215,38 +221,42 @@ impl Round {
 
 /// Runs all checkers, including the endpoint rule, since each incarnation of a member is its own
 /// endpoint.
-fn judge(history: &History, bounds: Bounds) -> Result<FullReport, AnyFinding> {
+fn check_history(history: &History, bounds: Bounds) -> Result<FullReport, AnyFinding> {
     let report = examine_all(history, bounds)?;
     endpoints(history).map_err(Finding::Order)?;
     Ok(report)
 }
 
 /// Undoes all faults, waits for recovery, and records the quiet period as a healthy interval.
-async fn calm(cluster: &mut Cluster, scene: &Scene, line: &ProgressBar) -> Result<(), Stop> {
+async fn recover(
+    cluster: &mut Cluster,
+    context: &LoadContext,
+    progress_bar: &ProgressBar,
+) -> Result<(), RoundError> {
     faults::heal(cluster)?;
-    let ready = cluster.ready(RECOVERY).await;
-    ready.map_err(|why| {
-        format!("the cluster did not recover after all faults were healed: {why}")
+    let ready = cluster.ready(RECOVERY_TIMEOUT).await;
+    ready.map_err(|error| {
+        format!("the cluster did not recover after all faults were healed: {error}")
     })?;
-    let from = scene.recorder.now();
-    line.set_message("waiting for leases to expire");
-    sleep(CALM).await;
-    let until = scene.recorder.now();
-    scene.recorder.keep(Record::Healthy(Healthy { from, until }));
+    let from = context.recorder.now();
+    progress_bar.set_message("waiting for leases to expire");
+    sleep(QUIET_PERIOD).await;
+    let until = context.recorder.now();
+    context.recorder.record(Record::Healthy(Healthy { from, until }));
     Ok(())
 }
 
 /// Reads the whole keyspace and writes once through each member, so that lost writes show in the
 /// history.
-async fn last_words(scene: &Scene, random: &mut Random) -> Result<(), String> {
-    for (place, address) in scene.members.iter().enumerate() {
-        let mut client = scene.client(random.fork()).of(place);
+async fn final_requests(context: &LoadContext, random: &mut Random) -> Result<(), String> {
+    for (index, address) in context.members.iter().enumerate() {
+        let mut client = context.client(random.fork()).pinned_to(index);
         let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
         let value = format!("{}.last", client.id().0).into();
         let put = PutRequest { key: "k0".into(), value, ..Default::default() };
-        for ask in [Request::Range(all), Request::Put(put)] {
-            let kind = ask.kind();
-            if !matches!(client.ask(ask).await, Reply::Ok(_)) {
+        for request in [Request::Range(all), Request::Put(put)] {
+            let kind = request.kind();
+            if !matches!(client.call(request).await, Reply::Ok(_)) {
                 return Err(format!(
                     "{} failed a {kind} request after all faults were healed",
                     address.name()
@@ -258,14 +268,15 @@ async fn last_words(scene: &Scene, random: &mut Random) -> Result<(), String> {
 }
 
 /// Stops all members with SIGTERM. Returns any failures to stop, and crashes in their logs.
-async fn stop(cluster: &mut Cluster, promises: Promises) -> Vec<String> {
-    let mut wrong = Vec::new();
+async fn stop(cluster: &mut Cluster, guarantees: Guarantees) -> Vec<String> {
+    let mut violations = Vec::new();
     cluster.members.iter().for_each(|member| member.signal(Signal::TERM));
     for member in &mut cluster.members {
-        wrong.extend(member.stop(Signal::TERM).await.err());
-        let said = member.said();
-        let crash = promises.crash(&said);
-        wrong.extend(crash.map(|line| format!("{} logged: {line}", member.name())));
+        violations.extend(member.stop(Signal::TERM).await.err());
+        let output = member.output();
+        let crash = guarantees.find_crash(&output);
+        violations
+            .extend(crash.map(|progress_bar| format!("{} logged: {progress_bar}", member.name())));
     }
-    wrong
+    violations
 }

@@ -9,7 +9,7 @@
 //!
 //! A seed always generates the same schedule, but the run itself is not deterministic.
 
-mod draw;
+mod generate;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -50,14 +50,14 @@ pub enum Fault {
     /// SIGSTOP and later SIGCONT. Connections stay open, and clocks keep running.
     Pause(Members),
     /// A fault on the peer links.
-    Cut(Cut),
+    Network(NetworkFault),
     /// A fault in one member's disk or data directory.
-    Harm(Harm),
+    Storage(StorageFault),
 }
 
 /// A storage fault on one member of an otherwise healthy cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Harm {
+pub enum StorageFault {
     /// Its disk is full.
     Disk(usize),
     /// One bit is flipped, chosen by the random number.
@@ -71,15 +71,15 @@ pub enum Harm {
 
 /// A fault on the peer links.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Cut {
+pub enum NetworkFault {
     /// One member has no connection to any other.
-    Alone(usize),
+    Isolate(usize),
     /// The first cannot dial the second. The second can dial the first.
     OneWay(usize, usize),
     /// Traffic from the first to the second stalls, but connections stay open.
     HalfOpen(usize, usize),
     /// All of a member's peer traffic stalls, but connections stay open.
-    Silent(usize),
+    Stall(usize),
     /// All of a member's peer traffic is delayed.
     Slow(usize, Duration),
 }
@@ -88,13 +88,13 @@ pub enum Cut {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Step {
     /// The pause after the previous step.
-    pub after: Duration,
+    pub delay: Duration,
     /// The fault to inject.
     pub fault: Fault,
     /// How long the fault lasts.
-    pub lasts: Duration,
+    pub duration: Duration,
     /// A second fault during the first, with its start offset and duration.
-    pub meanwhile: Option<(Duration, Fault, Duration)>,
+    pub overlapping: Option<(Duration, Fault, Duration)>,
 }
 
 /// Everything that a seed determines about a round's cluster and faults.
@@ -107,7 +107,7 @@ pub struct Schedule {
     /// Flags for all members, supported by every etcd version.
     pub flags: Vec<String>,
     /// If set, all members are killed this long after their first start.
-    pub first_life: Option<Duration>,
+    pub bootstrap_kill_delay: Option<Duration>,
     /// The faults in order. There are more than a round has time for.
     pub steps: Vec<Step>,
 }
@@ -116,7 +116,7 @@ impl Schedule {
     /// Returns the members that need a size-limited disk.
     pub fn small_disks(&self) -> BTreeSet<usize> {
         let disk = |step: &Step| match step.fault {
-            Fault::Harm(Harm::Disk(who)) => Some(who),
+            Fault::Storage(StorageFault::Disk(target)) => Some(target),
             _ => None,
         };
         self.steps.iter().filter_map(disk).collect()
@@ -129,31 +129,32 @@ impl Fault {
         match self {
             Self::Kill(_) | Self::Terminate(_) => Kind::Kill,
             Self::Pause(_) => Kind::Pause,
-            Self::Cut(_) => Kind::Cut,
-            Self::Harm(Harm::Disk(_)) => Kind::Disk,
-            Self::Harm(Harm::Flip(..)) => Kind::Flip,
-            Self::Harm(Harm::Wipe(..)) => Kind::Wipe,
-            Self::Harm(Harm::Old(_)) => Kind::Old,
+            Self::Network(_) => Kind::Cut,
+            Self::Storage(StorageFault::Disk(_)) => Kind::Disk,
+            Self::Storage(StorageFault::Flip(..)) => Kind::Flip,
+            Self::Storage(StorageFault::Wipe(..)) => Kind::Wipe,
+            Self::Storage(StorageFault::Old(_)) => Kind::Old,
         }
     }
 
     /// Returns the members that the fault sends signals to.
-    fn touches(&self) -> &[usize] {
+    fn signaled_members(&self) -> &[usize] {
         match self {
-            Self::Kill(who) | Self::Terminate(who) | Self::Pause(who) => &who.0,
-            Self::Cut(_) | Self::Harm(_) => &[],
+            Self::Kill(target) | Self::Terminate(target) | Self::Pause(target) => &target.0,
+            Self::Network(_) | Self::Storage(_) => &[],
         }
     }
 
     /// Whether two faults can be active at once. They must not share a process, or both affect the
     /// network. A storage fault requires an otherwise healthy cluster.
-    fn goes_with(&self, other: &Self) -> bool {
-        if matches!(self, Self::Harm(_)) || matches!(other, Self::Harm(_)) {
+    fn can_overlap(&self, other: &Self) -> bool {
+        if matches!(self, Self::Storage(_)) || matches!(other, Self::Storage(_)) {
             return false;
         }
-        let cuts = |fault: &Self| matches!(fault, Self::Cut(_));
-        let shared = self.touches().iter().any(|place| other.touches().contains(place));
-        !shared && (!cuts(self) || !cuts(other))
+        let is_network = |fault: &Self| matches!(fault, Self::Network(_));
+        let shared =
+            self.signaled_members().iter().any(|index| other.signaled_members().contains(index));
+        !shared && (!is_network(self) || !is_network(other))
     }
 }
 
@@ -166,7 +167,7 @@ impl fmt::Display for Kind {
 
 impl fmt::Display for Members {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<String> = self.0.iter().map(|place| name(*place)).collect();
+        let names: Vec<String> = self.0.iter().map(|index| name(*index)).collect();
         f.write_str(&names.join(", "))
     }
 }
@@ -174,42 +175,47 @@ impl fmt::Display for Members {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Kill(who) => write!(f, "kill {who}"),
-            Self::Terminate(who) => write!(f, "terminate {who}"),
-            Self::Pause(who) => write!(f, "pause {who}"),
-            Self::Cut(cut) => cut.fmt(f),
-            Self::Harm(harm) => harm.fmt(f),
+            Self::Kill(target) => write!(f, "kill {target}"),
+            Self::Terminate(target) => write!(f, "terminate {target}"),
+            Self::Pause(target) => write!(f, "pause {target}"),
+            Self::Network(network) => network.fmt(f),
+            Self::Storage(storage) => storage.fmt(f),
         }
     }
 }
 
-impl fmt::Display for Harm {
+impl fmt::Display for StorageFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Disk(one) => write!(f, "fill the disk of {}", name(*one)),
-            Self::Flip(one, _) => write!(f, "flip a bit in a file of {}", name(*one)),
-            Self::Wipe(one, None) => write!(f, "wipe {}", name(*one)),
-            Self::Wipe(one, Some(behind)) => {
-                write!(f, "wipe {} and restart it with only {} running", name(*one), name(*behind))
+            Self::Disk(member) => write!(f, "fill the disk of {}", name(*member)),
+            Self::Flip(member, _) => write!(f, "flip a bit in a file of {}", name(*member)),
+            Self::Wipe(member, None) => write!(f, "wipe {}", name(*member)),
+            Self::Wipe(member, Some(lagging)) => {
+                write!(
+                    f,
+                    "wipe {} and restart it with only {} running",
+                    name(*member),
+                    name(*lagging)
+                )
             }
-            Self::Old(one) => write!(f, "roll back the data directory of {}", name(*one)),
+            Self::Old(member) => write!(f, "roll back the data directory of {}", name(*member)),
         }
     }
 }
 
-impl fmt::Display for Cut {
+impl fmt::Display for NetworkFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Alone(one) => write!(f, "isolate {}", name(*one)),
+            Self::Isolate(member) => write!(f, "isolate {}", name(*member)),
             Self::OneWay(from, to) => {
                 write!(f, "block connections from {} to {}", name(*from), name(*to))
             }
             Self::HalfOpen(from, to) => {
                 write!(f, "stall traffic from {} to {}", name(*from), name(*to))
             }
-            Self::Silent(one) => write!(f, "stall all peer traffic of {}", name(*one)),
-            Self::Slow(one, by) => {
-                write!(f, "delay all peer traffic of {} by {} ms", name(*one), by.as_millis())
+            Self::Stall(member) => write!(f, "stall all peer traffic of {}", name(*member)),
+            Self::Slow(member, delay) => {
+                write!(f, "delay all peer traffic of {} by {} ms", name(*member), delay.as_millis())
             }
         }
     }
@@ -217,17 +223,17 @@ impl fmt::Display for Cut {
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} for {:.1} s", self.fault, self.lasts.as_secs_f64())?;
-        if let Some((from, fault, lasts)) = &self.meanwhile {
-            let (from, lasts) = (from.as_secs_f64(), lasts.as_secs_f64());
-            write!(f, ", and after {from:.1} s also {fault} for {lasts:.1} s")?;
+        write!(f, "{} for {:.1} s", self.fault, self.duration.as_secs_f64())?;
+        if let Some((from, fault, duration)) = &self.overlapping {
+            let (from, duration) = (from.as_secs_f64(), duration.as_secs_f64());
+            write!(f, ", and after {from:.1} s also {fault} for {duration:.1} s")?;
         }
         Ok(())
     }
 }
 
-fn name(place: usize) -> String {
-    format!("m{}", place + 1)
+fn name(index: usize) -> String {
+    format!("m{}", index + 1)
 }
 
 #[cfg(test)]

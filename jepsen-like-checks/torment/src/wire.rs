@@ -19,10 +19,10 @@ mod generated {
     }
 }
 
-mod ask;
-mod told;
+mod request;
+mod response;
 
 pub use generated::etcdserverpb as api;
 pub use generated::mvccpb;
 pub use generated::v3lockpb as locks;
-pub use {ask::*, told::*};
+pub use {request::*, response::*};

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-const SOON: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn torment(directory: &Path) -> Child {
     let server = directory.join("server");
@@ -53,19 +53,19 @@ fn stat(process: &str) -> Option<(String, String, String)> {
 }
 
 /// Whether a process exists and is not a zombie.
-fn runs(process: &str) -> bool {
+fn is_running(process: &str) -> bool {
     stat(process).is_some_and(|(_, state, _)| state != "Z")
 }
 
-fn wait(what: &str, mut ask: impl FnMut() -> bool) {
+fn wait(what: &str, mut condition: impl FnMut() -> bool) {
     let begin = Instant::now();
-    while !ask() {
-        assert!(begin.elapsed() < SOON, "waited too long for {what}");
+    while !condition() {
+        assert!(begin.elapsed() < TIMEOUT, "waited too long for {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
-fn ends_with_its_members(signal: Signal, code: Option<i32>) {
+fn assert_members_exit_on(signal: Signal, code: Option<i32>) {
     let directory = tempfile::tempdir().unwrap();
     let mut torment = torment(directory.path());
     let mut members = Vec::new();
@@ -78,40 +78,40 @@ fn ends_with_its_members(signal: Signal, code: Option<i32>) {
     // Cleanup must also cover members with their own tmpfs, where the system supports that.
     let is_empty = directory.path().join("rounds").read_dir().unwrap().next().is_none();
     assert_eq!(is_empty, code.is_some());
-    wait("the members to end", || !members.iter().any(|member| runs(member)));
+    wait("the members to end", || !members.iter().any(|member| is_running(member)));
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-fn a_kill_that_nobody_can_catch() {
-    ends_with_its_members(Signal::KILL, None);
+fn members_exit_after_sigkill() {
+    assert_members_exit_on(Signal::KILL, None);
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-fn an_interrupt_from_the_keyboard() {
-    ends_with_its_members(Signal::INT, Some(2));
+fn members_exit_after_sigint() {
+    assert_members_exit_on(Signal::INT, Some(2));
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-fn a_request_to_end() {
-    ends_with_its_members(Signal::TERM, Some(2));
+fn members_exit_after_sigterm() {
+    assert_members_exit_on(Signal::TERM, Some(2));
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-fn a_bad_option_is_named_with_what_would_be_right() {
-    let refused = |arguments: &[&str]| {
+fn an_invalid_option_reports_the_valid_values() {
+    let error_for = |arguments: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_torment"));
         let output = command.args(["--server", "x"]).args(arguments).output().unwrap();
         assert_eq!(output.status.code(), Some(2));
         String::from_utf8(output.stderr).unwrap()
     };
-    let text = refused(&["--faults", "kill,earthquake"]);
+    let text = error_for(&["--faults", "kill,earthquake"]);
     assert!(text.contains("earthquake") && text.contains("pause"), "{text}");
-    let text = refused(&["--minutes", "0"]);
+    let text = error_for(&["--minutes", "0"]);
     assert!(text.contains("--minutes") && text.contains("1..=1440"), "{text}");
-    let text = refused(&["--seed", "many"]);
+    let text = error_for(&["--seed", "many"]);
     assert!(text.contains("--seed") && text.contains("many"), "{text}");
 }

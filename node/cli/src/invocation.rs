@@ -9,9 +9,13 @@ use quorate_common::to_stderr;
 
 /// Returns the name to show in help: that of etcd's tool if the binary was invoked as such, and
 /// otherwise our own.
-pub fn called(etcds: &'static str, own: &'static str) -> &'static str {
+pub fn display_name(etcd_name: &'static str, own_name: &'static str) -> &'static str {
     let program = std::env::args_os().next().unwrap_or_default();
-    if Path::new(&program).file_name() == Some(OsStr::new(etcds)) { etcds } else { own }
+    if Path::new(&program).file_name() == Some(OsStr::new(etcd_name)) {
+        etcd_name
+    } else {
+        own_name
+    }
 }
 
 /// Prints any error, and returns the exit code.

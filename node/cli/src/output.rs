@@ -35,15 +35,15 @@ impl Format {
 }
 
 /// Cells wrap at whitespace to this width. Longer words are not split.
-const FOLD: usize = 30;
+const WRAP_WIDTH: usize = 30;
 
 /// Renders an ASCII table.
-pub fn framed<const N: usize>(
+pub fn render_table<const N: usize>(
     titles: [&str; N],
     rows: impl Iterator<Item = [String; N]>,
 ) -> Vec<u8> {
-    let titles = titles.map(folded);
-    let rows: Vec<[Vec<String>; N]> = rows.map(|row| row.map(|cell| folded(&cell))).collect();
+    let titles = titles.map(wrap);
+    let rows: Vec<[Vec<String>; N]> = rows.map(|row| row.map(|cell| wrap(&cell))).collect();
     let mut widths = [0; N];
     for row in std::iter::once(&titles).chain(&rows) {
         for (width, lines) in widths.iter_mut().zip(row) {
@@ -81,14 +81,14 @@ fn push_row<const N: usize>(
     }
 }
 
-fn folded(cell: &str) -> Vec<String> {
-    if cell.chars().count() <= FOLD {
+fn wrap(cell: &str) -> Vec<String> {
+    if cell.chars().count() <= WRAP_WIDTH {
         return vec![cell.to_owned()];
     }
     let mut lines: Vec<String> = Vec::new();
     for word in cell.split_whitespace() {
         match lines.last_mut() {
-            Some(line) if line.chars().count() + 1 + word.chars().count() <= FOLD => {
+            Some(line) if line.chars().count() + 1 + word.chars().count() <= WRAP_WIDTH => {
                 line.push(' ');
                 line.push_str(word);
             }

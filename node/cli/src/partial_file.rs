@@ -10,10 +10,10 @@ use std::thread::JoinHandle;
 use quorate_client::failure::{Exit, Failure};
 
 /// The number of bytes between background syncs.
-const UNSYNCED: usize = 16 << 20;
+const SYNC_INTERVAL_BYTES: usize = 16 << 20;
 
 /// A temporary file that is renamed by `finish`, and deleted if it is dropped earlier.
-pub struct Draft {
+pub struct PartialFile {
     file: File,
     part: PathBuf,
     path: PathBuf,
@@ -23,22 +23,23 @@ pub struct Draft {
     thread: Option<SyncThread>,
 }
 
-impl Draft {
+impl PartialFile {
     /// Creates the temporary file for `path`, readable only by its owner.
     pub fn create(path: &Path) -> Result<Self, Failure> {
         let part = PathBuf::from(format!("{}.part", path.display()));
-        let opened = open_alone(&part).and_then(|file| Ok((file.try_clone()?, file)));
-        let (same, file) = opened
-            .map_err(|why| unwritten(format!("could not open {} ({why})", part.display())))?;
-        let thread = Some(SyncThread::spawn(same));
+        let opened = open_exclusive(&part).and_then(|file| Ok((file.try_clone()?, file)));
+        let (handle, file) = opened.map_err(|error| {
+            output_error(format!("could not open {} ({error})", part.display()))
+        })?;
+        let thread = Some(SyncThread::spawn(handle));
         Ok(Self { file, part, path: path.to_owned(), unsynced: 0, thread })
     }
 
     /// Appends bytes.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        self.file.write_all(bytes).map_err(|why| self.failed(&why))?;
+        self.file.write_all(bytes).map_err(|error| self.failed(&error))?;
         self.unsynced += bytes.len();
-        if self.unsynced >= UNSYNCED
+        if self.unsynced >= SYNC_INTERVAL_BYTES
             && let Some(thread) = &self.thread
         {
             // If the thread is busy or has failed, `finish` deals with that.
@@ -51,24 +52,26 @@ impl Draft {
     /// Opens the temporary file for reading.
     pub fn reopen(&self) -> Result<File, Failure> {
         let part = self.part.display();
-        File::open(&self.part).map_err(|why| unwritten(format!("could not open {part} ({why})")))
+        File::open(&self.part)
+            .map_err(|error| output_error(format!("could not open {part} ({error})")))
     }
 
     /// Syncs the file, and renames it to its final path.
     pub fn finish(mut self) -> Result<(), Failure> {
-        let synced = self.thread.take().map_or(Ok(()), SyncThread::end);
-        synced.and_then(|()| self.file.sync_all()).map_err(|why| self.failed(&why))?;
+        let synced = self.thread.take().map_or(Ok(()), SyncThread::join);
+        synced.and_then(|()| self.file.sync_all()).map_err(|error| self.failed(&error))?;
         let (part, path) = (self.part.display(), self.path.display());
         let renamed = fs::rename(&self.part, &self.path);
-        renamed.map_err(|why| unwritten(format!("could not rename {part} to {path} ({why})")))
+        renamed
+            .map_err(|error| output_error(format!("could not rename {part} to {path} ({error})")))
     }
 
-    fn failed(&self, why: &io::Error) -> Failure {
-        unwritten(format!("could not write {} ({why})", self.part.display()))
+    fn failed(&self, error: &io::Error) -> Failure {
+        output_error(format!("could not write {} ({error})", self.part.display()))
     }
 }
 
-impl Drop for Draft {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         if has_name(&self.file, &self.part) {
             let _ = fs::remove_file(&self.part);
@@ -91,14 +94,14 @@ impl SyncThread {
     }
 
     /// Stops the thread and returns its error, which a later fsync would not report again.
-    fn end(self) -> io::Result<()> {
+    fn join(self) -> io::Result<()> {
         drop(self.wakeup);
         self.thread.join().expect("it does nothing but sync")
     }
 }
 
 /// Opens, locks and truncates the file, unless another backup is being written to it.
-fn open_alone(path: &Path) -> io::Result<File> {
+fn open_exclusive(path: &Path) -> io::Result<File> {
     let file =
         OpenOptions::new().create(true).write(true).truncate(false).mode(0o600).open(path)?;
     // Other errors mean that the file system has no locks. If the path has changed, another backup
@@ -114,6 +117,6 @@ fn has_name(file: &File, path: &Path) -> bool {
     opened == named
 }
 
-fn unwritten(text: String) -> Failure {
+fn output_error(text: String) -> Failure {
     Failure::new(Exit::Output, text)
 }

@@ -33,7 +33,8 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Response, Status};
 
-use crate::connector::{Connector, Place, Trouble};
+pub use crate::compat::client::*;
+use crate::connector::{Connector, DialTarget, LastTlsError};
 use crate::credentials::{self, Login, Token, require_leader};
 use crate::failure::{Exit, Failure};
 use crate::log::log;
@@ -47,31 +48,31 @@ pub const PAUSE: Duration = Duration::from_millis(25);
 const TLS_PAUSE: Duration = Duration::from_secs(1);
 
 /// The minimum wait before a command without a timeout warns that no endpoint is reachable.
-const SHORTEST_SILENCE: Duration = Duration::from_secs(1);
+const MIN_WARNING_DELAY: Duration = Duration::from_secs(1);
 
 /// The maximum HTTP/2 frame size. Large frames reduce the overhead of downloading a snapshot.
-const FRAME: u32 = 1 << 20;
+const MAX_FRAME_BYTES: u32 = 1 << 20;
 /// The HTTP/2 library closes a connection whose unread frames, at 256 bytes each, total half of its
 /// window. At this size, a stream's own window throttles small events first.
 const CONNECTION_WINDOW: u32 = 64 << 20;
 
 /// Servers disconnect a client that pings more often. Go's client has the same minimum.
-const SHORTEST_KEEPALIVE: Duration = Duration::from_secs(10);
+const MIN_KEEPALIVE: Duration = Duration::from_secs(10);
 
-const LATE: &str = "context deadline exceeded";
+const DEADLINE_EXCEEDED: &str = "context deadline exceeded";
 
 /// A client of a cluster.
 #[derive(Clone)]
 pub struct Client {
-    endpoints: Vec<(Endpoint, Place)>,
+    endpoints: Vec<(Endpoint, DialTarget)>,
     /// The endpoint that was reached last: the next call begins there.
     first: Arc<AtomicUsize>,
-    trouble: Trouble,
+    tls_error: LastTlsError,
     /// The endpoints whose last connection attempt failed, with the error if it has not been logged
     /// yet.
-    unreached: Arc<Mutex<BTreeMap<String, Option<String>>>>,
+    unreachable: Arc<Mutex<BTreeMap<String, Option<String>>>>,
     /// The timeout of a call, including its retries.
-    limit: Option<Duration>,
+    timeout: Option<Duration>,
     /// The credentials, if any.
     login: Option<Login>,
     /// The timeout for connecting and authenticating to one endpoint.
@@ -96,7 +97,7 @@ pub struct Connected {
 
 /// Whether a call may be retried when its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Repeat {
+pub enum RetryPolicy {
     /// The call has no side effects, so it may be retried.
     Harmless,
     /// Like `Harmless`, but a member can serve the call without a leader.
@@ -105,7 +106,7 @@ pub enum Repeat {
     Never,
 }
 
-impl Repeat {
+impl RetryPolicy {
     /// Returns the policy for a read.
     pub fn of_read(is_serializable: bool) -> Self {
         if is_serializable { Self::Local } else { Self::Harmless }
@@ -121,13 +122,13 @@ impl Client {
     /// Creates a client for a long-running command, which times out only if the user set a timeout
     /// explicitly.
     pub fn with_given_timeout(settings: &Settings) -> Result<Self, Failure> {
-        let limit = settings.is_timeout_given.then_some(settings.command_timeout);
-        Ok(Self { limit, ..Self::new(settings)? })
+        let timeout = settings.is_timeout_given.then_some(settings.command_timeout);
+        Ok(Self { timeout, ..Self::new(settings)? })
     }
 
     /// Sets the timeout of each call.
     pub fn within(self, limit: Duration) -> Self {
-        Self { limit: Some(limit), ..self }
+        Self { timeout: Some(limit), ..self }
     }
 
     /// Disables the warnings printed while waiting, for callers that do their own logging.
@@ -145,15 +146,15 @@ impl Client {
             Some(_) | None => None,
         };
         let endpoints = endpoints.iter().map(|text| {
-            let place = place(text, settings, b"h2")?;
-            Ok((endpoint(text, &place, settings)?, place))
+            let target = dial_target(text, settings, b"h2")?;
+            Ok((endpoint(text, &target, settings)?, target))
         });
         Ok(Self {
             endpoints: endpoints.collect::<Result<_, _>>()?,
             first: Arc::default(),
-            trouble: Trouble::default(),
-            unreached: Arc::default(),
-            limit: Some(settings.command_timeout),
+            tls_error: LastTlsError::default(),
+            unreachable: Arc::default(),
+            timeout: Some(settings.command_timeout),
             login,
             dial_timeout: settings.dial_timeout,
             is_quiet: false,
@@ -166,13 +167,13 @@ impl Client {
     }
 
     /// Returns the index of the endpoint that was reached last.
-    pub fn place(&self) -> usize {
+    pub fn current_endpoint(&self) -> usize {
         self.first.load(Ordering::Relaxed)
     }
 
     /// Returns how long to wait for an endpoint before trying the next, or `None` if there is only
     /// one.
-    pub fn patience(&self) -> Option<Duration> {
+    pub fn failover_timeout(&self) -> Option<Duration> {
         (self.endpoints() > 1).then_some(self.dial_timeout)
     }
 
@@ -182,11 +183,11 @@ impl Client {
         is_unanswered(status)
             || status.code() == Code::Internal
             || status.message() == Unavailable::TooManyRequests.status().1
-            || self.is_for_another(status)
+            || self.should_skip_learner(status)
     }
 
     /// Returns whether a learner rejected the request, and there is another endpoint to try.
-    fn is_for_another(&self, status: &Status) -> bool {
+    fn should_skip_learner(&self, status: &Status) -> bool {
         self.endpoints() > 1 && is_of_learner(status)
     }
 
@@ -199,111 +200,113 @@ impl Client {
         let failed = |text: &str| Failure::new(Exit::Connection, text);
         // An endpoint that drops packets uses up its whole timeout.
         let limit = self.dial_timeout.saturating_mul(u32::try_from(self.endpoints()).unwrap_or(1));
-        match tokio::time::timeout(limit, self.reach(0)).await {
+        match tokio::time::timeout(limit, self.connect_any(0)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(status)) => Err(failed(&error_text(&status))),
             Err(_) => {
-                self.log_delay();
-                Err(failed(LATE))
+                self.log_connection_errors();
+                Err(failed(DEADLINE_EXCEEDED))
             }
         }
     }
 
     /// Makes one call, at the first endpoint that can be reached.
-    pub async fn call<Answer: Send + 'static, Waiting>(
+    pub async fn call<T: Send + 'static, F>(
         &self,
-        repeat: Repeat,
-        ask: impl Fn(UserChannel) -> Waiting + Sync,
-    ) -> Result<Answer, Failure>
+        retry: RetryPolicy,
+        send: impl Fn(UserChannel) -> F + Sync,
+    ) -> Result<T, Failure>
     where
-        Waiting: Future<Output = Result<Response<Answer>, Status>> + Send,
+        F: Future<Output = Result<Response<T>, Status>> + Send,
     {
-        let erase = |response: Response<Answer>| Box::new(response.into_inner()) as AnyResponse;
-        let ask = |channel| ask(channel).map_ok(erase).boxed();
-        let response = self.call_erased(repeat, &ask).await?;
+        let erase = |response: Response<T>| Box::new(response.into_inner()) as AnyResponse;
+        let send = |channel| send(channel).map_ok(erase).boxed();
+        let response = self.call_erased(retry, &send).await?;
         Ok(*response.downcast().expect("the response has the type that `send` returns"))
     }
 
     /// Not generic, and boxed, so that the retry logic is compiled once for all methods.
     fn call_erased<'a>(
         &'a self,
-        repeat: Repeat,
-        ask: &'a AnyCall<'a>,
+        retry: RetryPolicy,
+        send: &'a AnyCall<'a>,
     ) -> BoxFuture<'a, Result<AnyResponse, Failure>> {
-        self.call_authenticated(repeat, ask).boxed()
+        self.call_authenticated(retry, send).boxed()
     }
 
     async fn call_authenticated(
         &self,
-        repeat: Repeat,
-        ask: &AnyCall<'_>,
+        retry: RetryPolicy,
+        send: &AnyCall<'_>,
     ) -> Result<AnyResponse, Failure> {
         self.log_in().await?;
-        let mut answer = self.in_time(self.attempt(repeat, ask)).await?;
-        if let Err(status) = &answer
+        let mut result = self.in_time(self.attempt(retry, send)).await?;
+        if let Err(status) = &result
             && self.drop_refused_token(status.message())
         {
             self.log_in().await?;
-            answer = self.in_time(self.attempt(repeat, ask)).await?;
+            result = self.in_time(self.attempt(retry, send)).await?;
         }
-        match answer {
-            Ok(answer) => Ok(answer),
+        match result {
+            Ok(result) => Ok(result),
             Err(status) => {
-                self.log_trouble();
+                self.log_tls_error();
                 Err(refusal(&status))
             }
         }
     }
 
     /// Takes the last TLS error, if it has not been reported yet.
-    pub fn trouble(&self) -> Option<String> {
-        self.trouble.take()
+    pub fn take_tls_error(&self) -> Option<String> {
+        self.tls_error.take()
     }
 
     /// Returns the pause after all endpoints failed. It is longer for TLS errors, which take longer
     /// to fix than a restart.
     fn pause(&self) -> Duration {
-        if self.trouble.is_set() { TLS_PAUSE } else { PAUSE }
+        if self.tls_error.is_set() { TLS_PAUSE } else { PAUSE }
     }
 
-    fn log_trouble(&self) {
-        if let Some(why) = self.trouble.take() {
-            log("warn", &why);
+    fn log_tls_error(&self) {
+        if let Some(reason) = self.tls_error.take() {
+            log("warn", &reason);
         }
     }
 
     /// Logs the connection errors that may explain a timeout.
-    fn log_delay(&self) {
-        self.log_trouble();
-        for (endpoint, why) in self.unreached().iter_mut() {
-            if let Some(why) = why.take() {
-                log("warn", &format!("cannot connect to {endpoint}: {why}"));
+    fn log_connection_errors(&self) {
+        self.log_tls_error();
+        for (endpoint, reason) in self.unreachable().iter_mut() {
+            if let Some(reason) = reason.take() {
+                log("warn", &format!("cannot connect to {endpoint}: {reason}"));
             }
         }
     }
 
-    fn unreached(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Option<String>>> {
-        self.unreached.lock().unwrap_or_else(PoisonError::into_inner)
+    fn unreachable(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Option<String>>> {
+        self.unreachable.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs `work` with the timeout of a call.
     pub async fn in_time<Done>(&self, work: impl Future<Output = Done>) -> Result<Done, Failure> {
-        let Some(limit) = self.limit else { return Ok(self.without_limit(work).await) };
-        let late = |_| {
-            self.log_delay();
-            Failure::new(Exit::Error, LATE)
+        let Some(limit) = self.timeout else { return Ok(self.without_timeout(work).await) };
+        let timed_out = |_| {
+            self.log_connection_errors();
+            Failure::new(Exit::Error, DEADLINE_EXCEEDED)
         };
-        tokio::time::timeout(limit, work).await.map_err(late)
+        tokio::time::timeout(limit, work).await.map_err(timed_out)
     }
 
     /// Runs `work` to completion, and warns if no endpoint is reachable.
-    async fn without_limit<Done>(&self, work: impl Future<Output = Done>) -> Done {
+    async fn without_timeout<Done>(&self, work: impl Future<Output = Done>) -> Done {
         let mut work = pin!(work);
         loop {
-            match tokio::time::timeout(self.dial_timeout.max(SHORTEST_SILENCE), &mut work).await {
+            match tokio::time::timeout(self.dial_timeout.max(MIN_WARNING_DELAY), &mut work).await {
                 Ok(done) => return done,
                 Err(_) if self.is_quiet => {}
-                Err(_) if self.unreached().len() == self.endpoints() => self.log_delay(),
+                Err(_) if self.unreachable().len() == self.endpoints() => {
+                    self.log_connection_errors();
+                }
                 Err(_) => {}
             }
         }
@@ -311,8 +314,8 @@ impl Client {
 
     /// Connects for a stream, trying the endpoints in turn from the given index, without a timeout.
     /// Fails only if authentication does.
-    pub async fn connect(&self, place: usize) -> Result<Connected, Status> {
-        let connected = self.without_limit(self.reach(place)).await;
+    pub async fn connect(&self, start: usize) -> Result<Connected, Status> {
+        let connected = self.without_timeout(self.connect_any(start)).await;
         // An idle token expires after minutes, and a stream uses its token only when it opens.
         self.login.iter().for_each(Login::forget);
         connected
@@ -322,8 +325,8 @@ impl Client {
     pub async fn connections(&self, count: usize) -> Result<Vec<UserChannel>, Failure> {
         self.log_in().await?;
         let mut channels = Vec::with_capacity(count);
-        for place in 0..count {
-            let connected = self.in_time(self.reach(place)).await?;
+        for index in 0..count {
+            let connected = self.in_time(self.connect_any(index)).await?;
             channels.push(connected.map_err(|status| refusal(&status))?.channel);
         }
         Ok(channels)
@@ -333,14 +336,14 @@ impl Client {
     /// can retry.
     pub fn drop_refused_token(&self, message: &str) -> bool {
         let Some(login) = &self.login else { return false };
-        let is_refused = credentials::is_refused_token(message);
-        if is_refused {
+        let is_rejected = credentials::is_refused_token(message);
+        if is_rejected {
             login.forget();
         }
-        is_refused
+        is_rejected
     }
 
-    async fn reach(&self, place: usize) -> Result<Connected, Status> {
+    async fn connect_any(&self, place: usize) -> Result<Connected, Status> {
         for place in place.. {
             let place = place % self.endpoints.len();
             if let Some((channel, token)) = self.open(place).await? {
@@ -348,7 +351,7 @@ impl Client {
             }
             if place + 1 == self.endpoints.len() {
                 let pause = self.pause();
-                self.log_trouble();
+                self.log_tls_error();
                 tokio::time::sleep(pause).await;
             }
         }
@@ -356,23 +359,24 @@ impl Client {
     }
 
     /// Tries the endpoints in turn until one responds.
-    async fn attempt(&self, repeat: Repeat, ask: &AnyCall<'_>) -> Result<AnyResponse, Status> {
-        let (count, first) = (self.endpoints(), self.place());
-        let mut needs_leader = count > 1 && repeat == Repeat::Harmless;
+    async fn attempt(&self, retry: RetryPolicy, send: &AnyCall<'_>) -> Result<AnyResponse, Status> {
+        let (count, first) = (self.endpoints(), self.current_endpoint());
+        let mut needs_leader = count > 1 && retry == RetryPolicy::Harmless;
         loop {
-            for place in (first..count).chain(0..first) {
-                let Some((channel, token)) = self.open(place).await? else { continue };
+            for index in (first..count).chain(0..first) {
+                let Some((channel, token)) = self.open(index).await? else { continue };
                 let channel = InterceptedService::new(channel, token.needing_leader(needs_leader));
-                let mut answer = ask(channel.clone()).await;
+                let mut result = send(channel.clone()).await;
                 // With no other endpoint, retry on the same connection, so that the member reports
                 // its reason.
-                if self.endpoints.len() == 1 && answer.as_ref().is_err_and(is_unprocessed) {
-                    answer = ask(channel).await;
+                if self.endpoints.len() == 1 && result.as_ref().is_err_and(is_unprocessed) {
+                    result = send(channel).await;
                 }
-                match answer {
-                    Err(status) if is_unanswered(&status) && repeat != Repeat::Never => {}
-                    Err(status) if is_unprocessed(&status) || self.is_for_another(&status) => {}
-                    answer => return answer,
+                match result {
+                    Err(status) if is_unanswered(&status) && retry != RetryPolicy::Never => {}
+                    Err(status) if is_unprocessed(&status) || self.should_skip_learner(&status) => {
+                    }
+                    result => return result,
                 }
             }
             needs_leader = false;
@@ -381,61 +385,66 @@ impl Client {
     }
 
     /// Connects to one endpoint, and authenticates if needed. Returns `None` if it is unavailable.
-    async fn open(&self, place: usize) -> Result<Option<(Channel, Token)>, Status> {
-        let (endpoint, at) = &self.endpoints[place];
-        let (name, connector) = (at.to_string(), Connector::new(at.clone(), self.trouble.clone()));
-        let channel = match connector.channel(endpoint, self.patience()).await {
+    async fn open(&self, index: usize) -> Result<Option<(Channel, Token)>, Status> {
+        let (endpoint, target) = &self.endpoints[index];
+        let (name, connector) =
+            (target.to_string(), Connector::new(target.clone(), self.tls_error.clone()));
+        let channel = match connector.channel(endpoint, self.failover_timeout()).await {
             Ok(channel) => channel,
-            Err(why) => {
+            Err(reason) => {
                 // TLS errors are reported separately.
-                if !self.trouble.is_set() {
-                    self.unreached().entry(name).or_insert(Some(why));
+                if !self.tls_error.is_set() {
+                    self.unreachable().entry(name).or_insert(Some(reason));
                 }
                 return Ok(None);
             }
         };
-        self.unreached().remove(&name);
-        self.first.store(place, Ordering::Relaxed);
+        self.unreachable().remove(&name);
+        self.first.store(index, Ordering::Relaxed);
         let token = match &self.login {
             Some(login) => login.token(channel.clone()).await,
             None => Ok(Token::default()),
         };
         match token {
             Ok(token) => Ok(Some((channel, token))),
-            Err(status) if is_unanswered(&status) || self.is_for_another(&status) => Ok(None),
+            Err(status) if is_unanswered(&status) || self.should_skip_learner(&status) => Ok(None),
             Err(status) => Err(status),
         }
     }
 }
 
 /// Parses an endpoint, and loads its TLS configuration with `protocol` for ALPN.
-pub fn place(text: &str, settings: &Settings, protocol: &'static [u8]) -> Result<Place, Failure> {
-    let refused = |why: String| Failure::new(Exit::Arguments, why);
-    let url = Url::of_endpoint(text, settings.is_secure).map_err(refused)?;
+pub fn dial_target(
+    text: &str,
+    settings: &Settings,
+    protocol: &'static [u8],
+) -> Result<DialTarget, Failure> {
+    let invalid = |reason: String| Failure::new(Exit::Arguments, reason);
+    let url = Url::of_endpoint(text, settings.is_secure).map_err(invalid)?;
     let tls = if url.is_secure() {
         let tls = tls::client::Client::new(settings.tls.clone(), protocol);
-        Some(Arc::new(tls.map_err(|why| Failure::new(Exit::Error, why))?))
+        Some(Arc::new(tls.map_err(|reason| Failure::new(Exit::Error, reason))?))
     } else {
         None
     };
-    Ok(Place { url, tls })
+    Ok(DialTarget { url, tls })
 }
 
 /// Builds the gRPC channel settings for an endpoint.
-pub fn endpoint(text: &str, place: &Place, settings: &Settings) -> Result<Endpoint, Failure> {
-    let scheme = if place.tls.is_some() { "https" } else { "http" };
-    let address = place.url.authority();
-    let refused = || Failure::new(Exit::Arguments, format!("{text}: no valid endpoint"));
-    let origin = format!("{scheme}://{address}").parse().map_err(|_| refused())?;
+pub fn endpoint(text: &str, target: &DialTarget, settings: &Settings) -> Result<Endpoint, Failure> {
+    let scheme = if target.tls.is_some() { "https" } else { "http" };
+    let address = target.url.authority();
+    let invalid = || Failure::new(Exit::Arguments, format!("{text}: no valid endpoint"));
+    let origin = format!("{scheme}://{address}").parse().map_err(|_| invalid())?;
     // Our connector handles TLS. With `https`, tonic would require its own TLS if that feature is
     // enabled.
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|_| refused())?;
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|_| invalid())?;
     Ok(endpoint
         .origin(origin)
         .connect_timeout(settings.dial_timeout)
-        .http2_keep_alive_interval(settings.keepalive_time.max(SHORTEST_KEEPALIVE))
+        .http2_keep_alive_interval(settings.keepalive_time.max(MIN_KEEPALIVE))
         .keep_alive_timeout(settings.keepalive_timeout)
-        .max_frame_size(FRAME)
+        .max_frame_size(MAX_FRAME_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW)
         // Otherwise responses to canceled calls would accumulate until the library assumes an
         // attack.

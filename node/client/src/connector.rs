@@ -25,27 +25,29 @@ use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 
+pub use crate::compat::connector::*;
+
 /// Connects to one endpoint.
 #[derive(Clone)]
 pub struct Connector {
     /// The endpoint to connect to.
-    pub place: Place,
+    pub place: DialTarget,
     /// The last TLS error.
-    pub trouble: Trouble,
+    pub trouble: LastTlsError,
     /// Notified when the server first sends data or closes the connection.
-    heard: Arc<Notify>,
+    first_read: Arc<Notify>,
 }
 
 /// The address and TLS configuration of an endpoint.
 #[derive(Clone)]
-pub struct Place {
+pub struct DialTarget {
     /// The endpoint's URL.
     pub url: Url,
     /// Set if the URL requires TLS.
     pub tls: Option<SharedClient>,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for DialTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let url = &self.url;
         if url.is_file() { f.write_str(url.address().0) } else { f.write_str(&url.authority()) }
@@ -55,9 +57,9 @@ impl fmt::Display for Place {
 /// A shared slot for the last TLS error. Calls retry until they time out, so their own error does
 /// not reveal the cause.
 #[derive(Clone, Default)]
-pub struct Trouble(Arc<Mutex<Option<String>>>);
+pub struct LastTlsError(Arc<Mutex<Option<String>>>);
 
-impl Trouble {
+impl LastTlsError {
     /// Takes the message.
     pub fn take(&self) -> Option<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
@@ -69,8 +71,8 @@ impl Trouble {
     }
 
     /// Stores an error, replacing the previous one.
-    pub fn set(&self, why: String) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(why);
+    pub fn set(&self, reason: String) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(reason);
     }
 }
 
@@ -78,9 +80,9 @@ impl Trouble {
 /// handshake, and the HTTP library hides the reason.
 pub struct Watched {
     stream: Stream,
-    trouble: Trouble,
+    tls_error: LastTlsError,
     /// `None` after the first read completes.
-    heard: Option<Arc<Notify>>,
+    first_read: Option<Arc<Notify>>,
 }
 
 impl AsyncRead for Watched {
@@ -91,12 +93,12 @@ impl AsyncRead for Watched {
     ) -> Poll<io::Result<()>> {
         let result = Pin::new(&mut self.stream).poll_read(context, buffer);
         if let Poll::Ready(Err(error)) = &result
-            && let Some(why) = tls::refusal(error)
+            && let Some(reason) = tls::refusal(error)
         {
-            self.trouble.set(format!("the TLS connection was closed: {why}"));
+            self.tls_error.set(format!("the TLS connection was closed: {reason}"));
         }
-        if let Some(heard) = self.heard.take_if(|_| result.is_ready()) {
-            heard.notify_one();
+        if let Some(first_read) = self.first_read.take_if(|_| result.is_ready()) {
+            first_read.notify_one();
         }
         result
     }
@@ -122,8 +124,8 @@ impl AsyncWrite for Watched {
 
 impl Connector {
     /// Creates a connector that records TLS errors in the given slot.
-    pub fn new(place: Place, trouble: Trouble) -> Self {
-        Self { place, trouble, heard: Arc::default() }
+    pub fn new(target: DialTarget, tls_error: LastTlsError) -> Self {
+        Self { place: target, trouble: tls_error, first_read: Arc::default() }
     }
 
     /// Opens a gRPC channel. Given a timeout, it also waits for the server's first bytes, because
@@ -131,23 +133,23 @@ impl Connector {
     pub async fn channel(
         self,
         endpoint: &Endpoint,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> Result<Channel, String> {
-        let heard = Arc::clone(&self.heard);
+        let first_read = Arc::clone(&self.first_read);
         let channel = endpoint
             .connect_with_connector(self)
             .await
             .map_err(|error| innermost(&error).to_string())?;
-        if let Some(patience) = patience {
-            let heard = tokio::time::timeout(patience, heard.notified()).await;
-            heard.map_err(|_| "the server accepted the connection but did not respond")?;
+        if let Some(timeout) = timeout {
+            let first_read = tokio::time::timeout(timeout, first_read.notified()).await;
+            first_read.map_err(|_| "the server accepted the connection but did not respond")?;
         }
         Ok(channel)
     }
 
     /// Connects, and performs the TLS handshake if required.
     pub async fn connect(self) -> io::Result<TokioIo<Watched>> {
-        let Place { url, tls } = &self.place;
+        let DialTarget { url, tls } = &self.place;
         let mut stream = if url.is_file() {
             Stream::Unix(UnixStream::connect(url.address().0).await?)
         } else {
@@ -156,12 +158,16 @@ impl Connector {
             Stream::Tcp(stream)
         };
         if let Some(tls) = tls {
-            stream = tls.connect(stream, url.server_name()).await.map_err(|why| {
-                self.trouble.set(format!("{}: {why}", self.place));
-                io::Error::other(why)
+            stream = tls.connect(stream, url.server_name()).await.map_err(|reason| {
+                self.trouble.set(format!("{}: {reason}", self.place));
+                io::Error::other(reason)
             })?;
         }
-        Ok(TokioIo::new(Watched { stream, trouble: self.trouble, heard: Some(self.heard) }))
+        Ok(TokioIo::new(Watched {
+            stream,
+            tls_error: self.trouble,
+            first_read: Some(self.first_read),
+        }))
     }
 }
 

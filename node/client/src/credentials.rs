@@ -25,7 +25,7 @@ use crate::password::{self, Password};
 const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
 /// Errors that a new token fixes. The last occurs if authentication has just been enabled.
-const REFUSALS: [&str; 3] = [
+const TOKEN_ERRORS: [&str; 3] = [
     "etcdserver: invalid auth token",
     "etcdserver: revision of auth store is old",
     "etcdserver: user name is empty",
@@ -104,7 +104,7 @@ impl Login {
         let password = password.map_or(String::new(), |password| password.text().to_owned());
         let request = AuthenticateRequest { name: self.name.clone(), password };
         let token = match AuthClient::new(channel).authenticate(request).await {
-            Ok(answer) => Token::new(&answer.into_inner().token)?,
+            Ok(response) => Token::new(&response.into_inner().token)?,
             Err(status) if status.message() == NOT_ENABLED => {
                 log("warn", &format!("{NOT_ENABLED}: continuing without credentials"));
                 Token::default()
@@ -151,7 +151,7 @@ impl Interceptor for Token {
 
 /// Returns whether an error message, with or without its code prefix, calls for a new token.
 pub fn is_refused_token(message: &str) -> bool {
-    REFUSALS.iter().any(|refusal| message.ends_with(refusal))
+    TOKEN_ERRORS.iter().any(|error| message.ends_with(error))
 }
 
 /// Marks a request so that a member without a leader rejects it.

@@ -22,8 +22,10 @@ use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Name, RData};
 use hickory_resolver::system_conf;
 
+pub use crate::compat::dns::*;
+
 /// More records than any cluster has.
-const MOST_RECORDS: usize = 100;
+const MAX_RECORDS: usize = 100;
 
 /// A discovery domain.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,7 +39,7 @@ pub struct Domain {
 
 /// The kind of URLs to discover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Whom {
+pub enum SrvService {
     /// Peer URLs (`_etcd-server`), for bootstrapping a cluster.
     Members,
     /// Client URLs (`_etcd-client`).
@@ -66,7 +68,7 @@ impl Domain {
         let domain = Self { name: name.to_owned(), suffix: format!("{dash}{suffix}"), server };
         let is_url = name.contains("://") || name.contains(':') || name.contains('/');
         for is_secure in [true, false] {
-            let service = domain.service(Whom::Members, is_secure);
+            let service = domain.service(SrvService::Members, is_secure);
             if is_url || name.is_empty() || Name::from_str_relaxed(&service).is_err() {
                 return Err(format!(
                     "--discovery-srv: \"{service}\" is not a valid DNS name: expected a domain \
@@ -78,18 +80,18 @@ impl Domain {
     }
 
     /// Returns the DNS name to query.
-    fn service(&self, whom: Whom, is_secure: bool) -> String {
-        let service = match whom {
-            Whom::Members => "etcd-server",
-            Whom::Clients => "etcd-client",
+    fn service(&self, url_kind: SrvService, is_secure: bool) -> String {
+        let service = match url_kind {
+            SrvService::Members => "etcd-server",
+            SrvService::Clients => "etcd-client",
         };
         let ssl = if is_secure { "-ssl" } else { "" };
         format!("_{service}{ssl}{}._tcp.{}", self.suffix, self.name)
     }
 
     /// Formats both DNS names for a message.
-    pub fn services(&self, whom: Whom) -> String {
-        format!("{} and {}", self.service(whom, true), self.service(whom, false))
+    pub fn services(&self, url_kind: SrvService) -> String {
+        format!("{} and {}", self.service(url_kind, true), self.service(url_kind, false))
     }
 
     /// Describes the DNS server for a message.
@@ -99,44 +101,44 @@ impl Domain {
 
     /// Looks up all records. TLS records come first, and each kind is sorted by priority and
     /// weight.
-    pub async fn records(&self, whom: Whom) -> Result<Vec<Record>, String> {
+    pub async fn records(&self, url_kind: SrvService) -> Result<Vec<Record>, String> {
         let (config, options) = self.configuration()?;
-        let domains = self.completions(&config, options.ndots);
+        let domains = self.candidates(&config, options.ndots);
         let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
         let resolver = builder.with_options(options).build();
         let resolver = &resolver.map_err(|error| format!("cannot query DNS: {error}"))?;
-        let ask = |domain: Self| async move {
-            let kind = |is_secure| domain.look_up(resolver, whom, is_secure);
+        let query = |domain: Self| async move {
+            let kind = |is_secure| domain.look_up(resolver, url_kind, is_secure);
             tokio::join!(kind(true), kind(false)).into()
         };
         let mut records = Vec::new();
-        let mut refusals = Vec::new();
-        for found in search(domains, ask).await? {
+        let mut reasons = Vec::new();
+        for found in search(domains, query).await? {
             match found {
-                Found::Records(found) => records.extend(found),
-                Found::Nothing(why) => refusals.extend(why),
+                SrvLookup::Records(found) => records.extend(found),
+                SrvLookup::Nothing(reason) => reasons.extend(reason),
             }
         }
-        if records.len() > MOST_RECORDS {
+        if records.len() > MAX_RECORDS {
             return Err(format!(
-                "{} has {} SRV records {}: a cluster can have at most {MOST_RECORDS} members",
+                "{} has {} SRV records {}: a cluster can have at most {MAX_RECORDS} members",
                 self.source(),
                 records.len(),
-                self.services(whom)
+                self.services(url_kind)
             ));
         }
         if records.is_empty() {
-            refusals.dedup();
-            let why = if refusals.is_empty() {
+            reasons.dedup();
+            let reason = if reasons.is_empty() {
                 String::new()
             } else {
-                format!(" ({})", refusals.join("; "))
+                format!(" ({})", reasons.join("; "))
             };
             return Err(format!(
-                "{} has no SRV records {}{why}; check with dig SRV {}",
+                "{} has no SRV records {}{reason}; check with dig SRV {}",
                 self.source(),
-                self.services(whom),
-                self.service(whom, false)
+                self.services(url_kind),
+                self.service(url_kind, false)
             ));
         }
         Ok(records)
@@ -158,16 +160,17 @@ impl Domain {
     }
 
     /// Returns the fully qualified domains to try, in the order of resolv.conf(5).
-    fn completions(&self, config: &ResolverConfig, ndots: usize) -> Vec<Self> {
+    fn candidates(&self, config: &ResolverConfig, ndots: usize) -> Vec<Self> {
         if self.name.ends_with('.') {
             return vec![self.clone()];
         }
-        let ends = config.domain().into_iter().chain(config.search()).filter(|end| !end.is_root());
-        let mut names: Vec<String> = ends
-            .map(|end| format!("{}.{}.", self.name, end.to_ascii().trim_end_matches('.')))
+        let suffixes =
+            config.domain().into_iter().chain(config.search()).filter(|suffix| !suffix.is_root());
+        let mut names: Vec<String> = suffixes
+            .map(|suffix| format!("{}.{}.", self.name, suffix.to_ascii().trim_end_matches('.')))
             .collect();
         names.dedup();
-        let is_long = self.service(Whom::Members, true).matches('.').count() >= ndots;
+        let is_long = self.service(SrvService::Members, true).matches('.').count() >= ndots;
         names.insert(if is_long { 0 } else { names.len() }, format!("{}.", self.name));
         names.into_iter().map(|name| Self { name, ..self.clone() }).collect()
     }
@@ -177,19 +180,19 @@ impl Domain {
     async fn look_up(
         &self,
         resolver: &TokioResolver,
-        whom: Whom,
+        url_kind: SrvService,
         is_secure: bool,
-    ) -> Result<Found, String> {
-        let service = self.service(whom, is_secure);
+    ) -> Result<SrvLookup, String> {
+        let service = self.service(url_kind, is_secure);
         let name =
             Name::from_str_relaxed(&service).map_err(|error| format!("{service}: {error}"))?;
-        let answer = match resolver.srv_lookup(name).await {
-            Ok(answer) => answer,
-            Err(NetError::Dns(DnsError::NoRecordsFound(_))) => return Ok(Found::Nothing(None)),
+        let response = match resolver.srv_lookup(name).await {
+            Ok(response) => response,
+            Err(NetError::Dns(DnsError::NoRecordsFound(_))) => return Ok(SrvLookup::Nothing(None)),
             // Some servers reject unknown names, but SERVFAIL does not prove that there are no
             // records.
             Err(NetError::Dns(DnsError::ResponseCode(code))) if code != ResponseCode::ServFail => {
-                return Ok(Found::Nothing(Some(format!("response code: {code}"))));
+                return Ok(SrvLookup::Nothing(Some(format!("response code: {code}"))));
             }
             Err(error) => {
                 return Err(format!(
@@ -199,7 +202,7 @@ impl Domain {
                 ));
             }
         };
-        let mut found: Vec<_> = answer
+        let mut found: Vec<_> = response
             .answers()
             .iter()
             .filter_map(|record| match &record.data {
@@ -216,7 +219,7 @@ impl Domain {
             priority: srv.priority,
             weight: srv.weight,
         });
-        Ok(Found::Records(records.collect()))
+        Ok(SrvLookup::Records(records.collect()))
     }
 }
 
@@ -245,24 +248,24 @@ fn parse_resolv_conf(text: &[u8]) -> Result<(ResolverConfig, ResolverOpts), Stri
 
 /// Returns both results for the first domain that has records. Errors for other domains are
 /// reported only if none has any.
-async fn search<Asked: Future<Output = [Result<Found, String>; 2]>>(
+async fn search<F: Future<Output = [Result<SrvLookup, String>; 2]>>(
     domains: Vec<Domain>,
-    ask: impl Fn(Domain) -> Asked,
-) -> Result<Vec<Found>, String> {
-    let mut in_vain = Vec::new();
+    query: impl Fn(Domain) -> F,
+) -> Result<Vec<SrvLookup>, String> {
+    let mut misses = Vec::new();
     for domain in domains {
-        let both = ask(domain).await;
-        if both.iter().any(|found| matches!(found, Ok(Found::Records(_)))) {
+        let both = query(domain).await;
+        if both.iter().any(|found| matches!(found, Ok(SrvLookup::Records(_)))) {
             return both.into_iter().collect();
         }
-        in_vain.extend(both);
+        misses.extend(both);
     }
-    in_vain.into_iter().collect()
+    misses.into_iter().collect()
 }
 
 /// The result of one query.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Found {
+enum SrvLookup {
     Records(Vec<Record>),
     /// There are no records. Contains the server's reason, if any.
     Nothing(Option<String>),
@@ -279,8 +282,8 @@ impl Record {
 /// Parses the address of a DNS server. The default port is 53.
 pub fn server_of(text: &str) -> Result<SocketAddr, String> {
     let with_port = text.parse().ok();
-    let alone = || text.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, 53));
-    with_port.or_else(alone).ok_or_else(|| {
+    let without_port = || text.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, 53));
+    with_port.or_else(without_port).ok_or_else(|| {
         format!(
             "\"{text}\" is not a valid DNS server address: use the form 10.0.0.2 or 10.0.0.2:8600"
         )
@@ -292,9 +295,9 @@ mod tests {
     use super::*;
 
     fn completions(name: &str, ndots: usize) -> Vec<Domain> {
-        let search = ["corp.lan", ".", "lan."].map(|end| Name::from_utf8(end).unwrap());
+        let search = ["corp.lan", ".", "lan."].map(|suffix| Name::from_utf8(suffix).unwrap());
         let config = ResolverConfig::from_parts(None, search.into(), Vec::new());
-        Domain::new(name, "", None).unwrap().completions(&config, ndots)
+        Domain::new(name, "", None).unwrap().candidates(&config, ndots)
     }
 
     #[test]
@@ -329,12 +332,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failure_counts_where_the_records_are_or_if_there_are_none() {
-        let (some, none) = (Found::Records(Vec::new()), Found::Nothing(None));
+    async fn errors_are_ignored_only_if_another_domain_has_records() {
+        let (some, none) = (SrvLookup::Records(Vec::new()), SrvLookup::Nothing(None));
         let failed = || Err("failed".to_owned());
-        let searched = async |there: [Result<Found, String>; 2],
-                              elsewhere: Result<Found, String>| {
-            let ask = |domain: Domain| {
+        let searched = async |there: [Result<SrvLookup, String>; 2],
+                              elsewhere: Result<SrvLookup, String>| {
+            let query = |domain: Domain| {
                 let elsewhere = [elsewhere.clone(), elsewhere.clone()];
                 std::future::ready(if domain.name == "a.corp.lan." {
                     there.clone()
@@ -342,7 +345,7 @@ mod tests {
                     elsewhere
                 })
             };
-            search(completions("a", 1), ask).await
+            search(completions("a", 1), query).await
         };
         assert!(searched([failed(), Ok(some.clone())], Ok(none.clone())).await.is_err());
         assert!(searched([failed(), failed()], Ok(none.clone())).await.is_err());

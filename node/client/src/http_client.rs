@@ -22,7 +22,7 @@ use quorate_common::tls::client::Client;
 use quorate_common::url::Url;
 use tower::{Service, service_fn};
 
-const MOST_BYTES: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// A base URL, and the proxy to reach it through.
 #[derive(Clone)]
@@ -54,16 +54,17 @@ impl Location {
     /// Checks the values of `--discovery` and `--discovery-proxy`.
     pub fn new(url: &str, proxy: Option<&str>) -> Result<Self, String> {
         let url = url.trim().trim_end_matches('/');
-        let wrong = |why: &str| format!("--discovery: \"{url}\" {why}");
-        let uri: Uri =
-            url.parse().map_err(|_| wrong("is not a valid URL: expected http://host:port/path"))?;
+        let invalid = |reason: &str| format!("--discovery: \"{url}\" {reason}");
+        let uri: Uri = url
+            .parse()
+            .map_err(|_| invalid("is not a valid URL: expected http://host:port/path"))?;
         if uri.authority().is_some_and(|authority| authority.as_str().contains('@')) {
             return Err("--discovery: the URL must not contain a user name or password".to_owned());
         }
         if uri.query().is_some() {
-            return Err(wrong("must end with the token and have no query string"));
+            return Err(invalid("must end with the token and have no query string"));
         }
-        let server = server(&uri).map_err(|why| wrong(&why))?;
+        let server = server(&uri).map_err(|reason| invalid(&reason))?;
         let proxy = proxy.map(Proxy::new).transpose()?;
         Ok(Self { url: url.to_owned(), path: uri.path().to_owned(), server, proxy })
     }
@@ -82,15 +83,15 @@ impl Location {
     pub async fn send(
         &self,
         method: Method,
-        below: &str,
+        subpath: &str,
         query: &str,
         form: Option<String>,
     ) -> Result<Reply, String> {
-        let path = format!("{}{below}?{query}", self.path);
-        let (stream, request) = self.begin(path).await?;
+        let path = format!("{}{subpath}?{query}", self.path);
+        let (stream, request) = self.connect(path).await?;
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
-        let connection = Ending(tokio::spawn(connection));
+        let connection = AbortOnDrop(tokio::spawn(connection));
         let request = request
             .method(method)
             .header(HOST, self.server.authority())
@@ -101,14 +102,14 @@ impl Location {
         let status = response.status();
         let index = response.headers().get("x-etcd-index").and_then(|it| it.to_str().ok());
         let index = index.and_then(|index| index.parse().ok());
-        let body = Limited::new(response.into_body(), MOST_BYTES).collect().await;
+        let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
         drop(connection);
         let body = body.map_err(|error| format!("incomplete response: {error}"))?.to_bytes();
         Ok(Reply { status, index, body })
     }
 
     /// Opens a connection, and starts building a request whose target suits that route.
-    async fn begin(&self, path: String) -> Result<(Stream, Builder), String> {
+    async fn connect(&self, path: String) -> Result<(Stream, Builder), String> {
         // Load the CAs lazily: an initialized member skips discovery, and does not need them.
         let tls = self.server.is_secure().then(|| Client::new(Options::default(), b""));
         let tls = tls.transpose()?;
@@ -116,16 +117,16 @@ impl Location {
             let stream = open(&self.server, tls.as_ref()).await?;
             return Ok((stream, Request::builder().uri(path)));
         };
-        let through = |why: String| format!("through the proxy {}: {why}", proxy.server);
+        let proxy_error = |reason: String| format!("through the proxy {}: {reason}", proxy.server);
         let Some(tls) = tls else {
             let mut request = Request::builder().uri(format!("{}{path}", self.server));
             if let Some(credentials) = proxy.route.basic_auth() {
                 request = request.header(PROXY_AUTHORIZATION, credentials);
             }
-            return Ok((open(&proxy.server, None).await.map_err(through)?, request));
+            return Ok((open(&proxy.server, None).await.map_err(proxy_error)?, request));
         };
-        let stream = proxy.connect(&self.server).await.map_err(through)?;
-        let stream = tls.connect(stream, self.server.address().0).await.map_err(through)?;
+        let stream = proxy.connect(&self.server).await.map_err(proxy_error)?;
+        let stream = tls.connect(stream, self.server.address().0).await.map_err(proxy_error)?;
         Ok((stream, Request::builder().uri(path)))
     }
 }
@@ -133,18 +134,19 @@ impl Location {
 impl Proxy {
     fn new(text: &str) -> Result<Self, String> {
         // The value may contain a password, so errors do not quote it.
-        let wrong = |why: &str| format!("--discovery-proxy {why}: expected http://host:port");
+        let invalid =
+            |reason: &str| format!("--discovery-proxy {reason}: expected http://host:port");
         let text = text.trim().trim_end_matches('/');
         let text = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
-        let uri: Uri = text.parse().map_err(|_| wrong("is not a valid URL"))?;
-        let server = server(&uri).map_err(|why| wrong(&why))?;
+        let uri: Uri = text.parse().map_err(|_| invalid("is not a valid URL"))?;
+        let server = server(&uri).map_err(|reason| invalid(&reason))?;
         if server.is_secure() {
-            return Err(wrong("does not support TLS"));
+            return Err(invalid("does not support TLS"));
         }
         // The matcher would take the first `@` for the end of the credentials.
         let text = text.replacen('@', "%40", text.matches('@').count().saturating_sub(1));
         let route = Matcher::builder().all(text).build().intercept(&uri);
-        Ok(Self { server, route: route.ok_or_else(|| wrong("is not a valid URL"))? })
+        Ok(Self { server, route: route.ok_or_else(|| invalid("is not a valid URL"))? })
     }
 
     /// Opens a CONNECT tunnel to `server`.
@@ -173,9 +175,9 @@ impl std::fmt::Debug for Location {
 }
 
 /// Aborts the connection's task when the request completes or is canceled.
-struct Ending(tokio::task::JoinHandle<hyper::Result<()>>);
+struct AbortOnDrop(tokio::task::JoinHandle<hyper::Result<()>>);
 
-impl Drop for Ending {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -198,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_for_the_proxy_is_written_as_in_a_url() {
+    fn proxy_password_is_percent_decoded() {
         let proxy = Proxy::new("http://ann:a%2Fb@proxy:3128").unwrap();
         assert_eq!(proxy.route.basic_auth().unwrap(), "Basic YW5uOmEvYg==", "ann:a/b");
         let proxy = Proxy::new("ann:a@b@proxy:3128").unwrap();

@@ -50,18 +50,18 @@ impl fmt::Debug for Password {
 /// Prompts for a new password and its confirmation.
 pub fn ask_new(user: &str) -> Result<Password, Failure> {
     let first = ask(&format!("Password of {user}: "))?;
-    check_given(&first)?;
+    check_not_empty(&first)?;
     let second = ask(&format!("Type password of {user} again for confirmation: "))?;
     if first != second {
-        return Err(bad("given passwords are different"));
+        return Err(invalid_argument("given passwords are different"));
     }
     Ok(first)
 }
 
 /// Prompts for a password.
 pub fn ask(prompt: &str) -> Result<Password, Failure> {
-    let failed = |why: io::Error| bad(&format!("failed to ask password: {why}"));
-    let terminal = Hidden::new(io::stdin()).map_err(failed)?;
+    let failed = |error: io::Error| invalid_argument(&format!("failed to ask password: {error}"));
+    let terminal = NoEcho::new(io::stdin()).map_err(failed)?;
     let mut stdout = io::stdout();
     let shown = stdout.write_all(prompt.as_bytes()).and_then(|()| stdout.flush());
     let line = shown.and_then(|()| match &terminal {
@@ -80,9 +80,10 @@ pub fn ask(prompt: &str) -> Result<Password, Failure> {
 
 /// Reads a password from standard input, without a prompt.
 pub fn read(input: &mut impl BufRead) -> Result<Password, Failure> {
-    let line = read_line(input).map_err(|why| bad(&format!("failed to read password: {why}")))?;
+    let line = read_line(input)
+        .map_err(|error| invalid_argument(&format!("failed to read password: {error}")))?;
     let password = password(line)?;
-    check_given(&password)?;
+    check_not_empty(&password)?;
     Ok(password)
 }
 
@@ -96,25 +97,26 @@ fn read_line(input: &mut impl BufRead) -> io::Result<Vec<u8>> {
 }
 
 fn password(line: Vec<u8>) -> Result<Password, Failure> {
-    let text = String::from_utf8(line).map_err(|_| bad("the password is not valid UTF-8"))?;
+    let text =
+        String::from_utf8(line).map_err(|_| invalid_argument("the password is not valid UTF-8"))?;
     Ok(Password::new(text.trim_start_matches(BYTE_ORDER_MARK).trim()))
 }
 
-fn check_given(password: &Password) -> Result<(), Failure> {
-    if password.0.is_empty() { Err(bad("empty password")) } else { Ok(()) }
+fn check_not_empty(password: &Password) -> Result<(), Failure> {
+    if password.0.is_empty() { Err(invalid_argument("empty password")) } else { Ok(()) }
 }
 
-fn bad(text: &str) -> Failure {
+fn invalid_argument(text: &str) -> Failure {
     Failure::new(Exit::Arguments, text)
 }
 
 /// Disables terminal echo until it is dropped.
-struct Hidden {
+struct NoEcho {
     terminal: Stdin,
     before: Termios,
 }
 
-impl Hidden {
+impl NoEcho {
     /// Returns `None` if standard input is not a terminal.
     fn new(terminal: Stdin) -> io::Result<Option<Self>> {
         let Ok(before) = tcgetattr(&terminal) else { return Ok(None) };
@@ -144,7 +146,7 @@ impl Hidden {
     }
 }
 
-impl Drop for Hidden {
+impl Drop for NoEcho {
     fn drop(&mut self) {
         let _ = tcsetattr(&self.terminal, OptionalActions::Now, &self.before);
     }
@@ -157,14 +159,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_a_password_without_the_blanks_around_it() {
+    fn reads_one_trimmed_line() {
         let mut input = &b"one two \r\nsecond\nlast"[..];
         for expected in ["one two", "second", "last"] {
             assert_eq!(read(&mut input), Ok(Password::new(expected)));
         }
-        assert_eq!(read(&mut input), Err(bad("empty password")));
-        assert_eq!(read(&mut &b"\n"[..]), Err(bad("empty password")));
-        assert_eq!(read(&mut &b"secret\xff\n"[..]), Err(bad("the password is not valid UTF-8")));
+        assert_eq!(read(&mut input), Err(invalid_argument("empty password")));
+        assert_eq!(read(&mut &b"\n"[..]), Err(invalid_argument("empty password")));
+        assert_eq!(
+            read(&mut &b"secret\xff\n"[..]),
+            Err(invalid_argument("the password is not valid UTF-8"))
+        );
     }
 
     #[test]

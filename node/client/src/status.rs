@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_is_told_as_etcdctl_tells_it() {
+    fn status_is_formatted_like_etcdctl() {
         let known = Status::not_found("etcdserver: requested lease not found");
         assert_eq!(error_text(&known), "etcdserver: requested lease not found");
         let other = Status::cancelled("enough");

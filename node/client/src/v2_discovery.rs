@@ -9,7 +9,7 @@
 //! ```
 
 use http::{Method, StatusCode};
-use quorate_core::discovery::{Answer, Entry, Question};
+use quorate_core::discovery::{Entry, RegistryRequest, RegistryResponse};
 use serde_json::Value;
 
 use crate::http_client::{Location, Reply};
@@ -44,83 +44,96 @@ impl Service {
     }
 
     /// Sends one request to the service.
-    pub async fn ask(&self, question: Question) -> Answer {
+    pub async fn send(&self, request: RegistryRequest) -> RegistryResponse {
         let get = |path, query| self.0.send(Method::GET, path, query, None);
-        let reply = match &question {
-            Question::Size => get("/_config/size", "quorum=true").await,
-            Question::Entries => get("", "quorum=true").await,
-            Question::Register(entry) => {
+        let reply = match &request {
+            RegistryRequest::Size => get("/_config/size", "quorum=true").await,
+            RegistryRequest::Entries => get("", "quorum=true").await,
+            RegistryRequest::Register(entry) => {
                 let (path, value) =
-                    (format!("/{}", entry.id), format!("value={}", form(&entry.value)));
+                    (format!("/{}", entry.id), format!("value={}", form_encode(&entry.value)));
                 self.0.send(Method::PUT, &path, "prevExist=false", Some(value)).await
             }
-            Question::Changes(after) => {
+            RegistryRequest::Changes(after) => {
                 let query =
                     format!("wait=true&recursive=true&waitIndex={}", after.saturating_add(1));
                 get("", &query).await
             }
         };
         match reply {
-            Ok(reply) => read(&question, &reply),
-            Err(why) => Answer::Failed(why),
+            Ok(reply) => parse_response(&request, &reply),
+            Err(reason) => RegistryResponse::Failed(reason),
         }
     }
 }
 
 /// Interprets a response. A body that is not v2 JSON means that the URL is not a discovery service.
-fn read(question: &Question, reply: &Reply) -> Answer {
+fn parse_response(request: &RegistryRequest, reply: &Reply) -> RegistryResponse {
     let Reply { status, index, body } = reply;
     // A server that shuts down or times out closes the response without a change.
-    if matches!(question, Question::Changes(_)) && status.is_success() {
-        return Answer::Changed;
+    if matches!(request, RegistryRequest::Changes(_)) && status.is_success() {
+        return RegistryResponse::Changed;
     }
     let text = String::from_utf8_lossy(body);
-    let start: String = text.trim().chars().take(200).collect();
+    let excerpt: String = text.trim().chars().take(200).collect();
     let is_busy = matches!(*status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
     if (status.is_server_error() || is_busy) && !text.contains("errorCode") {
-        return Answer::Failed(format!("the service returned {status}: {start}"));
+        return RegistryResponse::Failed(format!("the service returned {status}: {excerpt}"));
     }
     let Ok(value) = serde_json::from_slice::<Value>(body) else {
-        return Answer::Refused(not_v2(*status, &start));
+        return RegistryResponse::Refused(not_v2(*status, &excerpt));
     };
     if let Some(code) = value["errorCode"].as_i64() {
-        return read_error(question, code, &value, *index);
+        return parse_error(request, code, &value, *index);
     }
     let node = &value["node"];
     if !status.is_success() || !node.is_object() {
-        return Answer::Refused(not_v2(*status, &start));
+        return RegistryResponse::Refused(not_v2(*status, &excerpt));
     }
-    match question {
-        Question::Size => Answer::Size(Some(node["value"].as_str().unwrap_or_default().to_owned())),
-        Question::Entries => {
+    match request {
+        RegistryRequest::Size => {
+            RegistryResponse::Size(Some(node["value"].as_str().unwrap_or_default().to_owned()))
+        }
+        RegistryRequest::Entries => {
             let entries: Vec<Entry> =
                 node["nodes"].as_array().into_iter().flatten().filter_map(entry).collect();
             let newest = entries.iter().map(|entry| entry.created).max();
             // A proxy may strip the header.
-            Answer::Entries(entries, index.or(newest).unwrap_or(0))
+            RegistryResponse::Entries(entries, index.or(newest).unwrap_or(0))
         }
-        Question::Register(_) => Answer::Registered,
-        Question::Changes(_) => Answer::Changed,
+        RegistryRequest::Register(_) => RegistryResponse::Registered,
+        RegistryRequest::Changes(_) => RegistryResponse::Changed,
     }
 }
 
-fn read_error(question: &Question, code: i64, value: &Value, index: Option<u64>) -> Answer {
-    match (question, code) {
-        (Question::Size, KEY_NOT_FOUND) => Answer::Size(None),
-        (Question::Entries, KEY_NOT_FOUND) => Answer::Entries(Vec::new(), index.unwrap_or(0)),
-        (Question::Register(_), NODE_EXISTS) => Answer::Registered,
-        (Question::Changes(_), INDEX_CLEARED) => Answer::Changed,
+fn parse_error(
+    request: &RegistryRequest,
+    code: i64,
+    value: &Value,
+    index: Option<u64>,
+) -> RegistryResponse {
+    match (request, code) {
+        (RegistryRequest::Size, KEY_NOT_FOUND) => RegistryResponse::Size(None),
+        (RegistryRequest::Entries, KEY_NOT_FOUND) => {
+            RegistryResponse::Entries(Vec::new(), index.unwrap_or(0))
+        }
+        (RegistryRequest::Register(_), NODE_EXISTS) => RegistryResponse::Registered,
+        (RegistryRequest::Changes(_), INDEX_CLEARED) => RegistryResponse::Changed,
         _ => {
             let text = |name: &str| value[name].as_str().unwrap_or_default().to_owned();
-            let why = format!("the service returned: {} ({})", text("message"), text("cause"));
-            if SERVER_ERRORS.contains(&code) { Answer::Failed(why) } else { Answer::Refused(why) }
+            let reason = format!("the service returned: {} ({})", text("message"), text("cause"));
+            if SERVER_ERRORS.contains(&code) {
+                RegistryResponse::Failed(reason)
+            } else {
+                RegistryResponse::Refused(reason)
+            }
         }
     }
 }
 
-fn not_v2(status: StatusCode, start: &str) -> String {
+fn not_v2(status: StatusCode, excerpt: &str) -> String {
     format!(
-        "the service does not support etcd's v2 API (it returned {status}: {start}); set \
+        "the service does not support etcd's v2 API (it returned {status}: {excerpt}); set \
          --enable-v2 on Quorate or etcd 3.4 and 3.5, or use --discovery-endpoints and \
          --discovery-token"
     )
@@ -133,7 +146,7 @@ fn entry(node: &Value) -> Option<Entry> {
 }
 
 /// Percent-encodes a form value.
-fn form(text: &str) -> String {
+fn form_encode(text: &str) -> String {
     let byte = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' => {
             char::from(byte).to_string()
@@ -155,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_are_taken_as_people_have_them() {
+    fn validates_discovery_urls() {
         for url in [
             "https://discovery.etcd.io/5de752c0aa47cda470aad2d52ebd7e40",
             "http://localhost:2379/v2/keys/discovery/6c007a14875d53d9bf0ef5a6fc0257c817f0fb83/",
@@ -170,56 +183,71 @@ mod tests {
             ("http://me:secret@h/t", None, "not contain a user name or password"),
             ("http://h/t", Some("https://me:secret@h"), "does not support TLS"),
         ] {
-            let refusal = Service::new(url, proxy).unwrap_err();
-            assert!(refusal.contains(part) && !refusal.contains("secret"), "{refusal}");
+            let error = Service::new(url, proxy).unwrap_err();
+            assert!(error.contains(part) && !error.contains("secret"), "{error}");
         }
     }
 
     #[test]
-    fn errors_that_pass_are_not_those_that_stay() {
+    fn distinguishes_transient_and_permanent_errors() {
         let error = |code: i64| format!(r#"{{"errorCode":{code},"message":"m","cause":"c"}}"#);
         let entry = Entry { id: "1".into(), value: "a=b".into(), created: 0 };
-        let register = Question::Register(entry);
-        for (question, status, body, expected) in [
-            (&Question::Size, 404, error(100), Answer::Size(None)),
-            (&Question::Entries, 404, error(100), Answer::Entries(Vec::new(), 9)),
-            (&register, 412, error(105), Answer::Registered),
-            (&Question::Changes(1), 400, error(401), Answer::Changed),
-            (&register, 500, error(300), Answer::Failed("the service returned: m (c)".into())),
+        let register = RegistryRequest::Register(entry);
+        for (request, status, body, expected) in [
+            (&RegistryRequest::Size, 404, error(100), RegistryResponse::Size(None)),
+            (&RegistryRequest::Entries, 404, error(100), RegistryResponse::Entries(Vec::new(), 9)),
+            (&register, 412, error(105), RegistryResponse::Registered),
+            (&RegistryRequest::Changes(1), 400, error(401), RegistryResponse::Changed),
+            (
+                &register,
+                500,
+                error(300),
+                RegistryResponse::Failed("the service returned: m (c)".into()),
+            ),
             (
                 &register,
                 429,
                 "x".into(),
-                Answer::Failed("the service returned 429 Too Many Requests: x".into()),
+                RegistryResponse::Failed("the service returned 429 Too Many Requests: x".into()),
             ),
-            (&register, 401, error(110), Answer::Refused("the service returned: m (c)".into())),
+            (
+                &register,
+                401,
+                error(110),
+                RegistryResponse::Refused("the service returned: m (c)".into()),
+            ),
             (
                 &register,
                 502,
                 "no gateway".to_owned(),
-                Answer::Failed("the service returned 502 Bad Gateway: no gateway".into()),
+                RegistryResponse::Failed("the service returned 502 Bad Gateway: no gateway".into()),
             ),
         ] {
-            assert_eq!(read(question, &reply(status, &body)), expected, "{body}");
+            assert_eq!(parse_response(request, &reply(status, &body)), expected, "{body}");
         }
         for (status, body) in
             [(404, "404 page not found"), (200, "<html>"), (200, "{}"), (200, "7")]
         {
-            let Answer::Refused(why) = read(&Question::Size, &reply(status, body)) else {
+            let RegistryResponse::Refused(reason) =
+                parse_response(&RegistryRequest::Size, &reply(status, body))
+            else {
                 panic!("{body} was accepted")
             };
-            assert!(why.contains(body) && why.contains("--enable-v2"), "{why}");
+            assert!(reason.contains(body) && reason.contains("--enable-v2"), "{reason}");
         }
     }
 
     #[test]
-    fn entries_are_read_with_their_age() {
+    fn entries_include_their_created_index() {
         let body = r#"{"action":"get","node":{"key":"/discovery/t","dir":true,"nodes":[
             {"key":"/discovery/t/8e9e","value":"a=http://a:1","modifiedIndex":7,"createdIndex":7},
             {"key":"/discovery/t/dir","dir":true,"modifiedIndex":8,"createdIndex":8}]}}"#;
         let entry = Entry { id: "8e9e".into(), value: "a=http://a:1".into(), created: 7 };
-        assert_eq!(read(&Question::Entries, &reply(200, body)), Answer::Entries(vec![entry], 9));
-        assert_eq!(form("a=http://a:1,ü"), "a%3Dhttp%3A%2F%2Fa%3A1%2C%C3%BC");
+        assert_eq!(
+            parse_response(&RegistryRequest::Entries, &reply(200, body)),
+            RegistryResponse::Entries(vec![entry], 9)
+        );
+        assert_eq!(form_encode("a=http://a:1,ü"), "a%3Dhttp%3A%2F%2Fa%3A1%2C%C3%BC");
     }
 
     /// The first byte selects the request, and the second the status.
@@ -232,13 +260,13 @@ mod tests {
             "0!{\"errorCode\":100,\"message\":\"m\",\"cause\":\"c\"}",
         ];
         Fuzz::new("discovery-replies").seeds(seeds).run(|input| {
-            let [question, status, body @ ..] = input else { return };
+            let [request, status, body @ ..] = input else { return };
             let entry = Entry { id: "1".into(), value: "a=b".into(), created: 0 };
-            let questions = [
-                Question::Size,
-                Question::Entries,
-                Question::Register(entry),
-                Question::Changes(1),
+            let requests = [
+                RegistryRequest::Size,
+                RegistryRequest::Entries,
+                RegistryRequest::Register(entry),
+                RegistryRequest::Changes(1),
             ];
             let status = [200, 404, 412, 500, 502][usize::from(*status) % 5];
             let reply = Reply {
@@ -246,7 +274,7 @@ mod tests {
                 index: None,
                 body: body.to_vec().into(),
             };
-            drop(read(&questions[usize::from(*question) % 4], &reply));
+            drop(parse_response(&requests[usize::from(*request) % 4], &reply));
             drop(Service::new(&String::from_utf8_lossy(body), None));
         });
     }

@@ -33,30 +33,31 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::client::{self, Client, Connected};
+pub use crate::compat::watchers::*;
 use crate::status::{error_text, is_leaderless};
 
 /// The watch id of a message for all watchers of a stream.
-const EVERYONE: i64 = -1;
+const ALL_WATCHERS: i64 = -1;
 
 /// Watchers, numbered from zero in the order in which they were added.
 pub struct Watchers {
     client: Client,
     watchers: Vec<Watcher>,
-    orders: VecDeque<Order>,
+    queue: VecDeque<QueuedRequest>,
     /// The watcher whose creation is in flight.
     creating: Option<usize>,
     stream: Option<Stream>,
     /// The index of the endpoint that is tried next.
-    place: usize,
-    news: VecDeque<News>,
+    next_endpoint: usize,
+    updates: VecDeque<WatchUpdate>,
     /// Whether the token was rejected since the last successful creation.
-    is_refused: bool,
+    token_rejected: bool,
     /// Whether to reopen a stream that was closed because there is no leader.
     waits_for_leader: bool,
 }
 
 /// A message for one watcher.
-pub struct News {
+pub struct WatchUpdate {
     /// The number of the watcher.
     pub watcher: usize,
     /// Events, a progress notification, or the cancellation.
@@ -73,18 +74,18 @@ struct Watcher {
 enum State {
     New,
     /// With the id that the server has given it on this stream.
-    Runs(i64),
+    Running(i64),
     Ended,
 }
 
-enum Order {
+enum QueuedRequest {
     Create(usize),
     Progress,
 }
 
 struct Stream {
     requests: UnboundedSender<WatchRequest>,
-    answers: Streaming<WatchResponse>,
+    responses: Streaming<WatchResponse>,
 }
 
 impl Watchers {
@@ -93,12 +94,12 @@ impl Watchers {
         Self {
             client,
             watchers: Vec::new(),
-            orders: VecDeque::new(),
+            queue: VecDeque::new(),
             creating: None,
             stream: None,
-            place: 0,
-            news: VecDeque::new(),
-            is_refused: false,
+            next_endpoint: 0,
+            updates: VecDeque::new(),
+            token_rejected: false,
             waits_for_leader: false,
         }
     }
@@ -113,22 +114,22 @@ impl Watchers {
 
     /// Adds a watcher.
     pub fn add(&mut self, request: WatchCreateRequest) {
-        self.orders.push_back(Order::Create(self.watchers.len()));
+        self.queue.push_back(QueuedRequest::Create(self.watchers.len()));
         self.watchers.push(Watcher { request, state: State::New });
-        self.send_orders();
+        self.send_queued();
     }
 
     /// Requests a progress notification for all watchers.
     pub fn ask_progress(&mut self) {
-        self.orders.push_back(Order::Progress);
-        self.send_orders();
+        self.queue.push_back(QueuedRequest::Progress);
+        self.send_queued();
     }
 
     /// Waits for the next message, or forever if no watcher is left. This is cancel safe.
-    pub async fn next(&mut self) -> News {
+    pub async fn next(&mut self) -> WatchUpdate {
         loop {
-            if let Some(news) = self.news.pop_front() {
-                return news;
+            if let Some(update) = self.updates.pop_front() {
+                return update;
             }
             if self.watchers.iter().all(|watcher| watcher.state == State::Ended) {
                 std::future::pending::<()>().await;
@@ -137,8 +138,8 @@ impl Watchers {
                 self.open().await;
                 continue;
             };
-            match stream.answers.message().await {
-                Ok(Some(answer)) => self.take(answer),
+            match stream.responses.message().await {
+                Ok(Some(response)) => self.on_response(response),
                 Ok(None) => self.stream_ended(None).await,
                 Err(status) => self.stream_ended(Some(status)).await,
             }
@@ -146,25 +147,25 @@ impl Watchers {
     }
 
     async fn open(&mut self) {
-        let Connected { channel, place } = match self.client.connect(self.place).await {
+        let Connected { channel, place } = match self.client.connect(self.next_endpoint).await {
             Ok(connected) => connected,
             Err(status) => return self.stream_ended(Some(status)).await,
         };
-        self.place = place;
+        self.next_endpoint = place;
         self.queue_creations();
         let (requests, outgoing) = unbounded_channel();
         // Queue the first request now, because some servers send nothing until they get one.
-        self.creating = send_until_creation(&self.watchers, &mut self.orders, &requests);
+        self.creating = send_until_creation(&self.watchers, &mut self.queue, &requests);
         let outgoing = client::with_leader(UnboundedReceiverStream::new(outgoing));
         let mut service = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
         // A member that is not ready would block the call indefinitely.
-        let patience = self.client.patience().unwrap_or(Duration::MAX);
-        let Ok(opened) = tokio::time::timeout(patience, service.watch(outgoing)).await else {
+        let timeout = self.client.failover_timeout().unwrap_or(Duration::MAX);
+        let Ok(opened) = tokio::time::timeout(timeout, service.watch(outgoing)).await else {
             return self.stream_ended(None).await;
         };
         match opened {
-            Ok(answers) => {
-                self.stream = Some(Stream { requests, answers: answers.into_inner() });
+            Ok(responses) => {
+                self.stream = Some(Stream { requests, responses: responses.into_inner() });
             }
             // There is no leader at the moment: the next endpoint is tried.
             Err(status) if is_leaderless(&status) => self.stream_ended(None).await,
@@ -175,19 +176,19 @@ impl Watchers {
     /// Queues the creation of all watchers, for a new stream.
     fn queue_creations(&mut self) {
         self.creating = None;
-        self.orders.retain(|order| matches!(order, Order::Progress));
+        self.queue.retain(|queued| matches!(queued, QueuedRequest::Progress));
         for (number, watcher) in self.watchers.iter_mut().enumerate().rev() {
             if watcher.state != State::Ended {
                 watcher.state = State::New;
-                self.orders.push_front(Order::Create(number));
+                self.queue.push_front(QueuedRequest::Create(number));
             }
         }
     }
 
-    fn send_orders(&mut self) {
+    fn send_queued(&mut self) {
         if let (Some(stream), None) = (&self.stream, self.creating) {
             let requests = &stream.requests;
-            self.creating = send_until_creation(&self.watchers, &mut self.orders, requests);
+            self.creating = send_until_creation(&self.watchers, &mut self.queue, requests);
         }
     }
 
@@ -195,80 +196,80 @@ impl Watchers {
     /// unless `waits_for_leader` is set, since the server has already waited for one.
     async fn stream_ended(&mut self, status: Option<Status>) {
         self.stream = None;
-        self.place += 1;
+        self.next_endpoint += 1;
         match status.filter(|status| !(self.waits_for_leader && is_leaderless(status))) {
-            Some(status) if self.is_first_refusal(status.message()) => {}
+            Some(status) if self.retry_with_new_token(status.message()) => {}
             Some(status) if !self.client.is_transient(&status) || is_leaderless(&status) => {
                 for number in 0..self.watchers.len() {
-                    self.refuse(number, error_text(&status));
+                    self.cancel(number, error_text(&status));
                 }
             }
             Some(_) | None => tokio::time::sleep(client::PAUSE).await,
         }
     }
 
-    fn take(&mut self, answer: WatchResponse) {
-        if answer.created {
-            self.take_created(answer);
-            self.send_orders();
+    fn on_response(&mut self, response: WatchResponse) {
+        if response.created {
+            self.on_created(response);
+            self.send_queued();
             return;
         }
         for (number, watcher) in self.watchers.iter_mut().enumerate() {
-            let State::Runs(id) = watcher.state else { continue };
-            if answer.watch_id == EVERYONE || answer.watch_id == id {
-                watcher.advance(&answer);
-                self.news.push_back(News { watcher: number, answer: answer.clone() });
+            let State::Running(id) = watcher.state else { continue };
+            if response.watch_id == ALL_WATCHERS || response.watch_id == id {
+                watcher.advance(&response);
+                self.updates.push_back(WatchUpdate { watcher: number, answer: response.clone() });
             }
         }
     }
 
-    fn take_created(&mut self, answer: WatchResponse) {
+    fn on_created(&mut self, response: WatchResponse) {
         let Some(number) = self.creating.take() else { return };
-        if answer.canceled && self.is_first_refusal(&answer.cancel_reason) {
+        if response.canceled && self.retry_with_new_token(&response.cancel_reason) {
             self.stream = None;
             return;
         }
-        if answer.canceled {
-            self.refuse(number, answer.cancel_reason);
+        if response.canceled {
+            self.cancel(number, response.cancel_reason);
             return;
         }
-        self.is_refused = false;
+        self.token_rejected = false;
         let watcher = &mut self.watchers[number];
-        watcher.state = State::Runs(answer.watch_id);
+        watcher.state = State::Running(response.watch_id);
         if watcher.request.start_revision == 0 {
-            watcher.request.start_revision = client::revision(answer.header) + 1;
+            watcher.request.start_revision = client::revision(response.header) + 1;
         }
     }
 
     /// Discards a rejected token and returns true, unless the previous token was rejected too.
-    fn is_first_refusal(&mut self, reason: &str) -> bool {
-        let is_first = !self.is_refused && self.client.drop_refused_token(reason);
-        self.is_refused |= is_first;
+    fn retry_with_new_token(&mut self, reason: &str) -> bool {
+        let is_first = !self.token_rejected && self.client.drop_refused_token(reason);
+        self.token_rejected |= is_first;
         is_first
     }
 
     /// Cancels a watcher with a locally generated response, which has no header.
-    fn refuse(&mut self, number: usize, cancel_reason: String) {
+    fn cancel(&mut self, number: usize, cancel_reason: String) {
         let watcher = &mut self.watchers[number];
         if watcher.state == State::Ended {
             return;
         }
         watcher.state = State::Ended;
-        let answer = WatchResponse { canceled: true, cancel_reason, ..WatchResponse::default() };
-        self.news.push_back(News { watcher: number, answer });
+        let response = WatchResponse { canceled: true, cancel_reason, ..WatchResponse::default() };
+        self.updates.push_back(WatchUpdate { watcher: number, answer: response });
     }
 }
 
 impl Watcher {
-    fn advance(&mut self, answer: &WatchResponse) {
-        let last = answer.events.last().and_then(|event| event.kv.as_ref());
-        if answer.canceled {
+    fn advance(&mut self, response: &WatchResponse) {
+        let last = response.events.last().and_then(|event| event.kv.as_ref());
+        if response.canceled {
             self.state = State::Ended;
-        } else if let Some(pair) = last {
-            self.request.start_revision = pair.mod_revision + 1;
+        } else if let Some(kv) = last {
+            self.request.start_revision = kv.mod_revision + 1;
         } else {
             // A progress notification: all events up to this revision were delivered.
-            let next = client::revision(answer.header) + 1;
+            let next = client::revision(response.header) + 1;
             self.request.start_revision = next.max(self.request.start_revision);
         }
     }
@@ -277,15 +278,17 @@ impl Watcher {
 /// Sends queued requests up to and including the first creation, and returns its watcher.
 fn send_until_creation(
     watchers: &[Watcher],
-    orders: &mut VecDeque<Order>,
+    queue: &mut VecDeque<QueuedRequest>,
     requests: &UnboundedSender<WatchRequest>,
 ) -> Option<usize> {
-    while let Some(order) = orders.pop_front() {
-        let (union, creating) = match order {
-            Order::Create(number) => {
+    while let Some(queued) = queue.pop_front() {
+        let (union, creating) = match queued {
+            QueuedRequest::Create(number) => {
                 (RequestUnion::CreateRequest(watchers[number].request.clone()), Some(number))
             }
-            Order::Progress => (RequestUnion::ProgressRequest(WatchProgressRequest {}), None),
+            QueuedRequest::Progress => {
+                (RequestUnion::ProgressRequest(WatchProgressRequest {}), None)
+            }
         };
         // If the stream is closed, the next read reports the error.
         let _ = requests.send(WatchRequest { request_union: Some(union) });

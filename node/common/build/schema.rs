@@ -4,7 +4,7 @@
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind};
 use tonic_prost_build::FileDescriptorSet;
 
-/// Generates the `MESSAGES` and `METHODS` tables. Messages are referenced by index.
+/// Generates the `MESSAGE_SLACK` and `METHODS` tables. Messages are referenced by index.
 pub fn tables(services: &[&FileDescriptorSet]) -> Result<String, Box<dyn std::error::Error>> {
     let mut pool = DescriptorPool::new();
     for files in services {
@@ -12,12 +12,12 @@ pub fn tables(services: &[&FileDescriptorSet]) -> Result<String, Box<dyn std::er
     }
     let names: Vec<String> =
         pool.all_messages().map(|message| message.full_name().to_owned()).collect();
-    let place = |name: &str| {
+    let index_of = |name: &str| {
         names.iter().position(|other| other == name).expect("the message is in the descriptor pool")
     };
     let messages = pool.all_messages().map(|message| {
         assert!(message.fields().len() <= 64, "the JSON gateway has a bit for each field");
-        let fields = message.fields().map(|field| describe(&field, place));
+        let fields = message.fields().map(|field| field_entry(&field, index_of));
         format!("Message {{ fields: &[{}] }},\n", fields.collect::<String>())
     });
     let methods = pool.services().flat_map(|service| service.methods().collect::<Vec<_>>());
@@ -27,8 +27,8 @@ pub fn tables(services: &[&FileDescriptorSet]) -> Result<String, Box<dyn std::er
              takes_stream: {}, is_stream: {} }},\n",
             method.parent_service().full_name(),
             method.name(),
-            place(method.input().full_name()),
-            place(method.output().full_name()),
+            index_of(method.input().full_name()),
+            index_of(method.output().full_name()),
             method.is_client_streaming(),
             method.is_server_streaming(),
         )
@@ -43,9 +43,9 @@ pub fn tables(services: &[&FileDescriptorSet]) -> Result<String, Box<dyn std::er
     ))
 }
 
-fn describe(field: &FieldDescriptor, place: impl Fn(&str) -> usize) -> String {
+fn field_entry(field: &FieldDescriptor, index_of: impl Fn(&str) -> usize) -> String {
     let kind = match field.kind() {
-        Kind::Message(message) => format!("Message({})", place(message.full_name())),
+        Kind::Message(message) => format!("Message({})", index_of(message.full_name())),
         Kind::Enum(values) => {
             let values =
                 values.values().map(|value| format!("({:?}, {})", value.name(), value.number()));
@@ -61,10 +61,10 @@ fn describe(field: &FieldDescriptor, place: impl Fn(&str) -> usize) -> String {
         other => panic!("{}: the JSON gateway does not know {other:?} yet", field.full_name()),
     };
     assert!(!field.is_map(), "{}: the JSON gateway does not know maps yet", field.full_name());
-    let choice = field.containing_oneof().map(|choice| choice.full_name().to_owned());
+    let oneof = field.containing_oneof().map(|oneof| oneof.full_name().to_owned());
     format!(
         "Field {{ number: {}, name: {:?}, json_name: {:?}, kind: Kind::{kind}, is_list: {}, \
-         choice: {choice:?} }}, ",
+         choice: {oneof:?} }}, ",
         field.number(),
         field.name(),
         field.json_name(),

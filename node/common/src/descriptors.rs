@@ -23,11 +23,11 @@ pub fn raise() -> Result<(), String> {
 /// Checks that the limit is high enough for a member.
 pub fn check() -> Result<(), String> {
     let limit = limit();
-    Shares::of(limit).map(drop).map_err(|few| {
+    Shares::of(limit).map(drop).map_err(|error| {
         format!(
             "the open file limit is {limit}, but a member needs at least {}: raise the limit \
              (ulimit -n, or LimitNOFILE= in systemd)",
-            few.enough
+            error.enough
         )
     })
 }
@@ -35,7 +35,7 @@ pub fn check() -> Result<(), String> {
 /// Returns the file descriptor budgets for the current limit, or for the required minimum if the
 /// limit has dropped below it.
 pub fn shares() -> Shares {
-    Shares::of(limit()).or_else(|few| Shares::of(few.enough)).expect("the minimum is enough")
+    Shares::of(limit()).or_else(|error| Shares::of(error.enough)).expect("the minimum is enough")
 }
 
 /// Returns the soft limit, or `usize::MAX` if unlimited.

@@ -8,7 +8,7 @@ use std::path::Path;
 /// Durably creates a directory and any missing parents, with mode 0700.
 pub fn make_directory(directory: &Path) -> io::Result<()> {
     let directory = std::path::absolute(directory)?;
-    let missing = directory.ancestors().take_while(|above| !above.exists()).count();
+    let missing = directory.ancestors().take_while(|ancestor| !ancestor.exists()).count();
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
     let mut parents = directory.ancestors().skip(1).take(missing);
     parents.try_for_each(|parent| match sync_directory(parent) {
@@ -25,16 +25,16 @@ pub fn sync_directory(directory: &Path) -> io::Result<()> {
 
 /// Removes a file if it exists.
 pub fn remove_if_there(path: &Path) -> io::Result<()> {
-    unless_missing(fs::remove_file(path))
+    ignore_not_found(fs::remove_file(path))
 }
 
 /// Removes a directory and its contents if it exists.
 pub fn remove_all_if_there(directory: &Path) -> io::Result<()> {
-    unless_missing(fs::remove_dir_all(directory))
+    ignore_not_found(fs::remove_dir_all(directory))
 }
 
-fn unless_missing(removed: io::Result<()>) -> io::Result<()> {
-    match removed {
+fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
+    match result {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// `strconv.ParseInt` with base 0: decimal, or hex, octal and binary by their prefix. Underscores
 /// may separate digits.
 pub fn parse_int(text: &str) -> Result<i64, String> {
-    let (negative, magnitude) = signed(text);
+    let (negative, magnitude) = split_sign(text);
     let lower = magnitude.to_ascii_lowercase();
     let (radix, digits) = if let Some(digits) = lower.strip_prefix("0x") {
         (16, digits)
@@ -22,31 +22,32 @@ pub fn parse_int(text: &str) -> Result<i64, String> {
     };
     let is_separated = !lower.starts_with('_') && !lower.ends_with('_') && !lower.contains("__");
     let digits = if is_separated { &digits.replace('_', "") } else { digits };
-    integer(text, negative, digits, radix)
+    parse_digits(text, negative, digits, radix)
 }
 
 /// `strconv.ParseUint` with base 0, limited to the range of `i64`.
 pub fn parse_unsigned(text: &str) -> Result<i64, String> {
     let is_signed = text.starts_with(['-', '+']);
-    let number = if is_signed { integer(text, false, "", 10) } else { parse_int(text) };
-    number.map_err(|why| why.replacen("ParseInt", "ParseUint", 1))
+    let number = if is_signed { parse_digits(text, false, "", 10) } else { parse_int(text) };
+    number.map_err(|reason| reason.replacen("ParseInt", "ParseUint", 1))
 }
 
 /// `strconv.ParseInt` with base 10.
 pub fn parse_decimal(text: &str) -> Result<i64, String> {
-    let (negative, digits) = signed(text);
-    integer(text, negative, digits, 10)
+    let (negative, digits) = split_sign(text);
+    parse_digits(text, negative, digits, 10)
 }
 
 /// `strconv.ParseInt` with base 16 and no prefix, as used for lease IDs.
 pub fn parse_hex(text: &str) -> Result<i64, String> {
-    let (negative, digits) = signed(text);
-    integer(text, negative, digits, 16)
+    let (negative, digits) = split_sign(text);
+    parse_digits(text, negative, digits, 16)
 }
 
 /// `strconv.ParseUint` with base 16, as used for member IDs.
 pub fn parse_unsigned_hex(text: &str) -> Result<u64, String> {
-    let failed = |why| format!("strconv.ParseUint: parsing {}: {why}", quote(text.as_bytes()));
+    let failed =
+        |reason| format!("strconv.ParseUint: parsing {}: {reason}", quote(text.as_bytes()));
     if text.is_empty() || !text.chars().all(|digit| digit.is_ascii_hexdigit()) {
         return Err(failed("invalid syntax"));
     }
@@ -58,15 +59,15 @@ pub fn padded_hex(id: i64) -> String {
     if id < 0 { format!("-{:015x}", id.unsigned_abs()) } else { format!("{id:016x}") }
 }
 
-fn signed(text: &str) -> (bool, &str) {
+fn split_sign(text: &str) -> (bool, &str) {
     match text.strip_prefix('-') {
         Some(rest) => (true, rest),
         None => (false, text.strip_prefix('+').unwrap_or(text)),
     }
 }
 
-fn integer(text: &str, negative: bool, digits: &str, radix: u32) -> Result<i64, String> {
-    let failed = |why| format!("strconv.ParseInt: parsing {}: {why}", quote(text.as_bytes()));
+fn parse_digits(text: &str, negative: bool, digits: &str, radix: u32) -> Result<i64, String> {
+    let failed = |reason| format!("strconv.ParseInt: parsing {}: {reason}", quote(text.as_bytes()));
     if digits.is_empty() || !digits.chars().all(|digit| digit.is_digit(radix)) {
         return Err(failed("invalid syntax"));
     }
@@ -207,15 +208,15 @@ pub fn unquote(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     if *quote != b'"' {
         return None;
     }
-    let mut plain = Vec::new();
+    let mut unquoted = Vec::new();
     loop {
         match rest {
-            [b'"', behind @ ..] => return Some((plain, behind)),
-            [b'\\', letter, behind @ ..] => rest = unescape(*letter, behind, &mut plain)?,
+            [b'"', tail @ ..] => return Some((unquoted, tail)),
+            [b'\\', letter, tail @ ..] => rest = unescape(*letter, tail, &mut unquoted)?,
             [] | [b'\\'] | [b'\n', ..] => return None,
-            [byte, behind @ ..] => {
-                plain.push(*byte);
-                rest = behind;
+            [byte, tail @ ..] => {
+                unquoted.push(*byte);
+                rest = tail;
             }
         }
     }
@@ -223,42 +224,42 @@ pub fn unquote(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
 
 /// Reads the rest of an escape sequence whose backslash and `letter` were read. Returns the text
 /// after it.
-fn unescape<'a>(letter: u8, rest: &'a [u8], plain: &mut Vec<u8>) -> Option<&'a [u8]> {
+fn unescape<'a>(letter: u8, rest: &'a [u8], unquoted: &mut Vec<u8>) -> Option<&'a [u8]> {
     let digits = match letter {
         b'x' => 2,
         b'u' => 4,
         b'U' => 8,
         b'0'..=b'7' => {
-            let (more, behind) = rest.split_at_checked(2)?;
-            plain.push(u8::try_from(number(&[&[letter], more].concat(), 8)?).ok()?);
-            return Some(behind);
+            let (more, tail) = rest.split_at_checked(2)?;
+            unquoted.push(u8::try_from(parse_escape_code(&[&[letter], more].concat(), 8)?).ok()?);
+            return Some(tail);
         }
-        b'a' => return push_escaped(b'\x07', rest, plain),
-        b'b' => return push_escaped(b'\x08', rest, plain),
-        b'f' => return push_escaped(b'\x0c', rest, plain),
-        b'n' => return push_escaped(b'\n', rest, plain),
-        b'r' => return push_escaped(b'\r', rest, plain),
-        b't' => return push_escaped(b'\t', rest, plain),
-        b'v' => return push_escaped(b'\x0b', rest, plain),
-        b'\\' | b'"' => return push_escaped(letter, rest, plain),
+        b'a' => return push_escaped(b'\x07', rest, unquoted),
+        b'b' => return push_escaped(b'\x08', rest, unquoted),
+        b'f' => return push_escaped(b'\x0c', rest, unquoted),
+        b'n' => return push_escaped(b'\n', rest, unquoted),
+        b'r' => return push_escaped(b'\r', rest, unquoted),
+        b't' => return push_escaped(b'\t', rest, unquoted),
+        b'v' => return push_escaped(b'\x0b', rest, unquoted),
+        b'\\' | b'"' => return push_escaped(letter, rest, unquoted),
         _ => return None,
     };
-    let (code, behind) = rest.split_at_checked(digits)?;
-    let code = number(code, 16)?;
+    let (code, tail) = rest.split_at_checked(digits)?;
+    let code = parse_escape_code(code, 16)?;
     if letter == b'x' {
-        plain.push(u8::try_from(code).ok()?);
+        unquoted.push(u8::try_from(code).ok()?);
     } else {
-        plain.extend(char::from_u32(code)?.encode_utf8(&mut [0; 4]).bytes());
+        unquoted.extend(char::from_u32(code)?.encode_utf8(&mut [0; 4]).bytes());
     }
-    Some(behind)
+    Some(tail)
 }
 
-fn push_escaped<'a>(byte: u8, rest: &'a [u8], plain: &mut Vec<u8>) -> Option<&'a [u8]> {
-    plain.push(byte);
+fn push_escaped<'a>(byte: u8, rest: &'a [u8], unquoted: &mut Vec<u8>) -> Option<&'a [u8]> {
+    unquoted.push(byte);
     Some(rest)
 }
 
-fn number(digits: &[u8], radix: u32) -> Option<u32> {
+fn parse_escape_code(digits: &[u8], radix: u32) -> Option<u32> {
     let digits = std::str::from_utf8(digits).ok().filter(|text| !text.starts_with('+'))?;
     u32::from_str_radix(digits, radix).ok()
 }
@@ -283,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn integers_take_prefixes_and_tell_what_is_wrong() {
+    fn integer_prefixes_and_errors_match_go() {
         let good = [("0", 0), ("-7", -7), ("+7", 7), ("0x1F", 31), ("010", 8), ("0b11", 3)];
         for (text, number) in good {
             assert_eq!(parse_int(text), Ok(number), "{text}");
@@ -292,8 +293,11 @@ mod tests {
         assert!(["_1", "1_", "1__0"].iter().all(|text| parse_int(text).is_err()));
         let bad = parse_int("abc").unwrap_err();
         assert_eq!(bad, "strconv.ParseInt: parsing \"abc\": invalid syntax");
-        let far = parse_int("9223372036854775808").unwrap_err();
-        assert_eq!(far, "strconv.ParseInt: parsing \"9223372036854775808\": value out of range");
+        let overflow = parse_int("9223372036854775808").unwrap_err();
+        assert_eq!(
+            overflow,
+            "strconv.ParseInt: parsing \"9223372036854775808\": value out of range"
+        );
         assert_eq!(parse_hex("-a"), Ok(-10));
         assert!(parse_hex("0xa").is_err() && parse_decimal("0xa").is_err());
         let signed = parse_unsigned("-1").unwrap_err();
@@ -308,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_read_and_written() {
+    fn durations_are_parsed_and_formatted() {
         let millis = Duration::from_millis;
         let good = [("5s", 5000), ("1m30s", 90_000), ("1.5h", 5_400_000), ("250ms", 250)];
         for (text, span) in good {
@@ -335,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_are_those_of_go() {
+    fn quote_matches_go() {
         let quoted: [(&[u8], &str); 5] = [
             (b"a\"b\\", r#""a\"b\\""#),
             (b"\x00\n\x7f", r#""\x00\n\x7f""#),
@@ -349,15 +353,15 @@ mod tests {
     }
 
     #[test]
-    fn strings_are_unquoted_as_go_does_it() {
+    fn unquote_matches_go() {
         let good: [(&[u8], &[u8], &[u8]); 4] = [
             (br#""a\"b\\" rest"#, b"a\"b\\", b" rest"),
             (br#""\x00\101\u00e9\U0001f600""#, "\0A\u{e9}\u{1f600}".as_bytes(), b""),
             (b"`\\q\"`x", b"\\q\"", b"x"),
             (b"\"\"", b"", b""),
         ];
-        for (text, plain, rest) in good {
-            assert_eq!(unquote(text), Some((plain.to_vec(), rest)));
+        for (text, unquoted, rest) in good {
+            assert_eq!(unquote(text), Some((unquoted.to_vec(), rest)));
         }
         let bad = [
             "",
@@ -377,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_have_two_digits_or_a_whole_part() {
+    fn sizes_are_rounded_to_si_units() {
         let sizes = [(0, "0 B"), (9, "9 B"), (24_576, "25 kB"), (2_147_483_648, "2.1 GB")];
         for (bytes, text) in sizes {
             assert_eq!(size(bytes), text);

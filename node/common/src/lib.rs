@@ -8,6 +8,7 @@
 pub mod causes;
 pub mod clock;
 pub mod command_line;
+mod compat;
 pub mod descriptors;
 pub mod fs;
 pub mod go;

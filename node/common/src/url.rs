@@ -8,6 +8,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::str::FromStr;
 
+pub use crate::compat::url::*;
+
 /// A valid `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`. Displays in
 /// normalized form.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -29,7 +31,7 @@ enum Scheme {
 
 /// Where a server listens.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Place {
+pub enum ListenAddress {
     /// A TCP address.
     Address(SocketAddr),
     /// The path of a Unix socket.
@@ -41,7 +43,7 @@ impl FromStr for Url {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.trim();
-        Self::read(text).map_err(|why| without_password(&why, text))
+        Self::parse_trimmed(text).map_err(|reason| without_password(&reason, text))
     }
 }
 
@@ -59,12 +61,12 @@ impl Url {
         format!("{scheme}://{credentials}{}", dial_address(rest)).parse()
     }
 
-    fn read(text: &str) -> Result<Self, String> {
+    fn parse_trimmed(text: &str) -> Result<Self, String> {
         if text.contains(" #") {
             return Err(format!("\"{text}\": a comment needs a line of its own"));
         }
         if let Some((scheme, path)) = socket_path(text) {
-            return Self::of_file(text, scheme, path);
+            return Self::from_socket_path(text, scheme, path);
         }
         let Some((scheme, rest)) = text.split_once("://") else {
             return Err(format!("\"{text}\" is not a valid URL: expected http://host:port"));
@@ -107,7 +109,7 @@ impl Url {
         Ok(Self { text, scheme, host: plain.to_owned(), port })
     }
 
-    fn of_file(text: &str, scheme: Scheme, path: &str) -> Result<Self, String> {
+    fn from_socket_path(text: &str, scheme: Scheme, path: &str) -> Result<Self, String> {
         if path.is_empty() {
             return Err(format!(
                 "\"{text}\" has no path: use unix:///run/quorate.sock, for example"
@@ -141,9 +143,9 @@ impl Url {
 
     /// Returns the address to bind. Rejects host names other than localhost, which could resolve to
     /// another machine.
-    pub fn listen_place(&self) -> Result<Place, String> {
+    pub fn bind_address(&self) -> Result<ListenAddress, String> {
         if self.is_file() {
-            return Ok(Place::File(PathBuf::from(&self.host)));
+            return Ok(ListenAddress::File(PathBuf::from(&self.host)));
         }
         if self.host != "localhost" && self.host.parse::<IpAddr>().is_err() {
             return Err(format!(
@@ -155,7 +157,7 @@ impl Url {
         let v4 = found.iter().find(|address| address.is_ipv4());
         v4.or(found.first())
             .copied()
-            .map(Place::Address)
+            .map(ListenAddress::Address)
             .ok_or_else(|| format!("\"{self}\": the host does not resolve"))
     }
 
@@ -229,30 +231,30 @@ fn with_default_host(address: &str, host: &str) -> String {
 
 /// Redacts possible credentials from an error message that quotes `value`. The log's own redaction
 /// handles only well-formed URLs.
-pub fn without_password(refusal: &str, value: &str) -> String {
-    let Some((before, _)) = value.rsplit_once('@') else { return refusal.to_owned() };
+pub fn without_password(error: &str, value: &str) -> String {
+    let Some((before, _)) = value.rsplit_once('@') else { return error.to_owned() };
     let is_scheme = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphabetic());
     let shown = match before.split_once("://") {
         Some((scheme, _)) if is_scheme(scheme) => format!("{scheme}://***@"),
         _ if before.contains(':') => "***@".to_owned(),
-        _ => return refusal.to_owned(),
+        _ => return error.to_owned(),
     };
-    refusal.replace(&format!("{before}@"), &shown)
+    error.replace(&format!("{before}@"), &shown)
 }
 
 /// Returns whether two URL lists are equal, either literally or after DNS resolution (BO-2).
-pub fn same_places(a: &[Url], b: &[Url]) -> bool {
+pub fn urls_are_equivalent(a: &[Url], b: &[Url]) -> bool {
     let sorted = |urls: &[Url]| {
         let mut texts: Vec<String> = urls.iter().map(Url::to_string).collect();
         texts.sort_unstable();
         texts
     };
     let resolved = |urls: &[Url]| {
-        let places = |url: &Url| {
+        let addresses = |url: &Url| {
             let scheme = url.scheme;
-            url.resolve().into_iter().map(move |place| (scheme, place)).collect::<Vec<_>>()
+            url.resolve().into_iter().map(move |address| (scheme, address)).collect::<Vec<_>>()
         };
-        let mut found: Vec<(Scheme, SocketAddr)> = urls.iter().flat_map(places).collect();
+        let mut found: Vec<(Scheme, SocketAddr)> = urls.iter().flat_map(addresses).collect();
         found.sort_unstable();
         found
     };
@@ -266,7 +268,7 @@ impl fmt::Display for Url {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for ListenAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Address(address) => write!(f, "{address}"),
@@ -281,7 +283,7 @@ mod tests {
     use crate::logging::without_credentials;
 
     #[test]
-    fn a_refused_url_says_what_would_be_right() {
+    fn parse_errors_suggest_a_correction() {
         for (text, part) in [
             ("localhost:2379", "http://host:port"),
             ("unixs:", "has no path"),
@@ -294,13 +296,13 @@ mod tests {
             ("http://h:1 # all", "a line of its own"),
             ("http://::1:2379", "use http://[::1]:2379"),
         ] {
-            let refusal = text.parse::<Url>().unwrap_err();
-            assert!(refusal.contains(part), "{text}: {refusal}");
+            let error = text.parse::<Url>().unwrap_err();
+            assert!(error.contains(part), "{text}: {error}");
         }
     }
 
     #[test]
-    fn a_password_is_no_part_of_the_host_and_no_refusal_has_it_where_the_log_would_show_it() {
+    fn password_is_excluded_from_host_and_logged_errors() {
         let url: Url = "https://ann:s@cret@h:1".parse().unwrap();
         assert_eq!((url.address(), &*url.to_string()), (("h", 1), "https://ann:s@cret@h:1"));
         for text in [
@@ -312,13 +314,13 @@ mod tests {
             "http://ann:se cret@h:1 # all",
             "http://se/cret@h:1",
         ] {
-            let refusal = text.parse::<Url>().unwrap_err();
-            assert!(!without_credentials(&refusal).contains("cret"), "{refusal}");
+            let error = text.parse::<Url>().unwrap_err();
+            assert!(!without_credentials(&error).contains("cret"), "{error}");
         }
     }
 
     #[test]
-    fn what_makes_no_difference_is_left_out() {
+    fn urls_are_normalized() {
         for text in [" http://h:1 ", "HTTP://h:1", "http://h:1/"] {
             assert_eq!(text.parse::<Url>().unwrap().to_string(), "http://h:1", "{text}");
         }
@@ -349,19 +351,19 @@ mod tests {
     }
 
     #[test]
-    fn places_are_the_same_whatever_their_names_but_not_with_another_scheme() {
+    fn equivalent_urls_share_address_and_scheme() {
         let urls = |text: &str| vec![text.parse::<Url>().unwrap()];
-        assert!(same_places(&urls("http://localhost:1"), &urls("http://127.0.0.1:1")));
-        assert!(!same_places(&urls("http://127.0.0.1:1"), &urls("https://127.0.0.1:1")));
+        assert!(urls_are_equivalent(&urls("http://localhost:1"), &urls("http://127.0.0.1:1")));
+        assert!(!urls_are_equivalent(&urls("http://127.0.0.1:1"), &urls("https://127.0.0.1:1")));
     }
 
     #[test]
     fn listening_takes_an_address_or_localhost() {
-        let place = |text: &str| text.parse::<Url>().unwrap().listen_place();
-        let at = |text: &str| Ok(Place::Address(text.parse().unwrap()));
-        assert_eq!(place("http://[::1]:23"), at("[::1]:23"));
-        assert_eq!(place("http://localhost:24"), at("127.0.0.1:24"));
-        assert!(place("http://example.com:24").unwrap_err().contains("not on a host name"));
-        assert_eq!(place("unix:///run/q.sock"), Ok(Place::File("/run/q.sock".into())));
+        let address = |text: &str| text.parse::<Url>().unwrap().bind_address();
+        let at = |text: &str| Ok(ListenAddress::Address(text.parse().unwrap()));
+        assert_eq!(address("http://[::1]:23"), at("[::1]:23"));
+        assert_eq!(address("http://localhost:24"), at("127.0.0.1:24"));
+        assert!(address("http://example.com:24").unwrap_err().contains("not on a host name"));
+        assert_eq!(address("unix:///run/q.sock"), Ok(ListenAddress::File("/run/q.sock".into())));
     }
 }

@@ -14,16 +14,16 @@ pub const OWN: &str = env!("CARGO_PKG_VERSION");
 
 /// Returns the output of `--version`. Scripts read the first line.
 pub fn banner() -> String {
-    let (system, processor) = (std::env::consts::OS, std::env::consts::ARCH);
-    format!("etcd Version: {ETCD}\nQuorate Version: {OWN}\nOS/Arch: {system}/{processor}\n")
+    let (os, arch) = (std::env::consts::OS, std::env::consts::ARCH);
+    format!("etcd Version: {ETCD}\nQuorate Version: {OWN}\nOS/Arch: {os}/{arch}\n")
 }
 
 /// Returns the body of `/version`. `cluster` is `None` until the cluster version is known. As in
 /// etcd, the storage version follows it.
 pub fn json(cluster: Option<ClusterVersion>) -> String {
-    let whole = cluster.map(|cluster| cluster.release.whole());
-    let (cluster, storage) = match &whole {
-        Some(whole) => (whole.as_str(), whole.as_str()),
+    let version = cluster.map(|cluster| cluster.release.to_semver());
+    let (cluster, storage) = match &version {
+        Some(version) => (version.as_str(), version.as_str()),
         None => ("not_decided", "unknown"),
     };
     format!("{{\"etcdserver\":\"{ETCD}\",\"etcdcluster\":\"{cluster}\",\"storage\":\"{storage}\"}}")
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_forms_are_of_one_release() {
+    fn release_matches_the_version_string() {
         assert_eq!(Release::parse(ETCD), Some(RELEASE));
     }
 }

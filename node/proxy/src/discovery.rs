@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_client::dns::{Domain, Record, Whom, server_of};
+use quorate_client::dns::{Domain, Record, SrvService, server_of};
 use quorate_common::go::parse_bool;
 use quorate_common::runtime::runtime;
 use quorate_common::stream::Stream;
@@ -40,11 +40,11 @@ pub struct DiscoveryFlags {
 }
 
 /// The timeout for connecting to a member, and for its TLS handshake.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Discovers the endpoints if `--discovery-srv` is set. `trusted` is the CA file for their
 /// certificates.
-pub fn find(
+pub fn discover(
     flags: &DiscoveryFlags,
     trusted: Option<PathBuf>,
 ) -> Result<Option<Vec<Endpoint>>, String> {
@@ -58,7 +58,7 @@ pub fn find(
     let runtime = runtime("discovery", 1)?;
     let found = runtime.block_on(search(&domain, flags, trusted));
     runtime.shutdown_background();
-    found.map(Some).map_err(|why| format!("--discovery-srv: {why}"))
+    found.map(Some).map_err(|reason| format!("--discovery-srv: {reason}"))
 }
 
 async fn search(
@@ -66,20 +66,20 @@ async fn search(
     flags: &DiscoveryFlags,
     trusted: Option<PathBuf>,
 ) -> Result<Vec<Endpoint>, String> {
-    let records = domain.records(Whom::Clients).await?;
+    let records = domain.records(SrvService::Clients).await?;
     let mut found = Vec::with_capacity(records.len());
     let options = Options { trusted, ..Options::default() };
     let client = Client::new(options, b"h2")?;
     for record in records {
-        let refusal = match (flags.insecure_discovery, record.is_secure) {
+        let rejection = match (flags.insecure_discovery, record.is_secure) {
             (true, _) => None,
             (false, false) => {
                 Some("it does not use TLS, and --insecure-discovery is not set".to_owned())
             }
-            (false, true) => distrust(&client, &record, &flags.discovery_srv).await,
+            (false, true) => verification_error(&client, &record, &flags.discovery_srv).await,
         };
-        match refusal {
-            Some(why) => tracing::warn!("ignoring endpoint {}: {why}", record.url()),
+        match rejection {
+            Some(reason) => tracing::warn!("ignoring endpoint {}: {reason}", record.url()),
             None => found.push(Endpoint {
                 address: Arc::from(record.url()),
                 priority: record.priority,
@@ -88,7 +88,7 @@ async fn search(
         }
     }
     if found.is_empty() {
-        let services = domain.services(Whom::Clients);
+        let services = domain.services(SrvService::Clients);
         return Err(format!(
             "no endpoint in {services} passed TLS verification; set --insecure-discovery to skip \
              it"
@@ -100,15 +100,15 @@ async fn search(
 
 /// Returns the TLS error if a reachable member fails verification. Its certificate may name either
 /// its host or the discovery domain.
-async fn distrust(client: &Client, record: &Record, domain: &str) -> Option<String> {
-    let mut refusal = None;
+async fn verification_error(client: &Client, record: &Record, domain: &str) -> Option<String> {
+    let mut rejection = None;
     for name in [&*record.host, domain] {
         let connected = TcpStream::connect((record.host.as_str(), record.port));
-        let Ok(Ok(stream)) = timeout(PATIENCE, connected).await else { return None };
-        match timeout(PATIENCE, client.connect(Stream::Tcp(stream), name)).await {
+        let Ok(Ok(stream)) = timeout(PROBE_TIMEOUT, connected).await else { return None };
+        match timeout(PROBE_TIMEOUT, client.connect(Stream::Tcp(stream), name)).await {
             Ok(Ok(_)) | Err(_) => return None,
-            Ok(Err(why)) => refusal = Some(why),
+            Ok(Err(reason)) => rejection = Some(reason),
         }
     }
-    refusal
+    rejection
 }

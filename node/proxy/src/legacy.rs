@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The dial timeout if the flag is 0.
 const NO_LIMIT: Duration = Duration::from_secs(24 * 60 * 60);
 /// The largest request size that a member can be configured with, plus overhead.
-const MESSAGE: usize = 33 << 20;
+const MAX_MESSAGE_BYTES: usize = 33 << 20;
 
 /// Runs the proxy until SIGTERM or SIGINT.
 pub fn run(config: &ProxyConfig) -> Result<(), String> {
@@ -36,7 +36,7 @@ pub fn run(config: &ProxyConfig) -> Result<(), String> {
     let runtime = runtime("search", 1)?;
     let found = runtime.block_on(async {
         tokio::select! {
-            found = members(config) => found.map(Some),
+            found = fetch_client_urls(config) => found.map(Some),
             signal = wait_for_signal() => signal.map(|_| None),
         }
     })?;
@@ -52,32 +52,32 @@ pub fn run(config: &ProxyConfig) -> Result<(), String> {
         dial_timeout: dial,
         command_timeout: dial,
         is_timeout_given: false,
-        keepalive_time: grpc::PING,
-        keepalive_timeout: grpc::PATIENCE_OF_PING,
+        keepalive_time: grpc::PING_INTERVAL,
+        keepalive_timeout: grpc::PING_TIMEOUT,
         login: None,
     };
     let limits = Http2 {
         streams: u32::MAX,
         ping: Some(Duration::from_secs(2 * 60 * 60)),
-        patience: grpc::PATIENCE_OF_PING,
+        patience: grpc::PING_TIMEOUT,
     };
     let listen = config.listen.clone();
     grpc::run(Config {
-        pause: config.failure_wait,
-        follow: Some(config.refresh.max(PAUSE)),
+        retry_delay: config.failure_wait,
+        sync_interval: Some(config.refresh.max(PAUSE)),
         is_readonly: config.is_readonly,
-        forwards_pages: true,
-        ..Config::plain(listen, tls.transpose()?, members, (limits, MESSAGE))
+        forwards_http: true,
+        ..Config::plain(listen, tls.transpose()?, members, (limits, MAX_MESSAGE_BYTES))
     })
 }
 
 /// Polls the peers until one returns the members' client URLs.
-async fn members(config: &ProxyConfig) -> Result<Vec<String>, String> {
+async fn fetch_client_urls(config: &ProxyConfig) -> Result<Vec<String>, String> {
     let is_secure = config.peers.iter().any(quorate_common::url::Url::is_secure);
     let options = config.peer_tls.options.clone();
     let tls = is_secure.then(|| Client::new(options, b"").map(Arc::new)).transpose()?;
     let dialer = Dialer { tls, source: None };
-    let mut is_told = false;
+    let mut has_warned = false;
     loop {
         for peer in &config.peers {
             match fetch_members(peer, &dialer).await {
@@ -88,13 +88,13 @@ async fn members(config: &ProxyConfig) -> Result<Vec<String>, String> {
                         return Ok(urls);
                     }
                 }
-                Err(why) if !is_told => {
-                    tracing::warn!("cannot get the member list from {peer}: {why}");
+                Err(error) if !has_warned => {
+                    tracing::warn!("cannot get the member list from {peer}: {error}");
                 }
                 Err(_) => {}
             }
         }
-        is_told = true;
+        has_warned = true;
         sleep(PAUSE).await;
     }
 }

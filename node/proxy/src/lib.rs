@@ -29,9 +29,9 @@ use self::flags::{GatewayCommand, GatewayLine, GrpcProxyCommand, GrpcProxyLine};
 
 /// Runs `quorate gateway` with the arguments after those two words.
 pub fn gateway(arguments: &[OsString]) -> ExitCode {
-    match parsed::<GatewayLine>("quorate gateway", arguments) {
+    match parse_args::<GatewayLine>("quorate gateway", arguments) {
         Ok(GatewayLine { command: Some(GatewayCommand::Start(flags)) }) => {
-            finish(log_from(LevelFilter::INFO).and_then(|()| tcp::run(&flags)))
+            finish(init_logging(LevelFilter::INFO).and_then(|()| tcp::run(&flags)))
         }
         Ok(GatewayLine { command: None }) => help::<GatewayLine>("quorate gateway"),
         Err(code) => code,
@@ -40,9 +40,9 @@ pub fn gateway(arguments: &[OsString]) -> ExitCode {
 
 /// Runs `quorate grpc-proxy` with the arguments after those two words.
 pub fn grpc_proxy(arguments: &[OsString]) -> ExitCode {
-    match parsed::<GrpcProxyLine>("quorate grpc-proxy", arguments) {
+    match parse_args::<GrpcProxyLine>("quorate grpc-proxy", arguments) {
         Ok(GrpcProxyLine { command: Some(GrpcProxyCommand::Start(flags)) }) => {
-            let started = log_from(flags.log_level()).and_then(|()| flags.check());
+            let started = init_logging(flags.log_level()).and_then(|()| flags.check());
             finish(started.and_then(grpc::run))
         }
         Ok(GrpcProxyLine { command: None }) => help::<GrpcProxyLine>("quorate grpc-proxy"),
@@ -51,7 +51,7 @@ pub fn grpc_proxy(arguments: &[OsString]) -> ExitCode {
 }
 
 /// Parses the arguments, or prints an error or the help and returns the exit code.
-fn parsed<Line: Parser>(program: &str, arguments: &[OsString]) -> Result<Line, ExitCode> {
+fn parse_args<Line: Parser>(program: &str, arguments: &[OsString]) -> Result<Line, ExitCode> {
     let arguments = command_line::normalize(&Line::command(), arguments);
     let words = std::iter::once(OsString::from(program)).chain(arguments);
     Line::try_parse_from(words).map_err(|error| {
@@ -73,14 +73,14 @@ fn help<Line: CommandFactory>(program: &'static str) -> ExitCode {
 fn finish(served: Result<(), String>) -> ExitCode {
     match served {
         Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            logging::say_why(why);
+        Err(error) => {
+            logging::report_fatal(error);
             ExitCode::FAILURE
         }
     }
 }
 
-fn log_from(level: LevelFilter) -> Result<(), String> {
+fn init_logging(level: LevelFilter) -> Result<(), String> {
     let outputs = vec![Output::Stderr];
     logging::start(&LogConfig { level, format: None, outputs, rotation: None })
 }

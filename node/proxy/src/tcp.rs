@@ -26,54 +26,60 @@ use crate::clock::{Clock, ticks};
 use crate::discovery;
 use crate::flags::GatewayFlags;
 
-const DIAL: Duration = Duration::from_secs(5);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The retry delay if the flag is 0, as in etcd.
-const USUAL_PAUSE: Duration = Duration::from_secs(5 * 60);
+const DEFAULT_RETRY_DELAY: Duration = Duration::from_secs(5 * 60);
 /// The maximum interval between checks for endpoints to retry.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state that all connections share.
 struct Gateway {
     endpoints: Mutex<Endpoints>,
     clock: Clock,
-    pause: Duration,
+    retry_delay: Duration,
 }
 
 /// Runs the gateway until SIGTERM or SIGINT.
 pub fn run(flags: &GatewayFlags) -> Result<(), String> {
-    let own = resolve(&listen_address(&flags.listen_addr), "--listen-addr")?;
-    let found = discovery::find(&flags.discovery, flags.trusted_ca_file.clone())?;
+    let listen_addresses = resolve(&listen_address(&flags.listen_addr), "--listen-addr")?;
+    let found = discovery::discover(&flags.discovery, flags.trusted_ca_file.clone())?;
     let given = || flags.endpoints.iter().map(|address| Endpoint::new(address)).collect();
     let mut endpoints: Vec<Endpoint> = found.unwrap_or_else(given);
     for endpoint in &mut endpoints {
         endpoint.address = Arc::from(without_scheme(&endpoint.address));
         let address = &endpoint.address;
-        if resolve(address, "--endpoints")?.iter().any(|found| own.contains(found)) {
+        if resolve(address, "--endpoints")?.iter().any(|found| listen_addresses.contains(found)) {
             return Err(format!(
                 "--endpoints: {address} is the gateway's own address; list the members instead"
             ));
         }
     }
     descriptors::raise()?;
-    let pause = if flags.retry_delay.is_zero() { USUAL_PAUSE } else { flags.retry_delay };
+    let retry_delay =
+        if flags.retry_delay.is_zero() { DEFAULT_RETRY_DELAY } else { flags.retry_delay };
     let addresses: Vec<String> = endpoints.iter().map(|it| it.address.to_string()).collect();
-    let endpoints = Endpoints::new(endpoints, ticks(pause), u64::from(std::process::id()));
-    let gateway = Gateway { endpoints: Mutex::new(endpoints), clock: Clock::start(), pause };
+    let endpoints = Endpoints::new(endpoints, ticks(retry_delay), u64::from(std::process::id()));
+    let gateway = Gateway { endpoints: Mutex::new(endpoints), clock: Clock::start(), retry_delay };
     let runtime = runtime("gateway", 2)?;
-    let served = runtime.block_on(serve(Arc::new(gateway), own, &addresses.join(",")));
+    let served = runtime.block_on(serve(Arc::new(gateway), listen_addresses, &addresses.join(",")));
     // Open connections close when the process exits.
     runtime.shutdown_background();
     served
 }
 
-async fn serve(gateway: Arc<Gateway>, own: Vec<SocketAddr>, shown: &str) -> Result<(), String> {
-    let listener = TcpListener::bind(&own[..]).await;
-    let listener =
-        listener.map_err(|error| format!("--listen-addr: cannot listen on {}: {error}", own[0]))?;
+async fn serve(
+    gateway: Arc<Gateway>,
+    listen_addresses: Vec<SocketAddr>,
+    shown: &str,
+) -> Result<(), String> {
+    let listener = TcpListener::bind(&listen_addresses[..]).await;
+    let listener = listener.map_err(|error| {
+        format!("--listen-addr: cannot listen on {}: {error}", listen_addresses[0])
+    })?;
     tracing::info!(endpoints = shown, "ready to proxy client requests");
     systemd::notify(systemd::READY);
     tokio::spawn(systemd::watchdog());
-    tokio::spawn(Arc::clone(&gateway).try_failed());
+    tokio::spawn(Arc::clone(&gateway).probe_failed());
     tokio::select! {
         signal = wait_for_signal() => tracing::info!("stopping after {}", signal?),
         () = accept(&listener, &gateway) => {}
@@ -116,15 +122,15 @@ impl Gateway {
             let address = self.endpoints().next(&tried)?;
             match dial(&address).await {
                 Ok(stream) => {
-                    self.worked(&address);
+                    self.activate(&address);
                     return Some(stream);
                 }
                 Err(error) => {
                     if self.endpoints().failed(&address, self.clock.now()) {
-                        let pause = self.pause;
+                        let retry_delay = self.retry_delay;
                         tracing::warn!(
                             address = &*address,
-                            "deactivated endpoint; retrying in {pause:?}: {error}"
+                            "deactivated endpoint; retrying in {retry_delay:?}: {error}"
                         );
                     }
                     tried.push(address);
@@ -134,8 +140,8 @@ impl Gateway {
     }
 
     /// Periodically probes failed endpoints, and reactivates those that recovered.
-    async fn try_failed(self: Arc<Self>) {
-        let mut clock = interval(self.pause.min(LOOK));
+    async fn probe_failed(self: Arc<Self>) {
+        let mut clock = interval(self.retry_delay.min(CHECK_INTERVAL));
         loop {
             clock.tick().await;
             let due = self.endpoints().due(self.clock.now());
@@ -143,7 +149,7 @@ impl Gateway {
                 let gateway = Arc::clone(&self);
                 tokio::spawn(async move {
                     match dial(&address).await {
-                        Ok(_) => gateway.worked(&address),
+                        Ok(_) => gateway.activate(&address),
                         Err(error) => tracing::debug!("{address} is still unreachable: {error}"),
                     }
                 });
@@ -151,7 +157,7 @@ impl Gateway {
         }
     }
 
-    fn worked(&self, address: &str) {
+    fn activate(&self, address: &str) {
         if self.endpoints().worked(address) {
             tracing::info!(address, "activated");
         }
@@ -163,7 +169,7 @@ impl Gateway {
 }
 
 async fn dial(address: &str) -> io::Result<TcpStream> {
-    timeout(DIAL, TcpStream::connect(address)).await?
+    timeout(DIAL_TIMEOUT, TcpStream::connect(address)).await?
 }
 
 fn resolve(address: &str, flag: &str) -> Result<Vec<SocketAddr>, String> {

@@ -28,7 +28,7 @@ pub struct Disk {
 
 /// The error message of a failed file operation.
 #[derive(Debug)]
-pub struct Failed(String, io::Error);
+pub struct FileOpError(String, io::Error);
 
 impl Disk {
     pub fn new(directory: &Path) -> Self {
@@ -40,8 +40,8 @@ impl Disk {
     }
 
     /// Executes one operation. When it returns, a sync is durable.
-    pub fn execute(&mut self, op: &FileOp) -> Result<(), Failed> {
-        let done = match op {
+    pub fn execute(&mut self, op: &FileOp) -> Result<(), FileOpError> {
+        let result = match op {
             FileOp::Create { name, size, filled } => self.create(name, *size, *filled),
             FileOp::Write { name, offset, bytes } => {
                 self.file(name).and_then(|file| file.write_all_at(bytes, *offset))
@@ -51,11 +51,14 @@ impl Disk {
             FileOp::Remove { name } => self.remove(name),
             FileOp::SyncDir => retry(|| sync_directory(&self.directory)),
         };
-        done.map_err(|error| {
-            let what = describe(op);
+        result.map_err(|error| {
+            let action = describe(op);
             let full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
             let advice = if full { "; free disk space" } else { "" };
-            Failed(format!("cannot {what} in {}: {error}{advice}", self.directory.display()), error)
+            FileOpError(
+                format!("cannot {action} in {}: {error}{advice}", self.directory.display()),
+                error,
+            )
         })
     }
 
@@ -65,12 +68,12 @@ impl Disk {
         // Replace the file instead of truncating it, because another process may still have it
         // open.
         remove_if_there(&path)?;
-        let made = zeros(&path, size, filled);
-        if made.is_err() {
+        let created = create_zeroed(&path, size, filled);
+        if created.is_err() {
             // Free the space of any partial file. If that fails too, report the original error.
             let _ = fs::remove_file(&path);
         }
-        self.open.insert(name.to_owned(), made?);
+        self.open.insert(name.to_owned(), created?);
         Ok(())
     }
 
@@ -119,11 +122,11 @@ impl Disk {
 }
 
 impl ReadDisk for Disk {
-    type Error = Failed;
+    type Error = FileOpError;
 
-    fn list(&self) -> Result<Vec<String>, Failed> {
+    fn list(&self) -> Result<Vec<String>, FileOpError> {
         let failed = |error: io::Error| {
-            Failed(format!("cannot list {}: {error}", self.directory.display()), error)
+            FileOpError(format!("cannot list {}: {error}", self.directory.display()), error)
         };
         let mut names = Vec::new();
         // A read-only command cannot create a missing directory first.
@@ -136,20 +139,20 @@ impl ReadDisk for Disk {
         Ok(names)
     }
 
-    fn read(&self, name: &str) -> Result<Bytes, Failed> {
+    fn read(&self, name: &str) -> Result<Bytes, FileOpError> {
         let path = self.directory.join(name);
         let read = retry(|| fs::read(&path)).map(Bytes::from);
-        read.map_err(|error| Failed(format!("cannot read {}: {error}", path.display()), error))
+        read.map_err(|error| FileOpError(format!("cannot read {}: {error}", path.display()), error))
     }
 }
 
-impl std::fmt::Display for Failed {
+impl std::fmt::Display for FileOpError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for Failed {
+impl std::error::Error for FileOpError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         Some(&self.1)
     }
@@ -157,7 +160,7 @@ impl std::error::Error for Failed {
 
 /// Creates a file of zeros. If `filled` is set, they are actually written, so that later fsyncs
 /// need not update file system metadata.
-fn zeros(path: &Path, size: u64, filled: bool) -> io::Result<File> {
+fn create_zeroed(path: &Path, size: u64, filled: bool) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create_new(true).mode(0o600);
     let mut file = retry(|| options.open(path))?;
@@ -166,11 +169,11 @@ fn zeros(path: &Path, size: u64, filled: bool) -> io::Result<File> {
     if !filled && platform::allocate(&file, size).is_ok() {
         return Ok(file);
     }
-    let mut left = size;
-    while left > 0 {
-        let chunk = usize::try_from(left).unwrap_or(usize::MAX).min(ZEROS.len());
+    let mut remaining = size;
+    while remaining > 0 {
+        let chunk = usize::try_from(remaining).unwrap_or(usize::MAX).min(ZEROS.len());
         file.write_all(&ZEROS[..chunk])?;
-        left -= chunk as u64;
+        remaining -= chunk as u64;
     }
     Ok(file)
 }

@@ -188,7 +188,7 @@ fn unwind() -> ! {
 }
 
 /// Reports the size of the keyspace to the process.
-pub fn note_store_size(bytes: u64) {
+pub fn report_store_size(bytes: u64) {
     if let Some(hooks) = current().and_then(|supervisor| supervisor.hooks) {
         (hooks.on_store_size)(bytes);
     }

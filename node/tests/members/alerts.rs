@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::common::etcd::can_run;
-use crate::common::{Server, ended};
+use crate::common::{Server, run_to_exit};
 
 const RULES: &str = include_str!("../../packaging/alerts.yml");
 
@@ -15,7 +15,7 @@ fn promtool_accepts_the_rules_and_their_tests() {
     let mut promtool = Command::new("promtool");
     promtool.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging"));
     promtool.args(["test", "rules", "alerts_test.yml"]);
-    let (code, output) = ended(promtool);
+    let (code, output) = run_to_exit(promtool);
     assert_eq!(code, Some(0), "{output}");
     let tests = include_str!("../../packaging/alerts_test.yml");
     for alert in RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
@@ -29,12 +29,13 @@ fn a_member_exports_every_metric_in_the_rules() {
     member.run();
     // This metric appears with the first alarm.
     member.post("/v3/maintenance/alarm", r#"{"action":"ACTIVATE","alarm":"NOSPACE"}"#);
-    let (_, page) = member.get("/metrics");
+    let (_, metrics) = member.get("/metrics");
     let is_metric = |word: &&str| {
         ["etcd_", "quorate_", "grpc_server_", "os_"].iter().any(|prefix| word.starts_with(prefix))
     };
     let words = RULES.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    let is_exported = |name: &str| page.lines().any(|it| it.split(['{', ' ']).next() == Some(name));
+    let is_exported =
+        |name: &str| metrics.lines().any(|it| it.split(['{', ' ']).next() == Some(name));
     let missing: Vec<&str> = words.filter(is_metric).filter(|name| !is_exported(name)).collect();
     assert!(missing.is_empty(), "{missing:?}");
 }

@@ -5,13 +5,13 @@ use std::process::Command;
 
 use crate::common::cluster::start_all;
 use crate::common::etcd::Release;
-use crate::common::{Server, ended, quorate};
+use crate::common::{Server, quorate, run_to_exit};
 
 /// Runs a command that must succeed, and returns its output.
-pub fn shown(program: &[&str], endpoint: &str, line: &str) -> String {
+pub fn checked_output(program: &[&str], endpoint: &str, line: &str) -> String {
     let mut command = Command::new(program[0]);
     command.args(&program[1..]).env("ETCDCTL_API", "3").env("ETCDCTL_ENDPOINTS", endpoint);
-    let (code, text) = ended({
+    let (code, text) = run_to_exit({
         command.args(line.split(' '));
         command
     });
@@ -21,11 +21,11 @@ pub fn shown(program: &[&str], endpoint: &str, line: &str) -> String {
 
 /// Writes test data: overwritten, large and deleted keys, a compaction, a lease, users and roles.
 pub fn fill(endpoint: &str) {
-    let ctl = |line: &str| shown(&["etcdctl"], endpoint, line);
+    let ctl = |line: &str| checked_output(&["etcdctl"], endpoint, line);
     // Our own client starts in a third of the time.
     let own = [env!("CARGO_BIN_EXE_quorate"), "ctl"];
     for n in 0..300 {
-        shown(&own, endpoint, &format!("put k{:03} {}", n % 200, "v".repeat(n * 7)));
+        checked_output(&own, endpoint, &format!("put k{:03} {}", n % 200, "v".repeat(n * 7)));
     }
     let granted = ctl("lease grant 5000");
     let lease = granted.split(' ').nth(1).unwrap();
@@ -47,14 +47,14 @@ pub fn fill(endpoint: &str) {
 /// Returns the state that a restore must preserve: key-values at two revisions, auth data, the hash
 /// and a lease's keys.
 pub fn content(endpoint: &str) -> Vec<String> {
-    let ctl = |line: &str| shown(&["etcdctl"], endpoint, line);
-    let pairs = |line: &str| {
+    let ctl = |line: &str| checked_output(&["etcdctl"], endpoint, line);
+    let kvs = |line: &str| {
         let text = ctl(&format!("{line} -w json"));
         text[text.find("\"kvs\"").unwrap()..].to_owned()
     };
     let mut all = vec![
-        pairs("get ! --from-key=true"),
-        pairs("get k --prefix=true --rev=200"),
+        kvs("get ! --from-key=true"),
+        kvs("get k --prefix=true --rev=200"),
         ctl("role get dev"),
         ctl("user get ann"),
         ctl("user list"),
@@ -72,8 +72,8 @@ pub fn restored(release: &Release, file: &Path) -> Server {
     let mut etcd = Server::single().into_program(&release.server);
     let mut restore = Command::new(&release.tool);
     restore.env("ETCDCTL_API", "3").args(["snapshot", "restore"]).arg(file);
-    restore.args(etcd.founding_flags());
-    let (code, text) = ended(restore);
+    restore.args(etcd.bootstrap_flags());
+    let (code, text) = run_to_exit(restore);
     assert_eq!(code, Some(0), "{text}");
     etcd.run();
     etcd
@@ -81,15 +81,19 @@ pub fn restored(release: &Release, file: &Path) -> Server {
 
 #[test]
 fn etcd_3_4_goes_on_from_a_backup() {
-    Release::installed("etcd_3_4_goes_on_from_a_backup").iter().for_each(goes_on);
+    Release::installed("etcd_3_4_goes_on_from_a_backup")
+        .iter()
+        .for_each(assert_etcd_restores_backup);
 }
 
 #[test]
 fn etcd_3_5_goes_on_from_a_backup() {
-    Release::three_five("etcd_3_5_goes_on_from_a_backup").iter().for_each(goes_on);
+    Release::three_five("etcd_3_5_goes_on_from_a_backup")
+        .iter()
+        .for_each(assert_etcd_restores_backup);
 }
 
-fn goes_on(release: &Release) {
+fn assert_etcd_restores_backup(release: &Release) {
     let mut members = Server::cluster(3);
     start_all(&mut members);
     let endpoint = members[1].client_url.clone();
@@ -99,20 +103,24 @@ fn goes_on(release: &Release) {
         [("ours", &[env!("CARGO_BIN_EXE_quorate"), "ctl"][..]), ("theirs", &[&release.client])]
     {
         let file = directory.path().join(name);
-        let saved = shown(program, &endpoint, &format!("snapshot save {}", file.display()));
+        let saved =
+            checked_output(program, &endpoint, &format!("snapshot save {}", file.display()));
         assert!(saved.contains(&format!("Snapshot saved at {}", file.display())), "{saved}");
         // etcd's `snapshot status` checks every page of the file.
-        let status =
-            shown(&[&release.tool], "", &format!("snapshot status {} -w json", file.display()));
+        let status = checked_output(
+            &[&release.tool],
+            "",
+            &format!("snapshot status {} -w json", file.display()),
+        );
         assert!(status.contains("\"revision\":303"), "{status}");
         let etcd = restored(release, &file);
         assert_eq!(content(&etcd.client_url), content(&endpoint));
-        shown(&[&release.client], &etcd.client_url, "put k goes-on");
+        checked_output(&[&release.client], &etcd.client_url, "put k goes-on");
     }
 }
 
 #[test]
-fn a_backup_is_whole_or_not_there() {
+fn failed_save_leaves_no_partial_backup() {
     let mut member = Server::single();
     member.run();
     let directory = tempfile::tempdir().unwrap();
@@ -121,7 +129,7 @@ fn a_backup_is_whole_or_not_there() {
         let file = directory.path().join(file);
         command.args(["ctl", "--endpoints", endpoints, "--command-timeout=3s", "snapshot", "save"]);
         command.arg(file);
-        ended(command)
+        run_to_exit(command)
     };
     let url = &member.client_url;
     let (code, text) = save(url, "empty");

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::common::cluster::{assert_equal, leader, put_somehow};
+use crate::common::cluster::{assert_equal, leader, put_with_retry};
 use crate::common::etcd::can_run;
 use crate::common::{Server, wait};
 
@@ -55,7 +55,7 @@ async fn a_full_disk_raises_an_alarm_only_when_no_quorum_has_space() {
     assert!(full.log().contains(&format!("the data disk ({}", full.data.display())));
     wait("a transfer", || full.get("/metrics").1.contains("server_is_leader 0").then_some(()));
     assert_eq!(of_full.put("key", "1").await.unwrap_err().message(), "etcdserver: no leader");
-    put_somehow(&of_healthy, "key", "2").await;
+    put_with_retry(&of_healthy, "key", "2").await;
     let (status, checks) = full.get("/readyz");
     assert!(status == 503 && checks.contains("below its reserve"), "{checks}");
     assert!(of_full.status().await.unwrap().errors[0].contains("below its reserve"));

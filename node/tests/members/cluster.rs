@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::common::cluster::{assert_equal, leader, put_somehow, started, wait_leaderless};
-use crate::common::lease::{KeepAlive, grant, list, look};
+use crate::common::cluster::{assert_equal, leader, put_with_retry, started, wait_leaderless};
+use crate::common::lease::{KeepAlive, grant, lease_time_to_live, list};
 use crate::common::watch::{Stream, prefix};
 use crate::common::writers::Writers;
 use crate::common::{Client, SOON, Server, request, wait};
@@ -27,9 +27,9 @@ async fn a_cluster_of_three_outlives_its_leader() {
     let old = leader(&members).await;
     members[old].kill();
     let survivor = members[(old + 1) % 3].client().await;
-    put_somehow(&survivor, "after", "the kill").await;
+    put_with_retry(&survivor, "after", "the kill").await;
     for n in 0..200 {
-        put_somehow(&survivor, &format!("k{n}"), &format!("w{n}")).await;
+        put_with_retry(&survivor, &format!("k{n}"), &format!("w{n}")).await;
     }
     let new = leader(&members).await;
     assert_ne!(new, old);
@@ -57,7 +57,7 @@ async fn nothing_acknowledged_is_lost_while_members_are_killed() {
     assert!(acknowledged.len() > 100, "too little happened: {}", acknowledged.len());
     assert_equal(&members).await;
     let all = clients[0].all().await;
-    let kept: BTreeSet<&[u8]> = all.kvs.iter().map(|pair| pair.key.as_ref()).collect();
+    let kept: BTreeSet<&[u8]> = all.kvs.iter().map(|kv| kv.key.as_ref()).collect();
     for key in &acknowledged {
         assert!(kept.contains(key.as_bytes()), "{key} is lost");
     }
@@ -69,13 +69,13 @@ async fn without_a_quorum_requests_fail_in_time() {
     let client = members[0].client().await;
     client.put("a", "1").await.unwrap();
     grant(&client, 5, 600).await.unwrap();
-    let mut needy = KeepAlive::open_with(&client, true).await;
-    assert_eq!(needy.renew(5).await.unwrap(), 600);
-    let patient = KeepAlive::open(&client).await;
+    let mut leader_required = KeepAlive::open_with(&client, true).await;
+    assert_eq!(leader_required.renew(5).await.unwrap(), 600);
+    let waiting = KeepAlive::open(&client).await;
     members[1].kill();
     members[2].kill();
     wait_leaderless(&client).await;
-    tokio::join!(keys_time_out(&client), leases_time_out(&client, needy, patient));
+    tokio::join!(keys_time_out(&client), leases_time_out(&client, leader_required, waiting));
 
     let serializable = RangeRequest { key: "a".into(), serializable: true, ..Default::default() };
     assert_eq!(client.range(serializable).await.unwrap().kvs[0].value, "1");
@@ -85,11 +85,11 @@ async fn without_a_quorum_requests_fail_in_time() {
     let health = members[0].get("/health");
     assert_eq!(health, (503, "{\"health\":\"false\",\"reason\":\"RAFT NO LEADER\"}\n".to_owned()));
     let range = RangeRequest { key: "a".into(), ..Default::default() };
-    let refused = client.kv.clone().range(request(range, true)).await.unwrap_err();
-    assert_eq!((refused.code(), refused.message()), (Code::Unavailable, "etcdserver: no leader"));
+    let error = client.kv.clone().range(request(range, true)).await.unwrap_err();
+    assert_eq!((error.code(), error.message()), (Code::Unavailable, "etcdserver: no leader"));
 
     members[1].start();
-    put_somehow(&client, "a", "3").await;
+    put_with_retry(&client, "a", "3").await;
     assert_eq!(client.get("a").await.unwrap().as_deref(), Some("3"));
 }
 
@@ -104,13 +104,14 @@ async fn keys_time_out(client: &Client) {
 }
 
 /// The stream that requires a leader fails while idle. The other fails when its renewal times out.
-async fn leases_time_out(client: &Client, mut needy: KeepAlive, mut patient: KeepAlive) {
+async fn leases_time_out(client: &Client, mut leader_required: KeepAlive, mut waiting: KeepAlive) {
     let begin = Instant::now();
-    patient.ask(5).await;
-    let (lost, asked, looked) = tokio::join!(needy.answer(), patient.answer(), look(client, 5));
+    waiting.send(5).await;
+    let (lost, renewal, time_to_live) =
+        tokio::join!(leader_required.receive(), waiting.receive(), lease_time_to_live(client, 5));
     let waited = begin.elapsed();
     assert!(waited > Duration::from_secs(6) && waited < Duration::from_secs(12), "{waited:?}");
-    for status in [lost.unwrap_err(), asked.unwrap_err(), looked.unwrap_err()] {
+    for status in [lost.unwrap_err(), renewal.unwrap_err(), time_to_live.unwrap_err()] {
         assert_eq!((status.code(), status.message()), (Code::Unavailable, "etcdserver: no leader"));
     }
 }
@@ -118,7 +119,7 @@ async fn leases_time_out(client: &Client, mut needy: KeepAlive, mut patient: Kee
 /// etcd clients treat `no leader` as final, so early requests wait. Only status and health checks
 /// respond immediately.
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_comes_before_a_member_is_ready_waits_until_it_is() {
+async fn requests_wait_until_the_member_is_ready() {
     let mut members = started(&[]);
     members[0].client().await.put("a", "1").await.unwrap();
     members.iter_mut().for_each(Server::kill);
@@ -148,22 +149,22 @@ async fn whoever_comes_before_a_member_is_ready_waits_until_it_is() {
 }
 
 #[tokio::test]
-async fn members_of_another_cluster_are_not_listened_to() {
+async fn peer_with_another_cluster_id_is_rejected() {
     let mut members = Server::cluster(3);
     members[0].start();
     members[1].start();
-    let mut stranger = members[2].command();
-    let mut stranger = stranger.arg("--initial-cluster-token=other").spawn().unwrap();
+    let mut foreign = members[2].command();
+    let mut foreign = foreign.arg("--initial-cluster-token=other").spawn().unwrap();
     members[0].wait_ready();
     let log = || members[0].log() + &members[1].log();
     wait("the refusal", || log().contains("cluster ID mismatch").then_some(()));
-    stranger.kill().unwrap();
-    stranger.wait().unwrap();
+    foreign.kill().unwrap();
+    foreign.wait().unwrap();
     assert_eq!(members[0].client().await.members().await.unwrap().len(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_seen_applied_before_it_is_seen_committed() {
+async fn reported_applied_index_never_exceeds_commit_index() {
     let members = started(&[]);
     let writer = Writers::start([members[0].client().await], "x", Duration::ZERO);
     let mut indices = BTreeSet::new();

@@ -1,14 +1,14 @@
 //! Command lines that Go's parsers accept, in every subcommand.
 
 use crate::common::etcd::free_address;
-use crate::common::front::Front;
-use crate::common::{Client, Server, ended, quorate};
+use crate::common::front::ProxyProcess;
+use crate::common::{Client, Server, quorate, run_to_exit};
 
 /// Runs a command line that must succeed, and returns its output.
 fn run(line: &str) -> String {
     let mut command = quorate();
     command.args(line.split(' '));
-    let (code, text) = ended(command);
+    let (code, text) = run_to_exit(command);
     assert_eq!(code, Some(0), "{line}: {text}");
     text
 }
@@ -37,7 +37,7 @@ async fn flags_may_precede_the_subcommand() {
         // Repeated lists accumulate, so the unreachable endpoint does not replace the member.
         command.args([what, "--endpoints", &format!("\":{port}\""), "--listen-addr", &address]);
         command.args(["start", "--endpoints=127.0.0.1:1", "--insecure-discovery", "true"]);
-        let front = Front::run(command, address);
+        let front = ProxyProcess::run(command, address);
         Client::connect(&front.url()).await.put("k", what).await.unwrap();
     }
     let directory = tempfile::tempdir().unwrap();

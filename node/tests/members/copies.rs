@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::common::cluster::{assert_equal, put_somehow, started};
+use crate::common::cluster::{assert_equal, put_with_retry, started};
 use crate::common::{Server, wait};
 use crate::directories::copy_all;
 use crate::membership::{ctl, grow};
@@ -53,7 +53,7 @@ async fn assert_restarts(members: &mut [Server]) {
         member.kill();
         member.run();
     }
-    put_somehow(&members[0].client().await, "after", "restart").await;
+    put_with_retry(&members[0].client().await, "after", "restart").await;
     assert_equal(members).await;
 }
 
@@ -63,7 +63,7 @@ async fn a_cluster_records_nothing_from_its_running_copy() {
     let before = recorded(&members);
     let mut copies = Server::cluster(3);
     members.iter().zip(&copies).for_each(|(member, copy)| snapshot(member, copy));
-    put_somehow(&members[0].client().await, "k", "later").await;
+    put_with_retry(&members[0].client().await, "k", "later").await;
     for _ in 0..3 {
         copies.iter_mut().for_each(|copy| start_deferred(copy, 2));
         copies.iter_mut().for_each(Server::kill);
@@ -84,7 +84,7 @@ async fn a_copy_of_a_stopped_member_waits_and_is_rejected_once_the_original_stop
     start_deferred(&mut copy, 2);
     assert!(!identity(&copy).contains("rejected"));
     members[0].kill();
-    assert_eq!(copy.end().code(), Some(1));
+    assert_eq!(copy.wait_for_exit().code(), Some(1));
     members[0].run();
 }
 
@@ -136,8 +136,9 @@ async fn the_same_flags_on_another_machine_leave_no_record() {
     let mut members = started(&[]);
     let before = recorded(&members);
     for state in ["--initial-cluster-state=new", "--initial-cluster-state=existing"] {
-        let flags = members[0].founding_flags().filter(|flag| !flag.starts_with("--data-dir"));
-        let (code, text) = flags.fold(Server::single().with(state), Server::with_instead).refused();
+        let flags = members[0].bootstrap_flags().filter(|flag| !flag.starts_with("--data-dir"));
+        let (code, text) =
+            flags.fold(Server::single().with(state), Server::with_instead).run_expecting_failure();
         assert!(code == Some(1) && text.contains("is not the data directory"), "{text}");
     }
     assert_eq!(recorded(&members), before);
@@ -154,5 +155,5 @@ async fn a_member_restarts_while_its_old_connections_are_silent() {
     copy_all(&members[0].data, &restarted.data);
     restarted.run();
     members[1].kill();
-    put_somehow(&restarted.client().await, "needs", "the restarted member").await;
+    put_with_retry(&restarted.client().await, "needs", "the restarted member").await;
 }

@@ -34,8 +34,8 @@ impl Etcd {
     }
 
     /// Runs etcdctl and then `quorate ctl` with these arguments.
-    fn both(&self, args: &[&str]) -> (Seen, Seen) {
-        let run = |mut command: Command| Seen::new(&command.output().unwrap());
+    fn both(&self, args: &[&str]) -> (CommandResult, CommandResult) {
+        let run = |mut command: Command| CommandResult::new(&command.output().unwrap());
         (run(self.etcdctl(args)), run(self.quorate(args)))
     }
 
@@ -46,12 +46,12 @@ impl Etcd {
 
     /// Like `assert_same`, but writes the given keys before each run, and masks small numbers
     /// because the revisions differ.
-    fn assert_alike(&self, pairs: &[(&str, &str)], args: &[&str]) {
+    fn assert_alike(&self, kvs: &[(&str, &str)], args: &[&str]) {
         let run = |mut command: Command| {
-            for (key, value) in pairs {
+            for (key, value) in kvs {
                 output_of(self.quorate(&["put", key, value]));
             }
-            Seen::new(&command.output().unwrap())
+            CommandResult::new(&command.output().unwrap())
         };
         let (theirs, ours) = (run(self.etcdctl(args)), run(self.quorate(args)));
         assert_eq!(ours.without_small_numbers(), theirs.without_small_numbers(), "{args:?}");
@@ -60,13 +60,13 @@ impl Etcd {
 
 /// What a script sees of a command.
 #[derive(PartialEq, Eq, Debug)]
-struct Seen {
+struct CommandResult {
     stdout: String,
     error: String,
     code: Option<i32>,
 }
 
-impl Seen {
+impl CommandResult {
     fn new(output: &Output) -> Self {
         let stderr = String::from_utf8_lossy(&output.stderr);
         // 3.4 repeats the line of a usage error.
@@ -102,11 +102,11 @@ fn replace_numbers(text: &str, is_replaced: impl Fn(&str) -> bool) -> String {
 }
 
 #[test]
-fn ctl_and_etcdctl_are_taken_for_each_other() {
+fn ctl_output_matches_etcdctl() {
     let Some(etcd) = Etcd::start("ctl_against_etcd") else { return };
     writes(&etcd);
     reads(&etcd);
-    refusals(&etcd);
+    errors(&etcd);
     cluster(&etcd);
     unreachable_endpoints(&etcd);
     stdin_and_environment(&etcd);
@@ -116,23 +116,20 @@ fn ctl_and_etcdctl_are_taken_for_each_other() {
 
 fn writes(etcd: &Etcd) {
     let odd = ("key", "<odd> \u{e9} \"q\" \u{1}\n");
-    let pairs = [odd, ("d1", "v"), ("d2", "w")];
+    let kvs = [odd, ("d1", "v"), ("d2", "w")];
     for format in ["simple", "json", "fields", "table"] {
         etcd.assert_alike(&[], &["put", "-w", format, "key", "first"]);
-        etcd.assert_alike(&pairs, &["put", "-w", format, "key", odd.1, "--prev-kv"]);
-        etcd.assert_alike(
-            &pairs,
-            &["put", "key", "--ignore-value", "--prev-kv=true", "-w", format],
-        );
+        etcd.assert_alike(&kvs, &["put", "-w", format, "key", odd.1, "--prev-kv"]);
+        etcd.assert_alike(&kvs, &["put", "key", "--ignore-value", "--prev-kv=true", "-w", format]);
         etcd.assert_alike(&[], &["put", "key", "-w", format, "--", "-dashed"]);
         etcd.assert_alike(&[], &["del", "nothing", "-w", format]);
-        etcd.assert_alike(&pairs, &["del", "key", "-w", format]);
-        etcd.assert_alike(&pairs, &["del", "--prev-kv", "--prefix", "d", "-w", format]);
-        etcd.assert_alike(&pairs, &["del", "--prev-kv", "--from-key", "d", "-w", format]);
+        etcd.assert_alike(&kvs, &["del", "key", "-w", format]);
+        etcd.assert_alike(&kvs, &["del", "--prev-kv", "--prefix", "d", "-w", format]);
+        etcd.assert_alike(&kvs, &["del", "--prev-kv", "--from-key", "d", "-w", format]);
     }
-    etcd.assert_alike(&pairs, &["put", "key", "v", "--prev-kv", "--hex"]);
-    etcd.assert_alike(&pairs, &["put", "key", "v", "--prev-kv", "--hex", "-w", "json"]);
-    etcd.assert_alike(&pairs, &["del", "d", "--prefix", "--prev-kv", "--hex"]);
+    etcd.assert_alike(&kvs, &["put", "key", "v", "--prev-kv", "--hex"]);
+    etcd.assert_alike(&kvs, &["put", "key", "v", "--prev-kv", "--hex", "-w", "json"]);
+    etcd.assert_alike(&kvs, &["del", "d", "--prefix", "--prev-kv", "--hex"]);
     let lease = output_of(etcd.etcdctl(&["lease", "grant", "600"]));
     let lease = lease.split_whitespace().nth(1).unwrap().to_owned();
     for (format, key) in [("json", "leased"), ("fields", "leased")] {
@@ -148,11 +145,11 @@ fn output_of(mut command: Command) -> String {
 }
 
 /// Runs a command with the given stdin.
-fn typed(mut command: Command, stdin: &str) -> Seen {
+fn run_with_stdin(mut command: Command, stdin: &str) -> CommandResult {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
     child.stdin.take().unwrap().write_all(stdin.as_bytes()).unwrap();
-    Seen::new(&child.wait_with_output().unwrap())
+    CommandResult::new(&child.wait_with_output().unwrap())
 }
 
 fn reads(etcd: &Etcd) {
@@ -185,7 +182,7 @@ fn reads(etcd: &Etcd) {
     etcd.assert_same(&["get", ""]);
 }
 
-fn refusals(etcd: &Etcd) {
+fn errors(etcd: &Etcd) {
     let lines = "
         get | put | put k | del | del a b c | get --zz k | get k -z | get --rev k | get k --rev abc
         get k --limit 99999999999999999999 | get k --prefix=maybe | get --prefix --from-key k
@@ -260,7 +257,7 @@ fn unreachable_endpoints(etcd: &Etcd) {
 }
 
 fn stdin_and_environment(etcd: &Etcd) {
-    typed(etcd.quorate(&["put", "from-stdin"]), "line\n");
+    run_with_stdin(etcd.quorate(&["put", "from-stdin"]), "line\n");
     etcd.assert_same(&["get", "from-stdin", "-w", "json"]);
     for program in [Etcd::etcdctl, Etcd::quorate] {
         let mut get = program(etcd, &["get", "a"]);
@@ -288,11 +285,12 @@ fn etcd_3_6(etcd: &Etcd) {
     assert_eq!(quorate(&["get", "a", "--max-mod-rev", "100000"]), "a\n4\n");
     let count = quorate(&["get", "a", "--prefix", "--count-only", "-w", "fields"]);
     assert!(count.ends_with("\"RaftTerm\" : 2\n\"More\" : false\n\"Count\" : 3\n"), "{count}");
-    let refused = Seen::new(&etcd.quorate(&["get", "a", "--count-only"]).output().unwrap());
-    assert_eq!(refused.error, "Error: --count-only is only for `--write-out=fields`");
-    assert_eq!((refused.stdout.as_str(), refused.code), ("", Some(128)));
-    let refused = etcd.quorate(&["get", "a", "--count-only", "--keys-only"]).output().unwrap();
-    assert_eq!(refused.status.code(), Some(128));
+    let rejected =
+        CommandResult::new(&etcd.quorate(&["get", "a", "--count-only"]).output().unwrap());
+    assert_eq!(rejected.error, "Error: --count-only is only for `--write-out=fields`");
+    assert_eq!((rejected.stdout.as_str(), rejected.code), ("", Some(128)));
+    let rejected = etcd.quorate(&["get", "a", "--count-only", "--keys-only"]).output().unwrap();
+    assert_eq!(rejected.status.code(), Some(128));
     let fields = quorate(&["endpoint", "status", "-w", "fields"]);
     assert!(fields.contains("\"DBSizeQuota\" : 0\n"), "{fields}");
     assert!(fields.contains("\"DowngradeEnabled\" : false\n"), "{fields}");

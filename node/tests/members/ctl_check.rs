@@ -35,11 +35,11 @@ fn a_check_keeps_to_its_rate_and_removes_its_keys() {
         let mut check = run.start("check perf --auto-compact --auto-defrag");
         // Two seconds of the load.
         let seen = wait("300 puts", || {
-            let seen = revision(&run.ask("get mine -w json"));
+            let seen = revision(&run.query("get mine -w json"));
             (seen > 302).then_some(seen)
         });
-        let most = begin.elapsed().as_millis() * 150 / 1000 + 3;
-        assert!(u128::from(seen) <= most, "{seen} revisions, and {most} are allowed");
+        let max = begin.elapsed().as_millis() * 150 / 1000 + 3;
+        assert!(u128::from(seen) <= max, "{seen} revisions, and {max} are allowed");
         check.signal("INT");
         let lines = check.next_lines(8);
         let marks = [
@@ -57,21 +57,21 @@ fn a_check_keeps_to_its_rate_and_removes_its_keys() {
         }
         assert!(["PASS\n", "FAIL\n"].contains(&lines[7].as_str()), "{lines:?}");
         assert!(begin.elapsed() < Duration::from_secs(30));
-        assert_eq!(run.ask("get --from-key a"), "mine\n1\n");
+        assert_eq!(run.query("get --from-key a"), "mine\n1\n");
     });
 }
 
 #[test]
 fn memory_is_measured_and_the_keys_are_removed() {
     compare_servers("memory_is_measured_and_the_keys_are_removed", |run| {
-        let shown = run.ask("check datascale");
+        let output = run.query("check datascale");
         let title = "Start data scale check for work load [10000 key-value pairs, 1024 bytes per \
                      key-value, 50 concurrent clients].\n";
-        let rest = shown.strip_prefix(title).unwrap_or_else(|| panic!("{shown}"));
+        let rest = output.strip_prefix(title).unwrap_or_else(|| panic!("{output}"));
         let figure = rest.strip_prefix("PASS: Approximate system memory used : ").unwrap();
         let figure: f64 = figure.strip_suffix(" MB.\n").unwrap().parse().unwrap();
         assert!((0.0..500.0).contains(&figure), "{figure}");
-        assert_eq!(run.ask("get --from-key a"), "");
+        assert_eq!(run.query("get --from-key a"), "");
         // Each key was put once, and then all were deleted at once.
         run.ctl("get a -w json");
     });
@@ -83,7 +83,7 @@ fn a_check_that_is_stopped_says_so() {
     for secured in Secured::each("a_check_that_is_stopped_says_so") {
         let line = "--user root:root's --dial-timeout 20s --command-timeout 20s check datascale";
         let program = Some("program");
-        let mut command = secured.authority.command(&QUORATE, &secured.url(0), program, line);
+        let mut command = secured.ca.command(&QUORATE, &secured.url(0), program, line);
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut check = Stream::new(child, line);
         let title = check.next_lines(1).concat();
@@ -91,12 +91,12 @@ fn a_check_that_is_stopped_says_so() {
         // Returns `None` if the request fails because the machine is busy.
         let has_keys = || {
             let line = "--user root:root's get --prefix /etcdctl --keys-only --limit 1";
-            let (code, text) = secured.authority.ctl(&QUORATE, &secured.url(0), program, line);
+            let (code, text) = secured.ca.ctl(&QUORATE, &secured.url(0), program, line);
             (code == Some(0)).then_some(!text.is_empty())
         };
         wait("the first keys", || has_keys().filter(|has_keys| *has_keys));
         check.signal("TERM");
-        let (code, error) = check.end();
+        let (code, error) = check.wait_for_exit();
         assert_eq!(code, Some(1), "{error}");
         let text = "Error: the check stopped early, after ";
         assert!(error.starts_with(text) && error.ends_with(" of 10000 keys\n"), "{error}");

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crate::common::cluster::started;
 use crate::common::ports::free_port;
 use crate::common::session::Stream;
-use crate::common::{Server, ended, etcd, quorate, wait};
+use crate::common::{Server, etcd, quorate, run_to_exit, wait};
 
 /// Omits the scheme, with which etcdctl 3.4 would send an invalid HTTP/2 authority.
 fn endpoint(server: &Server) -> &str {
@@ -38,11 +38,11 @@ fn ctl(servers: &[&Server], line: &str) -> Output {
 
 /// Returns each member's index and ID, and whether it is the leader.
 fn members(servers: &[Server]) -> Vec<(usize, String, bool)> {
-    let statuses = servers.iter().enumerate().map(|(place, server)| {
+    let statuses = servers.iter().enumerate().map(|(index, server)| {
         let output = ctl(&[server], "endpoint status");
         let line = String::from_utf8(output.stdout).unwrap();
         let cells: Vec<_> = line.trim_end().split(", ").collect();
-        (place, cells[1].to_owned(), cells[8] == "true")
+        (index, cells[1].to_owned(), cells[8] == "true")
     });
     statuses.collect()
 }
@@ -61,18 +61,18 @@ fn the_leadership_goes_where_it_is_sent() {
             members.iter().any(|member| member.2).then_some(members)
         });
         let (_, old, _) = before.iter().find(|member| member.2).unwrap();
-        let (place, new, _) = before.iter().find(|member| !member.2).unwrap();
+        let (index, new, _) = before.iter().find(|member| !member.2).unwrap();
         // A follower cannot transfer leadership.
-        let follower = &servers[*place];
-        let refused =
+        let follower = &servers[*index];
+        let rejected =
             command(&program, &[follower], &format!("move-leader {new}")).output().unwrap();
         let text = format!("Error: no leader endpoint given at [{}]\n", endpoint(follower));
-        assert_eq!(refused.status.code(), Some(128), "{refused:?}");
-        assert!(String::from_utf8_lossy(&refused.stderr).ends_with(&text), "{refused:?}");
+        assert_eq!(rejected.status.code(), Some(128), "{rejected:?}");
+        assert!(String::from_utf8_lossy(&rejected.stderr).ends_with(&text), "{rejected:?}");
         let moved = command(&program, &all, &format!("move-leader {new}")).output().unwrap();
         let text = format!("Leadership transferred from {old} to {new}\n");
         assert_eq!(String::from_utf8_lossy(&moved.stdout), text, "{moved:?}");
-        wait("the new leader to say so", || members(&servers)[*place].2.then_some(()));
+        wait("the new leader to say so", || members(&servers)[*index].2.then_some(()));
     }
 }
 
@@ -129,7 +129,7 @@ fn a_lease_outlives_a_member_that_falls_silent() {
 }
 
 #[test]
-fn an_endpoint_that_says_nothing_or_has_no_leader_is_passed_over() {
+fn unresponsive_or_leaderless_endpoint_is_skipped() {
     let mut healthy = Server::single();
     healthy.run();
     let mut others = started(&[]);
@@ -143,15 +143,15 @@ fn an_endpoint_that_says_nothing_or_has_no_leader_is_passed_over() {
 }
 
 #[test]
-fn streams_pass_over_a_member_that_is_not_ready() {
-    let (mut healthy, mut waits) = (Server::single(), Server::cluster(3).remove(0));
-    waits.start();
+fn streams_skip_a_member_that_is_not_ready() {
+    let (mut healthy, mut not_ready) = (Server::single(), Server::cluster(3).remove(0));
+    not_ready.start();
     healthy.run();
-    wait("its port", || waits.try_get("/livez").ok());
+    wait("its port", || not_ready.try_get("/livez").ok());
     ctl(&[&healthy], "put key 0");
     let granted = String::from_utf8(ctl(&[&healthy], "lease grant 60").stdout).unwrap();
     let lease = granted.split(' ').nth(1).unwrap();
-    let all = [&waits, &waits, &healthy];
+    let all = [&not_ready, &not_ready, &healthy];
     let mut watch = start(&all, "watch key --rev 1 --dial-timeout=500ms");
     let mut keeper = start(&all, &format!("lease keep-alive {lease} --dial-timeout=500ms"));
     assert_eq!(watch.next_lines(3), ["PUT\n", "key\n", "0\n"]);
@@ -160,7 +160,7 @@ fn streams_pass_over_a_member_that_is_not_ready() {
 
 /// The holder must not spend a second TTL trying to revoke its expired lease.
 #[test]
-fn a_holder_that_is_cut_off_ends_with_its_lease() {
+fn disconnected_lock_holder_exits_when_its_lease_expires() {
     let mut server = Server::single();
     server.run();
     let mut command = command(&QUORATE, &[&server], "lock a --ttl 6");
@@ -169,7 +169,7 @@ fn a_holder_that_is_cut_off_ends_with_its_lease() {
     holder.next_lines(1);
     server.kill();
     let begin = Instant::now();
-    assert_eq!(holder.end().0, Some(1));
+    assert_eq!(holder.wait_for_exit().0, Some(1));
     assert!(begin.elapsed() < Duration::from_secs(10), "{:?}", begin.elapsed());
 }
 
@@ -203,19 +203,22 @@ fn an_interrupted_backup_leaves_no_file() {
     let (mut connection, _) = silent.accept().unwrap();
     connection.read_exact(&mut [0]).unwrap();
     saving.signal("TERM");
-    assert_eq!((saving.end().0, directory.path().read_dir().unwrap().count()), (Some(143), 0));
+    assert_eq!(
+        (saving.wait_for_exit().0, directory.path().read_dir().unwrap().count()),
+        (Some(143), 0)
+    );
 }
 
 #[test]
-fn an_endpoint_at_which_nobody_listens_is_named() {
+fn timeout_reports_each_unreachable_endpoint() {
     let [one, other] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
     let mut command = quorate();
     let endpoints = format!("--endpoints={one},{other}");
     command.args(["ctl", &endpoints, "--command-timeout=500ms", "get", "a"]);
-    let (code, text) = ended(command);
+    let (code, text) = run_to_exit(command);
     assert_eq!((code, text.lines().last()), (Some(1), Some("Error: context deadline exceeded")));
     for endpoint in [one, other] {
-        let refused = format!("cannot connect to {endpoint}: Connection refused");
-        assert_eq!(text.matches(&refused).count(), 1, "{text}");
+        let rejected = format!("cannot connect to {endpoint}: Connection refused");
+        assert_eq!(text.matches(&rejected).count(), 1, "{text}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::common::{ended, quorate};
+use crate::common::{quorate, run_to_exit};
 
 /// Loads a completion script, and completes the last of the remaining arguments as bash would.
 const COMPLETE: &str = r#"
@@ -18,7 +18,7 @@ fn script(name: &str, line: &str) -> String {
     let directory = tempfile::tempdir().unwrap();
     let link = directory.path().join(name);
     std::os::unix::fs::symlink(quorate().get_program(), &link).unwrap();
-    let (code, text) = ended({
+    let (code, text) = run_to_exit({
         let mut command = Command::new(link);
         command.args(line.split(' '));
         command
@@ -38,7 +38,7 @@ fn bash_completes_commands_flags_and_values() {
         let complete = |words: &str| {
             let mut bash = Command::new("bash");
             bash.args(["--norc", "-c", COMPLETE, "bash"]).arg(file.path());
-            let (code, text) = ended({
+            let (code, text) = run_to_exit({
                 bash.args(client.split(' ')).args(words.split(' '));
                 bash
             });
@@ -60,7 +60,7 @@ fn bash_completes_commands_flags_and_values() {
 }
 
 #[test]
-fn the_script_of_the_program_knows_its_other_words_too() {
+fn quorate_script_also_completes_utl_and_bench() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, script("quorate", "ctl completion bash")).unwrap();
     for (words, expected) in [
@@ -73,12 +73,12 @@ fn the_script_of_the_program_knows_its_other_words_too() {
         let mut bash = Command::new("bash");
         bash.args(["--norc", "-c", COMPLETE, "bash"]).arg(file.path());
         bash.arg("quorate").args(words.split(' '));
-        assert_eq!(ended(bash), (Some(0), expected.to_owned()), "{words}");
+        assert_eq!(run_to_exit(bash), (Some(0), expected.to_owned()), "{words}");
     }
 }
 
 #[test]
-fn each_shell_has_its_script_and_others_are_refused() {
+fn supported_shells_get_a_script_and_others_an_error() {
     for (shell, sign) in [
         ("zsh", "#compdef etcdctl"),
         ("fish", "complete -c etcdctl"),
@@ -93,7 +93,7 @@ fn each_shell_has_its_script_and_others_are_refused() {
     ] {
         let mut command = quorate();
         command.args(["ctl", "completion"]).args(line.split(' '));
-        let (code, text) = ended(command);
+        let (code, text) = run_to_exit(command);
         assert!(code == Some(1) && text.ends_with(error) && text.starts_with("NAME:"), "{text}");
     }
 }

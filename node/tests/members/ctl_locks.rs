@@ -14,7 +14,7 @@ use crate::common::{Server, wait};
 /// Waits until exactly `count` keys have this prefix.
 fn wait_keys(run: &Session, prefix: &str, count: usize) {
     wait(&format!("{count} keys under {prefix}"), || {
-        let keys = run.ask(&format!("get --prefix {prefix} --keys-only"));
+        let keys = run.query(&format!("get --prefix {prefix} --keys-only"));
         let seen = keys.lines().filter(|line| !line.is_empty()).count();
         (seen == count).then_some(())
     });
@@ -45,12 +45,12 @@ fn locks() {
             assert!(next.is_silent(), "two have the lock");
             // An interrupted waiter deletes its key.
             waiting.signal("TERM");
-            run.ends(waiting);
+            run.record_exit(waiting);
             wait_keys(run, "a/", 2);
             holder.signal("INT");
-            run.ends(holder);
+            run.record_exit(holder);
             next.wait_lines(1);
-            run.ends(next);
+            run.record_exit(next);
             run.ctl("get --prefix a -w json");
         }
         // This comes last, because etcdctl then holds the lock until its lease expires.
@@ -65,7 +65,7 @@ fn locks_that_are_lost() {
         let key = holder.next_lines(1).concat();
         let lease = key.trim_end().strip_prefix("a/").unwrap().to_owned();
         run.ctl(&format!("lease revoke {lease}"));
-        run.ends(holder);
+        run.record_exit(holder);
         // A killed holder's lock expires with its lease.
         let mut killed = run.start("lock a --ttl 2");
         killed.wait_lines(2);
@@ -88,7 +88,7 @@ fn the_exit_code_is_that_of_the_program() {
         holder.signal("TERM");
         run.ctl("get --prefix a/ --keys-only");
         assert!(run.last().starts_with("a/"), "{}", run.last());
-        run.ends(holder);
+        run.record_exit(holder);
         assert_eq!(run.last(), "on\noff\n\nSome(0)");
     });
 }
@@ -110,15 +110,15 @@ fn elections() {
             let third = run.start("elect e three");
             wait_keys(run, "e/", 3);
             third.signal("INT");
-            run.ends(third);
+            run.record_exit(third);
             first.signal("TERM");
-            run.ends(first);
+            run.record_exit(first);
             second.wait_lines(2);
             listener.wait_lines(2 * lines);
             listener.signal("INT");
-            run.ends(listener);
+            run.record_exit(listener);
             second.signal("INT");
-            run.ends(second);
+            run.record_exit(second);
             run.ctl("get --prefix e -w json");
         }
         run.ctl("elect e p -w table");
@@ -191,7 +191,7 @@ fn the_program_of_a_lock_inherits_whether_huge_pages_are_forbidden() {
     server.run();
     let ctl = [&QUORATE[..], &["--endpoints", &server.client_url, "lock", "a", "--"]].concat();
     for is_forbidden in [false, true] {
-        let shown = |before: &[&str]| {
+        let thp_status = |before: &[&str]| {
             let line = [before, &["grep", "THP_enabled", "/proc/self/status"]].concat();
             let mut command = Command::new(line[0]);
             // SAFETY: between fork and exec, this makes one system call.
@@ -200,7 +200,7 @@ fn the_program_of_a_lock_inherits_whether_huge_pages_are_forbidden() {
             assert!(output.status.success(), "{output:?}");
             String::from_utf8(output.stdout).unwrap()
         };
-        assert_eq!(shown(&ctl), shown(&[]), "forbidden: {is_forbidden}");
+        assert_eq!(thp_status(&ctl), thp_status(&[]), "forbidden: {is_forbidden}");
     }
 }
 
@@ -210,12 +210,12 @@ fn users_have_their_locks() {
     for secured in Secured::each("users_have_their_locks") {
         let ann = |line: &str| {
             let line = format!("--user ann:ann's --dial-timeout 20s --command-timeout 20s {line}");
-            secured.authority.ctl(&QUORATE, &secured.url(0), Some("program"), &line)
+            secured.ca.ctl(&QUORATE, &secured.url(0), Some("program"), &line)
         };
         assert_eq!(ann("lock a/x -- echo mine"), (Some(0), "mine\n".to_owned()));
         assert_eq!(ann("get --prefix a/x"), (Some(0), String::new()));
-        let refused = (Some(1), "Error: etcdserver: permission denied\n".to_owned());
-        assert_eq!(ann("lock z -- echo mine"), refused);
-        assert_eq!(ann("elect z me"), refused);
+        let denied = (Some(1), "Error: etcdserver: permission denied\n".to_owned());
+        assert_eq!(ann("lock z -- echo mine"), denied);
+        assert_eq!(ann("elect z me"), denied);
     }
 }

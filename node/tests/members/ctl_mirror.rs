@@ -9,7 +9,7 @@ use crate::common::etcd::Etcd;
 use crate::common::secured::Secured;
 use crate::common::session::Stream;
 use crate::common::tls::QUORATE;
-use crate::common::{Server, ended, wait};
+use crate::common::{Server, run_to_exit, wait};
 
 /// How often a mirror prints its count.
 const COUNT_INTERVAL: Duration = Duration::from_secs(30);
@@ -26,7 +26,7 @@ fn command(program: &[&str], endpoint: &str, line: &str) -> Command {
 }
 
 fn ctl(endpoint: &str, line: &str) -> String {
-    let (code, text) = ended(command(&QUORATE, endpoint, line));
+    let (code, text) = run_to_exit(command(&QUORATE, endpoint, line));
     assert_eq!(code, Some(0), "{line}: {text}");
     text
 }
@@ -46,8 +46,8 @@ fn quorate() -> (Server, String) {
 
 /// Writes `count` keys, in transactions of 100.
 fn fill(endpoint: &str, prefix: &str, count: usize) {
-    let pairs: Vec<_> = (0..count).map(|n| format!("put {prefix}{n} value-{n}\n")).collect();
-    for puts in pairs.chunks(100) {
+    let lines: Vec<_> = (0..count).map(|n| format!("put {prefix}{n} value-{n}\n")).collect();
+    for puts in lines.chunks(100) {
         let mut child = command(&QUORATE, endpoint, "txn")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -107,7 +107,7 @@ fn both_programs_copy_the_same() {
 }
 
 #[test]
-fn a_mirror_begins_where_it_is_told_and_outlives_both_servers() {
+fn mirror_starts_at_rev_and_survives_restarts_of_both_servers() {
     let ((mut source, from), (mut copy, to)) = (quorate(), quorate());
     for line in ["put a/1 old", "put a/2 old", "put a/3 new", "put b new", "del a/1"] {
         ctl(&from, line);
@@ -131,7 +131,7 @@ fn a_mirror_begins_where_it_is_told_and_outlives_both_servers() {
 }
 
 #[test]
-fn what_a_mirror_cannot_do_is_told() {
+fn mirror_reports_compaction_and_invalid_arguments() {
     let (_server, endpoint) = quorate();
     for value in ["1", "2", "3"] {
         ctl(&endpoint, &format!("put a {value}"));
@@ -152,8 +152,11 @@ fn what_a_mirror_cannot_do_is_told() {
     ];
     for (line, code, text) in table {
         let line = format!("make-mirror {line}").replace("HERE", &endpoint);
-        let (seen, shown) = ended(command(&QUORATE, &endpoint, line.trim_end()));
-        assert!(seen == Some(code) && shown.ends_with(text), "{line}: {seen:?} {shown}");
+        let (exit_code, output) = run_to_exit(command(&QUORATE, &endpoint, line.trim_end()));
+        assert!(
+            exit_code == Some(code) && output.ends_with(text),
+            "{line}: {exit_code:?} {output}"
+        );
     }
 }
 
@@ -162,7 +165,7 @@ fn the_destination_has_certificates_and_users_of_its_own() {
     let (_source, source) = quorate();
     fill(&source, "a/", 150);
     for secured in Secured::each("the_destination_has_certificates_and_users_of_its_own") {
-        let file = |name| secured.authority.path(name);
+        let file = |name| secured.ca.path(name);
         // The dial timeout includes authentication, which is slow on a busy machine.
         let line = format!(
             "--dial-timeout 20s --prefix a/ --dest-cacert {} --dest-cert {} --dest-key {} \
@@ -176,12 +179,12 @@ fn the_destination_has_certificates_and_users_of_its_own() {
         let get = "--user ann:ann's get --prefix a/";
         let expected = ctl(&source, "get --prefix a/");
         wait("the copy", || {
-            let (_, text) = secured.authority.ctl(&QUORATE, &secured.url(0), Some("program"), get);
+            let (_, text) = secured.ca.ctl(&QUORATE, &secured.url(0), Some("program"), get);
             (text == expected).then_some(())
         });
         // A permission error stops the mirror.
         let line = format!("make-mirror {}", line.replace("--prefix a/", "--dest-prefix z"));
-        let (code, text) = ended(command(&QUORATE, &source, &line));
+        let (code, text) = run_to_exit(command(&QUORATE, &source, &line));
         assert_eq!((code, text.as_str()), (Some(1), "Error: etcdserver: permission denied\n"));
     }
 }
@@ -204,6 +207,8 @@ fn a_mirror_of_quiet_keys_outlasts_a_compaction_and_a_time_without_a_leader() {
     source[1..].iter_mut().for_each(Server::kill);
     streams(&source[0], 0);
     source[1].run();
-    wait("a put", || (ended(command(&QUORATE, &from, "put a/1 new")).0 == Some(0)).then_some(()));
+    wait("a put", || {
+        (run_to_exit(command(&QUORATE, &from, "put a/1 new")).0 == Some(0)).then_some(())
+    });
     wait("its copy", || (ctl(&to, "get a/1") == "a/1\nnew\n").then_some(()));
 }

@@ -48,7 +48,7 @@ fn behind_proxies() {
         run.typed("txn", "val(\"a\") = \"3\"\n\nput a 4\nget a\n\nget b\n\n");
         run.ctl("get a --consistency s");
         let watch = run.start("watch a --rev 5 --prev-kv");
-        run.shows(watch, 15);
+        run.record_lines(watch, 15);
     });
 }
 
@@ -110,9 +110,9 @@ fn transactions(run: &mut Session) {
         run.typed(&format!("txn --interactive -w {format}"), several);
         run.typed(&format!("txn --hex -w {format}"), several.replace("get", "del").as_str());
     }
-    for cut in ["", "\n", "\n\n", "\n\nput cut 1", "\n\nput cut 1\n", "c(\"a\") > \"0\""] {
-        run.typed("txn -i", cut);
-        run.typed("txn", cut);
+    for truncated in ["", "\n", "\n\n", "\n\nput cut 1", "\n\nput cut 1\n", "c(\"a\") > \"0\""] {
+        run.typed("txn -i", truncated);
+        run.typed("txn", truncated);
     }
     run.typed("txn", "\nput twice 1\nput twice 2\n\n\n");
     run.typed("txn", "\nput in 1\ndel a z\n\n\n");
@@ -148,8 +148,8 @@ fn transactions_of_3_6() {
             let seen = run.last();
             assert!(seen.starts_with(&text) && seen.ends_with("Some(3)"), "{seen}");
         }
-        let shown = run.typed("txn", "\nput 'q k' 'a \\n \"b\"'\nget 'q k'\n\n\n");
-        assert_eq!(shown, "SUCCESS\n\nOK\n\nq k\na \\n \"b\"\n");
+        let output = run.typed("txn", "\nput 'q k' 'a \\n \"b\"'\nget 'q k'\n\n\n");
+        assert_eq!(output, "SUCCESS\n\nOK\n\nq k\na \\n \"b\"\n");
         let fields = run.ctl(&format!("lease timetolive {lease} -w=fields --hex"));
         assert!(fields.contains(&format!("\"ID\" : {lease}\n")), "{fields}");
         run.ctl("get leased -w fields --hex");
@@ -178,14 +178,14 @@ fn leases() {
     compare("leases", |run| {
         let granted = run.ctl("lease grant 600");
         let lease = granted.split_whitespace().nth(1).unwrap().to_owned();
-        let of_this = |line: &str| line.replace("ID", &lease);
-        run.ctl(&of_this("put leased v --lease=ID"));
+        let with_id = |line: &str| line.replace("ID", &lease);
+        run.ctl(&with_id("put leased v --lease=ID"));
         for line in lines(
             "lease timetolive ID | lease timetolive ID --keys | lease list | lease timetolive 77
              lease keep-alive ID --once | get leased",
         ) {
-            run.formats(&of_this(line));
-            run.ctl(&of_this(&format!("{line} --hex")));
+            run.formats(&with_id(line));
+            run.ctl(&with_id(&format!("{line} --hex")));
         }
         for line in lines(
             "lease revoke ID | get leased | lease revoke ID | lease timetolive ID --keys
@@ -196,7 +196,7 @@ fn leases() {
              lease timetolive -- -5 | lease timetolive FFFFFFFFFFFFFFFFF | lease keep-alive
              lease keep-alive zz | lease keep-alive ID ID | lease | lease nonsense",
         ) {
-            run.ctl(&of_this(line));
+            run.ctl(&with_id(line));
         }
         run.formats("lease grant 60");
         for format in ["simple", "json", "fields", "table"] {
@@ -222,14 +222,14 @@ fn leases_in_time() {
             let mut stream = run.start(&format!("lease keep-alive {lease} -w {format}"));
             stream.wait_lines(1);
             run.ctl(&format!("lease revoke {lease}"));
-            run.ends(stream);
+            run.record_exit(stream);
         }
         // Keep a lease alive beyond its TTL, and then let it expire.
         let lease = grant(run);
         let mut stream = run.start(&format!("lease keep-alive {lease}"));
         stream.wait_lines(6);
         run.ctl("get of --prefix");
-        run.shows(stream, 6);
+        run.record_lines(stream, 6);
         std::thread::sleep(std::time::Duration::from_secs(5));
         run.ctl("get of --prefix");
         run.ctl(&format!("lease timetolive {lease}"));
@@ -252,7 +252,7 @@ fn members() {
 #[test]
 fn leaders() {
     compare("leaders", |run| {
-        let members = run.ask("member list");
+        let members = run.query("member list");
         let id = members.split(',').next().unwrap().to_owned();
         run.formats(&format!("move-leader {id}"));
         for line in lines("move-leader | move-leader zz | move-leader 77 | move-leader 77 78") {

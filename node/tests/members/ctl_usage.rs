@@ -6,12 +6,12 @@ use serde_json::Value;
 
 use crate::common::etcd::Etcd;
 use crate::common::lease::grant;
-use crate::common::{Server, ended, quorate};
+use crate::common::{Server, quorate, run_to_exit};
 
 fn ctl(endpoint: &str, line: &str) -> (Option<i32>, String) {
     let mut command = quorate();
     command.args(["ctl", "--endpoints", endpoint]).args(line.split(' '));
-    ended(command)
+    run_to_exit(command)
 }
 
 fn output(member: &Server, line: &str) -> String {

@@ -131,7 +131,7 @@ fn roles() {
 #[test]
 fn binary_answers_about_users() {
     let Some(etcd) = Etcd::start("binary_answers_about_users") else { return };
-    let shown = |mut command: Command, line: &str| {
+    let observed = |mut command: Command, line: &str| {
         let words = line.split(' ').chain(["-w", "protobuf"]);
         command.args(words).env("ETCDCTL_API", "3").env("ETCDCTL_ENDPOINTS", &etcd.endpoint);
         let output = command.output().unwrap();
@@ -144,10 +144,10 @@ fn binary_answers_about_users() {
          user revoke-role NAME NAME | role revoke-permission NAME a c | role delete NAME
          user delete NAME",
     ) {
-        let theirs = shown(Command::new("etcdctl"), &line.replace("NAME", "theirs"));
+        let theirs = observed(Command::new("etcdctl"), &line.replace("NAME", "theirs"));
         let mut ours = quorate();
         ours.arg("ctl");
-        assert_eq!(shown(ours, &line.replace("NAME", "ours")), theirs, "{line}");
+        assert_eq!(observed(ours, &line.replace("NAME", "ours")), theirs, "{line}");
     }
 }
 
@@ -232,7 +232,7 @@ fn watches_of_users() {
         let mut stream = run.start("watch a c --rev 2 --user bob:b");
         stream.wait_lines(3);
         run.ctl("--user root:r put b 2");
-        run.shows(stream, 6);
+        run.record_lines(stream, 6);
     });
 }
 
@@ -247,7 +247,7 @@ fn a_refused_token_leads_to_a_new_login() {
         for line in ["", "get a", "", ""] {
             stream.type_line(line);
         }
-        run.ends(stream);
+        run.record_exit(stream);
     });
 }
 
@@ -292,7 +292,7 @@ fn a_terminal_hides_passwords() {
 }
 
 #[test]
-fn a_terminal_has_its_echo_back_however_a_prompt_ends() {
+fn terminal_echo_is_restored_however_the_prompt_ends() {
     // Ctrl-C, Ctrl-\, an empty line and EOF.
     for (keys, code, error) in [
         ("secret\x03", 130, ""),
@@ -307,9 +307,9 @@ fn a_terminal_has_its_echo_back_however_a_prompt_ends() {
         terminal.press(keys);
         terminal.wait(error);
         // Map a signal to its code as a shell does, since the test runner may ignore SIGINT.
-        let ended = child.wait().unwrap();
-        let shown = ended.code().or(ended.signal().map(|signal| 128 + signal));
-        assert_eq!(shown, Some(code), "{keys:?}");
+        let status = child.wait().unwrap();
+        let observed = status.code().or(status.signal().map(|signal| 128 + signal));
+        assert_eq!(observed, Some(code), "{keys:?}");
         assert!(terminal.has_echo(), "{keys:?}");
     }
 }
@@ -328,7 +328,7 @@ fn users_and_roles_of_3_6() {
 }
 
 #[test]
-fn the_log_tells_of_changes_of_users_and_of_wrong_passwords_but_no_secret() {
+fn auth_changes_and_failures_are_logged_without_secrets() {
     let mut server = Server::single();
     server.run();
     for line in lines(

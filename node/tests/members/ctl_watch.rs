@@ -20,9 +20,9 @@ fn history_in_every_format() {
         for (format, plain, with_previous) in formats {
             let line = format!("watch a --rev 2 -w {format}");
             let stream = run.start(&line);
-            run.shows(stream, if format == "simple" { 15 } else { plain });
+            run.record_lines(stream, if format == "simple" { 15 } else { plain });
             let stream = run.start(&format!("{line} --prev-kv"));
-            run.shows(stream, if format == "simple" { 21 } else { with_previous });
+            run.record_lines(stream, if format == "simple" { 21 } else { with_previous });
         }
         for (line, lines) in [
             ("watch a --rev 4 --hex", 9),
@@ -33,7 +33,7 @@ fn history_in_every_format() {
             ("watch b --rev 1", 3),
         ] {
             let stream = run.start(line);
-            run.shows(stream, lines);
+            run.record_lines(stream, lines);
         }
     });
 }
@@ -47,25 +47,27 @@ fn live_changes() {
             stream.type_line("watch live --prefix --prev-kv");
             stream.type_line("progress");
             stream.wait_lines(1);
-            let shown = match format {
+            let expected_lines = match format {
                 "simple" => [1, 4, 9, 14],
                 "json" => [2, 3, 4, 5],
                 _ => [5, 16, 33, 50],
             };
-            stream.wait_lines(shown[0]);
-            for (line, lines) in
-                [("put live 1", shown[1]), ("put live 2", shown[2]), ("del live", shown[3])]
-            {
+            stream.wait_lines(expected_lines[0]);
+            for (line, lines) in [
+                ("put live 1", expected_lines[1]),
+                ("put live 2", expected_lines[2]),
+                ("del live", expected_lines[3]),
+            ] {
                 run.ctl(line);
                 stream.wait_lines(lines);
             }
-            run.shows(stream, shown[3]);
+            run.record_lines(stream, expected_lines[3]);
         }
         // Start at a future revision.
         let stream = run.start("watch next --rev 17");
         run.ctl("put next early");
         run.ctl("put next late");
-        run.shows(stream, 3);
+        run.record_lines(stream, 3);
     });
 }
 
@@ -103,7 +105,7 @@ fn typed_commands() {
         ] {
             let mut stream = run.start("watch --interactive --prefix");
             stream.type_line(typed);
-            run.shows(stream, lines);
+            run.record_lines(stream, lines);
         }
         // A rejected watcher does not affect the others.
         let mut stream = run.start("watch -i");
@@ -112,7 +114,7 @@ fn typed_commands() {
         }
         stream.wait_lines(2);
         run.ctl("put y 1");
-        run.shows(stream, 5);
+        run.record_lines(stream, 5);
     });
 }
 
@@ -122,11 +124,11 @@ fn programs() {
         history(run);
         let show = "env|grep${IFS}^ETCD_WATCH|sort";
         let stream = run.start(&format!("watch a --rev 2 -- sh -c {show}"));
-        run.shows(stream, 15 + 5 * 4);
+        run.record_lines(stream, 15 + 5 * 4);
         let stream = run.start("watch b --rev 2 -w json -- echo x --rev y");
-        run.shows(stream, 2);
+        run.record_lines(stream, 2);
         let stream = run.start("watch --prefix --rev 7 a -- cat");
-        run.shows(stream, 6);
+        run.record_lines(stream, 6);
         for program in ["false", "no-such-program a b", "./no-such-program", "/tmp"] {
             run.ctl(&format!("watch b --rev 2 -- {program}"));
         }
@@ -166,11 +168,11 @@ fn refusals_and_ends() {
         }
         run.ctl("watch a --rev 4 -- echo x");
         let stream = run.start("watch a --rev 6 --prev-kv");
-        run.shows(stream, 8);
+        run.record_lines(stream, 8);
         let mut stream = run.start("watch -i");
         stream.type_line("watch a --rev 2");
         stream.type_line("watch b --rev 6");
-        run.shows(stream, 3);
+        run.record_lines(stream, 3);
     });
 }
 
@@ -199,27 +201,27 @@ fn broken_connections() {
         stream.type_line("watch a --prev-kv");
         stream.type_line("progress");
         stream.wait_lines(1);
-        let mut shown = 1;
+        let mut expected_lines = 1;
         for round in 1..=3 {
             run.ctl(&format!("put a {round}"));
-            shown += 5;
-            stream.wait_lines(shown);
-            proxy.cut();
+            expected_lines += 5;
+            stream.wait_lines(expected_lines);
+            proxy.disconnect_all();
             // This event can be delivered only after reconnecting.
             run.ctl(&format!("put a missed-{round}"));
-            shown += 5;
-            stream.wait_lines(shown);
-            proxy.cut();
+            expected_lines += 5;
+            stream.wait_lines(expected_lines);
+            proxy.disconnect_all();
             run.ctl("put other 1");
         }
-        run.shows(stream, shown);
+        run.record_lines(stream, expected_lines);
         // Disconnect before any event, so that the watcher resumes from its creation revision.
         let mut stream = run.start_behind(&proxy, "watch -i");
         stream.type_line("watch b");
         stream.type_line("progress");
         stream.wait_lines(1);
-        proxy.cut();
+        proxy.disconnect_all();
         run.ctl("put b 1");
-        run.shows(stream, 4);
+        run.record_lines(stream, 4);
     });
 }

@@ -17,7 +17,7 @@ fn set_limit(member: &Server, files: u32) {
 
 #[test]
 fn a_burst_of_silent_peer_connections_stays_within_its_share() {
-    let mut member = Server::single().with_files(LIMIT);
+    let mut member = Server::single().with_file_limit(LIMIT);
     member.run();
     // The member finds them all in its backlog at once, as on a busy machine.
     member.signal("STOP");
@@ -30,7 +30,7 @@ fn a_burst_of_silent_peer_connections_stays_within_its_share() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_from_the_backend_waits_for_a_descriptor() {
-    let mut member = Server::single().with("--value-cache-bytes=0").with_files(LIMIT);
+    let mut member = Server::single().with("--value-cache-bytes=0").with_file_limit(LIMIT);
     member.run();
     let (mut client, value) = (member.client().await, "v".repeat(100_000));
     client.put("key", &value).await.unwrap();
@@ -49,7 +49,7 @@ async fn a_read_from_the_backend_waits_for_a_descriptor() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_and_a_defragmentation_wait_for_descriptors() {
-    let mut member = Server::single().with_files(LIMIT);
+    let mut member = Server::single().with_file_limit(LIMIT);
     member.run();
     let client = member.client().await;
     client.put("small", "").await.unwrap();

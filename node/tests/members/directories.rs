@@ -7,10 +7,10 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use crate::common::Server;
-use crate::common::cluster::{put_somehow, started};
+use crate::common::cluster::{put_with_retry, started};
 
 #[tokio::test]
-async fn a_cluster_is_founded_in_any_order_and_who_is_late_joins() {
+async fn members_bootstrap_in_any_order_and_a_late_one_joins() {
     let mut members = Server::cluster(3);
     members[2].start();
     sleep(Duration::from_millis(500));
@@ -18,64 +18,63 @@ async fn a_cluster_is_founded_in_any_order_and_who_is_late_joins() {
     members[0].wait_ready();
     members[2].wait_ready();
     let first = members[0].client().await;
-    put_somehow(&first, "a", "before").await;
+    put_with_retry(&first, "a", "before").await;
     members[1].run();
     let second = members[1].client().await;
     assert_eq!(second.get("a").await.unwrap().as_deref(), Some("before"));
     // The late member is a voter, so the cluster survives the loss of another.
     members[2].kill();
-    put_somehow(&second, "a", "after").await;
+    put_with_retry(&second, "a", "after").await;
 }
 
 #[tokio::test]
-async fn an_emptied_member_is_refused_until_its_directory_is_back() {
+async fn wiped_member_is_rejected_until_its_directory_is_restored() {
     let mut members = started(&[]);
-    put_somehow(&members[0].client().await, "a", "acknowledged").await;
+    put_with_retry(&members[0].client().await, "a", "acknowledged").await;
     members[2].kill();
     let data = members[2].data.clone();
-    let away = data.with_extension("away");
-    fs::rename(&data, &away).unwrap();
+    let moved = data.with_extension("away");
+    fs::rename(&data, &moved).unwrap();
     // A failed start creates no directory, so a second attempt fails in the same way.
     for _ in 0..2 {
-        let (code, text) = members[2].refused();
+        let (code, text) = members[2].run_expecting_failure();
         assert_eq!(code, Some(1), "{text}");
-        let sentence =
-            "start the member with its original data directory, including member/identity";
-        assert!(text.contains(sentence) && text.contains(data.to_str().unwrap()), "{text}");
+        let advice = "start the member with its original data directory, including member/identity";
+        assert!(text.contains(advice) && text.contains(data.to_str().unwrap()), "{text}");
         assert!(!text.contains("panicked"), "{text}");
         assert!(!data.exists(), "a refused start leaves a new directory behind");
     }
-    fs::rename(&away, &data).unwrap();
+    fs::rename(&moved, &data).unwrap();
     members[2].run();
     let value = members[2].client().await.get("a").await.unwrap();
     assert_eq!(value.as_deref(), Some("acknowledged"));
 }
 
 #[tokio::test]
-async fn an_older_copy_of_a_directory_is_refused() {
+async fn older_copy_of_a_directory_is_rejected() {
     let mut members = started(&[]);
     assert!(members[2].stop("TERM").success());
     let data = members[2].data.clone();
     let copy = data.with_extension("copy");
     copy_all(&data, &copy);
     members[2].run();
-    put_somehow(&members[2].client().await, "a", "acknowledged").await;
+    put_with_retry(&members[2].client().await, "a", "acknowledged").await;
     members[2].kill();
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&copy, &data).unwrap();
-    let (code, text) = members[2].refused();
+    let (code, text) = members[2].run_expecting_failure();
     assert_eq!(code, Some(1), "{text}");
     assert!(text.contains("is an older copy of the data directory"), "{text}");
 }
 
 /// A flag that contradicts the stored data is logged.
 #[test]
-fn flags_about_founding_have_no_effect_on_a_member_with_data() {
+fn bootstrap_flags_have_no_effect_on_an_initialized_member() {
     let mut server = Server::single();
     server.run();
     let list = format!("--initial-cluster=m0={}", server.peer_url);
     let more = format!("{list},m1=http://127.0.0.1:1");
-    for (flag, told) in [
+    for (flag, warning) in [
         (&list[..], None),
         (
             "--initial-cluster-state=existing",
@@ -90,8 +89,8 @@ fn flags_about_founding_have_no_effect_on_a_member_with_data() {
         server.run();
         let log = server.log();
         let line = log.lines().find(|line| line.contains("no effect"));
-        assert_eq!(line.is_some(), told.is_some(), "{flag}: {log}");
-        assert!(told.is_none_or(|told| line.unwrap().contains(told)), "{flag}: {line:?}");
+        assert_eq!(line.is_some(), warning.is_some(), "{flag}: {log}");
+        assert!(warning.is_none_or(|warning| line.unwrap().contains(warning)), "{flag}: {line:?}");
     }
 }
 

@@ -3,13 +3,13 @@
 use std::process::Command;
 use std::time::Instant;
 
-use crate::common::cluster::{assert_equal, put_somehow, start_all};
+use crate::common::cluster::{assert_equal, put_with_retry, start_all};
 use crate::common::dns::Dns;
 use crate::common::etcd::{Etcd, free_address, is_installed};
 use crate::common::proxy::Proxy;
-use crate::common::tls::{self, Authority};
-use crate::common::{SOON, Server, ended, http_get, quorate, wait};
-use crate::repair::with_short_logs;
+use crate::common::tls::{self, TestCa};
+use crate::common::{SOON, Server, http_get, quorate, run_to_exit, wait};
+use crate::repair::with_truncated_logs;
 
 const DOMAIN: &str = "example.test";
 
@@ -18,7 +18,7 @@ fn port(url: &str) -> u16 {
 }
 
 /// Configures members that use these discovery flags instead of `--initial-cluster`.
-fn searching(size: usize, flags: &[&str]) -> Vec<Server> {
+fn with_discovery(size: usize, flags: &[&str]) -> Vec<Server> {
     let search = |member: Server| {
         let member = member.without("--initial-cluster");
         flags.iter().fold(member, |member, flag| member.with(flag))
@@ -28,7 +28,7 @@ fn searching(size: usize, flags: &[&str]) -> Vec<Server> {
 
 /// Asserts that the members form one cluster, with the expected names and peer URLs.
 async fn assert_cluster(members: &[Server]) {
-    put_somehow(&members[0].client().await, "k", "v").await;
+    put_with_retry(&members[0].client().await, "k", "v").await;
     assert_equal(members).await;
     let begin = Instant::now();
     loop {
@@ -48,8 +48,8 @@ async fn assert_cluster(members: &[Server]) {
 }
 
 /// Starts a member that must fail, and returns its output.
-fn refusal(member: &Server) -> String {
-    let (code, text) = member.refused();
+fn startup_error(member: &Server) -> String {
+    let (code, text) = member.run_expecting_failure();
     assert_eq!(code, Some(1), "{text}");
     assert!(!member.data.exists(), "it has left a data directory: {text}");
     text
@@ -58,29 +58,29 @@ fn refusal(member: &Server) -> String {
 fn ctl(arguments: &[&str]) -> (Option<i32>, String) {
     let mut command = quorate();
     command.arg("ctl").args(arguments);
-    ended(command)
+    run_to_exit(command)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_and_clients_find_a_cluster_in_dns() {
     let dns = Dns::start();
-    let at = format!("--discovery-dns={}", dns.address);
-    let flags = ["--discovery-srv=example.test", "--discovery-srv-name=b", &at];
-    let mut members = searching(3, &flags);
-    let of = |url: fn(&Server) -> &str, members: &[Server]| -> Vec<(&str, u16)> {
+    let dns_flag = format!("--discovery-dns={}", dns.address);
+    let flags = ["--discovery-srv=example.test", "--discovery-srv-name=b", &dns_flag];
+    let mut members = with_discovery(3, &flags);
+    let targets = |url: fn(&Server) -> &str, members: &[Server]| -> Vec<(&str, u16)> {
         members.iter().map(|member| ("localhost", port(url(member)))).collect()
     };
-    dns.set(&format!("_etcd-server-b._tcp.{DOMAIN}"), &of(|it| &it.peer_url, &members));
-    dns.set(&format!("_etcd-client-b._tcp.{DOMAIN}"), &of(|it| &it.client_url, &members));
+    dns.set(&format!("_etcd-server-b._tcp.{DOMAIN}"), &targets(|it| &it.peer_url, &members));
+    dns.set(&format!("_etcd-client-b._tcp.{DOMAIN}"), &targets(|it| &it.client_url, &members));
     start_all(&mut members);
     assert_cluster(&members).await;
 
-    let found = ["--discovery-srv", DOMAIN, "--discovery-srv-name=b", &at];
+    let found = ["--discovery-srv", DOMAIN, "--discovery-srv-name=b", &dns_flag];
     let run = |more: &[&str]| ctl(&[&found, more].concat());
     assert_eq!(run(&["get", "k"]), (Some(0), "k\nv\n".to_owned()));
     let (code, text) = run(&["--insecure-discovery=false", "get", "k"]);
     assert!(code == Some(1) && text.contains("no TLS endpoint"), "{text}");
-    let (code, text) = ctl(&["-d", "other.test", &at, "get", "k"]);
+    let (code, text) = ctl(&["-d", "other.test", &dns_flag, "get", "k"]);
     assert_eq!(code, Some(1));
     assert!(text.contains("no SRV records _etcd-client-ssl._tcp.other.test"), "{text}");
 
@@ -101,15 +101,15 @@ async fn members_and_clients_find_a_cluster_in_dns() {
     for member in &mut members {
         member.stop("TERM");
     }
-    let asked = dns.asked();
+    let queries = dns.query_count();
     start_all(&mut members);
     assert_cluster(&members).await;
-    assert_eq!(dns.asked(), asked);
+    assert_eq!(dns.query_count(), queries);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_key_space_comes_from_members_that_dns_names() {
-    let mut members = with_short_logs().await;
+async fn lost_backend_is_recovered_from_peers_found_in_dns() {
+    let mut members = with_truncated_logs().await;
     let dns = Dns::start();
     let targets: Vec<_> =
         members.iter().map(|member| ("localhost", port(&member.peer_url))).collect();
@@ -117,8 +117,8 @@ async fn a_lost_key_space_comes_from_members_that_dns_names() {
     let mut lost = members.pop().unwrap().without("--initial-cluster");
     lost.kill();
     std::fs::remove_dir_all(lost.data.join("member/store")).unwrap();
-    let at = format!("--discovery-dns={}", dns.address);
-    let mut lost = lost.with("--discovery-srv=example.test").with(&at);
+    let dns_flag = format!("--discovery-dns={}", dns.address);
+    let mut lost = lost.with("--discovery-srv=example.test").with(&dns_flag);
     lost.run();
     assert!(lost.log().contains("recovered the keyspace"), "{}", lost.log());
     members.push(lost);
@@ -126,34 +126,34 @@ async fn a_lost_key_space_comes_from_members_that_dns_names() {
 }
 
 #[test]
-fn records_that_do_not_help_are_explained() {
+fn unusable_srv_records_are_explained() {
     let dns = Dns::start();
-    let at = format!("--discovery-dns={}", dns.address);
-    let member = searching(1, &["--discovery-srv=example.test", &at]).remove(0);
+    let dns_flag = format!("--discovery-dns={}", dns.address);
+    let member = with_discovery(1, &["--discovery-srv=example.test", &dns_flag]).remove(0);
     let own = port(&member.peer_url);
     let service = format!("_etcd-server._tcp.{DOMAIN}");
-    let text = refusal(&member);
+    let text = startup_error(&member);
     assert!(text.contains(&service) && text.contains("no SRV records"), "{text}");
 
     dns.set(&service, &[("localhost", 1), ("localhost", 2)]);
-    let text = refusal(&member);
+    let text = startup_error(&member);
     assert!(text.contains("cannot find local etcd member \"m0\" in SRV records"), "{text}");
     assert!(text.contains("http://localhost:1, http://localhost:2"), "{text}");
 
     dns.set(&service, &[]);
     dns.set(&format!("_etcd-server-ssl._tcp.{DOMAIN}"), &[("localhost", own)]);
-    let text = refusal(&member);
+    let text = startup_error(&member);
     assert!(text.contains(&format!("https://localhost:{own} for this member")), "{text}");
 
     // SERVFAIL is fatal, because the missing records might list other initial members.
     dns.set(&format!("_etcd-server-ssl._tcp.{DOMAIN}"), &[]);
     dns.forget(&service);
     dns.fail();
-    let text = refusal(&member);
+    let text = startup_error(&member);
     assert!(text.contains("retry, or select another server"), "{text}");
 
     dns.fall_silent();
-    let text = refusal(&member);
+    let text = startup_error(&member);
     assert!(text.contains(&format!("cannot query the DNS server {}", dns.address)), "{text}");
 }
 
@@ -162,9 +162,9 @@ async fn members_find_each_other_in_another_cluster() {
     let mut registry = Server::single();
     registry.run();
     let endpoints = format!("--discovery-endpoints={}", registry.client_url);
-    let mut members = searching(4, &[&endpoints, "--discovery-token=t/1"]);
+    let mut members = with_discovery(4, &[&endpoints, "--discovery-token=t/1"]);
     let client = registry.client().await;
-    let text = refusal(&members[0]);
+    let text = startup_error(&members[0]);
     let put = format!(
         "quorate ctl --endpoints={} put /_etcd/registry/t/1/_config/size 3",
         registry.client_url
@@ -175,14 +175,14 @@ async fn members_find_each_other_in_another_cluster() {
     let late = members.pop().unwrap();
     members[0].start();
     wait("the first member to register", || members[0].log().contains("1 of 3").then_some(()));
-    let (status, page) = wait("its health", || members[0].try_get("/health").ok());
-    assert!(status == 503 && page.contains("discovering the initial members"), "{page}");
+    let (status, body) = wait("its health", || members[0].try_get("/health").ok());
+    assert!(status == 503 && body.contains("discovering the initial members"), "{body}");
     // A member that is killed while waiting reuses its registration.
     members[0].kill();
     start_all(&mut members);
     assert_cluster(&members).await;
 
-    let text = refusal(&late);
+    let text = startup_error(&late);
     let add = format!("quorate ctl member add m3 --peer-urls={}", late.peer_url);
     assert!(text.contains("discovery: cluster is full") && text.contains(&add), "{text}");
 
@@ -213,8 +213,8 @@ async fn members_find_each_other_over_the_v2_api_of_quorate() {
 /// Bootstraps through a v2 registry. If etcd is installed, it registers the first member.
 async fn find_over_v2(registry: &str) {
     let url = format!("{registry}/v2/keys/discovery/6c007a14875d53d9");
-    let mut members = searching(4, &["--discovery", &url, "--discovery-fallback=proxy"]);
-    let text = refusal(&members[0]);
+    let mut members = with_discovery(4, &["--discovery", &url, "--discovery-fallback=proxy"]);
+    let text = startup_error(&members[0]);
     let put = format!("curl -X PUT {url}/_config/size -d value=3");
     assert!(text.contains(&put), "{text}");
     let mut put = put.split(' ');
@@ -235,7 +235,7 @@ async fn find_over_v2(registry: &str) {
     let late = members.pop().unwrap();
     start_all(&mut members);
     assert_cluster(&members).await;
-    let text = refusal(&late);
+    let text = startup_error(&late);
     assert!(text.contains("discovery: cluster is full"), "{text}");
 }
 
@@ -244,24 +244,26 @@ fn a_proxy_leads_to_the_v2_api_with_tls_and_without() {
     if !is_installed("a_proxy_leads_to_the_v2_api_with_tls_and_without") {
         return;
     }
-    let authority = Authority::new("ca");
-    authority.issue("registry", &["registry.test", "localhost", "127.0.0.1"]);
+    let ca = TestCa::new("ca");
+    ca.issue("registry", &["registry.test", "localhost", "127.0.0.1"]);
     let files = ["cert-file", "key-file", "peer-cert-file", "peer-key-file"].map(|flag| {
         let end = if flag.contains("key") { "key" } else { "crt" };
-        format!("--{flag}={}", authority.path(&format!("registry.{end}")))
+        format!("--{flag}={}", ca.path(&format!("registry.{end}")))
     });
     let secure = tls::members(1, &files.each_ref().map(String::as_str)).remove(0);
     for (scheme, server) in [("http", Server::single()), ("https", secure)] {
         let mut server = server.into_etcd().with("--enable-v2");
         server.run();
         let address = server.client_url.strip_prefix("http://").unwrap();
-        let proxy =
-            format!("--discovery-proxy=name:password@{}", Proxy::of_web(address.to_owned()));
+        let proxy = format!(
+            "--discovery-proxy=name:password@{}",
+            Proxy::start_http_proxy(address.to_owned())
+        );
         let url = format!("--discovery={scheme}://registry.test/v2/keys/discovery/t");
-        let member = searching(1, &[&url, &proxy]).remove(0);
+        let member = with_discovery(1, &[&url, &proxy]).remove(0);
         let mut command = member.command();
-        command.env("SSL_CERT_FILE", authority.path("ca.crt"));
-        let (code, text) = ended(command);
+        command.env("SSL_CERT_FILE", ca.path("ca.crt"));
+        let (code, text) = run_to_exit(command);
         assert_eq!(code, Some(1), "{text}");
         assert!(text.contains("the cluster size is not set"), "{text}");
         assert!(!text.contains("password"), "{text}");
@@ -269,17 +271,17 @@ fn a_proxy_leads_to_the_v2_api_with_tls_and_without() {
 }
 
 #[test]
-fn one_way_is_enough() {
-    let ways = [
+fn bootstrap_methods_are_mutually_exclusive() {
+    let methods = [
         "--discovery-srv=a.test",
         "--discovery=http://127.0.0.1:1/t",
         "--discovery-endpoints=127.0.0.1:1",
         "--initial-cluster=default=http://localhost:2380",
     ];
-    for pair in ways.windows(2) {
+    for pair in methods.windows(2) {
         let mut command = quorate();
         command.args(pair).arg("--discovery-token=t");
-        let (code, text) = ended(command);
+        let (code, text) = run_to_exit(command);
         assert!(
             code == Some(1) && text.contains("multiple discovery or bootstrap flags"),
             "{text}"
@@ -288,16 +290,16 @@ fn one_way_is_enough() {
 }
 
 #[test]
-fn what_is_no_registry_is_explained() {
+fn invalid_or_unreachable_registry_is_explained() {
     let mut member = Server::single();
     member.run();
     let url = format!("{}/v2/keys/discovery/t", member.client_url);
-    let lost = searching(1, &["--discovery", &url]).remove(0);
-    let text = refusal(&lost);
+    let lost = with_discovery(1, &["--discovery", &url]).remove(0);
+    let text = startup_error(&lost);
     assert!(text.contains("does not support etcd's v2 API") && text.contains(&url), "{text}");
 
-    let nobody = format!("--discovery-endpoints={}", free_address());
-    let mut waiting = searching(1, &[&nobody, "--discovery-token=t"]).remove(0);
+    let unreachable = format!("--discovery-endpoints={}", free_address());
+    let mut waiting = with_discovery(1, &[&unreachable, "--discovery-token=t"]).remove(0);
     waiting.start();
     wait("a warning", || waiting.log().contains("no response within").then_some(()));
 }
@@ -314,7 +316,7 @@ async fn a_member_of_etcd_is_found_in_the_same_registry() {
     let client = crate::common::Client::connect(&format!("http://{}", registry.endpoint)).await;
     client.put("/_etcd/registry/t/_config/size", "2").await.unwrap();
     let endpoints = format!("--discovery-endpoints={}", registry.endpoint);
-    let mut members = searching(2, &[&endpoints, "--discovery-token=t"]);
+    let mut members = with_discovery(2, &[&endpoints, "--discovery-token=t"]);
     let mut other = members.remove(1).into_program(&format!("{directory}/etcd"));
     members[0].start();
     other.start();
@@ -324,11 +326,11 @@ async fn a_member_of_etcd_is_found_in_the_same_registry() {
         let ours = found(&members[0], "the initial members are") && found(&members[0], urls[1]);
         (ours && found(&other, "discovery joined cluster successfully")).then_some(())
     });
-    let (_, told) = other.log().split_once("discovery joined cluster successfully").map_or_else(
+    let (_, line) = other.log().split_once("discovery joined cluster successfully").map_or_else(
         || panic!("it was there"),
         |(before, after)| (before.len(), after.lines().next().unwrap_or_default().to_owned()),
     );
-    assert!(urls.iter().all(|url| told.contains(url.as_str())), "{told}");
+    assert!(urls.iter().all(|url| line.contains(url.as_str())), "{line}");
 
     // With the same flags, Quorate becomes the same member, and the two bootstrap the cluster.
     other.kill();

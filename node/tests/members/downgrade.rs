@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 
 use crate::common::cluster::{assert_equal, started};
-use crate::common::{Server, ended, quorate, wait};
+use crate::common::{Server, quorate, run_to_exit, wait};
 use crate::membership::ctl;
 
 const BEFORE: &str = r#"{"etcdserver":"3.6.14","etcdcluster":"3.6.0","storage":"3.6.0"}"#;
@@ -13,12 +13,12 @@ const DURING: &str = r#"{"etcdserver":"3.6.14","etcdcluster":"3.5.0","storage":"
 fn clients() -> Vec<Vec<&'static str>> {
     let mut help = Command::new("etcdctl");
     help.args(["downgrade", "validate", "--help"]).stdout(Stdio::null()).stderr(Stdio::null());
-    let is_there = help.status().is_ok_and(|status| status.success());
-    if !is_there {
+    let has_etcdctl = help.status().is_ok_and(|status| status.success());
+    if !has_etcdctl {
         eprintln!("no etcdctl that can downgrade: only quorate ctl is tested");
     }
     let quorate = vec!["quorate", "ctl"];
-    if is_there { vec![quorate, vec!["etcdctl"]] } else { vec![quorate] }
+    if has_etcdctl { vec![quorate, vec!["etcdctl"]] } else { vec![quorate] }
 }
 
 /// Runs a command with a client. Returns its code, and the last line that it printed.
@@ -29,7 +29,7 @@ fn run(client: &[&str], member: &Server, line: &str) -> (Option<i32>, String) {
         [] => unreachable!("a client has a name"),
     };
     command.args(&client[1..]).arg(format!("--endpoints={}", member.client_url));
-    let (code, text) = ended({
+    let (code, text) = run_to_exit({
         command.args(line.split(' '));
         command
     });
@@ -44,7 +44,7 @@ fn wait_for_version(members: &[Server], version: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_goes_back_a_version_and_comes_forth_again() {
+async fn downgrade_lowers_the_cluster_version_until_canceled() {
     let mut members = started(&[]);
     wait_for_version(&members, BEFORE);
     for client in clients() {
@@ -65,14 +65,14 @@ async fn a_cluster_goes_back_a_version_and_comes_forth_again() {
                 (4, "Error: table not supported as output format"),
             ),
         ] {
-            let told = run(&client, &members[at], line);
-            assert_eq!(told, (Some(expected.0), expected.1.to_owned()), "{client:?} {line}");
+            let result = run(&client, &members[at], line);
+            assert_eq!(result, (Some(expected.0), expected.1.to_owned()), "{client:?} {line}");
         }
         // The last request took effect, although its output format is unsupported.
         wait_for_version(&members, DURING);
-        let told = run(&client, &members[0], "downgrade validate 3.4");
+        let result = run(&client, &members[0], "downgrade validate 3.4");
         let busy = "Error: etcdserver: cluster has a downgrade job in progress";
-        assert_eq!(told, (Some(1), busy.to_owned()), "{client:?}");
+        assert_eq!(result, (Some(1), busy.to_owned()), "{client:?}");
         let status = run(&client, &members[2], "endpoint status");
         assert!(status.1.contains(", 3.6.14, 3.5.0, "), "{status:?}");
         assert!(status.1.ends_with(", 3.5.0, true"), "{status:?}");
@@ -94,7 +94,7 @@ async fn a_cluster_goes_back_a_version_and_comes_forth_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_downgrade_begins_while_a_member_was_never_met() {
+async fn downgrade_is_rejected_while_a_members_release_is_unknown() {
     let mut members = started(&[]);
     members[2].stop("TERM");
     members[0].stop("TERM");

@@ -53,8 +53,8 @@ on!(users);
 on!(locks);
 
 /// Returns the message of an expected gRPC error.
-pub fn refusal<Answer: std::fmt::Debug>(answer: Result<Answer, Error>) -> String {
-    match answer.unwrap_err() {
+pub fn error_message<T: std::fmt::Debug>(response: Result<T, Error>) -> String {
+    match response.unwrap_err() {
         Error::GRpcStatus(status) => status.message().to_owned(),
         other => panic!("{other}"),
     }
@@ -63,17 +63,17 @@ pub fn refusal<Answer: std::fmt::Debug>(answer: Result<Answer, Error>) -> String
 mod calls {
     use super::*;
 
-    type Done = Result<(), Error>;
+    type TestResult = Result<(), Error>;
 
-    pub async fn keys(mut client: Client) -> Done {
+    pub async fn keys(mut client: Client) -> TestResult {
         let first = client.put("a", "1", None).await?.header().unwrap().revision();
         client.put("b", "2", None).await?;
         let again = client.put("a", "3", Some(PutOptions::new().with_prev_key())).await?;
         assert_eq!(again.prev_key().unwrap().value(), b"1");
         let got = client.get("a", None).await?;
-        let pair = &got.kvs()[0];
-        assert_eq!((pair.value(), pair.version()), (&b"3"[..], 2));
-        assert_eq!((pair.create_revision(), pair.mod_revision()), (first, first + 2));
+        let kv = &got.kvs()[0];
+        assert_eq!((kv.value(), kv.version()), (&b"3"[..], 2));
+        assert_eq!((kv.create_revision(), kv.mod_revision()), (first, first + 2));
         let sorted = GetOptions::new()
             .with_all_keys()
             .with_sort(SortTarget::Value, SortOrder::Descend)
@@ -85,12 +85,12 @@ mod calls {
         let deleted =
             client.delete("", Some(DeleteOptions::new().with_all_keys().with_prev_key())).await?;
         assert_eq!((deleted.deleted(), deleted.prev_kvs().len()), (2, 2));
-        let text = refusal(client.put("", "v", None).await);
+        let text = error_message(client.put("", "v", None).await);
         assert_eq!(text, "etcdserver: key is not provided");
         Ok(())
     }
 
-    pub async fn transactions(mut client: Client) -> Done {
+    pub async fn transactions(mut client: Client) -> TestResult {
         client.put("a", "1", None).await?;
         client.put("b", "1", None).await?;
         let txn = |expected: &str| {
@@ -109,11 +109,13 @@ mod calls {
                 ])
                 .or_else([TxnOp::get("a", None)])
         };
-        let answer = client.txn(txn("other")).await?;
-        assert!(!answer.succeeded() && answer.op_responses().len() == 1);
-        let answer = client.txn(txn("1")).await?;
-        assert!(answer.succeeded());
-        let [get, put, inner, delete] = &answer.op_responses()[..] else { panic!("{answer:?}") };
+        let response = client.txn(txn("other")).await?;
+        assert!(!response.succeeded() && response.op_responses().len() == 1);
+        let response = client.txn(txn("1")).await?;
+        assert!(response.succeeded());
+        let [get, put, inner, delete] = &response.op_responses()[..] else {
+            panic!("{response:?}")
+        };
         assert!(matches!(get, TxnOpResponse::Get(get) if get.kvs()[0].value() == b"1"));
         let previous = |put: &etcd_client::PutResponse| put.prev_key().unwrap().value().to_vec();
         assert!(matches!(put, TxnOpResponse::Put(put) if previous(put) == b"1"));
@@ -122,26 +124,26 @@ mod calls {
         assert!(matches!(seen, TxnOpResponse::Get(get) if get.kvs()[0].value() == b"2"));
         assert!(matches!(delete, TxnOpResponse::Delete(delete) if delete.deleted() == 1));
         let twice = Txn::new().and_then([TxnOp::put("x", "1", None), TxnOp::put("x", "2", None)]);
-        let text = refusal(client.txn(twice).await);
+        let text = error_message(client.txn(twice).await);
         assert_eq!(text, "etcdserver: duplicate key given in txn request");
         Ok(())
     }
 
-    pub async fn compaction(mut client: Client) -> Done {
+    pub async fn compaction(mut client: Client) -> TestResult {
         let first = client.put("a", "1", None).await?.header().unwrap().revision();
         let second = client.put("a", "2", None).await?.header().unwrap().revision();
         client.compact(second, Some(CompactionOptions::new().with_physical())).await?;
         let compacted = "etcdserver: mvcc: required revision has been compacted";
-        assert_eq!(refusal(client.compact(first, None).await), compacted);
+        assert_eq!(error_message(client.compact(first, None).await), compacted);
         let at = |revision| Some(GetOptions::new().with_revision(revision));
-        assert_eq!(refusal(client.get("a", at(first)).await), compacted);
+        assert_eq!(error_message(client.get("a", at(first)).await), compacted);
         assert_eq!(client.get("a", at(second)).await?.kvs()[0].value(), b"2");
         let future = "etcdserver: mvcc: required revision is a future revision";
-        assert_eq!(refusal(client.compact(second + 10, None).await), future);
+        assert_eq!(error_message(client.compact(second + 10, None).await), future);
         Ok(())
     }
 
-    pub async fn watches(mut client: Client) -> Done {
+    pub async fn watches(mut client: Client) -> TestResult {
         let first = client.put("a", "1", None).await?.header().unwrap().revision();
         let options = WatchOptions::new().with_watch_id(7).with_prev_key().with_prefix();
         let mut stream = client.watch("a", Some(options)).await?;
@@ -153,7 +155,7 @@ mod calls {
         while seen.len() < 2 {
             for event in stream.message().await?.unwrap().events() {
                 let (key, previous) = (event.kv().unwrap().key().to_vec(), event.prev_kv());
-                let previous = previous.map(|pair| pair.value().to_vec());
+                let previous = previous.map(|kv| kv.value().to_vec());
                 seen.push((event.event_type(), key, previous));
             }
         }
@@ -182,7 +184,7 @@ mod calls {
         Ok(())
     }
 
-    pub async fn leases(mut client: Client) -> Done {
+    pub async fn leases(mut client: Client) -> TestResult {
         let id = client.lease_grant(60, None).await?.id();
         client.put("a", "1", Some(PutOptions::new().with_lease(id))).await?;
         let keys = Some(LeaseTimeToLiveOptions::new().with_keys());
@@ -196,7 +198,7 @@ mod calls {
         client.lease_revoke(id).await?;
         assert_eq!(client.get("a", None).await?.count(), 0);
         let unknown = "etcdserver: requested lease not found";
-        assert_eq!(refusal(client.lease_revoke(id).await), unknown);
+        assert_eq!(error_message(client.lease_revoke(id).await), unknown);
         assert_eq!(client.lease_time_to_live(id, None).await?.ttl(), -1);
         // A lease that is not renewed expires.
         let id = client.lease_grant(2, None).await?.id();
@@ -208,30 +210,30 @@ mod calls {
         Ok(())
     }
 
-    pub async fn members(mut client: Client) -> Done {
+    pub async fn members(mut client: Client) -> TestResult {
         let status = client.status().await?;
         let members = client.member_list().await?;
         let member = &members.members()[0];
         assert_eq!((members.members().len(), member.id()), (1, status.leader()));
         assert!(!member.name().is_empty() && !member.client_urls().is_empty());
         client.move_leader(status.leader()).await?;
-        let text = refusal(client.move_leader(7).await);
+        let text = error_message(client.move_leader(7).await);
         assert_eq!(text, "etcdserver: bad leader transferee");
         Ok(())
     }
 
-    pub async fn hashes(mut client: Client) -> Done {
+    pub async fn hashes(mut client: Client) -> TestResult {
         let first = client.put("a", "1", None).await?.header().unwrap().revision();
         let hash = client.hash_kv(0).await?.hash();
         client.put("a", "2", None).await?;
         assert_eq!(client.hash_kv(first).await?.hash(), hash);
         assert_ne!(client.hash_kv(0).await?.hash(), hash);
         let future = "etcdserver: mvcc: required revision is a future revision";
-        assert_eq!(refusal(client.hash_kv(first + 10).await), future);
+        assert_eq!(error_message(client.hash_kv(first + 10).await), future);
         Ok(())
     }
 
-    pub async fn locks(mut client: Client) -> Done {
+    pub async fn locks(mut client: Client) -> TestResult {
         let key = client.lock("lock", None).await?.key().to_vec();
         assert_eq!(client.get(key.clone(), None).await?.count(), 1);
         client.unlock(key).await?;
@@ -244,7 +246,7 @@ mod calls {
         Ok(())
     }
 
-    pub async fn users(mut client: Client) -> Done {
+    pub async fn users(mut client: Client) -> TestResult {
         client.user_add("root", "root's", None).await?;
         client.user_grant_role("root", "root").await?;
         client.user_add("ann", "first", None).await?;
@@ -256,12 +258,12 @@ mod calls {
         client.user_grant_role("ann", "dev").await?;
         assert_eq!(client.user_get("ann").await?.roles(), ["dev"]);
         client.auth_enable().await?;
-        assert_eq!(refusal(client.get("a/1", None).await), "etcdserver: user name is empty");
+        assert_eq!(error_message(client.get("a/1", None).await), "etcdserver: user name is empty");
         client.update_user(Some(("ann".to_owned(), "ann's".to_owned()))).await?;
         client.put("a/1", "1", None).await?;
         let denied = "etcdserver: permission denied";
-        assert_eq!(refusal(client.get("b", None).await), denied);
-        assert_eq!(refusal(client.user_delete("ann").await), denied);
+        assert_eq!(error_message(client.get("b", None).await), denied);
+        assert_eq!(error_message(client.user_delete("ann").await), denied);
         client.update_user(Some(("root".to_owned(), "root's".to_owned()))).await?;
         assert_eq!(client.user_list().await?.users(), ["ann", "root"]);
         client.user_revoke_role("ann", "dev").await?;

@@ -9,13 +9,12 @@ use etcd_client::{
 };
 
 use crate::common::secured::Secured;
-use crate::etcd_client_crate::refusal;
+use crate::etcd_client_crate::error_message;
 
 /// Returns connection options with this client certificate.
 fn options(secured: &Secured, certificate: Option<&str>) -> ConnectOptions {
-    let read = |name: &str, kind: &str| {
-        fs::read(secured.authority.path(&format!("{name}.{kind}"))).unwrap()
-    };
+    let read =
+        |name: &str, kind: &str| fs::read(secured.ca.path(&format!("{name}.{kind}"))).unwrap();
     let mut tls = TlsOptions::new().ca_certificate(Certificate::from_pem(read("ca", "crt")));
     if let Some(name) = certificate {
         tls = tls.identity(Identity::from_pem(read(name, "crt"), read(name, "key")));
@@ -26,34 +25,37 @@ fn options(secured: &Secured, certificate: Option<&str>) -> ConnectOptions {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_does_what_its_user_may_and_no_more() {
     for secured in Secured::each("a_program_does_what_its_user_may_and_no_more") {
-        do_what_ann_may(&secured).await;
+        check_permissions(&secured).await;
     }
 }
 
-async fn do_what_ann_may(secured: &Secured) {
+async fn check_permissions(secured: &Secured) {
     let urls = [0, 1, 2].map(|member| secured.url(member));
     let by_password = options(secured, Some("program")).with_user("ann", "ann's");
     for options in [by_password, options(secured, Some("ann"))] {
         let mut client = Client::connect(&urls, Some(options)).await.unwrap();
-        work(&mut client).await.unwrap();
-        for told in [
+        run_permitted_calls(&mut client).await.unwrap();
+        for result in [
             client.put("b", "1", None).await.map(drop),
             client.get("z", None).await.map(drop),
             client.get("a", Some(GetOptions::new().with_prefix())).await.map(drop),
             client.user_list().await.map(drop),
             client.auth_disable().await.map(drop),
         ] {
-            assert_eq!(refusal(told), "etcdserver: permission denied");
+            assert_eq!(error_message(result), "etcdserver: permission denied");
         }
     }
     let wrong = options(secured, Some("program")).with_user("ann", "wrong");
-    let told = Client::connect(&urls, Some(wrong)).await.map(drop);
-    assert_eq!(refusal(told), "etcdserver: authentication failed, invalid user ID or password");
+    let result = Client::connect(&urls, Some(wrong)).await.map(drop);
+    assert_eq!(
+        error_message(result),
+        "etcdserver: authentication failed, invalid user ID or password"
+    );
     let unknown = options(secured, None).with_user("ann", "ann's");
     assert!(Client::connect(&urls, Some(unknown)).await.is_err());
 }
 
-async fn work(client: &mut Client) -> Result<(), Error> {
+async fn run_permitted_calls(client: &mut Client) -> Result<(), Error> {
     client.put("a/1", "one", None).await?;
     let is_one = [Compare::value("a/1", CompareOp::Equal, "one")];
     let txn = Txn::new().when(is_one).and_then([TxnOp::put("a/2", "two", None)]);
@@ -87,16 +89,16 @@ async fn outlive_a_restart(mut secured: Secured) {
     let url = [secured.url(0)];
     let options = options(&secured, Some("program")).with_user("ann", "ann's");
     let mut plain = Client::connect(&url, Some(options.clone())).await.unwrap();
-    let mut careful =
+    let mut refreshing =
         Client::connect(&url, Some(options.with_auto_token_refresh(true))).await.unwrap();
-    for client in [&mut plain, &mut careful] {
+    for client in [&mut plain, &mut refreshing] {
         client.put("a/1", "1", None).await.unwrap();
     }
     // Stop gracefully: after a crash, replaying the WAL could restore the tokens.
     secured.members[0].stop("TERM");
     secured.members[0].run();
-    careful.put("a/1", "2", None).await.unwrap();
-    assert_eq!(refusal(plain.put("a/1", "2", None).await), "etcdserver: invalid auth token");
+    refreshing.put("a/1", "2", None).await.unwrap();
+    assert_eq!(error_message(plain.put("a/1", "2", None).await), "etcdserver: invalid auth token");
     plain.refresh_token().await.unwrap();
     plain.put("a/1", "2", None).await.unwrap();
 }

@@ -15,17 +15,17 @@ const BY_PASSWORD: (Option<&str>, &str) = (Some("program"), "--user ann:ann's ")
 const BY_CERTIFICATE: (Option<&str>, &str) = (Some("ann"), "");
 
 /// The name of a client certificate, and the authentication flags.
-type Who = (Option<&'static str>, &'static str);
+type Credentials = (Option<&'static str>, &'static str);
 
 impl Secured {
-    fn etcdctl(&self, (certificate, flags): Who, line: &str) -> (Option<i32>, String) {
-        self.authority.ctl(&ETCDCTL, &self.url(0), certificate, &format!("{flags}{line}"))
+    fn etcdctl(&self, (certificate, flags): Credentials, line: &str) -> (Option<i32>, String) {
+        self.ca.ctl(&ETCDCTL, &self.url(0), certificate, &format!("{flags}{line}"))
     }
 
     /// Starts a long-running etcdctl command.
-    fn stream(&self, (certificate, flags): Who, line: &str) -> Stream {
+    fn stream(&self, (certificate, flags): Credentials, line: &str) -> Stream {
         let line = format!("{flags}{line}");
-        let mut command = self.authority.command(&ETCDCTL, &self.url(0), certificate, &line);
+        let mut command = self.ca.command(&ETCDCTL, &self.url(0), certificate, &line);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Stream::new(command.spawn().unwrap(), &line)
     }
@@ -36,15 +36,15 @@ fn etcdctl_does_what_a_user_may_and_no_more() {
     if !etcd::is_installed("etcdctl_does_what_a_user_may_and_no_more") {
         return;
     }
-    Secured::each("etcdctl_does_what_a_user_may_and_no_more").for_each(do_what_ann_may);
+    Secured::each("etcdctl_does_what_a_user_may_and_no_more").for_each(check_permissions);
 }
 
 /// Checks that the last of several common names is the user, and that certificates identify no user
 /// without `--client-cert-auth`.
-fn certificates_count_as_in_etcd(mut secured: Secured) {
+fn check_certificate_users(mut secured: Secured) {
     let mut two_names = params("root", &[]);
     two_names.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "ann");
-    secured.authority.issue_as("two", two_names);
+    secured.ca.issue_as("two", two_names);
     assert_eq!(secured.etcdctl((Some("two"), ""), "get a/1").0, Some(0));
     assert!(secured.etcdctl((Some("two"), ""), "get z").1.contains("permission denied"));
 
@@ -57,13 +57,13 @@ fn certificates_count_as_in_etcd(mut secured: Secured) {
     assert_eq!(secured.etcdctl(BY_PASSWORD, "get a/1").0, Some(0));
 }
 
-fn do_what_ann_may(mut secured: Secured) {
+fn check_permissions(mut secured: Secured) {
     for ann in [BY_PASSWORD, BY_CERTIFICATE] {
         assert_eq!(secured.etcdctl(ann, "put a/1 one"), (Some(0), "OK\n".to_owned()), "{ann:?}");
         let got = secured.etcdctl(ann, "get --prefix a/ --print-value-only");
         assert_eq!(got, (Some(0), "one\n".to_owned()));
     }
-    for (who, line, refusal) in [
+    for (credentials, line, error) in [
         (BY_PASSWORD, "get z", "permission denied"),
         (BY_CERTIFICATE, "get z", "permission denied"),
         (BY_CERTIFICATE, "get --prefix a", "permission denied"),
@@ -75,8 +75,8 @@ fn do_what_ann_may(mut secured: Secured) {
         ((Some("program"), "--user ann:wrong "), "get a/1", "invalid user ID or password"),
         ((None, "--user ann:ann's "), "get a/1", ""),
     ] {
-        let (code, text) = secured.etcdctl(who, line);
-        assert!(code != Some(0) && text.contains(refusal), "{who:?} {line}: {text}");
+        let (code, text) = secured.etcdctl(credentials, line);
+        assert!(code != Some(0) && text.contains(error), "{credentials:?} {line}: {text}");
     }
     std::thread::scope(|threads| {
         for ann in [BY_PASSWORD, BY_CERTIFICATE] {
@@ -104,38 +104,38 @@ fn do_what_ann_may(mut secured: Secured) {
         assert_eq!(got, (Some(0), "one\n".to_owned()));
         assert_ne!(secured.etcdctl(ann, "get z").0, Some(0));
     }
-    certificates_count_as_in_etcd(secured);
+    check_certificate_users(secured);
 }
 
 /// Checks watches, leases, locks, elections and transactions as this user.
-fn sessions(secured: &Secured, ann: Who) {
+fn sessions(secured: &Secured, ann: Credentials) {
     let ctl = |line: &str| {
         let (code, text) = secured.etcdctl(ann, line);
         assert_eq!(code, Some(0), "{ann:?} {line}: {text}");
         text
     };
-    let place = format!("a/{}", ann.0.unwrap());
-    ctl(&format!("put {place}/w 1"));
-    let mut watch = secured.stream(ann, &format!("watch --prefix {place} --rev 1"));
+    let prefix = format!("a/{}", ann.0.unwrap());
+    ctl(&format!("put {prefix}/w 1"));
+    let mut watch = secured.stream(ann, &format!("watch --prefix {prefix} --rev 1"));
     assert_eq!(watch.next_lines(3)[2], "1\n");
-    ctl(&format!("put {place}/w 2"));
+    ctl(&format!("put {prefix}/w 2"));
     assert_eq!(watch.next_lines(3)[2], "2\n");
 
     let granted = ctl("lease grant 60");
     let lease = granted.split(' ').nth(1).unwrap();
-    ctl(&format!("put {place}/leased 1 --lease {lease}"));
+    ctl(&format!("put {prefix}/leased 1 --lease {lease}"));
     let mut kept = secured.stream(ann, &format!("lease keep-alive {lease}"));
     assert_eq!(kept.next_lines(1), [format!("lease {lease} keepalived with TTL(60)\n")]);
     ctl(&format!("lease revoke {lease}"));
-    assert_eq!(ctl(&format!("get {place}/leased")), "");
+    assert_eq!(ctl(&format!("get {prefix}/leased")), "");
 
-    let mut first = secured.stream(ann, &format!("lock {place}/lock --ttl 2"));
-    assert!(first.next_lines(1)[0].starts_with(&place));
-    let mut second = secured.stream(ann, &format!("lock {place}/lock --ttl 2 echo held"));
+    let mut first = secured.stream(ann, &format!("lock {prefix}/lock --ttl 2"));
+    assert!(first.next_lines(1)[0].starts_with(&prefix));
+    let mut second = secured.stream(ann, &format!("lock {prefix}/lock --ttl 2 echo held"));
     assert!(second.is_silent());
     drop(first);
     assert_eq!(second.next_lines(1), ["held\n"]);
-    let mut elected = secured.stream(ann, &format!("elect {place}/leader ann"));
+    let mut elected = secured.stream(ann, &format!("elect {prefix}/leader ann"));
     assert_eq!(elected.next_lines(2)[1], "ann\n");
 
     let mut txn = secured.stream(ann, "txn");

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::common::etcd::can_run;
-use crate::common::{Server, ended};
+use crate::common::{Server, run_to_exit};
 use crate::directories::copy_all;
-use crate::restore::{done, restore, text, utl};
+use crate::restore::{path_str, restore, utl, utl_ok};
 
 fn ctl(member: &Server, line: &str) -> String {
     crate::membership::ctl(std::slice::from_ref(member), line)
@@ -20,7 +20,7 @@ fn ctl(member: &Server, line: &str) -> String {
 fn run(program: &str, arguments: &[&str]) -> String {
     let mut command = Command::new(program);
     command.args(arguments);
-    let (code, output) = ended(command);
+    let (code, output) = run_to_exit(command);
     assert_eq!(code, Some(0), "{program}: {output}");
     output
 }
@@ -39,14 +39,14 @@ fn bootstrapped() -> Server {
 fn with_truncated_wal() -> Server {
     let (source, mut member) = (bootstrapped(), Server::single());
     restore(&member, &save(&source.data, &[]), &[]);
-    done(["defrag", "--data-dir", text(&member.data)]);
+    utl_ok(["defrag", "--data-dir", path_str(&member.data)]);
     assert_serves_key(&mut member);
     member
 }
 
 fn save(data: &Path, flags: &[&str]) -> PathBuf {
     let file = data.with_file_name("backup");
-    done([&["snapshot", "save", "--data-dir", text(data), text(&file)], flags].concat());
+    utl_ok([&["snapshot", "save", "--data-dir", path_str(data), path_str(&file)], flags].concat());
     file
 }
 
@@ -69,7 +69,7 @@ fn stray_files_and_directories_are_neither_corruption_nor_deleted() {
     let names =
         [".nfs0001", "lost+found", "v1.bak", "blobs", "00", "00.jnl", "copy.JNL", "store.old"];
     let names = names.map(OsStr::new).into_iter().chain([OsStr::from_bytes(b"\xff")]);
-    let directories = run("find", &[text(&data), "-type", "d"]);
+    let directories = run("find", &[path_str(&data), "-type", "d"]);
     let everywhere =
         names.flat_map(|name| directories.lines().map(move |it| Path::new(it).join(name)));
     let particular = [
@@ -80,7 +80,7 @@ fn stray_files_and_directories_are_neither_corruption_nor_deleted() {
         "member/store/keyspaces/1/version",
     ];
     let strays: Vec<_> = everywhere.chain(particular.map(|path| data.join(path))).collect();
-    let count = || run("find", &[text(&data), "-type", "f", "-size", "5c"]).lines().count();
+    let count = || run("find", &[path_str(&data), "-type", "f", "-size", "5c"]).lines().count();
     for as_directory in [false, true] {
         for stray in &strays {
             if as_directory {
@@ -110,7 +110,7 @@ fn a_stray_file_does_not_prevent_a_bootstrap() {
 #[test]
 fn a_backup_writes_nothing_to_the_data_directory() {
     let member = with_truncated_wal();
-    let data = text(&member.data);
+    let data = path_str(&member.data);
     fs::remove_file(member.data.join("member/lock")).unwrap();
     fs::remove_dir(member.data.join("member/snap")).unwrap();
     run("chmod", &["-R", "a-w", data]);
@@ -146,10 +146,10 @@ fn root_leaves_no_files_of_its_own_in_another_users_directory() {
     }
     let (member, empty) = (bootstrapped(), Server::single());
     fs::create_dir(&empty.data).unwrap();
-    let [data, new] = [text(&member.data), text(&empty.data)];
+    let [data, new] = [path_str(&member.data), path_str(&empty.data)];
     run("chown", &["-R", "1234:4321", data, new]);
-    run("chmod", &["700", text(member.data.parent().unwrap())]);
-    done(["defrag", "--data-dir", data]);
+    run("chmod", &["700", path_str(member.data.parent().unwrap())]);
+    utl_ok(["defrag", "--data-dir", data]);
     restore(&empty, &save(&member.data, &[]), &[]);
     assert_eq!(run("find", &[data, new, "!", "-uid", "1234", "-o", "!", "-gid", "4321"]), "");
 }
@@ -159,9 +159,9 @@ fn a_wal_alone_is_enough_unless_it_was_truncated() {
     for (member, is_complete) in [(bootstrapped(), true), (with_truncated_wal(), false)] {
         let [empty, file] = ["empty", "from-wal"].map(|name| member.data.with_file_name(name));
         fs::create_dir_all(empty.join("member")).unwrap();
-        let wal = format!("--wal-dir={}/member/wal", text(&member.data));
+        let wal = format!("--wal-dir={}/member/wal", path_str(&member.data));
         let (code, output) =
-            utl(["snapshot", "save", "--data-dir", text(&empty), &wal, text(&file)]);
+            utl(["snapshot", "save", "--data-dir", path_str(&empty), &wal, path_str(&file)]);
         assert_eq!((code == Some(0), file.exists()), (is_complete, is_complete), "{output}");
         if is_complete {
             assert_has_key(&file);
@@ -180,7 +180,7 @@ fn an_older_backend_is_enough_alone_and_completes_a_truncated_wal() {
     ctl(&member, "put key2 later");
     member.kill();
     let (wal, mut restored) = (member.data.join("member/wal"), Server::single());
-    restore(&restored, &save(&rescue, &["--wal-dir", text(&wal)]), &[]);
+    restore(&restored, &save(&rescue, &["--wal-dir", path_str(&wal)]), &[]);
     restored.run();
     assert_eq!(ctl(&restored, "get key --prefix"), "key\nvalue\nkey2\nlater\n");
 }

@@ -15,7 +15,7 @@ use tokio_tungstenite::{WebSocketStream, client_async};
 
 use crate::common::etcd::can_run;
 use crate::common::secured::Secured;
-use crate::common::{SOON, Server, ended, wait};
+use crate::common::{SOON, Server, run_to_exit, wait};
 
 /// Examples from etcd's manuals, each with a part of the documented response.
 const MANUAL: [(&str, &str); 15] = [
@@ -64,7 +64,7 @@ const MANUAL: [(&str, &str); 15] = [
 fn curl(url: &str, rest: &str) -> String {
     let mut command = Command::new("sh");
     command.args(["-c", &format!("curl -sS -m 20 -L {url}{rest}")]);
-    ended(command).1
+    run_to_exit(command).1
 }
 
 fn has_curl(test: &str) -> bool {
@@ -72,16 +72,16 @@ fn has_curl(test: &str) -> bool {
 }
 
 #[test]
-fn lines_of_manuals_work_as_they_stand_there() {
+fn lines_of_manuals_work_verbatim() {
     if !has_curl("lines_of_manuals") {
         return;
     }
     let mut server = Server::single().with("--bcrypt-cost=4");
     server.run();
     let mut last = String::new();
-    for (line, answer) in MANUAL {
+    for (line, response) in MANUAL {
         last = curl(&server.client_url, line);
-        assert!(last.contains(answer), "{line}: {last}");
+        assert!(last.contains(response), "{line}: {last}");
     }
     let login: Value = serde_json::from_str(&last).unwrap();
     let header = format!("-H 'Authorization: {}'", login["token"].as_str().unwrap());
@@ -90,7 +90,7 @@ fn lines_of_manuals_work_as_they_stand_there() {
 }
 
 #[test]
-fn a_stream_tells_each_message_at_once_and_leaves_nothing_behind() {
+fn watch_streams_events_immediately_and_cleans_up_on_disconnect() {
     let mut server = Server::single();
     server.run();
     let address = server.client_url.strip_prefix("http://").unwrap();
@@ -109,20 +109,20 @@ fn a_stream_tells_each_message_at_once_and_leaves_nothing_behind() {
         next(&format!("\"events\":[{{\"kv\":{{\"key\":\"{key}\"")).unwrap();
     }
     let open = |number: &str| {
-        let page = server.get("/metrics").1;
-        let has = |name: &str| page.contains(&format!("\n{name} {number}\n"));
-        has("etcd_debugging_mvcc_watcher_total").then_some(page)
+        let metrics = server.get("/metrics").1;
+        let has = |name: &str| metrics.contains(&format!("\n{name} {number}\n"));
+        has("etcd_debugging_mvcc_watcher_total").then_some(metrics)
     };
     open("2").unwrap();
     drop(lines);
     stream.shutdown(std::net::Shutdown::Both).unwrap();
-    let page = wait("the end of the watchers", || open("0"));
+    let metrics = wait("the end of the watchers", || open("0"));
     let put = "{grpc_code=\"OK\",grpc_method=\"Put\",grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"} 2";
-    assert!(page.contains(put), "gateway calls are in the gRPC metrics");
+    assert!(metrics.contains(put), "gateway calls are in the gRPC metrics");
 }
 
 #[test]
-fn a_long_answer_comes_whole_and_a_text_that_is_too_long_is_refused() {
+fn large_response_is_complete_and_oversized_request_is_rejected() {
     let mut server = Server::single().with("--max-request-bytes=100000");
     server.run();
     let value = "QUFB".repeat(30_000);
@@ -133,7 +133,7 @@ fn a_long_answer_comes_whole_and_a_text_that_is_too_long_is_refused() {
     let (status, text) = server.post("/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#);
     let range: Value = serde_json::from_str(&text).unwrap();
     assert_eq!((status, &range["count"]), (200, &"3".into()));
-    assert!(range["kvs"].as_array().unwrap().iter().all(|pair| pair["value"] == value));
+    assert!(range["kvs"].as_array().unwrap().iter().all(|kv| kv["value"] == value));
 
     let put = |letters: usize| {
         let value = "QUFB".repeat(letters / 4);
@@ -160,7 +160,7 @@ async fn a_script_watches_over_a_websocket() {
     };
     assert!(open("http://evil.example").await.unwrap_err().to_string().contains("403"));
     let (mut socket, _) = open("http://good.example").await.unwrap();
-    let hear = async |socket: &mut WebSocketStream<TcpSocket>, part: &str| {
+    let expect_message = async |socket: &mut WebSocketStream<TcpSocket>, part: &str| {
         let message = tokio::time::timeout(SOON, socket.next()).await.unwrap().unwrap().unwrap();
         let text = message.into_text().unwrap();
         assert!(text.contains(part) && !text.contains('\n'), "{part}: {text}");
@@ -171,15 +171,15 @@ async fn a_script_watches_over_a_websocket() {
         socket.send(create.into()).await.unwrap();
     }
     for id in ["", "\"watch_id\":\"1\",", "\"watch_id\":\"2\","] {
-        hear(&mut socket, &format!("{id}\"created\":true")).await;
+        expect_message(&mut socket, &format!("{id}\"created\":true")).await;
     }
     server.client().await.put("b", "").await.unwrap();
-    hear(&mut socket, "\"watch_id\":\"1\",\"events\":[{\"kv\":{\"key\":\"Yg==\"").await;
+    expect_message(&mut socket, "\"watch_id\":\"1\",\"events\":[{\"kv\":{\"key\":\"Yg==\"").await;
     socket.send(r#"{"cancel_request":{"watch_id":"1"}}"#.into()).await.unwrap();
-    hear(&mut socket, "\"canceled\":true").await;
+    expect_message(&mut socket, "\"canceled\":true").await;
     socket.send("{".into()).await.unwrap();
     socket.send("]".into()).await.unwrap();
-    hear(&mut socket, "{\"error\":{\"code\":3,").await;
+    expect_message(&mut socket, "{\"error\":{\"code\":3,").await;
     let end = tokio::time::timeout(SOON, socket.next()).await.unwrap();
     assert!(end.is_none_or(|end| end.unwrap().is_close()));
 }
@@ -190,22 +190,21 @@ fn a_certificate_counts_as_with_grpc_but_not_for_scripts_of_web_sites() {
         return;
     }
     let secured = Secured::each("a_certificate_counts").next().unwrap();
-    let [ca, certificate, key] =
-        ["ca.crt", "ann.crt", "ann.key"].map(|it| secured.authority.path(it));
-    let ask = |key_in_base64: &str, more: &str| {
+    let [ca, certificate, key] = ["ca.crt", "ann.crt", "ann.key"].map(|it| secured.ca.path(it));
+    let read = |key_in_base64: &str, more: &str| {
         let files = format!("--cacert {ca} --cert {certificate} --key {key}");
         let body = format!("-d '{{\"key\":\"{key_in_base64}\"}}'");
         curl(&secured.url(0), &format!("/v3/kv/range {files} {body} {more}"))
     };
     for version in ["--http1.1", "--http2"] {
-        assert!(ask("YS8x", version).starts_with("{\"header\""), "{}", ask("YS8x", version));
-        assert!(ask("eg==", version).contains("permission denied"));
+        assert!(read("YS8x", version).starts_with("{\"header\""), "{}", read("YS8x", version));
+        assert!(read("eg==", version).contains("permission denied"));
     }
-    assert!(ask("YS8x", "-H 'Origin: http://evil.example'").contains("user name is empty"));
+    assert!(read("YS8x", "-H 'Origin: http://evil.example'").contains("user name is empty"));
 }
 
 #[test]
-fn it_can_be_switched_off() {
+fn gateway_can_be_disabled() {
     let mut server = Server::single().with("--enable-grpc-gateway=false");
     server.run();
     assert_eq!(server.post("/v3/kv/range", "{}"), (404, "404 page not found\n".to_owned()));
@@ -214,7 +213,7 @@ fn it_can_be_switched_off() {
 /// The size of such a message is unknown in advance, so each reserves a quarter of the budget for
 /// large requests.
 #[tokio::test]
-async fn websockets_keep_no_room_for_requests_that_are_handled() {
+async fn websocket_releases_its_reservation_after_each_request() {
     let mut server = Server::single();
     server.run();
     let create = format!(r#"{{"create_request":{{"key":"{}"}}}}"#, "Zm9v".repeat(5000));
@@ -222,8 +221,8 @@ async fn websockets_keep_no_room_for_requests_that_are_handled() {
     for _ in 0..6 {
         let mut socket = websocket(&server, "watch").await;
         socket.send(create.as_str().into()).await.unwrap();
-        let answer = socket.next().await.unwrap().unwrap().into_text().unwrap();
-        assert!(answer.contains(r#""created":true"#), "{answer}");
+        let response = socket.next().await.unwrap().unwrap().into_text().unwrap();
+        assert!(response.contains(r#""created":true"#), "{response}");
         sockets.push(socket);
     }
 }
@@ -249,7 +248,7 @@ async fn a_websocket_that_reads_no_pongs_cannot_ping_for_ever() {
 }
 
 #[tokio::test]
-async fn a_long_answer_is_one_message_of_a_websocket_in_fragments() {
+async fn large_response_is_one_fragmented_websocket_message() {
     let mut server = Server::single();
     server.run();
     let (client, value) = (server.client().await, "v".repeat(1_000_000));
@@ -262,21 +261,21 @@ async fn a_long_answer_is_one_message_of_a_websocket_in_fragments() {
     socket.get_ref().peek(&mut first).await.unwrap();
     assert_eq!(first, [0x01], "a non-final text frame");
     let text = socket.next().await.unwrap().unwrap().into_text().unwrap();
-    let answer: Value = serde_json::from_str(&text).unwrap();
-    assert_eq!(answer["kvs"].as_array().unwrap().len(), 12);
+    let response: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(response["kvs"].as_array().unwrap().len(), 12);
     assert!(socket.next().await.unwrap().unwrap().is_close());
 }
 
 /// Each message reserves a quarter of the budget.
 #[tokio::test]
-async fn large_messages_that_websockets_do_not_finish_share_the_room_for_large_requests() {
+async fn incomplete_websocket_messages_share_the_request_budget() {
     let mut server = Server::single();
     server.run();
-    let begun = [&[0x81, 0x80 + 126, 0xff, 0xff, 0, 0, 0, 0][..], &[b' '; 40_000]].concat();
+    let partial = [&[0x81, 0x80 + 126, 0xff, 0xff, 0, 0, 0, 0][..], &[b' '; 40_000]].concat();
     let mut ends = Vec::new();
     for _ in 0..5 {
         let mut socket = websocket(&server, "watch").await;
-        socket.get_mut().write_all(&begun).await.unwrap();
+        socket.get_mut().write_all(&partial).await.unwrap();
         ends.push(Box::pin(async move { socket.next().await }));
     }
     let first = tokio::time::timeout(SOON, futures_util::future::select_all(ends)).await;
@@ -284,13 +283,13 @@ async fn large_messages_that_websockets_do_not_finish_share_the_room_for_large_r
 }
 
 #[test]
-fn a_hash_without_its_password_is_refused() {
+fn hashed_password_alone_is_rejected() {
     let mut server = Server::single().with("--bcrypt-cost=4");
     server.run();
     assert_eq!(server.post("/v3/auth/user/add", r#"{"name":"ann","password":"p"}"#).0, 200);
     for (path, name) in [("/v3/auth/user/add", "bob"), ("/v3/auth/user/changepw", "ann")] {
-        let (status, why) =
+        let (status, error) =
             server.post(path, &format!(r#"{{"name":"{name}","hashedPassword":"x"}}"#));
-        assert!(status == 400 && why.contains("send the password"), "{path}: {status} {why}");
+        assert!(status == 400 && error.contains("send the password"), "{path}: {status} {error}");
     }
 }

@@ -16,54 +16,54 @@ const KEYS: [&str; 6] = ["YQ==", "Yg==", "Yw==", "ZMOp", "azE=", "/w=="];
 const LEASES: [i64; 3] = [7, 8, 9];
 
 /// A field's name, its odds of being present (one in n), and the generator of its value.
-type Part<'a> = (&'a str, usize, &'a dyn Fn(&mut Draw) -> Value);
+type FieldSpec<'a> = (&'a str, usize, &'a dyn Fn(&mut Generator) -> Value);
 
 /// Generates random requests.
-struct Draw {
+struct Generator {
     random: Random,
     /// Whether etcd is 3.6 or later.
-    is_new: bool,
+    is_3_6: bool,
     /// The newest revision.
     revision: i64,
 }
 
-impl Draw {
+impl Generator {
     fn below(&mut self, bound: usize) -> usize {
         usize::try_from(self.random.below(bound as u64)).unwrap()
     }
 
-    fn one_in(&mut self, many: usize) -> bool {
-        self.below(many) == 0
+    fn one_in(&mut self, odds: usize) -> bool {
+        self.below(odds) == 0
     }
 
-    fn of<T: Clone>(&mut self, all: &[T]) -> T {
+    fn choose<T: Clone>(&mut self, all: &[T]) -> T {
         all[self.below(all.len())].clone()
     }
 
     fn number(&mut self, number: i64) -> Value {
         match self.below(20) {
-            0 if self.is_new => json!(format!("{number}.0")),
+            0 if self.is_3_6 => json!(format!("{number}.0")),
             1..10 => json!(number),
             _ => json!(number.to_string()),
         }
     }
 
     fn key(&mut self) -> Value {
-        let key = self.of(&KEYS);
-        let is_cut = self.is_new && self.one_in(8);
-        json!(if is_cut { key.trim_end_matches('=') } else { key })
+        let key = self.choose(&KEYS);
+        let is_unpadded = self.is_3_6 && self.one_in(8);
+        json!(if is_unpadded { key.trim_end_matches('=') } else { key })
     }
 
     fn name(&mut self, names: &[&str]) -> Value {
-        let place = self.below(names.len());
-        if self.one_in(3) { json!(place) } else { json!(names[place]) }
+        let index = self.below(names.len());
+        if self.one_in(3) { json!(index) } else { json!(names[index]) }
     }
 
     /// Generates an object with some of these fields, each in snake or camel case.
-    fn object(&mut self, fields: &[Part<'_>]) -> Value {
+    fn object(&mut self, fields: &[FieldSpec<'_>]) -> Value {
         let mut object = Map::new();
-        for (name, many, value) in fields {
-            if self.one_in(*many) {
+        for (name, odds, value) in fields {
+            if self.one_in(*odds) {
                 let is_camel = self.one_in(2);
                 let name = if is_camel { camel(name) } else { (*name).to_owned() };
                 object.insert(name, value(self));
@@ -78,17 +78,21 @@ impl Draw {
     fn range(&mut self) -> Value {
         self.object(&[
             ("key", 1, &Self::key),
-            ("range_end", 2, &|draw| if draw.one_in(2) { json!("AA==") } else { draw.key() }),
-            ("limit", 4, &|draw| draw.number(2)),
-            ("revision", 4, &|draw| {
-                let revision = draw.revision + draw.of(&[-3, 0, 5]);
-                draw.number(revision.max(0))
+            ("range_end", 2, &|generator| {
+                if generator.one_in(2) { json!("AA==") } else { generator.key() }
             }),
-            ("sort_order", 3, &|draw| draw.name(&["NONE", "ASCEND", "DESCEND"])),
-            ("sort_target", 3, &|draw| draw.name(&["KEY", "VERSION", "CREATE", "MOD", "VALUE"])),
-            ("serializable", 4, &|draw| json!(draw.one_in(2))),
+            ("limit", 4, &|generator| generator.number(2)),
+            ("revision", 4, &|generator| {
+                let revision = generator.revision + generator.choose(&[-3, 0, 5]);
+                generator.number(revision.max(0))
+            }),
+            ("sort_order", 3, &|generator| generator.name(&["NONE", "ASCEND", "DESCEND"])),
+            ("sort_target", 3, &|generator| {
+                generator.name(&["KEY", "VERSION", "CREATE", "MOD", "VALUE"])
+            }),
+            ("serializable", 4, &|generator| json!(generator.one_in(2))),
             ("count_only", 9, &|_| json!(true)),
-            ("min_mod_revision", 9, &|draw| draw.number(3)),
+            ("min_mod_revision", 9, &|generator| generator.number(3)),
         ])
     }
 
@@ -96,9 +100,9 @@ impl Draw {
         self.object(&[
             ("key", 1, &Self::key),
             ("value", 2, &Self::key),
-            ("lease", 8, &|draw| {
-                let lease = draw.of(&LEASES);
-                draw.number(lease)
+            ("lease", 8, &|generator| {
+                let lease = generator.choose(&LEASES);
+                generator.number(lease)
             }),
             ("prev_kv", 3, &|_| json!(true)),
             ("ignore_value", 20, &|_| json!(true)),
@@ -118,16 +122,18 @@ impl Draw {
         let names = ["version", "create_revision", "mod_revision", "value"];
         self.object(&[
             ("key", 1, &Self::key),
-            ("result", 2, &|draw| draw.name(&["EQUAL", "GREATER", "LESS", "NOT_EQUAL"])),
+            ("result", 2, &|generator| generator.name(&["EQUAL", "GREATER", "LESS", "NOT_EQUAL"])),
             ("target", 1, &|_| json!(["VERSION", "CREATE", "MOD", "VALUE"][target])),
-            (names[target], 1, &|draw| if target == 3 { draw.key() } else { draw.number(2) }),
+            (names[target], 1, &|generator| {
+                if target == 3 { generator.key() } else { generator.number(2) }
+            }),
         ])
     }
 
     fn operation(&mut self) -> Value {
         match self.below(3) {
-            0 => self.object(&[("request_range", 1, &|draw| {
-                let mut range = draw.range();
+            0 => self.object(&[("request_range", 1, &|generator| {
+                let mut range = generator.range();
                 // Given both a future revision and an invalid put, etcd 3.4 reports a different
                 // error.
                 range.as_object_mut().unwrap().remove("revision");
@@ -144,24 +150,24 @@ impl Draw {
 
     /// Generates a path and a request body.
     fn request(&mut self) -> (&'static str, String) {
-        let lease = |draw: &mut Self| {
-            let lease = draw.of(&LEASES);
-            draw.number(lease)
+        let lease = |generator: &mut Self| {
+            let lease = generator.choose(&LEASES);
+            generator.number(lease)
         };
-        let role = |draw: &mut Self| json!(draw.of(&["reader", "\"é\n\u{1}"]));
+        let role = |generator: &mut Self| json!(generator.choose(&["reader", "\"é\n\u{1}"]));
         let (path, body) = match self.below(24) {
             0..6 => ("kv/range", self.range()),
             6..12 => ("kv/put", self.put()),
             12..14 => ("kv/deleterange", self.delete()),
             14..18 => {
-                let compare = |draw: &mut Self| draw.list(Self::compare);
-                let list = |draw: &mut Self| draw.list(Self::operation);
-                let lists: [Part<'_>; 3] =
+                let compare = |generator: &mut Self| generator.list(Self::compare);
+                let list = |generator: &mut Self| generator.list(Self::operation);
+                let lists: [FieldSpec<'_>; 3] =
                     [("compare", 2, &compare), ("success", 1, &list), ("failure", 2, &list)];
                 ("kv/txn", self.object(&lists))
             }
             18 => {
-                let ttl = |draw: &mut Self| draw.number(1000);
+                let ttl = |generator: &mut Self| generator.number(1000);
                 ("lease/grant", self.object(&[("ID", 1, &lease), ("TTL", 1, &ttl)]))
             }
             19 => ("kv/lease/revoke", self.object(&[("ID", 1, &lease)])),
@@ -173,19 +179,19 @@ impl Draw {
         let text = body.to_string();
         // Corruption can produce a valid empty body, and a lease without an ID gets a random one.
         let may_break = !["lease/keepalive", "lease/grant"].contains(&path);
-        let breaks = self.is_new && may_break && self.one_in(12);
-        (path, if breaks { self.broken(&text) } else { text })
+        let breaks = self.is_3_6 && may_break && self.one_in(12);
+        (path, if breaks { self.corrupt(&text) } else { text })
     }
 
-    fn broken(&mut self, text: &str) -> String {
-        let mut letters: Vec<char> = text.chars().collect();
-        let place = self.below(letters.len());
+    fn corrupt(&mut self, text: &str) -> String {
+        let mut chars: Vec<char> = text.chars().collect();
+        let index = self.below(chars.len());
         match self.below(3) {
-            0 => letters.truncate(place),
-            1 => drop(letters.remove(place)),
-            _ => letters.insert(place, self.of(&['{', ']', '"', ',', ':', '0', '-', ' '])),
+            0 => chars.truncate(index),
+            1 => drop(chars.remove(index)),
+            _ => chars.insert(index, self.choose(&['{', ']', '"', ',', ':', '0', '-', ' '])),
         }
-        letters.into_iter().collect()
+        chars.into_iter().collect()
     }
 }
 
@@ -196,22 +202,24 @@ fn camel(name: &str) -> String {
 }
 
 /// Removes the header fields that differ between clusters.
-pub fn plain(value: Value) -> Value {
+pub fn without_cluster_fields(value: Value) -> Value {
     match value {
         Value::Object(fields) => {
-            let own = ["cluster_id", "member_id", "raft_term"];
-            let fields = fields.into_iter().filter(|(name, _)| !own.contains(&name.as_str()));
-            fields.map(|(name, value)| (name, plain(value))).collect()
+            let cluster_specific = ["cluster_id", "member_id", "raft_term"];
+            let fields =
+                fields.into_iter().filter(|(name, _)| !cluster_specific.contains(&name.as_str()));
+            fields.map(|(name, value)| (name, without_cluster_fields(value))).collect()
         }
-        Value::Array(list) => list.into_iter().map(plain).collect(),
+        Value::Array(list) => list.into_iter().map(without_cluster_fields).collect(),
         other => other,
     }
 }
 
 /// Reduces a response to its comparable parts. The wording of parse errors may differ.
-fn told((status, text): (u16, String)) -> (u16, Value) {
-    let mut value =
-        plain(serde_json::from_str(&text).unwrap_or_else(|_| panic!("no JSON: {text}")));
+fn normalize((status, text): (u16, String)) -> (u16, Value) {
+    let mut value = without_cluster_fields(
+        serde_json::from_str(&text).unwrap_or_else(|_| panic!("no JSON: {text}")),
+    );
     let Some(code) = value.get("code") else { return (status, value) };
     let text =
         value["message"].as_str().filter(|text| text.starts_with("etcdserver")).map(str::to_owned);
@@ -221,26 +229,28 @@ fn told((status, text): (u16, String)) -> (u16, Value) {
 }
 
 #[test]
-fn random_requests_get_the_answers_of_a_genuine_etcd() {
+fn random_requests_get_the_same_responses_as_from_etcd() {
     let Some(release) = Release::installed("gateway_against_etcd") else { return };
     let mut ours = Server::single();
     ours.run();
     let mut theirs = Server::single().into_program(&release.server);
     theirs.start();
     let version = crate::common::wait("etcd", || theirs.try_get("/version").ok());
-    let is_new = !["3.4.", "3.5."].iter().any(|old| version.1.contains(&format!("\"{old}")));
+    let is_3_6 = !["3.4.", "3.5."].iter().any(|old| version.1.contains(&format!("\"{old}")));
     crate::common::wait("etcd", || theirs.get("/health").1.contains("true").then_some(()));
 
-    let mut draw = Draw { random: Random::new(2500), is_new, revision: 1 };
-    let mut good = 0;
+    let mut generator = Generator { random: Random::new(2500), is_3_6, revision: 1 };
+    let mut successes = 0;
     for number in 0..REQUESTS {
-        let (path, body) = draw.request();
+        let (path, body) = generator.request();
         let path = format!("/v3/{path}");
-        let [our, their] = [&ours, &theirs].map(|it| told(http_post(&it.client_url, &path, &body)));
+        let [our, their] =
+            [&ours, &theirs].map(|it| normalize(http_post(&it.client_url, &path, &body)));
         assert_eq!(our, their, "request {number}: {path} {body}");
-        good += usize::from(our.0 == 200);
+        successes += usize::from(our.0 == 200);
         let revision = our.1["header"]["revision"].as_str();
-        draw.revision = revision.map_or(draw.revision, |revision| revision.parse().unwrap());
+        generator.revision =
+            revision.map_or(generator.revision, |revision| revision.parse().unwrap());
     }
-    assert!((REQUESTS / 2..REQUESTS).contains(&good), "{good} of them were good");
+    assert!((REQUESTS / 2..REQUESTS).contains(&successes), "{successes} of them were good");
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::common::cluster::{leader, started};
 use crate::common::raw::{Connection, Stream};
-use crate::common::{Server, http_ask, try_http_get, wait};
+use crate::common::{Server, send_http, try_http_get, wait};
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, PutResponse,
@@ -33,10 +33,10 @@ impl Witness {
     }
 
     /// Writes the watched key, and asserts that the event arrives.
-    async fn hears(&mut self, member: &Server) {
+    async fn assert_alive(&mut self, member: &Server) {
         let revision = member.client().await.put("witness", "").await.unwrap();
-        let told: WatchResponse = self.0.next().await.expect("the connection lives");
-        assert_eq!(told.events[0].kv.as_ref().unwrap().mod_revision, revision);
+        let response: WatchResponse = self.0.next().await.expect("the connection lives");
+        assert_eq!(response.events[0].kv.as_ref().unwrap().mod_revision, revision);
     }
 }
 
@@ -45,7 +45,7 @@ fn request(union: RequestUnion) -> WatchRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forty_thousand_keep_alives_at_once_are_all_answered() {
+async fn burst_of_forty_thousand_keep_alives_gets_all_responses() {
     const LEASES: i64 = 2000;
     const TIMES: i64 = 20;
     let mut member = Server::single();
@@ -58,18 +58,18 @@ async fn forty_thousand_keep_alives_at_once_are_all_answered() {
     for id in (0..TIMES).flat_map(|_| 1..=LEASES) {
         stream.send(&LeaseKeepAliveRequest { id });
     }
-    let mut answers: BTreeMap<i64, i64> = BTreeMap::new();
+    let mut responses: BTreeMap<i64, i64> = BTreeMap::new();
     for _ in 0..LEASES * TIMES {
-        let answer: LeaseKeepAliveResponse = stream.next().await.unwrap();
-        assert_eq!(answer.ttl, if answer.id == 7 { 600 } else { 0 });
-        *answers.entry(answer.id).or_default() += 1;
+        let response: LeaseKeepAliveResponse = stream.next().await.unwrap();
+        assert_eq!(response.ttl, if response.id == 7 { 600 } else { 0 });
+        *responses.entry(response.id).or_default() += 1;
     }
-    assert_eq!(answers, (1..=LEASES).map(|id| (id, TIMES)).collect());
-    witness.hears(&member).await;
+    assert_eq!(responses, (1..=LEASES).map(|id| (id, TIMES)).collect());
+    witness.assert_alive(&member).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keep_alives_of_more_leases_than_a_stream_has_places_for_are_all_answered() {
+async fn keep_alives_beyond_the_stream_capacity_get_all_responses() {
     let mut member = Server::single();
     member.run();
     let mut connection = Connection::open(&member.client_url).await;
@@ -84,13 +84,13 @@ async fn keep_alives_of_more_leases_than_a_stream_has_places_for_are_all_answere
 #[tokio::test(flavor = "multi_thread")]
 async fn keep_alives_without_a_leader_end_their_stream_and_not_the_connection() {
     let mut members = started(&[]);
-    let leads = leader(&members).await;
-    let own = (leads + 1) % 3;
-    let mut connection = Connection::open(&members[own].client_url).await;
+    let leader_index = leader(&members).await;
+    let follower = (leader_index + 1) % 3;
+    let mut connection = Connection::open(&members[follower].client_url).await;
     let mut witness = Witness::open(&mut connection).await;
     let mut stream = connection.stream(KEEP_ALIVE).await;
-    members[leads].kill();
-    members[(leads + 2) % 3].kill();
+    members[leader_index].kill();
+    members[(leader_index + 2) % 3].kill();
     for _ in 0..15 {
         (1..=1250).for_each(|id| stream.send(&LeaseKeepAliveRequest { id }));
         tokio::time::sleep(Duration::from_millis(400)).await;
@@ -98,18 +98,18 @@ async fn keep_alives_without_a_leader_end_their_stream_and_not_the_connection() 
     let end = loop {
         match stream.next::<LeaseKeepAliveResponse>().await {
             // This was served before the quorum was lost.
-            Ok(answer) => assert_eq!(answer.ttl, 0),
+            Ok(response) => assert_eq!(response.ttl, 0),
             Err(end) => break end,
         }
     };
     assert_eq!(end.message(), "etcdserver: no leader");
-    members[leads].start();
-    wait("a leader", || members[own].get("/readyz").1.contains("ok").then_some(()));
-    witness.hears(&members[own]).await;
+    members[leader_index].start();
+    wait("a leader", || members[follower].get("/readyz").1.contains("ok").then_some(()));
+    witness.assert_alive(&members[follower]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_asks_for_watches_and_reads_nothing_loses_that_stream_alone() {
+async fn unread_watch_stream_does_not_affect_its_connection() {
     let mut member = Server::single();
     member.run();
     let mut connection = Connection::open(&member.client_url).await;
@@ -123,14 +123,14 @@ async fn who_asks_for_watches_and_reads_nothing_loses_that_stream_alone() {
     for _ in 0..20_000 {
         stream.send(&request(RequestUnion::CreateRequest(create.clone())));
     }
-    witness.hears(&member).await;
+    witness.assert_alive(&member).await;
     let created: WatchResponse = stream.next().await.unwrap();
     assert!(created.created);
 }
 
 /// Together, these requests exceed the budget for large requests.
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_keep_no_room_for_requests_that_are_handled() {
+async fn stream_releases_its_reservation_after_each_request() {
     let mut member = Server::single();
     member.run();
     let mut connection = Connection::open(&member.client_url).await;
@@ -146,7 +146,7 @@ async fn streams_keep_no_room_for_requests_that_are_handled() {
 
 /// Each waiting call holds its lock name in memory.
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_for_locks_keep_their_room_while_the_member_is_not_ready() {
+async fn lock_calls_keep_their_reservation_while_the_member_is_not_ready() {
     let mut member = Server::cluster(3).remove(0);
     member.start();
     wait("its port", || member.try_get("/livez").ok());
@@ -165,7 +165,7 @@ async fn calls_for_locks_keep_their_room_while_the_member_is_not_ready() {
 
 /// Clients cannot avoid such frames: they are in flight when a request is rejected early.
 #[test]
-fn thousands_of_frames_of_streams_that_are_over_do_not_end_their_connection() {
+fn frames_on_closed_streams_do_not_close_the_connection() {
     const PING: u8 = 6;
     const GO_AWAY: u8 = 7;
     let frame = |kind: u8, flags: u8, stream: u32, body: &[u8]| {
@@ -192,7 +192,7 @@ fn thousands_of_frames_of_streams_that_are_over_do_not_end_their_connection() {
 
 /// Otherwise the first message could stay in memory indefinitely, without a reservation.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_message_ends_a_call_that_takes_one() {
+async fn second_message_fails_a_unary_call() {
     let mut member = Server::single();
     member.run();
     let mut connection = Connection::open(&member.client_url).await;
@@ -207,13 +207,13 @@ async fn a_second_message_ends_a_call_that_takes_one() {
 
 /// Any web page can make a browser POST plain text, and a read-only proxy forwards every GET.
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_post_of_grpc_is_a_call() {
+async fn grpc_requires_post_and_its_content_type() {
     let mut member = Server::single();
     member.run();
     let put = |method, kind| {
-        let (what, kind) =
+        let (request_line, kind) =
             (format!("{method} /etcdserverpb.KV/Put"), format!("Content-Type: {kind}"));
-        http_ask(&member.client_url, &what, &kind, "\0\0\0\0\x03\n\x01k").unwrap().0
+        send_http(&member.client_url, &request_line, &kind, "\0\0\0\0\x03\n\x01k").unwrap().0
     };
     assert_eq!([put("POST", "text/plain"), put("GET", "application/grpc")], [404; 2]);
     assert_eq!(member.client().await.get("k").await.unwrap(), None);
@@ -222,7 +222,7 @@ async fn only_a_post_of_grpc_is_a_call() {
 /// Leaked client connections must leave descriptors for the WAL and the backend.
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_take_no_files_from_the_member() {
-    let mut member = Server::single().with_files(160);
+    let mut member = Server::single().with_file_limit(160);
     member.run();
     let client = member.client().await;
     client.put("early", "").await.unwrap();
@@ -232,12 +232,12 @@ async fn idle_connections_take_no_files_from_the_member() {
     for n in 0..30 {
         client.put(&format!("k{n}"), &value).await.expect("the next WAL segment can be created");
     }
-    let refused = "rejecting new connections for clients";
-    assert_eq!(member.log().matches(refused).count(), 1, "the warning is logged once");
+    let warning = "rejecting new connections for clients";
+    assert_eq!(member.log().matches(warning).count(), 1, "the warning is logged once");
     drop(idle);
     let metrics = || try_http_get(&member.client_url, "/metrics").ok();
-    let (_, page) = wait("room for a connection", metrics);
-    let count = page.lines().find_map(|line| {
+    let (_, body) = wait("room for a connection", metrics);
+    let count = body.lines().find_map(|line| {
         line.strip_prefix("quorate_network_client_connections_refused_total ")?.parse::<u64>().ok()
     });
     assert!(count.unwrap() > 300, "{count:?}");

@@ -32,27 +32,27 @@ enum Step {
 
 impl Client {
     /// Executes a step, and returns the revision or the error message.
-    async fn take(&mut self, step: Step) -> Result<i64, String> {
+    async fn execute(&mut self, step: Step) -> Result<i64, String> {
         let header = match step {
-            Step::Put(put) => self.kv.put(put).await.map(|done| done.into_inner().header),
+            Step::Put(put) => self.kv.put(put).await.map(|response| response.into_inner().header),
             Step::Delete(delete) => {
-                self.kv.delete_range(delete).await.map(|done| done.into_inner().header)
+                self.kv.delete_range(delete).await.map(|response| response.into_inner().header)
             }
-            Step::Txn(txn) => self.kv.txn(txn).await.map(|done| done.into_inner().header),
+            Step::Txn(txn) => self.kv.txn(txn).await.map(|response| response.into_inner().header),
             Step::Grant(id) => {
                 let grant = LeaseGrantRequest { id, ttl: 3600 };
-                self.lease.lease_grant(grant).await.map(|done| done.into_inner().header)
+                self.lease.lease_grant(grant).await.map(|response| response.into_inner().header)
             }
             Step::Revoke(id) => {
                 let revoke = LeaseRevokeRequest { id };
-                self.lease.lease_revoke(revoke).await.map(|done| done.into_inner().header)
+                self.lease.lease_revoke(revoke).await.map(|response| response.into_inner().header)
             }
             Step::Compact(revision) => {
                 let compaction = CompactionRequest { revision, physical: true };
-                self.kv.compact(compaction).await.map(|done| done.into_inner().header)
+                self.kv.compact(compaction).await.map(|response| response.into_inner().header)
             }
         };
-        header.map(|header| header.unwrap().revision).map_err(|why| why.message().to_owned())
+        header.map(|header| header.unwrap().revision).map_err(|status| status.message().to_owned())
     }
 
     /// Returns the hash, the compact revision and the current revision.
@@ -63,7 +63,7 @@ impl Client {
 }
 
 /// Clients of both servers, and the state of their common history.
-struct Pair {
+struct BothServers {
     theirs: Client,
     ours: Client,
     revision: i64,
@@ -72,10 +72,10 @@ struct Pair {
     compared: u32,
 }
 
-impl Pair {
-    async fn take(&mut self, step: Step) {
-        let theirs = self.theirs.take(step.clone()).await;
-        assert_eq!(self.ours.take(step.clone()).await, theirs, "{step:?}");
+impl BothServers {
+    async fn execute(&mut self, step: Step) {
+        let theirs = self.theirs.execute(step.clone()).await;
+        assert_eq!(self.ours.execute(step.clone()).await, theirs, "{step:?}");
         let Ok(revision) = theirs else { return };
         match step {
             Step::Compact(revision) => self.compacted = revision,
@@ -92,8 +92,8 @@ impl Pair {
         for revision in [0].into_iter().chain(self.compacted + 1..=self.revision) {
             let theirs = self.theirs.hash(revision).await;
             let ours = self.ours.hash(revision).await;
-            let place = (revision, self.compacted, self.revision);
-            assert_eq!(ours, theirs, "(revision, compacted, current) = {place:?}");
+            let context = (revision, self.compacted, self.revision);
+            assert_eq!(ours, theirs, "(revision, compacted, current) = {context:?}");
             self.compared += 1;
         }
     }
@@ -111,7 +111,7 @@ fn delete(key: &str, end: &str) -> DeleteRangeRequest {
 
 const KEYS: [&str; 6] = ["a", "aa", "b", "c", "d", "e"];
 
-fn draw(random: &mut Random, pair: &Pair) -> Step {
+fn random_step(random: &mut Random, servers: &BothServers) -> Step {
     let key = KEYS[random.below(6) as usize];
     let value = "v".repeat(random.below(5) as usize);
     let lease = [0, 0, 7, 8][random.below(4) as usize];
@@ -131,8 +131,8 @@ fn draw(random: &mut Random, pair: &Pair) -> Step {
         }),
         16 => Step::Grant(random.below(3) as i64 + 6),
         17 => Step::Revoke(random.below(3) as i64 + 6),
-        18 => Step::Compact(pair.deletes.last().copied().unwrap_or(1)),
-        _ => Step::Compact(random.below(pair.revision as u64 + 1) as i64),
+        18 => Step::Compact(servers.deletes.last().copied().unwrap_or(1)),
+        _ => Step::Compact(random.below(servers.revision as u64 + 1) as i64),
     }
 }
 
@@ -143,22 +143,23 @@ async fn equal_histories_have_equal_hashes() {
     server.run();
     let theirs = Client::connect(&format!("http://{}", etcd.endpoint)).await;
     let ours = Client::connect(&server.client_url).await;
-    let mut pair = Pair { theirs, ours, revision: 1, compacted: 0, deletes: vec![], compared: 0 };
-    pair.compare().await;
+    let mut servers =
+        BothServers { theirs, ours, revision: 1, compacted: 0, deletes: vec![], compared: 0 };
+    servers.compare().await;
     let mut random = Random::new(1);
     for _ in 0..400 {
-        let step = draw(&mut random, &pair);
-        pair.take(step).await;
+        let step = random_step(&mut random, &servers);
+        servers.execute(step).await;
         if random.below(6) == 0 {
-            pair.compare().await;
+            servers.compare().await;
         }
     }
     // Delete every key, so that the hash depends on what was retained at the compact revision.
-    pair.take(Step::Compact(pair.revision)).await;
-    pair.take(Step::Delete(delete("a", "z"))).await;
-    pair.compare().await;
-    pair.take(Step::Compact(pair.revision)).await;
-    pair.take(Step::Put(put("a", "again", 0))).await;
-    pair.compare().await;
-    assert!(pair.compared > 400 && pair.deletes.len() > 30, "{} compared", pair.compared);
+    servers.execute(Step::Compact(servers.revision)).await;
+    servers.execute(Step::Delete(delete("a", "z"))).await;
+    servers.compare().await;
+    servers.execute(Step::Compact(servers.revision)).await;
+    servers.execute(Step::Put(put("a", "again", 0))).await;
+    servers.compare().await;
+    assert!(servers.compared > 400 && servers.deletes.len() > 30, "{} compared", servers.compared);
 }

@@ -17,13 +17,13 @@ const NOT_SERVING: i32 = 2;
 const SERVICE_UNKNOWN: i32 = 3;
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Asked {
+struct HealthCheckRequest {
     #[prost(string, tag = "1")]
     service: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Told {
+struct HealthCheckResponse {
     #[prost(int32, tag = "1")]
     status: i32,
 }
@@ -31,7 +31,7 @@ struct Told {
 #[derive(Clone, PartialEq, prost::Message)]
 struct List {
     #[prost(map = "string, message", tag = "1")]
-    statuses: HashMap<String, Told>,
+    statuses: HashMap<String, HealthCheckResponse>,
 }
 
 struct Probe(Channel);
@@ -41,47 +41,48 @@ impl Probe {
         Self(Endpoint::from_shared(server.client_url.clone()).unwrap().connect_lazy())
     }
 
-    async fn ask<T: prost::Message + Default + 'static>(
+    async fn call<T: prost::Message + Default + 'static>(
         &self,
         method: &'static str,
         service: &str,
     ) -> Result<Streaming<T>, Status> {
         let mut client = tonic::client::Grpc::new(self.0.clone());
         client.ready().await.unwrap();
-        let mut request = Request::new(Asked { service: service.to_owned() });
+        let mut request = Request::new(HealthCheckRequest { service: service.to_owned() });
         request.set_timeout(SOON);
         let path = PathAndQuery::from_static(method);
-        let codec = ProstCodec::<Asked, T>::default();
+        let codec = ProstCodec::<HealthCheckRequest, T>::default();
         Ok(client.server_streaming(request, path, codec).await?.into_inner())
     }
 
     async fn check(&self, service: &str) -> Result<i32, Status> {
-        let mut told = self.ask::<Told>("/grpc.health.v1.Health/Check", service).await?;
-        Ok(told.message().await?.unwrap().status)
+        let mut responses =
+            self.call::<HealthCheckResponse>("/grpc.health.v1.Health/Check", service).await?;
+        Ok(responses.message().await?.unwrap().status)
     }
 
-    async fn watch(&self, service: &str) -> Streaming<Told> {
-        self.ask("/grpc.health.v1.Health/Watch", service).await.unwrap()
+    async fn watch(&self, service: &str) -> Streaming<HealthCheckResponse> {
+        self.call("/grpc.health.v1.Health/Watch", service).await.unwrap()
     }
 }
 
-async fn next(told: &mut Streaming<Told>) -> i32 {
-    told.message().await.unwrap().unwrap().status
+async fn next(responses: &mut Streaming<HealthCheckResponse>) -> i32 {
+    responses.message().await.unwrap().unwrap().status
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_probe_needs_no_token_and_no_leader() {
     let mut members = started(&["--bcrypt-cost=4"]);
-    set_up(&Caller::to(&members[0].client_url)).await;
+    set_up(&Caller::connect(&members[0].client_url)).await;
     members[1].kill();
     members[2].kill();
     let probe = Probe::of(&members[0]);
     assert_eq!(probe.check("").await.unwrap(), SERVING);
     let unknown = probe.check("etcdserverpb.KV").await.unwrap_err();
     assert_eq!((unknown.code(), unknown.message()), (Code::NotFound, "unknown service"));
-    let mut list = probe.ask::<List>("/grpc.health.v1.Health/List", "").await.unwrap();
+    let mut list = probe.call::<List>("/grpc.health.v1.Health/List", "").await.unwrap();
     let statuses = list.message().await.unwrap().unwrap().statuses;
-    assert_eq!(statuses, HashMap::from([(String::new(), Told { status: SERVING })]));
+    assert_eq!(statuses, HashMap::from([(String::new(), HealthCheckResponse { status: SERVING })]));
     assert_eq!(next(&mut probe.watch("etcdserverpb.KV").await).await, SERVICE_UNKNOWN);
 
     let mut watch = probe.watch("").await;
@@ -91,7 +92,7 @@ async fn a_probe_needs_no_token_and_no_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_defragmentation_sends_clients_elsewhere_if_the_flag_says_so() {
+async fn defragmentation_reports_not_serving_only_with_the_flag() {
     for (flag, stops) in [
         ("--experimental-stop-grpc-service-on-defrag", true),
         ("--experimental-stop-grpc-service-on-defrag=false", false),

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::common::etcd::{can_run, is_installed};
-use crate::common::{Server, ended, quorate};
-use crate::restore::{done, text};
+use crate::common::{Server, quorate, run_to_exit};
+use crate::restore::{path_str, utl_ok};
 use crate::salvage::{backup_of, in_tables, load, table_of};
 
 /// Runs `quorate` with `line`, and makes the system call `call` fail from its middle or last use
@@ -20,13 +20,13 @@ fn assert_fails_cleanly(line: &str, call: &str, only: Option<&Path>) {
             "-fqq",
             "--seccomp-bpf",
             "-o",
-            text(trace.path()),
+            path_str(trace.path()),
             &format!("-etrace={call}"),
         ]);
-        strace.args(only.iter().flat_map(|path| ["-P", text(path)]));
+        strace.args(only.iter().flat_map(|path| ["-P", path_str(path)]));
         strace.args(from.map(|from| format!("-einject={call}:error=EIO:when={from}+")));
         strace.arg(quorate().get_program()).args(line.split(' ')).current_dir(&directory);
-        let (code, output) = ended(strace);
+        let (code, output) = run_to_exit(strace);
         (
             code,
             output,
@@ -60,17 +60,17 @@ fn backups_and_restores_report_io_errors() {
     assert_fails_cleanly(&online, "fsync", None);
     let file = backup_of(&source);
     source.stop("TERM");
-    done(["snapshot", "save", "--data-dir", text(&source.data), text(&file)]);
-    let restore = format!("utl snapshot restore {} --data-dir out", text(&file));
+    utl_ok(["snapshot", "save", "--data-dir", path_str(&source.data), path_str(&file)]);
+    let restore = format!("utl snapshot restore {} --data-dir out", path_str(&file));
     assert_fails_cleanly(&restore, "pread64", Some(&file));
     assert_fails_cleanly(&format!("{restore} --wal-dir wal"), "fsync", None);
-    assert_fails_cleanly(&format!("utl hashkv {}", text(&file)), "pread64", Some(&file));
+    assert_fails_cleanly(&format!("utl hashkv {}", path_str(&file)), "pread64", Some(&file));
 
     // With more values than its cache holds, a backup reads them twice.
     source.run();
     load(&source, 200);
     let member = in_tables(source);
-    let save = format!("utl snapshot save --data-dir {} out", text(&member.data));
+    let save = format!("utl snapshot save --data-dir {} out", path_str(&member.data));
     assert_fails_cleanly(&save, "pread64", Some(&table_of(&member)));
     fs::remove_file(member.data.join("member/store/version")).unwrap();
     assert_fails_cleanly(&format!("{save} --salvage"), "pread64", Some(&table_of(&member)));
@@ -86,7 +86,7 @@ fn a_migration_reports_io_errors() {
     etcd.run();
     load(&etcd, 30);
     etcd.stop("TERM");
-    let migrate = format!("utl migrate --data-dir {} --new-data-dir out", text(&etcd.data));
+    let migrate = format!("utl migrate --data-dir {} --new-data-dir out", path_str(&etcd.data));
     assert_fails_cleanly(&migrate, "pread64", None);
     assert_fails_cleanly(&migrate, "fsync", None);
 }

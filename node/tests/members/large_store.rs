@@ -191,7 +191,7 @@ async fn kept_values_do_not_accumulate_in_memory() {
             assert!(overloaded.contains(&status.message()), "{status}");
         }
     }
-    crate::common::cluster::put_somehow(&client, "after", "").await;
+    crate::common::cluster::put_with_retry(&client, "after", "").await;
     assert!(client.get("grows").await.unwrap() == Some(value(0)));
     client.kv.put(keep("k07".into())).await.unwrap();
     assert!(client.get("k07").await.unwrap() == Some(value(7)));
@@ -206,6 +206,6 @@ async fn a_failed_read_stops_the_member() {
         fs::write(tables.join(table), "").unwrap();
     }
     assert!(client.range(all()).await.is_err());
-    assert!(!member.end().success());
+    assert!(!member.wait_for_exit().success());
     assert!(member.log().contains("cannot read revision"), "{}", member.log());
 }

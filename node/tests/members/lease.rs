@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use crate::common::cluster::{leader, started};
-use crate::common::lease::{KeepAlive, grant, list, look, put_with, revoke};
+use crate::common::lease::{KeepAlive, grant, lease_time_to_live, list, put_with, revoke};
 use crate::common::{Client, Server};
 use tonic::Code;
 
@@ -17,7 +17,7 @@ const SLACK: Duration = Duration::from_secs(8);
 async fn wait_gone(client: &Client, key: &str, earliest: Instant) -> Instant {
     let latest = earliest + SLACK;
     loop {
-        let asked = Instant::now();
+        let read_at = Instant::now();
         match client.get(key).await {
             Ok(None) => {
                 let now = Instant::now();
@@ -25,14 +25,14 @@ async fn wait_gone(client: &Client, key: &str, earliest: Instant) -> Instant {
                 return now;
             }
             // Without a leader for a moment, a read may fail.
-            Ok(Some(_)) | Err(_) => assert!(asked < latest, "{key} is there after its time"),
+            Ok(Some(_)) | Err(_) => assert!(read_at < latest, "{key} is there after its time"),
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
 #[tokio::test]
-async fn a_lease_that_nobody_renews_ends_with_its_keys() {
+async fn unrenewed_lease_expires_and_deletes_its_keys() {
     let mut member = Server::single();
     member.run();
     let client = member.client().await;
@@ -44,7 +44,7 @@ async fn a_lease_that_nobody_renews_ends_with_its_keys() {
     put_with(&client, "b", id).await.unwrap();
     put_with(&client, "c", id).await.unwrap();
     client.put("c", "let go").await.unwrap();
-    let found = look(&client, id).await.unwrap();
+    let found = lease_time_to_live(&client, id).await.unwrap();
     assert_eq!((found.granted_ttl, found.keys.len()), (2, 2));
     assert!((0..=2).contains(&found.ttl), "{found:?}");
     assert_eq!(list(&client).await, [id]);
@@ -53,13 +53,13 @@ async fn a_lease_that_nobody_renews_ends_with_its_keys() {
     assert_eq!(client.get("b").await.unwrap(), None);
     assert_eq!(client.get("c").await.unwrap().as_deref(), Some("let go"));
     assert_eq!(client.put("d", "").await.unwrap(), before + 2, "both keys in one revision");
-    let found = look(&client, id).await.unwrap();
+    let found = lease_time_to_live(&client, id).await.unwrap();
     assert_eq!((found.id, found.ttl, found.granted_ttl, found.keys.len()), (id, -1, 0, 0));
     assert_eq!(list(&client).await, [0_i64; 0]);
 }
 
 #[tokio::test]
-async fn refusals_are_those_of_etcd() {
+async fn lease_errors_match_etcd() {
     let mut member = Server::single();
     member.run();
     let client = member.client().await;
@@ -70,8 +70,8 @@ async fn refusals_are_those_of_etcd() {
         (revoke(&client, 8).await.map(drop), Code::NotFound, "requested lease not found"),
         (put_with(&client, "a", 8).await, Code::NotFound, "requested lease not found"),
     ];
-    for (answer, code, text) in cases {
-        let status = answer.unwrap_err();
+    for (result, code, text) in cases {
+        let status = result.unwrap_err();
         assert_eq!((status.code(), status.message()), (code, &*format!("etcdserver: {text}")));
     }
     let mut stream = KeepAlive::open(&client).await;
@@ -94,13 +94,13 @@ async fn leases_and_attachments_survive_a_kill() {
     member.run();
     let client = member.client().await;
     assert_eq!(list(&client).await, [-1, 5]);
-    let found = look(&client, -1).await.unwrap();
+    let found = lease_time_to_live(&client, -1).await.unwrap();
     assert_eq!(
         (found.granted_ttl, &*found.keys[0], &*found.keys[1]),
         (600, &b"key of -1"[..], &b"moved"[..])
     );
     assert_eq!(revoke(&client, -1).await.unwrap(), 6);
-    let left: Vec<_> = client.all().await.kvs.into_iter().map(|pair| pair.key).collect();
+    let left: Vec<_> = client.all().await.kvs.into_iter().map(|kv| kv.key).collect();
     assert_eq!(left, ["key of 5"]);
 }
 
@@ -113,9 +113,9 @@ async fn an_idle_stream_ends_with_its_server() {
     let mut stream = KeepAlive::open(&client).await;
     assert_eq!(stream.renew(7).await.unwrap(), 0);
     let stopped = tokio::task::spawn_blocking(move || member.stop("TERM"));
-    let status = stream.answer().await.unwrap_err();
-    let told = (status.code(), status.message());
-    assert_eq!(told, (Code::Unavailable, "etcdserver: server stopped"));
+    let status = stream.receive().await.unwrap_err();
+    let error = (status.code(), status.message());
+    assert_eq!(error, (Code::Unavailable, "etcdserver: server stopped"));
     assert!(stopped.await.unwrap().success());
 }
 
@@ -125,8 +125,8 @@ async fn a_stream_through_a_follower_keeps_many_leases_alive() {
     const TTL: i64 = 5;
     let ttl = Duration::from_secs(5);
     let members = started(&[]);
-    let leads = leader(&members).await;
-    let (follower, other) = ((leads + 1) % 3, (leads + 2) % 3);
+    let leader_index = leader(&members).await;
+    let (follower, other) = ((leader_index + 1) % 3, (leader_index + 2) % 3);
     let (a, b) = (members[follower].client().await, members[other].client().await);
     let grants = (1..=300).map(|id| {
         let a = a.clone();
@@ -143,10 +143,10 @@ async fn a_stream_through_a_follower_keeps_many_leases_alive() {
     while begin.elapsed() < 2 * ttl {
         renewed = Instant::now();
         for id in 1..=300 {
-            stream.ask(id).await;
+            stream.send(id).await;
         }
         for id in 1..=300 {
-            assert_eq!(stream.answer().await.unwrap(), (id, TTL));
+            assert_eq!(stream.receive().await.unwrap(), (id, TTL));
         }
         tokio::time::sleep(Duration::from_millis(700)).await;
     }
@@ -158,14 +158,14 @@ async fn a_stream_through_a_follower_keeps_many_leases_alive() {
 #[tokio::test]
 async fn a_lease_outlives_its_leader_by_its_ttl_and_not_for_ever() {
     let mut members = started(&[]);
-    let leads = leader(&members).await;
-    let survivor = members[(leads + 1) % 3].client().await;
+    let leader_index = leader(&members).await;
+    let survivor = members[(leader_index + 1) % 3].client().await;
     grant(&survivor, 5, 4).await.unwrap();
     put_with(&survivor, "held", 5).await.unwrap();
     let mut stream = KeepAlive::open(&survivor).await;
     let renewed = Instant::now();
     assert_eq!(stream.renew(5).await.unwrap(), 4);
-    members[leads].kill();
+    members[leader_index].kill();
     // The stream continues with the new leader.
     let again = Instant::now();
     assert_eq!(stream.renew(5).await.unwrap(), 4);

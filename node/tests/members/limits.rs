@@ -7,7 +7,7 @@ use tonic::Code;
 
 use crate::common::cluster::{assert_equal, leader, start_all, started};
 use crate::common::{SOON, Server, wait};
-use crate::snapshot::discarded;
+use crate::snapshot::compacted_index;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use quorate_core::request::LARGEST_REQUEST_BYTES;
@@ -39,8 +39,8 @@ async fn the_largest_requests_go_everywhere_though_one_member_alone_allows_them(
     let with_flags = |member| flags.into_iter().fold(member, Server::with);
     let mut members: Vec<Server> = Server::cluster(3).into_iter().map(with_flags).collect();
     start_all(&mut members);
-    let leads = leader(&members).await;
-    members.swap(leads, 0);
+    let leader_index = leader(&members).await;
+    members.swap(leader_index, 0);
     // Restart the second member with higher limits, and stop the third.
     members[1].stop("TERM");
     let generous = members.remove(1).with("--max-txn-ops=4000");
@@ -49,20 +49,20 @@ async fn the_largest_requests_go_everywhere_though_one_member_alone_allows_them(
     members[2].kill();
 
     let client = members[1].client().await;
-    let room = LARGEST_REQUEST_BYTES - 200;
-    client.put("large", &"x".repeat(room)).await.unwrap();
-    client.kv.clone().txn(puts(OPS, room / OPS - 40)).await.unwrap();
+    let value_len = LARGEST_REQUEST_BYTES - 200;
+    client.put("large", &"x".repeat(value_len)).await.unwrap();
+    client.kv.clone().txn(puts(OPS, value_len / OPS - 40)).await.unwrap();
     let many = client.kv.clone().txn(puts(OPS + 1, 0)).await.unwrap_err();
     assert_eq!(many.message(), "etcdserver: too many operations in txn request");
     let large = client.put("large", &"x".repeat(LARGEST_REQUEST_BYTES)).await.unwrap_err();
     assert_eq!(large.message(), "etcdserver: request is too large");
-    let usual = members[0].client().await;
-    let refused = usual.kv.clone().txn(puts(129, 0)).await.unwrap_err();
-    assert_eq!((refused.code(), refused.message()), (Code::InvalidArgument, many.message()));
+    let default_client = members[0].client().await;
+    let error = default_client.kv.clone().txn(puts(129, 0)).await.unwrap_err();
+    assert_eq!((error.code(), error.message()), (Code::InvalidArgument, many.message()));
 
     let large = client.status().await.unwrap().raft_index;
     let begin = Instant::now();
-    while members[..2].iter().any(|member| discarded(member) < large) {
+    while members[..2].iter().any(|member| compacted_index(member) < large) {
         assert!(begin.elapsed() < SOON, "the Raft log was not truncated");
         client.put("small", "").await.unwrap();
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -77,7 +77,7 @@ async fn the_largest_requests_go_everywhere_though_one_member_alone_allows_them(
     }
     assert_equal(&members).await;
     let value = members[2].client().await.get("large").await.unwrap();
-    assert_eq!(value.map(|value| value.len()), Some(room));
+    assert_eq!(value.map(|value| value.len()), Some(value_len));
 }
 
 /// Builds a nested transaction with `times * times` ranges.
@@ -97,9 +97,9 @@ async fn the_ranges_of_a_transaction_take_little_memory_on_any_member() {
     let members = started(&["--response-memory-bytes=2147483647"]);
     let client = members[0].client().await;
     client.put(&"k".repeat(1 << 20), "").await.unwrap();
-    let refused = client.kv.clone().txn(ranges(64, false)).await.unwrap_err();
-    assert_eq!(refused.code(), Code::Internal, "gRPC cannot carry 4 GiB");
-    assert!(refused.message().contains("was applied"), "{refused}");
+    let error = client.kv.clone().txn(ranges(64, false)).await.unwrap_err();
+    assert_eq!(error.code(), Code::Internal, "gRPC cannot carry 4 GiB");
+    assert!(error.message().contains("was applied"), "{error}");
     let mut kv = client.kv.clone().max_decoding_message_size(1 << 20);
     assert_eq!(kv.txn(ranges(20, true)).await.unwrap_err().code(), Code::OutOfRange);
     assert_equal(&members).await;

@@ -22,7 +22,7 @@ use tonic_prost::ProstCodec;
 
 use crate::common::cluster::{leader, started};
 use crate::common::etcd::Etcd;
-use crate::common::front::Front;
+use crate::common::front::ProxyProcess;
 use crate::common::lease::KeepAlive;
 use crate::common::{SOON, Server, http_post, http_post_with, request, try_http_get, wait};
 use crate::membership::ctl;
@@ -38,16 +38,21 @@ impl Client {
         Self(Endpoint::from_shared(url.to_owned()).unwrap().connect_lazy())
     }
 
-    async fn ask<A, B>(&self, path: &str, message: A) -> Result<B, Status>
+    async fn call<A, B>(&self, path: &str, message: A) -> Result<B, Status>
     where
         A: Message + Default + 'static,
         B: Message + Default + 'static,
     {
-        self.ask_for(path, message, SOON).await
+        self.call_with_timeout(path, message, SOON).await
     }
 
     /// Makes a call whose deadline is also sent to the server.
-    async fn ask_for<A, B>(&self, path: &str, message: A, deadline: Duration) -> Result<B, Status>
+    async fn call_with_timeout<A, B>(
+        &self,
+        path: &str,
+        message: A,
+        deadline: Duration,
+    ) -> Result<B, Status>
     where
         A: Message + Default + 'static,
         B: Message + Default + 'static,
@@ -63,45 +68,45 @@ impl Client {
     async fn grant(&self, id: i64, ttl: i64) {
         let grant = LeaseGrantRequest { id, ttl };
         let path = "/etcdserverpb.Lease/LeaseGrant";
-        self.ask::<_, LeaseGrantResponse>(path, grant).await.unwrap();
+        self.call::<_, LeaseGrantResponse>(path, grant).await.unwrap();
     }
 
     async fn revoke(&self, id: i64) {
         let path = "/etcdserverpb.Lease/LeaseRevoke";
-        self.ask::<_, LeaseRevokeResponse>(path, LeaseRevokeRequest { id }).await.unwrap();
+        self.call::<_, LeaseRevokeResponse>(path, LeaseRevokeRequest { id }).await.unwrap();
     }
 
     async fn lock(&self, name: &str, lease: i64) -> Result<LockResponse, Status> {
-        self.ask(LOCK, LockRequest { name: name.to_owned().into(), lease }).await
+        self.call(LOCK, LockRequest { name: name.to_owned().into(), lease }).await
     }
 
     async fn unlock(&self, key: &[u8]) -> Result<UnlockResponse, Status> {
         let key = key.to_vec().into();
-        self.ask("/v3lockpb.Lock/Unlock", UnlockRequest { key }).await
+        self.call("/v3lockpb.Lock/Unlock", UnlockRequest { key }).await
     }
 
     async fn campaign(&self, name: &str, lease: i64, value: &str) -> Result<LeaderKey, Status> {
         let (name, value) = (name.to_owned().into(), value.to_owned().into());
-        let told: CampaignResponse =
-            self.ask(CAMPAIGN, CampaignRequest { name, lease, value }).await?;
-        Ok(told.leader.unwrap())
+        let response: CampaignResponse =
+            self.call(CAMPAIGN, CampaignRequest { name, lease, value }).await?;
+        Ok(response.leader.unwrap())
     }
 
     async fn proclaim(&self, leader: Option<LeaderKey>, value: &str) -> Result<(), Status> {
         let proclaim = ProclaimRequest { leader, value: value.to_owned().into() };
         let path = "/v3electionpb.Election/Proclaim";
-        self.ask::<_, ProclaimResponse>(path, proclaim).await.map(drop)
+        self.call::<_, ProclaimResponse>(path, proclaim).await.map(drop)
     }
 
     async fn leader(&self, name: &str) -> Result<String, Status> {
         let name = name.to_owned().into();
         let path = "/v3electionpb.Election/Leader";
-        self.ask(path, LeaderRequest { name }).await.map(shown)
+        self.call(path, LeaderRequest { name }).await.map(format_leader)
     }
 
     async fn resign(&self, leader: Option<LeaderKey>) -> Result<(), Status> {
         let path = "/v3electionpb.Election/Resign";
-        self.ask::<_, ResignResponse>(path, ResignRequest { leader }).await.map(drop)
+        self.call::<_, ResignResponse>(path, ResignRequest { leader }).await.map(drop)
     }
 
     async fn observe(&self, name: &str) -> Streaming<LeaderResponse> {
@@ -118,8 +123,8 @@ impl Client {
     async fn keys(&self, name: &str) -> Vec<String> {
         let (key, range_end) = (format!("{name}/").into(), format!("{name}0").into());
         let range = RangeRequest { key, range_end, ..RangeRequest::default() };
-        let told: RangeResponse = self.ask("/etcdserverpb.KV/Range", range).await.unwrap();
-        told.kvs.iter().map(|kv| kv.key.escape_ascii().to_string()).collect()
+        let response: RangeResponse = self.call("/etcdserverpb.KV/Range", range).await.unwrap();
+        response.kvs.iter().map(|kv| kv.key.escape_ascii().to_string()).collect()
     }
 
     async fn wait_keys(&self, name: &str, wanted: &[&str]) {
@@ -133,66 +138,66 @@ impl Client {
     }
 }
 
-fn shown(told: LeaderResponse) -> String {
-    let kv = told.kv.unwrap();
+fn format_leader(response: LeaderResponse) -> String {
+    let kv = response.kv.unwrap();
     format!("{}={}", kv.key.escape_ascii(), kv.value.escape_ascii())
 }
 
 async fn next(leaders: &mut Streaming<LeaderResponse>) -> String {
-    let told = timeout(SOON, leaders.message()).await.expect("news about the leader");
-    shown(told.unwrap().unwrap())
+    let response = timeout(SOON, leaders.message()).await.expect("news about the leader");
+    format_leader(response.unwrap().unwrap())
 }
 
 /// Records a server's responses to a series of calls, one of which blocks.
 async fn transcript(url: &str) -> Vec<String> {
     let client = Client::to(url);
     let mut lines = Vec::new();
-    let mut note = |what: &str, told: Result<String, Status>| {
-        lines.push(match told {
-            Ok(told) => format!("{what}: {told}"),
-            Err(status) => format!("{what}: {:?} {:?}", status.code(), status.message()),
+    let mut record = |step: &str, response: Result<String, Status>| {
+        lines.push(match response {
+            Ok(response) => format!("{step}: {response}"),
+            Err(status) => format!("{step}: {:?} {:?}", status.code(), status.message()),
         });
     };
-    let key = |told: LockResponse| told.key.escape_ascii().to_string();
+    let key = |response: LockResponse| response.key.escape_ascii().to_string();
     for lease in [0x1f, -0x1f, 0x2f] {
         client.grant(lease, 60).await;
     }
-    note("unknown lease", client.lock("a", 99).await.map(key));
-    note("lock", client.lock("a", 0x1f).await.map(key));
-    note("the same again", client.lock("a", 0x1f).await.map(key));
-    note("negative lease", client.lock("b", -0x1f).await.map(key));
-    note("no name", client.lock("", 0x1f).await.map(key));
-    note("unlock", client.unlock(b"a/1f").await.map(|_| String::new()));
-    note("unlock what is free", client.unlock(b"a/1f").await.map(|_| String::new()));
-    note("unlock nothing", client.unlock(b"").await.map(|_| String::new()));
-    note("no leader", client.leader("e").await);
-    note("unknown lease", client.campaign("e", 99, "x").await.map(|_| String::new()));
+    record("unknown lease", client.lock("a", 99).await.map(key));
+    record("lock", client.lock("a", 0x1f).await.map(key));
+    record("the same again", client.lock("a", 0x1f).await.map(key));
+    record("negative lease", client.lock("b", -0x1f).await.map(key));
+    record("no name", client.lock("", 0x1f).await.map(key));
+    record("unlock", client.unlock(b"a/1f").await.map(|_| String::new()));
+    record("unlock what is free", client.unlock(b"a/1f").await.map(|_| String::new()));
+    record("unlock nothing", client.unlock(b"").await.map(|_| String::new()));
+    record("no leader", client.leader("e").await);
+    record("unknown lease", client.campaign("e", 99, "x").await.map(|_| String::new()));
     let leader = client.campaign("e", 0x1f, "x").await.unwrap();
     let mut leaders = client.observe("e").await;
-    note("observe", Ok(next(&mut leaders).await));
-    note("leader", client.leader("e").await);
-    note(
+    record("observe", Ok(next(&mut leaders).await));
+    record("leader", client.leader("e").await);
+    record(
         "campaign anew",
         client.campaign("e", 0x1f, "y").await.map(|it| format!("{:x}", it.lease)),
     );
-    note("observe", Ok(next(&mut leaders).await));
-    note("proclaim", client.proclaim(Some(leader.clone()), "z").await.map(|()| String::new()));
-    note("observe", Ok(next(&mut leaders).await));
+    record("observe", Ok(next(&mut leaders).await));
+    record("proclaim", client.proclaim(Some(leader.clone()), "z").await.map(|()| String::new()));
+    record("observe", Ok(next(&mut leaders).await));
     let stale = LeaderKey { rev: leader.rev + 1, ..leader.clone() };
-    note("stale leader", client.proclaim(Some(stale.clone()), "w").await.map(|()| String::new()));
-    note("stale leader resigns", client.resign(Some(stale)).await.map(|()| String::new()));
-    note("nobody proclaims", client.proclaim(None, "w").await.map(|()| String::new()));
-    note("nobody resigns", client.resign(None).await.map(|()| String::new()));
+    record("stale leader", client.proclaim(Some(stale.clone()), "w").await.map(|()| String::new()));
+    record("stale leader resigns", client.resign(Some(stale)).await.map(|()| String::new()));
+    record("nobody proclaims", client.proclaim(None, "w").await.map(|()| String::new()));
+    record("nobody resigns", client.resign(None).await.map(|()| String::new()));
     let other = client.clone();
-    let waits = tokio::spawn(async move { other.campaign("e", 0x2f, "second").await });
+    let waiter = tokio::spawn(async move { other.campaign("e", 0x2f, "second").await });
     client.wait_keys("e", &["e/1f", "e/2f"]).await;
-    assert!(!waits.is_finished(), "two lead");
-    note("resign", client.resign(Some(leader)).await.map(|()| String::new()));
-    let next_leader = waits.await.unwrap().map(|it| it.key.escape_ascii().to_string());
-    note("next leader", next_leader);
-    note("observe", Ok(next(&mut leaders).await));
+    assert!(!waiter.is_finished(), "two lead");
+    record("resign", client.resign(Some(leader)).await.map(|()| String::new()));
+    let next_leader = waiter.await.unwrap().map(|it| it.key.escape_ascii().to_string());
+    record("next leader", next_leader);
+    record("observe", Ok(next(&mut leaders).await));
     let made: LockResponse = client.lock("own", 0).await.unwrap();
-    note("a lease of its own", Ok(made.key.starts_with(b"own/").to_string()));
+    record("a lease of its own", Ok(made.key.starts_with(b"own/").to_string()));
     lines
 }
 
@@ -220,35 +225,35 @@ async fn with_a_lock() -> (Server, Client) {
 }
 
 #[tokio::test]
-async fn a_leader_may_say_as_much_as_a_request_may_hold() {
+async fn leader_value_may_be_as_large_as_the_request_limit() {
     let mut server = Server::single().with("--max-request-bytes=5000000");
     server.run();
     let client = Client::to(&server.client_url);
     client.grant(1, 60).await;
     let leader = client.campaign("e", 1, &"x".repeat(4_500_000)).await.unwrap();
     let mut leaders = client.observe("e").await;
-    let mut said = async || leaders.message().await.unwrap().unwrap().kv.unwrap().value.len();
-    assert_eq!(said().await, 4_500_000);
+    let mut value_len = async || leaders.message().await.unwrap().unwrap().kv.unwrap().value.len();
+    assert_eq!(value_len().await, 4_500_000);
     client.proclaim(Some(leader), &"y".repeat(4_600_000)).await.unwrap();
-    assert_eq!(said().await, 4_600_000);
+    assert_eq!(value_len().await, 4_600_000);
 }
 
 #[tokio::test]
-async fn whoever_gives_up_leaves_nothing_behind() {
+async fn canceled_lock_call_deletes_its_key() {
     let (_server, client) = with_a_lock().await;
     let lock = |lease| LockRequest { name: "a".into(), lease };
     // The call's deadline expires.
     let soon = Duration::from_millis(300);
-    let late = client.ask_for::<_, LockResponse>(LOCK, lock(2), soon).await;
+    let late = client.call_with_timeout::<_, LockResponse>(LOCK, lock(2), soon).await;
     assert!(late.is_err(), "two hold a lock");
     client.wait_keys("a", &["a/1"]).await;
     // The client cancels a call whose lease the server granted.
     let other = client.clone();
-    let waits = tokio::spawn(async move { other.lock("a", 0).await });
+    let waiter = tokio::spawn(async move { other.lock("a", 0).await });
     while client.keys("a").await.len() < 2 {
         sleep(Duration::from_millis(10)).await;
     }
-    waits.abort();
+    waiter.abort();
     client.wait_keys("a", &["a/1"]).await;
     // A retried call survives the cancellation of the first attempt.
     let first = client.clone();
@@ -265,7 +270,7 @@ async fn whoever_gives_up_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn a_lost_lease_wakes_whoever_waits() {
+async fn revoking_a_lease_fails_its_waiting_calls() {
     let (_server, client) = with_a_lock().await;
     let (one, other) = (client.clone(), client.clone());
     let lock = tokio::spawn(async move { one.lock("a", 2).await });
@@ -279,10 +284,10 @@ async fn a_lost_lease_wakes_whoever_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proxy_that_stops_tells_everybody_who_waits() {
+async fn proxy_shutdown_fails_all_waiting_calls() {
     let mut server = Server::single();
     server.run();
-    let proxy = Front::start("grpc-proxy", &[&server.client_url], &[]);
+    let proxy = ProxyProcess::start("grpc-proxy", &[&server.client_url], &[]);
     let client = Client::to(&proxy.url());
     client.grant(1, 100).await;
     client.grant(2, 100).await;
@@ -301,7 +306,7 @@ async fn a_proxy_that_stops_tells_everybody_who_waits() {
         client.lock("l", 2),
         client.campaign("e", 2, "two"),
         leaders.message(),
-        renewals.answer(),
+        renewals.receive(),
         stop
     );
     for ended in [lock.map(drop), campaign.map(drop), leader.map(drop), renewal.map(drop)] {
@@ -311,7 +316,7 @@ async fn a_proxy_that_stops_tells_everybody_who_waits() {
 
 /// By then its client may hold the lock again, with the same key.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unlock_that_is_given_up_before_its_member_is_ready_is_not_carried_out_later() {
+async fn unlock_canceled_before_the_member_is_ready_is_not_executed_later() {
     let mut members = started(&[]);
     let client = Client::to(&members[0].client_url);
     client.grant(1, 600).await;
@@ -321,9 +326,12 @@ async fn an_unlock_that_is_given_up_before_its_member_is_ready_is_not_carried_ou
     let url = members[0].client_url.clone();
     wait("its port", || try_http_get(&url, "/livez").ok().filter(|(status, _)| *status == 200));
     let (client, brief) = (Client::to(&url), Duration::from_millis(500));
-    let told =
-        client.ask_for::<_, UnlockResponse>("/v3lockpb.Lock/Unlock", UnlockRequest { key }, brief);
-    told.await.unwrap_err();
+    let response = client.call_with_timeout::<_, UnlockResponse>(
+        "/v3lockpb.Lock/Unlock",
+        UnlockRequest { key },
+        brief,
+    );
+    response.await.unwrap_err();
     members[1].run();
     client.grant(2, 600).await;
     assert_eq!(client.keys("a").await, ["a/1"]);
@@ -331,7 +339,7 @@ async fn an_unlock_that_is_given_up_before_its_member_is_ready_is_not_carried_ou
 
 /// Otherwise the key would acquire the lock without its client knowing.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_told_that_there_is_no_leader_leaves_when_there_is_one() {
+async fn waiter_that_failed_with_no_leader_is_removed_after_an_election() {
     let mut members = started(&[]);
     let client = Client::to(&members[0].client_url);
     client.grant(1, 600).await;
@@ -341,7 +349,7 @@ async fn who_is_told_that_there_is_no_leader_leaves_when_there_is_one() {
     second.ready().await.unwrap();
     let lock = request(LockRequest { name: "a".into(), lease: 2 }, true);
     let codec = ProstCodec::<LockRequest, LockResponse>::default();
-    let (told, ()) =
+    let (response, ()) =
         tokio::join!(second.unary(lock, PathAndQuery::from_static(LOCK), codec), async {
             client.wait_keys("a", &["a/1", "a/2"]).await;
             // Wait until the call is blocked on its watches.
@@ -349,7 +357,7 @@ async fn who_is_told_that_there_is_no_leader_leaves_when_there_is_one() {
             wait("its watches", || members[0].get("/metrics").1.contains(watchers).then_some(()));
             members[1..].iter_mut().for_each(Server::kill);
         });
-    assert_eq!(told.unwrap_err().message(), "etcdserver: no leader");
+    assert_eq!(response.unwrap_err().message(), "etcdserver: no leader");
     members[1].run();
     leader(&members[..2]).await;
     client.wait_keys("a", &["a/1"]).await;
@@ -363,20 +371,20 @@ fn a_wait_outlasts_its_token() {
     ctl(&members, "auth enable");
     let url = &members[0].client_url;
     let as_root = |path: &str, body: &str| {
-        let log_in = http_post(url, "/v3/auth/authenticate", r#"{"name":"root","password":"r"}"#).1;
-        let log_in: serde_json::Value = serde_json::from_str(&log_in).unwrap();
-        let token = format!("Authorization: {}", log_in["token"].as_str().unwrap());
+        let login = http_post(url, "/v3/auth/authenticate", r#"{"name":"root","password":"r"}"#).1;
+        let login: serde_json::Value = serde_json::from_str(&login).unwrap();
+        let token = format!("Authorization: {}", login["token"].as_str().unwrap());
         http_post_with(url, path, &token, body)
     };
     let lock = || as_root("/v3/lock/lock", r#"{"name":"YQ=="}"#);
     let held: serde_json::Value = serde_json::from_str(&lock().1).unwrap();
-    let (status, told) = std::thread::scope(|scope| {
+    let (status, response) = std::thread::scope(|scope| {
         let waiting = scope.spawn(lock);
         std::thread::sleep(Duration::from_secs(7));
         as_root("/v3/lock/unlock", &format!(r#"{{"key":{}}}"#, held["key"]));
         waiting.join().unwrap()
     });
-    assert_eq!(status, 200, "{told}");
+    assert_eq!(status, 200, "{response}");
 }
 
 #[test]
@@ -387,9 +395,9 @@ fn keep_alives_keep_their_token_alive() {
         ctl(&members, line);
     }
     let url = &members[0].client_url;
-    let log_in = http_post(url, "/v3/auth/authenticate", r#"{"name":"root","password":"r"}"#).1;
-    let log_in: serde_json::Value = serde_json::from_str(&log_in).unwrap();
-    let token = format!("Authorization: {}", log_in["token"].as_str().unwrap());
+    let login = http_post(url, "/v3/auth/authenticate", r#"{"name":"root","password":"r"}"#).1;
+    let login: serde_json::Value = serde_json::from_str(&login).unwrap();
+    let token = format!("Authorization: {}", login["token"].as_str().unwrap());
     let mut stream = TcpStream::connect(url.strip_prefix("http://").unwrap()).unwrap();
     let head = format!("Host: h\r\n{token}\r\nTransfer-Encoding: chunked");
     write!(stream, "POST /v3/lease/keepalive HTTP/1.1\r\n{head}\r\n\r\n").unwrap();
@@ -397,6 +405,6 @@ fn keep_alives_keep_their_token_alive() {
         stream.write_all(b"8\r\n{\"ID\":7}\r\n").unwrap();
         std::thread::sleep(Duration::from_millis(500));
     }
-    let (status, told) = http_post_with(url, "/v3/kv/put", &token, r#"{"key":"YQ=="}"#);
-    assert_eq!(status, 200, "{told}");
+    let (status, response) = http_post_with(url, "/v3/kv/put", &token, r#"{"key":"YQ=="}"#);
+    assert_eq!(status, 200, "{response}");
 }

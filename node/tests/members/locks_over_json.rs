@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::common::etcd::Etcd;
 use crate::common::{Server, http_post, http_post_with, wait};
-use crate::gateway_against_etcd::plain;
+use crate::gateway_against_etcd::without_cluster_fields;
 
 /// `a`, `a/1f` and `e` in base64.
 const LOCK: &str = "YQ==";
@@ -15,30 +15,32 @@ const LOCK_KEY: &str = "YS8xZg==";
 const ELECTION: &str = "ZQ==";
 
 /// Reduces a response to its comparable parts. For an error, those are its code and message.
-fn told((status, text): (u16, String)) -> (u16, Value) {
+fn normalize((status, text): (u16, String)) -> (u16, Value) {
     let line = text.lines().next().unwrap_or_default();
-    let value = plain(serde_json::from_str(line).unwrap_or_else(|_| panic!("no JSON: {text}")));
+    let value = without_cluster_fields(
+        serde_json::from_str(line).unwrap_or_else(|_| panic!("no JSON: {text}")),
+    );
     match value.get("code") {
         Some(code) => (status, json!([code, value["message"]])),
         None => (status, value),
     }
 }
 
-fn ask(url: &str, path: &str, body: &Value) -> (u16, Value) {
-    told(http_post(url, &format!("/v3/{path}"), &body.to_string()))
+fn post(url: &str, path: &str, body: &Value) -> (u16, Value) {
+    normalize(http_post(url, &format!("/v3/{path}"), &body.to_string()))
 }
 
-fn ask_for(url: &str, timeout: &str, path: &str, body: &Value) -> (u16, Value) {
+fn post_with_timeout(url: &str, timeout: &str, path: &str, body: &Value) -> (u16, Value) {
     let header = format!("Grpc-Timeout: {timeout}");
-    told(http_post_with(url, &format!("/v3/{path}"), &header, &body.to_string()))
+    normalize(http_post_with(url, &format!("/v3/{path}"), &header, &body.to_string()))
 }
 
 /// Waits until the range contains `wanted` keys.
 fn wait_contenders(url: &str, first: &str, end: &str, wanted: &str) {
     let range = json!({ "key": first, "range_end": end, "count_only": true });
     wait("contenders", || {
-        let (_, told) = ask(url, "kv/range", &range);
-        (told["count"].as_str().unwrap_or("0") == wanted).then_some(())
+        let (_, response) = post(url, "kv/range", &range);
+        (response["count"].as_str().unwrap_or("0") == wanted).then_some(())
     });
 }
 
@@ -46,33 +48,33 @@ fn wait_contenders(url: &str, first: &str, end: &str, wanted: &str) {
 fn transcript(url: &str) -> Vec<(u16, Value)> {
     let mut lines = Vec::new();
     for lease in [31, 47] {
-        ask(url, "lease/grant", &json!({ "ID": lease, "TTL": 60 }));
+        post(url, "lease/grant", &json!({ "ID": lease, "TTL": 60 }));
     }
     let lock = |lease| json!({ "name": LOCK, "lease": lease });
-    lines.push(ask(url, "lock/lock", &lock(99)));
-    lines.push(ask(url, "lock/lock", &lock(31)));
-    lines.push(ask_for(url, "300m", "lock/lock", &lock(47)));
+    lines.push(post(url, "lock/lock", &lock(99)));
+    lines.push(post(url, "lock/lock", &lock(31)));
+    lines.push(post_with_timeout(url, "300m", "lock/lock", &lock(47)));
     wait_contenders(url, "YS8=", "YTA=", "1");
-    lines.push(ask(url, "lock/unlock", &json!({ "key": LOCK_KEY })));
-    lines.push(ask_for(url, "30S", "lock/lock", &lock(47)));
+    lines.push(post(url, "lock/unlock", &json!({ "key": LOCK_KEY })));
+    lines.push(post_with_timeout(url, "30S", "lock/lock", &lock(47)));
 
     let name = json!({ "name": ELECTION });
-    lines.push(ask(url, "election/leader", &name));
+    lines.push(post(url, "election/leader", &name));
     let campaign = |lease, value| json!({ "name": ELECTION, "lease": lease, "value": value });
-    let won = ask(url, "election/campaign", &campaign(31, "eA=="));
+    let won = post(url, "election/campaign", &campaign(31, "eA=="));
     let leader = won.1["leader"].clone();
     lines.push(won);
-    lines.push(ask(url, "election/leader", &name));
+    lines.push(post(url, "election/leader", &name));
     let proclaim = json!({ "leader": leader, "value": "eQ==" });
-    lines.push(ask(url, "election/proclaim", &proclaim));
+    lines.push(post(url, "election/proclaim", &proclaim));
     // This stream would never finish without a timeout.
-    lines.push(ask_for(url, "500m", "election/observe", &name));
+    lines.push(post_with_timeout(url, "500m", "election/observe", &name));
     let next = thread::scope(|scope| {
-        let waits = scope.spawn(|| ask(url, "election/campaign", &campaign(47, "eg==")));
+        let waiter = scope.spawn(|| post(url, "election/campaign", &campaign(47, "eg==")));
         wait_contenders(url, "ZS8=", "ZTA=", "2");
-        assert!(!waits.is_finished(), "two lead");
-        lines.push(ask(url, "election/resign", &json!({ "leader": leader })));
-        waits.join().unwrap()
+        assert!(!waiter.is_finished(), "two lead");
+        lines.push(post(url, "election/resign", &json!({ "leader": leader })));
+        waiter.join().unwrap()
     });
     lines.push(next);
     lines
@@ -96,7 +98,7 @@ fn both_gateways_answer_alike() {
 }
 
 #[test]
-fn a_stream_ends_when_its_client_does_not_wait_any_more() {
+fn stream_fails_at_its_deadline() {
     let mut server = Server::single();
     server.run();
     let begin = Instant::now();
@@ -111,15 +113,15 @@ fn a_stream_ends_when_its_client_does_not_wait_any_more() {
 }
 
 #[test]
-fn a_timeout_that_is_none_is_refused() {
+fn invalid_timeout_is_rejected() {
     let mut server = Server::single();
     server.run();
     let range = json!({ "key": LOCK });
-    for wrong in ["soon", "5", "5s", "S"] {
-        let (status, told) = ask_for(&server.client_url, wrong, "kv/range", &range);
-        assert_eq!((status, &told[0]), (400, &json!(3)), "{wrong}: {told}");
-        let text = told[1].as_str().unwrap();
-        assert!(text.starts_with(&format!("invalid grpc-timeout: {wrong}; ")), "{text}");
+    for invalid in ["soon", "5", "5s", "S"] {
+        let (status, response) = post_with_timeout(&server.client_url, invalid, "kv/range", &range);
+        assert_eq!((status, &response[0]), (400, &json!(3)), "{invalid}: {response}");
+        let text = response[1].as_str().unwrap();
+        assert!(text.starts_with(&format!("invalid grpc-timeout: {invalid}; ")), "{text}");
     }
-    assert_eq!(ask_for(&server.client_url, "99999999H", "kv/range", &range).0, 200);
+    assert_eq!(post_with_timeout(&server.client_url, "99999999H", "kv/range", &range).0, 200);
 }

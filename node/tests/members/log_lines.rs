@@ -3,9 +3,9 @@
 use std::os::unix::process::CommandExt;
 
 use crate::common::cluster::started;
-use crate::common::front::Front;
+use crate::common::front::ProxyProcess;
 use crate::common::terminal::Terminal;
-use crate::common::tls::{Authority, LOCAL, QUORATE, members, secure};
+use crate::common::tls::{LOCAL, QUORATE, TestCa, members, secure};
 use crate::common::{Server, wait};
 
 fn wait_for(server: &Server, line: &str) {
@@ -16,7 +16,7 @@ fn wait_for(server: &Server, line: &str) {
 fn members_and_proxies_log_their_peers() {
     let mut servers = started(&[]);
     let sync = ["--endpoints-auto-sync-interval=100ms"];
-    let proxy = Front::start("grpc-proxy", &[&servers[0].client_url], &sync);
+    let proxy = ProxyProcess::start("grpc-proxy", &[&servers[0].client_url], &sync);
     wait("a new endpoint", || proxy.log().contains(&servers[1].client_url).then_some(()));
     servers[2].kill();
     servers[2].run();
@@ -27,12 +27,12 @@ fn members_and_proxies_log_their_peers() {
 
 #[test]
 fn a_rejected_connection_is_logged_on_both_sides() {
-    let authority = Authority::new("authority");
-    authority.issue("member", &LOCAL);
-    authority.issue("stranger", &LOCAL);
+    let ca = TestCa::new("authority");
+    ca.issue("member", &LOCAL);
+    ca.issue("stranger", &LOCAL);
     let mut servers = members(2, &["--peer-cert-allowed-cn=member"]).into_iter();
     let [mut member, mut stranger] = ["member", "stranger"].map(|name| {
-        let flags = authority.mutual(name);
+        let flags = ca.mtls_flags(name);
         flags.iter().fold(servers.next().unwrap(), |server, flag| server.with(flag))
     });
     member.start();
@@ -41,7 +41,7 @@ fn a_rejected_connection_is_logged_on_both_sides() {
     wait_for(&member, "client certificate authentication failed");
     wait_for(&stranger, "remote error: tls: bad certificate");
     wait("a rejected client", || {
-        authority.ctl(&QUORATE, &secure(&member.client_url), None, "get k --command-timeout=300ms");
+        ca.ctl(&QUORATE, &secure(&member.client_url), None, "get k --command-timeout=300ms");
         member.log().contains("rejected connection on client endpoint").then_some(())
     });
 }
@@ -66,7 +66,8 @@ fn flags_are_reported_in_etcds_words() {
     ] {
         assert!(server.log().contains(line), "{line}");
     }
-    let (code, text) = Server::single().with("--listen-metrics-urls=https://127.0.0.1:1").refused();
+    let (code, text) =
+        Server::single().with("--listen-metrics-urls=https://127.0.0.1:1").run_expecting_failure();
     assert!(code == Some(1) && text.contains("must be provided for metrics secure url"), "{text}");
 }
 

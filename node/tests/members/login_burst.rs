@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use quorate_core::api::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 
 use crate::common::raw::Connection;
-use crate::common::{Server, ended, quorate};
+use crate::common::{Server, quorate, run_to_exit};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_burst_of_correct_logins_from_one_address_succeeds() {
@@ -14,7 +14,7 @@ async fn a_burst_of_correct_logins_from_one_address_succeeds() {
         let mut command = quorate();
         command.args(["ctl", "--command-timeout=30s", "--endpoints", &server.client_url]);
         command.args(line.split(' '));
-        assert_eq!(ended(command).0, Some(0), "{line}");
+        assert_eq!(run_to_exit(command).0, Some(0), "{line}");
     }
     let mut connection = Connection::open(&server.client_url).await;
     let mut calls = Vec::new();

@@ -4,7 +4,7 @@
 //!
 //! | Modules | Subject |
 //! |---|---|
-//! | `single`, `cluster`, `handover`, `refusals`, `metrics` | startup, operation and shutdown of one or three members |
+//! | `single`, `cluster`, `leadership_transfer`, `startup_errors`, `metrics` | startup, operation and shutdown of one or three members |
 //! | `greedy`, `memory`, `limits` | clients that use too many resources; configured limits |
 //! | `prometheus`, `profile` | a real Prometheus, with etcd's dashboards and alerts; CPU profiles |
 //! | `alerts`, `request_log`, `descriptors` | the packaged alert rules; `--log-requests`; running out of file descriptors |
@@ -27,7 +27,7 @@
 //! | `v2` | the v2 API, compared with etcd and used by its old client |
 //! | `proxies`, `proxy_*` | the gateway and the gRPC proxy, including isolation between clients |
 //! | `health`, `slow` | health probes; warnings about slow operations |
-//! | `room` | the storage quota and automatic compaction |
+//! | `quota` | the storage quota and automatic compaction |
 //! | `users` | authentication and permissions |
 //! | `snapshot`, `lease`, `watch` | snapshots, leases and watches |
 //! | `*_against_etcd` | comparisons with etcd's responses to the same requests |
@@ -36,8 +36,8 @@
 //! | `patroni` | a PostgreSQL failover managed by Patroni |
 //!
 //! Some tests need `etcd` and `etcdctl`, one needs `prometheus`, and two need etcd 3.5
-//! (`common/etcd.rs`). Without these they print `SKIPPED` and pass, or fail if `REQUIRE_ETCD=1` is
-//! set.
+//! (`common/etcd.rs`). Without these they print `MAX_SKIPPED_POLLS` and pass, or fail if
+//! `REQUIRE_ETCD=1` is set.
 //!
 //! `GENUINE_ETCD_36` names a directory with an `etcd` of 3.6 or later, for the one test in
 //! `discovery` that needs it. That test runs with `--ignored`. The tests in `replay` also use it if
@@ -55,8 +55,8 @@ mod certificates;
 mod cluster;
 mod command_lines;
 mod common;
-mod comparison;
 mod copies;
+mod corruption_check;
 mod ctl_against_etcd;
 mod ctl_check;
 mod ctl_cluster;
@@ -83,11 +83,11 @@ mod file_systems;
 mod gateway;
 mod gateway_against_etcd;
 mod greedy;
-mod handover;
 mod hashkv_against_etcd;
 mod health;
 mod io_errors;
 mod large_store;
+mod leadership_transfer;
 mod lease;
 mod limits;
 mod locks;
@@ -110,8 +110,8 @@ mod proxy_auth;
 mod proxy_greedy;
 mod proxy_restart;
 mod python;
+mod quota;
 mod range_stream;
-mod refusals;
 mod remedies;
 mod repair;
 mod replacing;
@@ -120,7 +120,6 @@ mod request_log;
 mod restore;
 mod results;
 mod rolling_migration;
-mod room;
 mod salvage;
 mod secrets;
 mod shutdown;
@@ -130,6 +129,7 @@ mod snapshot;
 mod sockets;
 mod split_brain;
 mod stalled_clients;
+mod startup_errors;
 mod systemd;
 mod tls;
 mod turnover;

@@ -12,12 +12,12 @@ use tonic::Code;
 
 use crate::common::cluster::{assert_equal, leader, started};
 use crate::common::etcd::can_run;
-use crate::common::{Client, SOON, Server, ended, http_post_with, quorate, wait};
+use crate::common::{Client, SOON, Server, http_post_with, quorate, run_to_exit, wait};
 
 /// Runs a `ctl` command against the running members, asserts that it succeeds, and returns its
 /// output.
 pub fn ctl(members: &[Server], line: &str) -> String {
-    let (code, text) = ended(ctl_command(quorate(), &["ctl"], members, line));
+    let (code, text) = run_to_exit(ctl_command(quorate(), &["ctl"], members, line));
     assert_eq!(code, Some(0), "{line}: {text}");
     text
 }
@@ -100,10 +100,10 @@ async fn put_all(
 /// Returns whether the connection was closed, possibly gracefully just before the call. tonic
 /// reports that as an internal error, where other libraries retry.
 fn has_closed(status: &tonic::Status) -> bool {
-    let is_over = format!("{status:?}").contains("GoAway(b\"\", NO_ERROR");
+    let is_goaway = format!("{status:?}").contains("GoAway(b\"\", NO_ERROR");
     // hyper cancels a request that it had not yet sent when the connection closed.
     let is_unsent = format!("{status:?}").contains("hyper::Error(Canceled");
-    is_over
+    is_goaway
         || is_unsent
         || (status.code() == Code::Unknown && status.message().contains("transport"))
 }
@@ -133,14 +133,14 @@ async fn every_member_is_replaced_while_clients_write() {
         list(&members[1..]);
         ctl(&members, &format!("member remove {id}"));
         let mut removed = members.remove(0);
-        assert!(removed.end().success(), "{}", removed.log());
+        assert!(removed.wait_for_exit().success(), "{}", removed.log());
         assert!(removed.log().contains("was removed from its cluster"), "{}", removed.log());
     }
     while members.len() > 1 {
         let id = id_of(&members[0]).await;
         list(&members[1..]);
         ctl(&members, &format!("member remove {id}"));
-        assert!(members.remove(0).end().success());
+        assert!(members.remove(0).wait_for_exit().success());
     }
     stop.store(true, Ordering::Relaxed);
     let client = members[0].client().await;
@@ -153,26 +153,26 @@ async fn every_member_is_replaced_while_clients_write() {
     let last = ctl(&members, "member list");
     assert_eq!(last.lines().count(), 1, "{last}");
     let id = id_of(&members[0]).await;
-    let (code, refused) =
-        ended(ctl_command(quorate(), &["ctl"], &members, &format!("member remove {id}")));
-    assert_eq!(code, Some(1), "{refused}");
-    assert!(refused.contains("re-configuration failed due to not enough started members"));
+    let (code, error) =
+        run_to_exit(ctl_command(quorate(), &["ctl"], &members, &format!("member remove {id}")));
+    assert_eq!(code, Some(1), "{error}");
+    assert!(error.contains("re-configuration failed due to not enough started members"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_learner_serves_little_until_it_is_promoted() {
+async fn learner_rejects_most_requests_until_promoted() {
     let mut members = vec![Server::single()];
     members[0].run();
     members[0].client().await.put("x", "1").await.unwrap();
     grow(&mut members, "learner", "--learner");
     let learner = members[1].client().await;
-    let refused = learner.get("x").await.unwrap_err();
-    assert_eq!(refused.code(), Code::FailedPrecondition);
-    assert_eq!(refused.message(), "etcdserver: rpc not supported for learner");
+    let error = learner.get("x").await.unwrap_err();
+    assert_eq!(error.code(), Code::FailedPrecondition);
+    assert_eq!(error.message(), "etcdserver: rpc not supported for learner");
     let status = learner.status().await.unwrap();
     assert!(status.is_learner);
-    let (code, page) = members[1].get("/readyz");
-    assert!(code == 503 && page.contains("[-]non_learner failed"), "{page}");
+    let (code, body) = members[1].get("/readyz");
+    assert!(code == 503 && body.contains("[-]non_learner failed"), "{body}");
     members.reverse();
     for line in ["put x 1", "lock l -- true"] {
         ctl(&members, line); // `ctl` skips the learner.
@@ -184,7 +184,7 @@ async fn a_learner_serves_little_until_it_is_promoted() {
     loop {
         let command =
             ctl_command(quorate(), &["ctl"], &members[..1], &format!("member promote {id}"));
-        let (code, text) = ended(command);
+        let (code, text) = run_to_exit(command);
         if code == Some(0) {
             break;
         }
@@ -196,14 +196,14 @@ async fn a_learner_serves_little_until_it_is_promoted() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let again = ctl_command(quorate(), &["ctl"], &members, &format!("member promote {id}"));
-    assert!(ended(again).1.contains("can only promote a learner member"));
-    let (_, page) = members[0].get("/metrics");
-    let refused = "etcdserver: can only promote a learner member";
+    assert!(run_to_exit(again).1.contains("can only promote a learner member"));
+    let (_, body) = members[0].get("/metrics");
+    let error = "etcdserver: can only promote a learner member";
     for line in [
         "etcd_server_learner_promote_successes 1\n",
-        &format!("etcd_server_learner_promote_failures{{Reason=\"{refused}\"}} 1\n"),
+        &format!("etcd_server_learner_promote_failures{{Reason=\"{error}\"}} 1\n"),
     ] {
-        assert!(page.contains(line), "no {line} in {page}");
+        assert!(body.contains(line), "no {line} in {body}");
     }
 }
 
@@ -215,9 +215,9 @@ async fn a_member_without_its_data_is_replaced() {
     members[2].kill();
     leader(&members).await;
     std::fs::remove_dir_all(&members[2].data).unwrap();
-    let (code, refused) = members[2].refused();
-    assert_eq!(code, Some(1), "{refused}");
-    assert!(refused.contains(&format!("member remove {id}")), "{refused}");
+    let (code, error) = members[2].run_expecting_failure();
+    assert_eq!(code, Some(1), "{error}");
+    assert!(error.contains(&format!("member remove {id}")), "{error}");
     ctl(&members, &format!("member remove {id}"));
     members.remove(2);
     grow(&mut members, "new", "");
@@ -226,17 +226,17 @@ async fn a_member_without_its_data_is_replaced() {
 
 /// This must hold even right after a crash, before the dead member has timed out.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_removed_whom_the_quorum_needs() {
+async fn removal_that_would_lose_the_quorum_is_rejected() {
     let mut members = started(&[]);
-    let leads = leader(&members).await;
-    let (gone, needed) = ((leads + 1) % 3, (leads + 2) % 3);
+    let leader_index = leader(&members).await;
+    let (gone, needed) = ((leader_index + 1) % 3, (leader_index + 2) % 3);
     let ids = [id_of(&members[gone]).await, id_of(&members[needed]).await];
     members[gone].kill();
     wait("the leader to notice it", || {
-        members[leads].log().contains(&format!("peer={}", ids[0])).then_some(())
+        members[leader_index].log().contains(&format!("peer={}", ids[0])).then_some(())
     });
     let line = format!("member remove {}", ids[1]);
-    let (code, text) = ended(ctl_command(quorate(), &["ctl"], &members, &line));
+    let (code, text) = run_to_exit(ctl_command(quorate(), &["ctl"], &members, &line));
     assert!(code == Some(1) && text.contains("etcdserver: unhealthy cluster"), "{text}");
     ctl(&members, &format!("member remove {}", ids[0]));
 }
@@ -245,7 +245,7 @@ async fn nobody_is_removed_whom_the_quorum_needs() {
 const REMOVED: &str = "the member has been permanently removed from the cluster";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_member_ends_whenever_it_comes_back() {
+async fn member_removed_while_down_exits_when_it_restarts() {
     let mut members = started(&[]);
     let id = id_of(&members[1]).await;
     members[1].kill();
@@ -254,7 +254,7 @@ async fn a_removed_member_ends_whenever_it_comes_back() {
     ctl(&members, &format!("member remove {id}"));
     wait("the log line", || members[0].log().contains("removed member").then_some(()));
     members[1].start();
-    assert!(members[1].end().success(), "{}", members[1].log());
+    assert!(members[1].wait_for_exit().success(), "{}", members[1].log());
     assert!(members[1].log().contains(&format!("member {id} was removed from its cluster")));
     assert!(members[1].log().contains(REMOVED), "{}", members[1].log());
     let list = ctl(&members, "member list");
@@ -263,7 +263,7 @@ async fn a_removed_member_ends_whenever_it_comes_back() {
 
 /// At this point the new member has persisted only its WAL, and nothing in its backend.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_added_member_comes_back_at_once() {
+async fn added_member_survives_an_immediate_restart() {
     let mut members = vec![Server::single()];
     members[0].run();
     grow(&mut members, "second", "");
@@ -283,29 +283,29 @@ async fn an_added_member_comes_back_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_member_ends_whenever_it_is_started() {
+async fn member_removed_while_running_exits_on_every_later_start() {
     let mut members = started(&[]);
     let id = id_of(&members[2]).await;
     ctl(&members, &format!("member remove {id}"));
-    assert!(members[2].end().success());
+    assert!(members[2].wait_for_exit().success());
     assert!(members[2].log().contains(REMOVED), "{}", members[2].log());
-    let (code, said) = members[2].refused();
-    assert!(said.contains(REMOVED) && !said.contains("established TCP"), "{said}");
-    assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains(&format!("member {id} was removed from its cluster")), "{said}");
+    let (code, output) = members[2].run_expecting_failure();
+    assert!(output.contains(REMOVED) && !output.contains("established TCP"), "{output}");
+    assert_eq!(code, Some(0), "{output}");
+    assert!(output.contains(&format!("member {id} was removed from its cluster")), "{output}");
 }
 
 /// The error explains how to add the member.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_was_not_added_cannot_join() {
+async fn member_that_was_not_added_cannot_join() {
     let mut first = Server::single();
     first.run();
     let stranger =
         Server::joining("stranger", |peer| format!("m0={},stranger={peer}", first.peer_url));
-    let (code, refused) = stranger.refused();
-    assert_eq!(code, Some(1), "{refused}");
+    let (code, error) = stranger.run_expecting_failure();
+    assert_eq!(code, Some(1), "{error}");
     let advice = format!("member add stranger --peer-urls={}", stranger.peer_url);
-    assert!(refused.contains(&advice), "{refused}");
+    assert!(error.contains(&advice), "{error}");
     assert!(!stranger.data.exists(), "nothing is left behind");
 }
 
@@ -317,7 +317,7 @@ async fn etcdctl_replaces_a_member() {
     let etcdctl = |members: &[Server], line: &str| {
         let mut command = Command::new("etcdctl");
         command.env("ETCDCTL_API", "3");
-        let (code, text) = ended(ctl_command(command, &[], members, line));
+        let (code, text) = run_to_exit(ctl_command(command, &[], members, line));
         assert_eq!(code, Some(0), "{line}: {text}");
         text
     };
@@ -325,7 +325,7 @@ async fn etcdctl_replaces_a_member() {
     let id = id_of(&members[0]).await;
     let removed = etcdctl(&members, &format!("member remove {id}"));
     assert!(removed.starts_with(&format!("Member {id:>16} removed from cluster")), "{removed}");
-    assert!(members.remove(0).end().success());
+    assert!(members.remove(0).wait_for_exit().success());
     let mut new = Server::joining("etcd2", |peer| {
         let printed = etcdctl(&members, &format!("member add etcd2 --peer-urls={peer}"));
         setting(&printed, "ETCD_INITIAL_CLUSTER")
@@ -339,13 +339,13 @@ async fn etcdctl_replaces_a_member() {
 
 /// The first entry of the Raft log still assigns that address to the removed member.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_moves_to_the_address_of_a_founder_that_was_removed() {
+async fn member_moves_to_the_address_of_a_removed_initial_member() {
     let mut members = started(&[]);
     let (moving, gone) = (id_of(&members[1]).await, id_of(&members[2]).await);
     ctl(&members[..2], &format!("member remove {gone}"));
     // Keep the removed `Server` for its peer URL.
     let mut removed = members.remove(2);
-    removed.end();
+    removed.wait_for_exit();
     let url = &removed.peer_url;
     ctl(&members[1..], &format!("member update {moving} --peer-urls={url}"));
     let mut moved = members.remove(1);

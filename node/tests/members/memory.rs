@@ -12,12 +12,12 @@ use crate::common::raw::{Connection, Stream};
 use crate::common::{Client, SOON, Server, http_post, try_http_get, wait};
 use crate::users::Caller;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
-use quorate_core::api::etcdserverpb::response_op::Response as Told;
+use quorate_core::api::etcdserverpb::response_op::Response as OpResponse;
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::*;
 
 /// The memory limit for a debug build, which starts at 35 MiB.
-const MOST: u64 = 300;
+const MAX_MIB: u64 = 300;
 /// Close to the maximum value size.
 const LARGE: usize = 1_500_000;
 
@@ -49,7 +49,7 @@ impl Trial {
         self.witness.abort();
         let peak = self.member.peak_memory();
         println!("{peak} MiB");
-        assert!(peak < MOST, "{peak} MiB");
+        assert!(peak < MAX_MIB, "{peak} MiB");
     }
 }
 
@@ -71,24 +71,24 @@ async fn hundreds_of_large_requests_at_once_take_turns() {
         let (mut kv, txn) = (trial.client.kv.clone(), txn.clone());
         tokio::spawn(async move { kv.txn(txn).await })
     });
-    let mut refused = 0;
+    let mut rejected = 0;
     for txn in all.collect::<Vec<_>>() {
         match txn.await.unwrap() {
             Ok(_) => {}
             Err(status) => {
                 assert_eq!(status.message(), "etcdserver: too many requests");
-                refused += 1;
+                rejected += 1;
             }
         }
     }
     // On a slow machine, the last requests time out waiting for admission.
-    assert!(refused < 250, "{refused}");
+    assert!(rejected < 250, "{rejected}");
     trial.end();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn a_member_that_rests_gives_back_what_a_burst_has_taken() {
+async fn idle_member_releases_the_memory_of_a_burst() {
     let mut member = Server::single();
     member.run();
     assert_eq!(member.huge_memory(), 0, "not even from before `main`");
@@ -108,7 +108,7 @@ async fn a_member_that_rests_gives_back_what_a_burst_has_taken() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn requests_that_never_end_take_little() {
+async fn incomplete_requests_use_bounded_memory() {
     let trial = Trial::begin().await;
     let part = Bytes::from(vec![7; LARGE]);
     let mut open: Vec<(Connection, Vec<Stream>)> = Vec::new();
@@ -128,7 +128,7 @@ async fn requests_that_never_end_take_little() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn thousands_of_watches_that_are_never_read_take_little() {
+async fn unread_watches_use_bounded_memory() {
     let trial = Trial::begin().await;
     let mut open: Vec<(Connection, Vec<Stream>)> = Vec::new();
     let create =
@@ -153,7 +153,7 @@ async fn thousands_of_watches_that_are_never_read_take_little() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn large_answers_that_are_never_read_take_little() {
+async fn unread_large_responses_use_bounded_memory() {
     let trial = Trial::begin().await;
     let value = "v".repeat(LARGE / 3);
     for n in 0..40 {
@@ -176,10 +176,10 @@ async fn large_answers_that_are_never_read_take_little() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     let read = trial.client.range(range).await.unwrap();
     assert_eq!(read.kvs.len(), 40);
-    let answer = trial.client.kv.clone().txn(txn).await.unwrap().into_inner();
-    assert_eq!(answer.responses.len(), 2);
-    for part in answer.responses {
-        let Some(Told::ResponseRange(part)) = part.response else { panic!("no range") };
+    let response = trial.client.kv.clone().txn(txn).await.unwrap().into_inner();
+    assert_eq!(response.responses.len(), 2);
+    for part in response.responses {
+        let Some(OpResponse::ResponseRange(part)) = part.response else { panic!("no range") };
         assert!(part.kvs == read.kvs, "the transaction has read something else");
     }
     trial.end();
@@ -188,7 +188,7 @@ async fn large_answers_that_are_never_read_take_little() {
 /// Half of the clients never read their response, and half never finish their request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn json_that_nobody_reads_or_ends_takes_little() {
+async fn stalled_json_clients_use_bounded_memory() {
     let trial = Trial::begin().await;
     let value = "v".repeat(LARGE / 3);
     for n in 0..40 {
@@ -232,7 +232,7 @@ fn nested(levels: usize) -> Bytes {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn transactions_are_refused_however_deep_they_are() {
+async fn deeply_nested_transactions_are_rejected() {
     let trial = Trial::begin().await;
     let mut connection = Connection::open(&trial.member.client_url).await;
     for (levels, answer) in
@@ -255,9 +255,9 @@ async fn transactions_are_refused_however_deep_they_are() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn garbage_on_both_ports_harms_nobody() {
+async fn garbage_on_both_ports_does_not_affect_other_clients() {
     let trial = Trial::begin().await;
-    let beginnings: [&[u8]; 3] = [
+    let prefixes: [&[u8]; 3] = [
         &[0x16, 3, 1, 0xff, 0xff],
         b"GET / HTTP/1.1\r\nx: ",
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0",
@@ -268,7 +268,7 @@ async fn garbage_on_both_ports_harms_nobody() {
         for n in 0..60_u8 {
             let mut stream = TcpStream::connect(address).unwrap();
             stream.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
-            let mut sent = stream.write_all(beginnings[usize::from(n) % 3]);
+            let mut sent = stream.write_all(prefixes[usize::from(n) % 3]);
             for _ in 0..40 {
                 // Keep sending until a write fails.
                 sent = sent.and_then(|()| stream.write_all(&[b'a' + n % 20; 50_000]));
@@ -282,28 +282,29 @@ async fn garbage_on_both_ports_harms_nobody() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn log_ins_with_huge_names_take_little_and_do_not_keep_others_from_it() {
+async fn huge_user_names_use_bounded_memory_and_do_not_block_authentication() {
     let trial = Trial::begin().await;
-    let caller = Caller::to(&trial.member.client_url);
+    let caller = Caller::connect(&trial.member.client_url);
     let (name, password) = ("root".to_owned(), "secret".to_owned());
     let add = AuthUserAddRequest { name: name.clone(), password, ..Default::default() };
-    let _: AuthUserAddResponse = caller.ask("Auth/UserAdd", add).await.unwrap();
+    let _: AuthUserAddResponse = caller.unary("Auth/UserAdd", add).await.unwrap();
     let grant = AuthUserGrantRoleRequest { user: name.clone(), role: name };
-    let _: AuthUserGrantRoleResponse = caller.ask("Auth/UserGrantRole", grant).await.unwrap();
+    let _: AuthUserGrantRoleResponse = caller.unary("Auth/UserGrantRole", grant).await.unwrap();
     trial.witness.abort();
-    let _: AuthEnableResponse = caller.ask("Auth/AuthEnable", AuthEnableRequest {}).await.unwrap();
+    let _: AuthEnableResponse =
+        caller.unary("Auth/AuthEnable", AuthEnableRequest {}).await.unwrap();
     let huge = "n".repeat(LARGE);
     let all = (0..200).map(|_| {
         let (caller, huge) = (caller.clone(), huge.clone());
-        tokio::spawn(async move { caller.log_in(&huge, "").await.err().unwrap() })
+        tokio::spawn(async move { caller.authenticate(&huge, "").await.err().unwrap() })
     });
     let all = all.collect::<Vec<_>>();
     let begin = Instant::now();
-    while let Err(status) = caller.log_in("root", "secret").await {
+    while let Err(status) = caller.authenticate("root", "secret").await {
         assert!(begin.elapsed() < SOON, "{status}");
     }
     let peak = trial.member.peak_memory();
     println!("{peak} MiB");
     all.iter().for_each(JoinHandle::abort);
-    assert!(peak < MOST, "{peak} MiB");
+    assert!(peak < MAX_MIB, "{peak} MiB");
 }

@@ -15,7 +15,7 @@ use quorate_core::api::etcdserverpb::{
 };
 
 /// The prefixes of etcd metrics that Quorate omits. See `docs/limitations.md`.
-const LEFT_OUT: [&str; 11] = [
+const OMITTED: [&str; 11] = [
     "go_",
     "etcd_server_go_version",
     "etcd_debugging_store_",
@@ -30,7 +30,7 @@ const LEFT_OUT: [&str; 11] = [
     "etcd_debugging_mvcc_txn_total",
 ];
 
-const TOLD: [&str; 7] = [
+const LEASE_METRICS: [&str; 7] = [
     "etcd_debugging_lease_granted_total",
     "etcd_debugging_lease_renewed_total",
     "etcd_debugging_lease_revoked_total",
@@ -40,11 +40,11 @@ const TOLD: [&str; 7] = [
     "etcd_mvcc_txn_total",
 ];
 
-/// Returns a server's lines for `TOLD`, sorted and without the help text.
-fn told(url: &str) -> Vec<String> {
-    let (_, page) = http_get(url, "/metrics");
-    let about_leases = |line: &&str| TOLD.iter().any(|name| line.contains(name));
-    let lines = page.lines().filter(|line| !line.starts_with("# HELP"));
+/// Returns a server's lines for `LEASE_METRICS`, sorted and without the help text.
+fn lease_metrics(url: &str) -> Vec<String> {
+    let (_, scrape) = http_get(url, "/metrics");
+    let about_leases = |line: &&str| LEASE_METRICS.iter().any(|name| line.contains(name));
+    let lines = scrape.lines().filter(|line| !line.starts_with("# HELP"));
     let mut lines: Vec<String> = lines.filter(about_leases).map(str::to_owned).collect();
     lines.sort();
     lines
@@ -52,15 +52,15 @@ fn told(url: &str) -> Vec<String> {
 
 /// Returns the value of one metric.
 fn number(server: &Server, name: &str) -> u64 {
-    let (_, page) = server.get("/metrics");
+    let (_, scrape) = server.get("/metrics");
     let of = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok();
-    page.lines().find_map(of).unwrap_or_else(|| panic!("{name} is missing in\n{page}"))
+    scrape.lines().find_map(of).unwrap_or_else(|| panic!("{name} is missing in\n{scrape}"))
 }
 
 async fn renew(client: &Client, id: i64) -> i64 {
-    let asked = tokio_stream::once(LeaseKeepAliveRequest { id });
-    let mut answers = client.lease.clone().lease_keep_alive(asked).await.unwrap().into_inner();
-    answers.message().await.unwrap().unwrap().ttl
+    let requests = tokio_stream::once(LeaseKeepAliveRequest { id });
+    let mut responses = client.lease.clone().lease_keep_alive(requests).await.unwrap().into_inner();
+    responses.message().await.unwrap().unwrap().ttl
 }
 
 /// Grants leases with various TTLs, including a duplicate, and renews some, including an unknown
@@ -80,7 +80,7 @@ async fn use_leases(url: &str) {
     revoke(&client, 2).await.unwrap();
     wait("the end of a lease", || {
         let ended = "etcd_debugging_server_lease_expired_total 1";
-        told(url).iter().any(|line| line == ended).then_some(())
+        lease_metrics(url).iter().any(|line| line == ended).then_some(())
     });
 }
 
@@ -89,7 +89,7 @@ async fn leases_are_counted_as_etcd_counts_them() {
     let mut ours = Server::single();
     ours.run();
     use_leases(&ours.client_url).await;
-    let counted = told(&ours.client_url);
+    let counted = lease_metrics(&ours.client_url);
     for line in [
         "etcd_debugging_lease_granted_total 5",
         "etcd_debugging_lease_renewed_total 3",
@@ -112,14 +112,14 @@ async fn leases_are_counted_as_etcd_counts_them() {
     let url = format!("http://{}", etcd.endpoint);
     use_leases(&url).await;
     let printed = |line: &String| !line.contains("_sum ");
-    let [ours, theirs] = [counted, told(&url)]
+    let [ours, theirs] = [counted, lease_metrics(&url)]
         .map(|lines| lines.into_iter().filter(printed).collect::<Vec<String>>());
     assert_eq!(ours, theirs);
 }
 
 /// Every member applies grants and revocations, but only the leader renews and expires leases.
 #[tokio::test(flavor = "multi_thread")]
-async fn renewals_and_ends_are_counted_by_the_leader() {
+async fn only_the_leader_counts_renewals_and_expirations() {
     let members = started(&[]);
     let leader = leader(&members).await;
     let client = members[(leader + 1) % 3].client().await;
@@ -151,10 +151,10 @@ async fn renewals_and_ends_are_counted_by_the_leader() {
 type Shape = (String, BTreeSet<String>, BTreeSet<String>);
 
 /// Parses the shape of every metric in a scrape.
-fn shapes(page: &str) -> BTreeMap<String, Shape> {
+fn shapes(scrape: &str) -> BTreeMap<String, Shape> {
     let mut shapes: BTreeMap<String, Shape> = BTreeMap::new();
     let mut name = "";
-    for line in page.lines() {
+    for line in scrape.lines() {
         if let Some(rest) = line.strip_prefix("# TYPE ") {
             let kind;
             (name, kind) = rest.split_once(' ').unwrap();
@@ -192,7 +192,7 @@ async fn use_all(url: &str) -> Client {
     client
 }
 
-/// Every etcd metric that is not in `LEFT_OUT` exists with the same shape.
+/// Every etcd metric that is not in `OMITTED` exists with the same shape.
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_have_the_shapes_of_etcd() {
     let Some(etcd) = Etcd::start("metrics_have_the_shapes_of_etcd") else { return };
@@ -201,9 +201,9 @@ async fn metrics_have_the_shapes_of_etcd() {
     let url = format!("http://{}", etcd.endpoint);
     let clients = (use_all(&ours.client_url).await, use_all(&url).await);
     let [ours, theirs] = [&ours.client_url, &url].map(|url| shapes(&http_get(url, "/metrics").1));
-    let is_left_out = |name: &str| LEFT_OUT.iter().any(|left_out| name.starts_with(left_out));
+    let is_omitted = |name: &str| OMITTED.iter().any(|left_out| name.starts_with(left_out));
     let mut wrong = Vec::new();
-    for (name, shape) in theirs.iter().filter(|(name, _)| !is_left_out(name)) {
+    for (name, shape) in theirs.iter().filter(|(name, _)| !is_omitted(name)) {
         if ours.get(name) != Some(shape) {
             wrong.push(format!("{name}\n  etcd {shape:?}\n  ours {:?}", ours.get(name)));
         }
@@ -215,9 +215,9 @@ async fn metrics_have_the_shapes_of_etcd() {
 
 /// Returns the nonzero `grpc_server_*` samples.
 fn calls(url: &str) -> Vec<String> {
-    let (_, page) = http_get(url, "/metrics");
+    let (_, scrape) = http_get(url, "/metrics");
     let counted = |line: &&str| line.starts_with("grpc_server_") && !line.ends_with(" 0");
-    let mut lines: Vec<String> = page.lines().filter(counted).map(str::to_owned).collect();
+    let mut lines: Vec<String> = scrape.lines().filter(counted).map(str::to_owned).collect();
     lines.sort();
     lines
 }
@@ -235,7 +235,7 @@ async fn calls_are_counted_by_method_and_code_as_etcd_does() {
     ours.client().await.get("health").await.unwrap();
     for url in urls {
         let client = use_all(url).await;
-        let mut stream = Stream::open_asking(url, false, Some(one("key"))).await.unwrap();
+        let mut stream = Stream::open_with_request(url, false, Some(one("key"))).await.unwrap();
         stream.next().await.unwrap();
         for n in 0..3 {
             client.put("key", &n.to_string()).await.unwrap();
@@ -266,18 +266,18 @@ async fn extensive_metrics_have_the_times_of_calls() {
     let mut server = Server::single().with("--metrics=extensive");
     server.run();
     server.client().await.put("key", "value").await.unwrap();
-    let (_, page) = server.get("/metrics");
+    let (_, scrape) = server.get("/metrics");
     let put = "{grpc_method=\"Put\",grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"";
     for line in [
         format!("grpc_server_handling_seconds_bucket{put},le=\"0.005\"}}"),
         format!("grpc_server_handling_seconds_count{put}}} 1"),
     ] {
-        assert!(page.contains(&line), "{line} is missing in\n{page}");
+        assert!(scrape.contains(&line), "{line} is missing in\n{scrape}");
     }
 }
 
 #[test]
-fn a_put_whose_client_gives_up_has_failed_and_features_are_those_of_the_flags() {
+fn abandoned_proposals_and_feature_gates_are_reported() {
     let mut members = started(&["--feature-gates=InitialCorruptCheck=true"]);
     let feature = "etcd_server_feature_enabled{name=\"InitialCorruptCheck\",stage=\"ALPHA\"}";
     assert_eq!(number(&members[0], feature), 1);
@@ -336,11 +336,11 @@ fn both_disks_report_their_space() {
     let mut member = Server::single();
     member.run();
     let actual = rustix::fs::statvfs(&member.data).unwrap();
-    let (_, page) = member.get("/metrics");
+    let (_, scrape) = member.get("/metrics");
     for disk in ["data", "wal"] {
         let [size, free, writable] = ["size", "free", "writable"].map(|what| {
             let name = format!("quorate_disk_{what}_bytes{{disk=\"{disk}\"}} ");
-            let value = page.lines().find_map(|line| line.strip_prefix(&name));
+            let value = scrape.lines().find_map(|line| line.strip_prefix(&name));
             value.unwrap_or_else(|| panic!("{name} is missing")).parse::<f64>().unwrap()
         });
         assert_eq!(size, (actual.f_blocks * actual.f_frsize) as f64);

@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::backup::{restored, shown};
+use crate::backup::{checked_output, restored};
 use crate::common::cluster::start_all;
 use crate::common::etcd::{Release, free_address};
 use crate::common::writers::Writers;
-use crate::common::{Server, ended, wait};
-use crate::restore::{done, restore, text, utl};
+use crate::common::{Server, run_to_exit, wait};
+use crate::restore::{path_str, restore, utl, utl_ok};
 
 pub fn releases(test: &str) -> impl Iterator<Item = Release> {
     Release::installed(test).into_iter().chain(Release::three_five(test))
@@ -22,13 +22,13 @@ pub fn releases(test: &str) -> impl Iterator<Item = Release> {
 pub fn change(etcd: &Server, line: &str) -> Option<String> {
     let mut command = Command::new("etcdctl");
     command.args(["--endpoints", &etcd.client_url, "member"]).args(line.split(' '));
-    let (code, output) = ended(command);
+    let (code, output) = run_to_exit(command);
     (code == Some(0)).then(|| output.split_whitespace().nth(1).unwrap().to_owned())
 }
 
 fn migrate(etcd: &Server) -> String {
     let new = tempfile::tempdir().unwrap();
-    utl(["migrate", "--data-dir", text(&etcd.data), "--new-data-dir", text(new.path())]).1
+    utl(["migrate", "--data-dir", path_str(&etcd.data), "--new-data-dir", path_str(new.path())]).1
 }
 
 #[test]
@@ -67,7 +67,11 @@ fn check_membership(release: &Release, flag: &str) {
     let id = change(&first, &format!("add x --peer-urls={old}")).unwrap();
     change(&first, &format!("update {id} --peer-urls={voter}")).unwrap();
     let backup = first.data.with_file_name("backup");
-    shown(&[&release.client], &first.client_url, &format!("snapshot save {}", text(&backup)));
+    checked_output(
+        &[&release.client],
+        &first.client_url,
+        &format!("snapshot save {}", path_str(&backup)),
+    );
     first.kill();
     second.kill();
     fs::write(first.data.join("member/wal/stray.wal"), "not a WAL segment").unwrap();
@@ -89,7 +93,8 @@ fn check_membership(release: &Release, flag: &str) {
     forced.run();
     // Some etcd releases retain a learner here, so etcd's own list is the reference.
     let expected =
-        match shown(&[&release.client], &forced.client_url, "member list").lines().count() {
+        match checked_output(&[&release.client], &forced.client_url, "member list").lines().count()
+        {
             1 => "as member m1: start it".to_owned(),
             count => format!("has {count} members"),
         };
@@ -117,7 +122,8 @@ async fn stop_and_save(members: &mut [Server]) -> (PathBuf, Vec<String>) {
     members[2].kill();
     let backups = members.iter().map(|member| {
         let file = member.data.with_file_name("backup");
-        let output = done(["snapshot", "save", "--data-dir", text(&member.data), text(&file)]);
+        let output =
+            utl_ok(["snapshot", "save", "--data-dir", path_str(&member.data), path_str(&file)]);
         let end = output.split_once("ends in term ").unwrap().1.trim().split(", at index ");
         (end.map(|number| number.parse().unwrap()).collect::<Vec<u64>>(), file)
     });
@@ -126,7 +132,7 @@ async fn stop_and_save(members: &mut [Server]) -> (PathBuf, Vec<String>) {
 
 pub async fn assert_has_keys(server: &Server, acknowledged: &[String]) {
     let all = server.client().await.all().await.kvs;
-    let keys: BTreeSet<_> = all.iter().map(|pair| &pair.key[..]).collect();
+    let keys: BTreeSet<_> = all.iter().map(|kv| &kv.key[..]).collect();
     assert_eq!(acknowledged.iter().find(|key| !keys.contains(key.as_bytes())), None);
 }
 

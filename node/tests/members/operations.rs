@@ -12,7 +12,7 @@ use std::process::Command;
 
 use crate::common::etcd::is_installed;
 use crate::common::ports::free_port;
-use crate::common::{ended, quorate};
+use crate::common::{quorate, run_to_exit};
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
 const PAGES: [&str; 4] = ["operations.md", "membership.md", "backup.md", "migration.md"];
@@ -35,17 +35,17 @@ const BEFORE: [(&str, &str); 4] = [
 /// Extracts the commands of a guide, and joins their continuation lines.
 fn commands(page: &str) -> Vec<String> {
     let mut commands: Vec<String> = Vec::new();
-    let (mut inside, mut goes_on) = (false, false);
+    let (mut inside, mut is_continued) = (false, false);
     for line in page.lines() {
         if line.starts_with("```") {
             inside = line == "```console";
         } else if let Some(command) = line.strip_prefix("$ ").filter(|_| inside) {
             commands.push(command.to_owned());
-        } else if inside && goes_on {
+        } else if inside && is_continued {
             commands.last_mut().unwrap().push_str(line);
         }
-        goes_on = inside && line.ends_with('\\');
-        if goes_on {
+        is_continued = inside && line.ends_with('\\');
+        if is_continued {
             commands.last_mut().unwrap().pop();
         }
     }
@@ -64,8 +64,8 @@ fn every_command_of_the_page_about_operations_works() {
         String::from("set -eu\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n");
     let mut before = BEFORE.to_vec();
     for command in commands {
-        if let Some(place) = before.iter().position(|(words, _)| command.contains(words)) {
-            script.push_str(before.remove(place).1);
+        if let Some(index) = before.iter().position(|(words, _)| command.contains(words)) {
+            script.push_str(before.remove(index).1);
             script.push('\n');
         }
         script.push_str(&format!("echo '--- {}'\n{command}\n", command.replace('\'', "'\\''")));
@@ -86,6 +86,6 @@ fn every_command_of_the_page_about_operations_works() {
     let mut shell = Command::new("timeout");
     shell.args(["--signal=INT", "120", "bash", "-c", &script]).current_dir(&directory);
     shell.env("PATH", format!("{}:{path}", directory.path().display()));
-    let (code, text) = ended(shell);
+    let (code, text) = run_to_exit(shell);
     assert_eq!(code, Some(0), "{text}");
 }

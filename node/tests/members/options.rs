@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::common::{Server, ended, quorate};
+use crate::common::{Server, quorate, run_to_exit};
 
 /// The sample file from etcd's documentation, with typical values.
 const SAMPLE: &str = "\
@@ -86,7 +86,7 @@ fn a_configuration_file_of_etcd_starts_a_member() {
 }
 
 #[test]
-fn beside_a_file_flags_and_variables_do_not_even_conflict() {
+fn config_file_ignores_conflicting_flags_and_variables() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("etcd.yml");
     fs::write(
@@ -96,19 +96,19 @@ fn beside_a_file_flags_and_variables_do_not_even_conflict() {
     .unwrap();
     let mut command = quorate();
     command.env("ETCD_NAME", "other").args(["--name=third", "--config-file"]).arg(&path);
-    let (code, text) = ended(command);
+    let (code, text) = run_to_exit(command);
     let expected = format!("{}: --heartbeat-interval must be >0", path.display());
     assert!(code == Some(1) && text.contains(&expected), "{text}");
 }
 
 #[test]
-fn to_ask_for_the_version_or_for_help_starts_no_member_beside_a_file() {
+fn version_and_help_take_precedence_over_a_config_file() {
     for (flag, words) in [("--version", "Version"), ("-help", "Usage")] {
         let mut command = quorate();
         command.env("ETCD_CONFIG_FILE", "/no/such/file.yml").arg(flag);
-        let asked = command.output().unwrap();
-        let text = String::from_utf8_lossy(&asked.stdout);
-        assert!(asked.status.success() && text.contains(words), "{asked:?}");
+        let output = command.output().unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && text.contains(words), "{output:?}");
     }
 }
 
@@ -116,12 +116,12 @@ fn to_ask_for_the_version_or_for_help_starts_no_member_beside_a_file() {
 fn a_variable_may_have_quotes_around_its_value() {
     let mut command = quorate();
     command.env("ETCD_HEARTBEAT_INTERVAL", "\"0\"");
-    let (code, text) = ended(command);
+    let (code, text) = run_to_exit(command);
     assert!(code == Some(1) && text.contains("(set to 0ms)"), "{text}");
 }
 
 #[test]
-fn what_would_mislead_is_refused() {
+fn invalid_flags_are_rejected() {
     for (flag, words) in [
         ("--discovery=http://127.0.0.1:1", "has no token"),
         ("--discovery-srv=http://example.test", "expected a domain"),
@@ -133,21 +133,21 @@ fn what_would_mislead_is_refused() {
     ] {
         let mut command = quorate();
         command.arg(flag);
-        let (code, text) = ended(command);
+        let (code, text) = run_to_exit(command);
         assert!(code == Some(1) && text.contains(words), "{flag}: {text}");
     }
 }
 
 #[test]
-fn mistyped_names_are_answered_with_the_right_ones() {
+fn mistyped_names_get_a_suggestion() {
     let mut command = quorate();
     command.arg("--isten-client-urls=http://127.0.0.1:1");
-    let (code, text) = ended(command);
+    let (code, text) = run_to_exit(command);
     assert!(code == Some(2) && text.contains("did you mean --listen-client-urls?"), "{text}");
     // No initial member has this name, so the process exits after its first log lines.
     let mut command = Server::single().with_instead("--name=stranger").command();
     command.env("ETCD_INITAL_CLUSTER", "a=http://127.0.0.1:1");
-    let (code, text) = ended(command);
+    let (code, text) = run_to_exit(command);
     assert!(code == Some(1) && text.contains("did you mean ETCD_INITIAL_CLUSTER?"), "{text}");
     let directory = tempfile::tempdir().unwrap();
     let (path, data) = (directory.path().join("etcd.yml"), directory.path().join("data"));
@@ -155,14 +155,14 @@ fn mistyped_names_are_answered_with_the_right_ones() {
     fs::write(&path, format!("data-dir: {}\n{keys}\n", data.display())).unwrap();
     let mut command = quorate();
     command.arg("--config-file").arg(&path);
-    let (code, text) = ended(command);
+    let (code, text) = run_to_exit(command);
     let expected = "line 4: the key peer-transport-security.certfile is not known: did you mean \
                     peer-transport-security.cert-file?";
     assert!(code == Some(1) && text.contains(expected), "{text}");
 }
 
 #[test]
-fn metrics_have_a_port_of_their_own_if_asked() {
+fn listen_metrics_urls_serves_metrics_and_health() {
     let mut servers = Server::cluster(2);
     let metrics = servers.remove(1).client_url.clone();
     let mut server = servers.remove(0).with(&format!("--listen-metrics-urls={metrics}"));
@@ -170,13 +170,13 @@ fn metrics_have_a_port_of_their_own_if_asked() {
     let alone = format!("--initial-cluster=m0={}", server.peer_url);
     server = server.with(&alone);
     server.run();
-    let (status, page) = crate::common::http_get(&metrics, "/metrics");
-    assert!(status == 200 && page.contains("etcd_server_has_leader 1"), "{page}");
+    let (status, body) = crate::common::http_get(&metrics, "/metrics");
+    assert!(status == 200 && body.contains("etcd_server_has_leader 1"), "{body}");
     assert_eq!(crate::common::http_get(&metrics, "/health").0, 200);
 }
 
 #[test]
-fn the_log_can_have_a_directory_of_its_own() {
+fn wal_can_have_its_own_directory() {
     let mut server = Server::single();
     let wal = server.data.with_file_name("log-disk");
     server = server.with(&format!("--wal-dir={}", wal.display()));
@@ -185,12 +185,12 @@ fn the_log_can_have_a_directory_of_its_own() {
     let ctl = |words: &[&str]| {
         let mut command = quorate();
         command.args(["ctl", "--endpoints", &url]).args(words);
-        ended(command).1
+        run_to_exit(command).1
     };
     assert_eq!(ctl(&["put", "key", "value"]), "OK\n");
     assert!(!server.data.join("member/wal").exists() && fs::read_dir(&wal).unwrap().count() > 0);
     let other = Server::single().with(&format!("--wal-dir={}", wal.display()));
-    let (code, text) = other.refused();
+    let (code, text) = other.run_expecting_failure();
     assert!(code == Some(1) && text.contains("--wal-dir of its own"), "{text}");
     assert!(!other.data.join("member/store").exists(), "{text}");
     server.kill();
@@ -200,7 +200,7 @@ fn the_log_can_have_a_directory_of_its_own() {
 
 /// Both clusters have the same id, and entries of the same terms.
 #[test]
-fn the_log_of_an_earlier_cluster_with_the_same_flags_is_refused() {
+fn wal_of_an_earlier_cluster_with_the_same_flags_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let flag = |kind, name| format!("--{kind}-dir={}/{name}-{kind}", directory.path().display());
     let mut server = Server::single();
@@ -210,33 +210,33 @@ fn the_log_of_an_earlier_cluster_with_the_same_flags_is_refused() {
         server.kill();
     }
     let server = server.with_instead(&flag("wal", "old"));
-    let (code, text) = server.refused();
+    let (code, text) = server.run_expecting_failure();
     assert!(code == Some(1) && text.contains("to another data directory"), "{text}");
     let server = server.without("--wal-dir");
-    let (code, text) = server.refused();
+    let (code, text) = server.run_expecting_failure();
     assert!(code == Some(1) && text.contains("set --wal-dir to the original location"), "{text}");
     let mut inside = server.with_instead(&flag("data", "third"));
     inside.run();
     inside.kill();
     let log = format!("{}/member/wal", flag("wal", "third").replace("third-wal", "third-data"));
     let server = inside.with_instead(&flag("data", "new")).with(&log);
-    assert!(server.refused().1.contains("to another data directory"));
+    assert!(server.run_expecting_failure().1.contains("to another data directory"));
     server.with_instead(&flag("wal", "new")).run();
 }
 
 #[test]
-fn only_the_named_web_sites_may_read_the_pages() {
+fn cors_allows_only_the_listed_origins() {
     let mut server = Server::single().with("--cors=https://a.example,https://b.example");
     server.run();
     let allowed = |origin: &str| {
-        let answer = asked(&server, &format!("Host: x\r\nOrigin: {origin}"));
-        answer.to_lowercase().contains(&format!("access-control-allow-origin: {origin}"))
+        let response = get_version(&server, &format!("Host: x\r\nOrigin: {origin}"));
+        response.to_lowercase().contains(&format!("access-control-allow-origin: {origin}"))
     };
     assert!(allowed("https://b.example") && !allowed("https://c.example"));
 }
 
 #[test]
-fn what_is_no_terminal_gets_json_as_collectors_for_etcd_expect_it() {
+fn log_defaults_to_etcd_json_without_a_terminal() {
     // An empty value unsets the flag.
     let mut server = Server::single().with_instead("--log-format=");
     let file = server.data.with_file_name("server.log");
@@ -256,7 +256,7 @@ fn what_is_no_terminal_gets_json_as_collectors_for_etcd_expect_it() {
 }
 
 #[test]
-fn the_log_begins_with_what_was_asked_for_and_who_the_member_is() {
+fn startup_logs_the_configuration_and_member_id() {
     let mut server = Server::single();
     server.run();
     let log = server.log();
@@ -274,7 +274,7 @@ fn the_log_begins_with_what_was_asked_for_and_who_the_member_is() {
 }
 
 #[test]
-fn log_files_are_rotated_by_the_member_or_by_somebody_else() {
+fn log_files_are_rotated_internally_or_externally() {
     let mut server = Server::single();
     let file = server.data.with_file_name("server.log");
     let moved = server.data.with_file_name("server.log.1");
@@ -287,8 +287,8 @@ fn log_files_are_rotated_by_the_member_or_by_somebody_else() {
     assert!(fs::metadata(&file).unwrap().len() < 1 << 20);
     let names = fs::read_dir(server.data.parent().unwrap()).unwrap();
     let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    let is_full = |name: &String| name.starts_with("server-20") && name.ends_with(".log");
-    assert_eq!(names.filter(is_full).count(), 1);
+    let is_rotated = |name: &String| name.starts_with("server-20") && name.ends_with(".log");
+    assert_eq!(names.filter(is_rotated).count(), 1);
     fs::rename(&file, &moved).unwrap();
     server.stop("TERM");
     let (before, after) = (fs::read_to_string(&moved).unwrap(), fs::read_to_string(&file).unwrap());
@@ -297,29 +297,29 @@ fn log_files_are_rotated_by_the_member_or_by_somebody_else() {
 }
 
 #[tokio::test]
-async fn only_requests_for_the_named_hosts_are_served_but_grpc_is_not_asked() {
+async fn host_whitelist_applies_to_http_but_not_grpc() {
     let mut server = Server::single().with("--host-whitelist=quorate.example,localhost");
     server.run();
-    assert!(asked(&server, "Host: quorate.example:2379").starts_with("HTTP/1.0 200"));
-    let refusal = asked(&server, "Host: evil.example");
-    assert!(refusal.starts_with("HTTP/1.0 421"), "{refusal}");
-    assert!(refusal.contains("--host-whitelist \"evil.example\""), "{refusal}");
+    assert!(get_version(&server, "Host: quorate.example:2379").starts_with("HTTP/1.0 200"));
+    let rejection = get_version(&server, "Host: evil.example");
+    assert!(rejection.starts_with("HTTP/1.0 421"), "{rejection}");
+    assert!(rejection.contains("--host-whitelist \"evil.example\""), "{rejection}");
     // This client's authority is 127.0.0.1, which is not listed.
     server.client().await.put("key", "value").await.unwrap();
 }
 
 /// Requests `/version` with these headers, and returns the raw response.
-fn asked(server: &Server, headers: &str) -> String {
+fn get_version(server: &Server, headers: &str) -> String {
     let address = server.client_url.strip_prefix("http://").unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET /version HTTP/1.0\r\n{headers}\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
 }
 
 #[test]
-fn the_password_in_a_url_is_neither_logged_nor_shown_in_a_refusal() {
+fn url_password_is_redacted_in_logs_and_errors() {
     let url = "http://ann:secret@127.0.0.1:1";
     let mut server = Server::single().with_instead(&format!("--advertise-client-urls={url}"));
     server.run();
@@ -332,8 +332,8 @@ fn the_password_in_a_url_is_neither_logged_nor_shown_in_a_refusal() {
         ("ann:secret@127.0.0.1:1", "\"***@127.0.0.1:1\""),
     ] {
         let flag = format!("--advertise-client-urls={wrong}");
-        let (_, said) = Server::single().with_instead(&flag).refused();
-        assert!(said.contains(shown) && !said.contains("secret"), "{said}");
+        let (_, output) = Server::single().with_instead(&flag).run_expecting_failure();
+        assert!(output.contains(shown) && !output.contains("secret"), "{output}");
     }
 }
 

@@ -18,48 +18,49 @@ use crate::common::cluster::{leader, started};
 use crate::common::etcd::can_run;
 use crate::common::ports::free_port;
 use crate::common::python::Python;
-use crate::common::{Server, ended, try_http_get, wait_within};
+use crate::common::{Server, run_to_exit, try_http_get, wait_within};
 
 /// The timeout for each Patroni transition. The leader's lease has the minimum TTL of 20 s.
-const STEP: Duration = Duration::from_secs(60);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 #[ignore = "gets packages from PyPI"]
 async fn patroni_fails_over_and_takes_the_old_leader_back() {
-    let programs = postgresql();
-    let initdb = programs.join("initdb").display().to_string();
+    let bin_dir = postgresql();
+    let initdb = bin_dir.join("initdb").display().to_string();
     if !can_run("patroni_fails_over_and_takes_the_old_leader_back", &[[&initdb, "--version"]]) {
         return;
     }
     let python = Python::for_all_users("tests/clients/requirements_patroni.txt");
     let mut members = started(&[]);
     let home = home();
-    let mut pair = ["p0", "p1"].map(|name| Node::new(name, home.path(), &programs, &members));
+    let mut pair = ["p0", "p1"].map(|name| Node::new(name, home.path(), &bin_dir, &members));
     pair.iter_mut().for_each(|node| node.start(&python));
-    let first = wait_within(STEP, "a primary", || pair.iter().position(|node| node.is("primary")));
+    let first =
+        wait_within(STEP_TIMEOUT, "a primary", || pair.iter().position(|node| node.is("primary")));
     let second = 1 - first;
     pair[second].wait_until("replica");
     pair[first].sql("CREATE TABLE notes (note text); INSERT INTO notes VALUES ('before')");
 
-    let place = leader(&members).await;
-    members[place].kill();
+    let leader_index = leader(&members).await;
+    members[leader_index].kill();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    wait_within(STEP, "Patroni to use another member", || {
+    wait_within(STEP_TIMEOUT, "Patroni to use another member", || {
         (pair[first].last_seen()? > now).then_some(())
     });
     assert!(pair[first].is("primary"), "losing a member caused a failover");
 
-    wait_within(STEP, "the replica to have the row", || {
+    wait_within(STEP_TIMEOUT, "the replica to have the row", || {
         (pair[second].notes()? == "before").then_some(())
     });
-    pair[first].end();
+    pair[first].kill();
     pair[second].wait_until("primary");
     assert_eq!(pair[second].notes().as_deref(), Some("before"));
     pair[second].sql("INSERT INTO notes VALUES ('after')");
 
     pair[first].start(&python);
     pair[first].wait_until("replica");
-    wait_within(STEP, "the old leader to have both rows", || {
+    wait_within(STEP_TIMEOUT, "the old leader to have both rows", || {
         (pair[first].notes()? == "before\nafter").then_some(())
     });
     assert!(pair[second].is("primary"));
@@ -80,9 +81,9 @@ fn is_root() -> bool {
 fn home() -> TempDir {
     let home = tempfile::tempdir().unwrap();
     if is_root() {
-        let mut give = Command::new("chown");
-        give.arg("nobody").arg(home.path());
-        assert_eq!(ended(give), (Some(0), String::new()));
+        let mut chown = Command::new("chown");
+        chown.arg("nobody").arg(home.path());
+        assert_eq!(run_to_exit(chown), (Some(0), String::new()));
     }
     home
 }
@@ -92,7 +93,7 @@ struct Node {
     /// Holds the node's files. It also identifies the node's processes, through their command line
     /// or working directory.
     directory: PathBuf,
-    programs: PathBuf,
+    bin_dir: PathBuf,
     status_url: String,
     port: u16,
     patroni: Option<Child>,
@@ -130,14 +131,14 @@ postgresql:
         );
         let node = Self {
             directory,
-            programs: programs.to_owned(),
+            bin_dir: programs.to_owned(),
             status_url: format!("http://127.0.0.1:{status}"),
             port,
             patroni: None,
         };
-        let mut make = as_user("mkdir");
-        make.arg(&node.directory);
-        assert_eq!(ended(make), (Some(0), String::new()));
+        let mut mkdir = as_user("mkdir");
+        mkdir.arg(&node.directory);
+        assert_eq!(run_to_exit(mkdir), (Some(0), String::new()));
         fs::write(node.directory.join("patroni.yml"), config).unwrap();
         node
     }
@@ -156,43 +157,43 @@ postgresql:
 
     /// Returns whether Patroni's health endpoint reports this role, `primary` or `replica`.
     fn is(&self, role: &str) -> bool {
-        try_http_get(&self.status_url, &format!("/{role}")).is_ok_and(|page| page.0 == 200)
+        try_http_get(&self.status_url, &format!("/{role}")).is_ok_and(|response| response.0 == 200)
     }
 
     fn wait_until(&self, role: &str) {
         let what = format!("{} to be a {role}", self.directory.display());
-        wait_within(STEP, &what, || self.is(role).then_some(()));
+        wait_within(STEP_TIMEOUT, &what, || self.is(role).then_some(()));
     }
 
     /// Returns the Unix time at which Patroni last reached the cluster.
     fn last_seen(&self) -> Option<u64> {
-        let (_, page) = try_http_get(&self.status_url, "/patroni").ok()?;
-        serde_json::from_str::<serde_json::Value>(&page).ok()?["dcs_last_seen"].as_u64()
+        let (_, response) = try_http_get(&self.status_url, "/patroni").ok()?;
+        serde_json::from_str::<serde_json::Value>(&response).ok()?["dcs_last_seen"].as_u64()
     }
 
     fn notes(&self) -> Option<String> {
-        let (code, text) = ended(self.psql("SELECT note FROM notes"));
+        let (code, text) = run_to_exit(self.psql("SELECT note FROM notes"));
         (code == Some(0)).then(|| text.trim_end().to_owned())
     }
 
     /// Executes a write, and retries while a newly promoted server is still read-only.
     fn sql(&self, statements: &str) {
-        wait_within(STEP, statements, || {
-            let (code, text) = ended(self.psql(statements));
+        wait_within(STEP_TIMEOUT, statements, || {
+            let (code, text) = run_to_exit(self.psql(statements));
             assert!(code == Some(0) || text.contains("read-only transaction"), "{text}");
             (code == Some(0)).then_some(())
         });
     }
 
     fn psql(&self, statements: &str) -> Command {
-        let mut command = Command::new(self.programs.join("psql"));
+        let mut command = Command::new(self.bin_dir.join("psql"));
         let address = format!("host=127.0.0.1 port={} user=postgres dbname=postgres", self.port);
         command.env_clear().args([&address, "-qAtc", statements]);
         command
     }
 
     /// `kill -9` for Patroni and then for PostgreSQL, until none of their processes is left.
-    fn end(&mut self) {
+    fn kill(&mut self) {
         if let Some(mut patroni) = self.patroni.take() {
             patroni.kill().ok();
             patroni.wait().ok();
@@ -230,7 +231,7 @@ postgresql:
 
 impl Drop for Node {
     fn drop(&mut self) {
-        self.end();
+        self.kill();
         if std::thread::panicking() {
             let log = fs::read_to_string(self.log()).unwrap_or_default();
             eprintln!("--- log of {} ---\n{log}", self.directory.display());

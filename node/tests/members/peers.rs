@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tonic::transport::Endpoint;
 
-use crate::common::cluster::{put_somehow, start_all, started};
+use crate::common::cluster::{put_with_retry, start_all, started};
 use crate::common::etcdserverpb::kv_client::KvClient;
 use crate::common::ports::free_port;
 use crate::common::proxy::Proxy;
@@ -18,22 +18,22 @@ use quorate_core::raft::{Envelope, Message};
 use quorate_core::types::{NodeId, Term};
 
 /// The handshake that opens a peer connection.
-struct Greeting {
+struct Handshake {
     cluster: u64,
     from: u64,
     to: u64,
     protocol: u64,
 }
 
-impl Greeting {
+impl Handshake {
     /// Sends the handshake to a peer URL, as release 0.1.0 does. Returns the connection and the
     /// response head.
-    fn say(&self, url: &str) -> (TcpStream, String) {
-        self.say_with(url, "")
+    fn send(&self, url: &str) -> (TcpStream, String) {
+        self.send_with(url, "")
     }
 
-    /// Like `say`, with extra headers.
-    fn say_with(&self, url: &str, more: &str) -> (TcpStream, String) {
+    /// Like `send`, with extra headers.
+    fn send_with(&self, url: &str, headers: &str) -> (TcpStream, String) {
         let address = url.strip_prefix("http://").unwrap();
         let mut stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(SOON)).unwrap();
@@ -42,7 +42,7 @@ impl Greeting {
             stream,
             "GET /quorate/peer HTTP/1.1\r\nHost: {address}\r\nConnection: Upgrade\r\nUpgrade: \
              quorate-peer\r\nquorate-cluster: {cluster:x}\r\nquorate-from: {from:x}\r\nquorate-to: \
-             {to:x}\r\nquorate-protocol: {protocol:x}\r\n{more}\r\n"
+             {to:x}\r\nquorate-protocol: {protocol:x}\r\n{headers}\r\n"
         )
         .unwrap();
         let mut head = Vec::new();
@@ -64,55 +64,55 @@ fn rest(mut stream: TcpStream) -> String {
 
 /// Starts three members and kills the last. Also returns a client of the first, and the handshake
 /// that the killed member would send to it.
-async fn without_one() -> (Vec<Server>, Client, Greeting) {
+async fn without_one() -> (Vec<Server>, Client, Handshake) {
     let mut members = started(&[]);
     let client = members[0].client().await;
     let to = client.status().await.unwrap().header.unwrap();
     let from = members[2].client().await.status().await.unwrap().header.unwrap();
     members[2].kill();
-    let greeting =
-        Greeting { cluster: to.cluster_id, from: from.member_id, to: to.member_id, protocol: 2 };
-    (members, client, greeting)
+    let handshake =
+        Handshake { cluster: to.cluster_id, from: from.member_id, to: to.member_id, protocol: 2 };
+    (members, client, handshake)
 }
 
 #[tokio::test]
-async fn strangers_are_told_in_words_why_they_are_not_heard() {
-    let (members, client, greeting) = without_one().await;
+async fn invalid_handshakes_are_rejected_with_a_reason() {
+    let (members, client, handshake) = without_one().await;
     let url = &members[0].peer_url;
     assert_eq!(http_get(url, "/anything"), (404, "404 page not found\n".to_owned()));
     let (status, text) = http_get(url, "/quorate/peer");
     assert_eq!(status, 505, "{text}");
     assert!(text.contains("HTTP/1.1"), "{text}");
 
-    let refused = |greeting: Greeting, status: &str, text: &str| {
-        let (mut stream, head) = greeting.say(url);
+    let assert_rejected = |handshake: Handshake, status: &str, text: &str| {
+        let (mut stream, head) = handshake.send(url);
         assert!(head.starts_with(&format!("HTTP/1.1 {status} ")), "{head}");
         let mut body = vec![0; text.len()];
         stream.read_exact(&mut body).unwrap();
         assert_eq!(String::from_utf8(body).unwrap(), text);
     };
-    let Greeting { cluster, from, to, protocol } = greeting;
-    let said = |cluster, from, to, protocol| Greeting { cluster, from, to, protocol };
-    refused(said(cluster ^ 1, from, to, protocol), "412", "cluster ID mismatch");
-    refused(said(cluster, from, from, protocol), "412", "this is member ");
-    refused(said(cluster, to, to, protocol), "412", &NodeId(to).to_string());
+    let Handshake { cluster, from, to, protocol } = handshake;
+    let build = |cluster, from, to, protocol| Handshake { cluster, from, to, protocol };
+    assert_rejected(build(cluster ^ 1, from, to, protocol), "412", "cluster ID mismatch");
+    assert_rejected(build(cluster, from, from, protocol), "412", "this is member ");
+    assert_rejected(build(cluster, to, to, protocol), "412", &NodeId(to).to_string());
     let older = "this member supports Quorate peer protocol 2 to 5, not 1";
-    refused(said(cluster, from, to, 1), "412", older);
+    assert_rejected(build(cluster, from, to, 1), "412", older);
     assert!(members[0].log().contains("cluster ID mismatch"));
 
     let channel = Endpoint::from_shared(url.clone()).unwrap().connect().await.unwrap();
     let status = KvClient::new(channel).range(RangeRequest::default()).await.unwrap_err();
     assert_eq!(status.message(), "unknown service etcdserverpb.KV");
-    put_somehow(&client, "still", "there").await;
+    put_with_retry(&client, "still", "there").await;
 }
 
 #[tokio::test]
-async fn whoever_connects_and_says_nothing_makes_room_for_members() {
-    let (members, _, greeting) = without_one().await;
+async fn silent_connections_are_evicted_for_real_peers() {
+    let (members, _, handshake) = without_one().await;
     let url = &members[0].peer_url;
     let connect = |_| TcpStream::connect(url.strip_prefix("http://").unwrap()).unwrap();
     let silent: Vec<TcpStream> = (0..200).map(connect).collect();
-    let (_stream, head) = greeting.say(url);
+    let (_stream, head) = handshake.send(url);
     assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
     let mut oldest = &silent[0];
     oldest.set_read_timeout(Some(SOON)).unwrap();
@@ -120,12 +120,12 @@ async fn whoever_connects_and_says_nothing_makes_room_for_members() {
 }
 
 #[tokio::test]
-async fn a_member_of_the_first_release_holds_nothing_up_once_it_is_removed() {
-    let (members, _, greeting) = without_one().await;
-    assert!(greeting.say(&members[0].peer_url).1.starts_with("HTTP/1.1 101 "));
+async fn removed_member_of_the_first_release_no_longer_blocks_features() {
+    let (members, _, handshake) = without_one().await;
+    assert!(handshake.send(&members[0].peer_url).1.starts_with("HTTP/1.1 101 "));
     let add_role = || members[0].post("/v3/auth/role/add", r#"{"name":"r"}"#).1;
     wait("the refusal", || add_role().contains("0.1.0").then_some(()));
-    let remove = format!(r#"{{"ID":"{}"}}"#, greeting.from);
+    let remove = format!(r#"{{"ID":"{}"}}"#, handshake.from);
     wait("the removal", || {
         (members[1].post("/v3/cluster/member/remove", &remove).0 == 200).then_some(())
     });
@@ -133,10 +133,10 @@ async fn a_member_of_the_first_release_holds_nothing_up_once_it_is_removed() {
 }
 
 #[tokio::test]
-async fn a_stream_ends_where_it_makes_no_sense_and_says_so() {
-    let (members, client, greeting) = without_one().await;
-    let ended = |bytes: &[u8]| {
-        let (mut stream, head) = greeting.say(&members[0].peer_url);
+async fn invalid_message_closes_the_stream_with_a_reason() {
+    let (members, client, handshake) = without_one().await;
+    let close_reason = |bytes: &[u8]| {
+        let (mut stream, head) = handshake.send(&members[0].peer_url);
         assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
         stream.write_all(bytes).unwrap();
         rest(stream)
@@ -145,46 +145,46 @@ async fn a_stream_ends_where_it_makes_no_sense_and_says_so() {
         let message = Message::HeartbeatEcho { round: 0 };
         let term = Term(1);
         let mut bytes = Vec::new();
-        Envelope { from: NodeId(from), to: NodeId(greeting.to), term, message }.encode(&mut bytes);
+        Envelope { from: NodeId(from), to: NodeId(handshake.to), term, message }.encode(&mut bytes);
         [u32::try_from(bytes.len()).unwrap().to_be_bytes().to_vec(), bytes].concat()
     };
-    let too_large = ended(&[0xff; 9]);
+    let too_large = close_reason(&[0xff; 9]);
     assert!(too_large.contains("a peer message of 4294967295 bytes"), "{too_large}");
-    let garbage = ended(&[0, 0, 0, 3, 0xff, 0xff, 0xff]);
+    let garbage = close_reason(&[0, 0, 0, 3, 0xff, 0xff, 0xff]);
     assert!(garbage.contains("invalid peer message"), "{garbage}");
-    let other = ended(&framed(greeting.from ^ 1));
+    let other = close_reason(&framed(handshake.from ^ 1));
     assert!(other.contains("wrong sender or recipient"), "{other}");
     assert!(members[0].log().contains("closed a peer stream: wrong sender or recipient"));
 
     // A valid stream stays open, even if it pauses within a length prefix.
-    let (mut stream, _) = greeting.say(&members[0].peer_url);
-    stream.write_all(&[framed(greeting.from), vec![0]].concat()).unwrap();
+    let (mut stream, _) = handshake.send(&members[0].peer_url);
+    stream.write_all(&[framed(handshake.from), vec![0]].concat()).unwrap();
     stream.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
     let silence = stream.read(&mut [0]).unwrap_err();
     assert_eq!(silence.kind(), ErrorKind::WouldBlock, "the stream was ended");
     // A new handshake alone does not replace it, since the peer may have abandoned that attempt.
-    let (mut newer, _) = greeting.say(&members[0].peer_url);
+    let (mut newer, _) = handshake.send(&members[0].peer_url);
     let silence = stream.read(&mut [0]).unwrap_err();
     assert_eq!(silence.kind(), ErrorKind::WouldBlock, "a handshake alone closed the stream");
     // The first message on the new connection closes the old one.
-    newer.write_all(&framed(greeting.from)).unwrap();
+    newer.write_all(&framed(handshake.from)).unwrap();
     stream.set_read_timeout(Some(SOON)).unwrap();
     let end = stream.read(&mut [0]);
     assert!(end.as_ref().is_ok_and(|bytes| *bytes == 0), "the older stream goes on: {end:?}");
-    put_somehow(&client, "still", "there").await;
+    put_with_retry(&client, "still", "there").await;
 }
 
 #[tokio::test]
-async fn a_member_is_answered_on_the_connection_that_it_has_made() {
-    let (members, _, greeting) = without_one().await;
-    let (mut stream, head) = greeting.say_with(&members[0].peer_url, "quorate-versions: 2-3\r\n");
+async fn member_responds_on_the_connection_that_its_peer_opened() {
+    let (members, _, handshake) = without_one().await;
+    let (mut stream, head) = handshake.send_with(&members[0].peer_url, "quorate-versions: 2-3\r\n");
     assert!(head.to_lowercase().contains("quorate-versions: 2-5"), "{head}");
     // Send a heartbeat frame with this side's ID for the connection.
     stream.write_all(&[&0x8000_0008_u32.to_be_bytes()[..], &[7; 8]].concat()).unwrap();
     let mut first = [0; 4];
     stream.read_exact(&mut first).unwrap();
     // A 0.1.0 peer receives nothing on its own connection, except the reason for closing it.
-    let (mut older, _) = greeting.say(&members[0].peer_url);
+    let (mut older, _) = handshake.send(&members[0].peer_url);
     older.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
     let silence = older.read(&mut [0]).unwrap_err();
     assert_eq!(silence.kind(), ErrorKind::WouldBlock);
@@ -192,18 +192,18 @@ async fn a_member_is_answered_on_the_connection_that_it_has_made() {
 
 /// This happens where DNS publishes only ready members.
 #[tokio::test]
-async fn a_member_that_nobody_can_dial_serves_and_the_logs_say_so() {
-    let ways = Mutex::new(0);
+async fn undialable_member_still_serves_and_is_logged() {
+    let count = Mutex::new(0);
     let mut members = Server::cluster_by(3, |url| {
-        let mut ways = ways.lock().unwrap();
-        *ways += 1;
-        if *ways < 3 { url.to_owned() } else { format!("http://127.0.0.1:{}", free_port()) }
+        let mut count = count.lock().unwrap();
+        *count += 1;
+        if *count < 3 { url.to_owned() } else { format!("http://127.0.0.1:{}", free_port()) }
     });
     start_all(&mut members);
-    put_somehow(&members[2].client().await, "through", "it").await;
+    put_with_retry(&members[2].client().await, "through", "it").await;
     members[2].kill();
     members[2].run();
-    put_somehow(&members[2].client().await, "through", "it again").await;
+    put_with_retry(&members[2].client().await, "through", "it again").await;
     let logged = |member: &Server, text: &str| {
         wait(text, || member.log().contains(text).then_some(()));
     };
@@ -215,21 +215,22 @@ async fn a_member_that_nobody_can_dial_serves_and_the_logs_say_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_that_are_cut_come_again_and_nothing_acknowledged_is_lost() {
+async fn dropped_connections_recover_without_losing_writes() {
     let proxies = Mutex::new(Vec::new());
     let mut members = Server::cluster_by(3, |url| {
         let proxy = Proxy::to(url.strip_prefix("http://").unwrap().to_owned());
         // Use a host name, which may also resolve to an address without a listener.
-        let reached = format!("http://{}", proxy.address.replace("127.0.0.1", "localhost"));
+        let advertised = format!("http://{}", proxy.address.replace("127.0.0.1", "localhost"));
         proxies.lock().unwrap().push(proxy);
-        reached
+        advertised
     });
     start_all(&mut members);
     let proxies = proxies.into_inner().unwrap();
-    let whole = || {
+    let wait_connected = || {
         let connected = |member: &Server| {
-            let page = member.get("/metrics").1;
-            let active = page.lines().filter(|line| line.starts_with("etcd_network_active_peers{"));
+            let metrics = member.get("/metrics").1;
+            let active =
+                metrics.lines().filter(|line| line.starts_with("etcd_network_active_peers{"));
             active.filter(|line| line.ends_with(" 1")).count() == 2
         };
         wait("all connections", || members.iter().all(connected).then_some(()));
@@ -238,43 +239,43 @@ async fn connections_that_are_cut_come_again_and_nothing_acknowledged_is_lost() 
     let twice = clients.iter().chain(&clients).cloned();
     let writers = Writers::start(twice, &"x".repeat(20_000), Duration::ZERO);
     for round in 0..12 {
-        whole();
+        wait_connected();
         tokio::time::sleep(Duration::from_millis(100)).await;
-        proxies[round % 3].cut();
+        proxies[round % 3].disconnect_all();
     }
     wait("puts", || (writers.count() > 100).then_some(()));
     let acknowledged = writers.stop().await;
-    whole();
+    wait_connected();
     let logs: String = members.iter().map(Server::log).collect();
     assert!(logs.contains(": connection closed"), "no connection was cut");
     assert!(!logs.contains("closed a peer stream"), "a peer message was corrupted");
-    put_somehow(&clients[0], "the", "end").await;
+    put_with_retry(&clients[0], "the", "end").await;
     for key in acknowledged {
         assert!(clients[0].get(&key).await.unwrap().is_some(), "{key} is lost");
     }
 }
 
 /// Starts a fake peer that responds to every handshake with these bytes, and disconnects.
-fn impostor(url: &str, answer: String) {
+fn impostor(url: &str, response: String) {
     let listener = TcpListener::bind(url.strip_prefix("http://").unwrap()).unwrap();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.unwrap();
             let mut head = [0; 4096];
             if stream.read(&mut head).is_ok_and(|bytes| bytes > 0) {
-                stream.write_all(answer.as_bytes()).ok();
+                stream.write_all(response.as_bytes()).ok();
             }
         }
     });
 }
 
 #[test]
-fn a_member_that_is_not_heard_logs_why() {
-    let says = |what: &str| format!("HTTP/1.1 {what}");
+fn failed_handshake_is_logged_with_its_reason() {
+    let status_line = |what: &str| format!("HTTP/1.1 {what}");
     let switches = |to: &str| format!("HTTP/1.1 101 Go\r\nConnection: upgrade\r\nUpgrade: {to}");
-    for (answer, logged) in [
-        (says("412 No\r\nContent-Length: 9\r\n\r\ntoo young"), "Failed: too young"),
-        (says("200 OK\r\nContent-Length: 5\r\n\r\nhello"), "200 OK: hello"),
+    for (response, logged) in [
+        (status_line("412 No\r\nContent-Length: 9\r\n\r\ntoo young"), "Failed: too young"),
+        (status_line("200 OK\r\nContent-Length: 5\r\n\r\nhello"), "200 OK: hello"),
         (switches("quorate-peer\r\n\r\nsay it again"), "cannot connect to peer: say it again"),
         (switches("other\r\n\r\n"), "101 Switching Protocols"),
         ("what?\r\n\r\n".to_owned(), "invalid HTTP version parsed"),
@@ -284,7 +285,7 @@ fn a_member_that_is_not_heard_logs_why() {
         // The refused connection is logged first, and must not suppress the next error.
         members[1].kill();
         wait("a refused connection", || members[0].log().contains("refused").then_some(()));
-        impostor(&members[1].peer_url, answer);
+        impostor(&members[1].peer_url, response);
         wait(logged, || members[0].log().contains(logged).then_some(()));
     }
 }

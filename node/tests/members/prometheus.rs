@@ -61,7 +61,7 @@ Fragmentation: last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes@) / last_o
 ";
 
 /// The alerts whose state does not depend on the machine's speed.
-const CERTAIN: [&str; 4] = ["MembersDown", "InsufficientMembers", "NoLeader", "LowSpace"];
+const DETERMINISTIC: [&str; 4] = ["MembersDown", "InsufficientMembers", "NoLeader", "LowSpace"];
 
 /// A running Prometheus, which is killed on drop.
 struct Prometheus {
@@ -101,27 +101,27 @@ impl Prometheus {
     }
 
     /// Calls the HTTP API, and returns the `data` field.
-    fn ask(&self, path: &str) -> Value {
+    fn get(&self, path: &str) -> Value {
         let (code, body) = http_get(&self.url, path);
-        let answer: Value = serde_json::from_str(&body).unwrap();
-        assert!(code == 200 && answer["status"] == "success", "{path}: {body}");
-        answer["data"].clone()
+        let response: Value = serde_json::from_str(&body).unwrap();
+        assert!(code == 200 && response["status"] == "success", "{path}: {body}");
+        response["data"].clone()
     }
 
     /// Returns whether a query has any result.
     fn has_data(&self, query: &str) -> bool {
         let encoded: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
-        let data = self.ask(&format!("/api/v1/query?query={encoded}"));
+        let data = self.get(&format!("/api/v1/query?query={encoded}"));
         data["result"].as_array().is_some_and(|result| !result.is_empty())
     }
 
-    /// Returns the alerts in `CERTAIN` that are firing.
+    /// Returns the alerts in `DETERMINISTIC` that are firing.
     fn firing(&self) -> BTreeSet<String> {
-        let alerts = self.ask("/api/v1/alerts");
+        let alerts = self.get("/api/v1/alerts");
         let alerts = alerts["alerts"].as_array().unwrap().iter();
         let firing = alerts.filter(|alert| alert["state"] == "firing");
         let names = firing.map(|alert| alert["labels"]["alertname"].as_str().unwrap());
-        names.filter(|name| CERTAIN.contains(name)).map(str::to_owned).collect()
+        names.filter(|name| DETERMINISTIC.contains(name)).map(str::to_owned).collect()
     }
 }
 
@@ -160,23 +160,23 @@ async fn prometheus_finds_what_dashboards_and_alerts_ask_for() {
     let prometheus = Prometheus::start(&members);
     let client = members[0].client().await;
     let stream =
-        Stream::open_asking(&members[0].client_url, false, Some(one("key"))).await.unwrap();
+        Stream::open_with_request(&members[0].client_url, false, Some(one("key"))).await.unwrap();
     grant(&client, 7, 100).await.unwrap();
 
     wait("three targets", || {
-        let targets = prometheus.ask("/api/v1/targets");
+        let targets = prometheus.get("/api/v1/targets");
         let targets = targets["activeTargets"].as_array().unwrap().clone();
         let is_up = |target: &Value| target["health"] == "up";
         (targets.len() == 3 && targets.iter().all(is_up)).then_some(())
     });
-    let looks = queries(ALERTS).map(|line| {
+    let alert_queries = queries(ALERTS).map(|line| {
         let (_, expression) = line.split_once(": ").unwrap();
         expression.split("??").next().unwrap().to_owned()
     });
-    for query in queries(PANELS).chain(looks) {
+    for query in queries(PANELS).chain(alert_queries) {
         wait(&format!("data for {query}"), || prometheus.has_data(&query).then_some(()));
     }
-    let rules = prometheus.ask("/api/v1/rules");
+    let rules = prometheus.get("/api/v1/rules");
     for rule in rules["groups"][0]["rules"].as_array().unwrap() {
         assert_eq!(rule["health"], "ok", "{rule}");
     }

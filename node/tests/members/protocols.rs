@@ -13,16 +13,16 @@ use quorate_core::api::etcdserverpb::{
 };
 use serde_json::{Value, json};
 
-use crate::common::front::Front;
+use crate::common::front::ProxyProcess;
 use crate::common::raw::{Connection, End, Stream};
 use crate::common::{SOON, Server, http_get, http_post};
 
 const GZIP: [(&str, &str); 1] = [("grpc-encoding", "gzip")];
 
-fn member_and_proxy() -> (Server, Front) {
+fn member_and_proxy() -> (Server, ProxyProcess) {
     let mut server = Server::single();
     server.run();
-    let proxy = Front::start("grpc-proxy", &[&server.client_url], &[]);
+    let proxy = ProxyProcess::start("grpc-proxy", &[&server.client_url], &[]);
     (server, proxy)
 }
 

@@ -12,10 +12,10 @@ use crate::common::cluster::start_all;
 use crate::common::cluster::started;
 use crate::common::dns::Dns;
 use crate::common::etcd::free_address;
-use crate::common::front::Front;
-use crate::common::tls::{Authority, LOCAL, QUORATE, members, secure};
+use crate::common::front::ProxyProcess;
+use crate::common::tls::{LOCAL, QUORATE, TestCa, members, secure};
 use crate::common::watch::{Stream, from, one, prefix};
-use crate::common::{Client, SOON, Server, ended, http_get, http_post, quorate, wait};
+use crate::common::{Client, SOON, Server, http_get, http_post, quorate, run_to_exit, wait};
 
 fn urls(members: &[Server]) -> Vec<&str> {
     members.iter().map(|member| member.client_url.as_str()).collect()
@@ -24,16 +24,16 @@ fn urls(members: &[Server]) -> Vec<&str> {
 /// Retries a put until it succeeds, since a member may die during the call.
 async fn put(url: &str, key: &str, value: &str) {
     let begin = Instant::now();
-    while let Err(why) = Client::connect(url).await.put(key, value).await {
-        assert!(begin.elapsed() < SOON, "{why}");
+    while let Err(error) = Client::connect(url).await.put(key, value).await {
+        assert!(begin.elapsed() < SOON, "{error}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_leads_clients_past_members_that_die() {
+async fn gateway_fails_over_from_dead_members() {
     let mut members = started(&[]);
-    let gateway = Front::start("gateway", &urls(&members), &["--retry-delay=100ms"]);
+    let gateway = ProxyProcess::start("gateway", &urls(&members), &["--retry-delay=100ms"]);
     for (at, member) in members.iter_mut().enumerate() {
         member.kill();
         // Each put opens a new connection, so that one is routed to the dead member.
@@ -62,18 +62,18 @@ async fn members_are_found_in_dns() {
     dns.set("_etcd-client._tcp.example.test", &[("localhost", port)]);
     let dns_flag = format!("--discovery-dns={}", dns.address);
     let flags = ["--discovery-srv=example.test", &dns_flag, "--insecure-discovery"];
-    for what in ["gateway", "grpc-proxy"] {
-        let front = Front::start(what, &["127.0.0.1:1"], &flags);
-        Client::connect(&front.url()).await.put("a", what).await.unwrap();
+    for subcommand in ["gateway", "grpc-proxy"] {
+        let proxy = ProxyProcess::start(subcommand, &["127.0.0.1:1"], &flags);
+        Client::connect(&proxy.url()).await.put("a", subcommand).await.unwrap();
         let mut command = quorate();
-        command.args([what, "start", "--listen-addr", &free_address()]).args(&flags[..2]);
-        let (code, text) = ended(command);
+        command.args([subcommand, "start", "--listen-addr", &free_address()]).args(&flags[..2]);
+        let (code, text) = run_to_exit(command);
         assert!(code == Some(1) && text.contains("--insecure-discovery to skip"), "{text}");
     }
 }
 
 #[test]
-fn a_gateway_and_a_proxy_say_what_is_wrong_with_their_flags() {
+fn invalid_proxy_flags_are_explained() {
     for (line, part) in [
         ("gateway start --endpoints nothing", "\"nothing\" is not a valid address"),
         ("gateway start --endpoints 127.0.0.1:19 --listen-addr 127.0.0.1:19", "own address"),
@@ -87,7 +87,7 @@ fn a_gateway_and_a_proxy_say_what_is_wrong_with_their_flags() {
         ("--proxy=perhaps", "off, on or readonly"),
     ] {
         let mut command = quorate();
-        let (code, text) = ended({
+        let (code, text) = run_to_exit({
             command.args(line.split(' '));
             command
         });
@@ -96,14 +96,15 @@ fn a_gateway_and_a_proxy_say_what_is_wrong_with_their_flags() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_watches_through_a_proxy_are_few_at_the_member() {
+async fn proxy_coalesces_a_thousand_watches() {
     let mut server = Server::single();
     server.run();
-    let proxy = Front::start("grpc-proxy", &[&server.client_url], &[]);
+    let proxy = ProxyProcess::start("grpc-proxy", &[&server.client_url], &[]);
     let client = server.client().await;
     let mut streams = Vec::new();
     for n in 0..20 {
-        let mut stream = Stream::open_asking(&proxy.url(), false, Some(one("k"))).await.unwrap();
+        let mut stream =
+            Stream::open_with_request(&proxy.url(), false, Some(one("k"))).await.unwrap();
         assert!(stream.next().await.unwrap().created);
         // Each client's watches start at a different revision.
         client.put("other", &n.to_string()).await.unwrap();
@@ -113,8 +114,8 @@ async fn a_thousand_watches_through_a_proxy_are_few_at_the_member() {
         streams.push(stream);
     }
     wait("few watchers at the member", || {
-        let page = server.get("/metrics").1;
-        let line = page.lines().find_map(|line| {
+        let metrics = server.get("/metrics").1;
+        let line = metrics.lines().find_map(|line| {
             line.strip_prefix("etcd_debugging_mvcc_watcher_total ")?.parse::<u64>().ok()
         });
         (line.unwrap() < 5).then_some(())
@@ -122,22 +123,23 @@ async fn a_thousand_watches_through_a_proxy_are_few_at_the_member() {
     let revision = client.put("k", "v").await.unwrap();
     for stream in &mut streams {
         let events = stream.events(50).await;
-        let is_it = |event: &Event| event.kv.as_ref().unwrap().mod_revision == revision;
-        assert!(events.iter().all(is_it));
+        let is_expected = |event: &Event| event.kv.as_ref().unwrap().mod_revision == revision;
+        assert!(events.iter().all(is_expected));
     }
     wait("one watcher for all", || {
-        let page = http_get(&proxy.url(), "/proxy/metrics").1;
-        page.contains("\netcd_grpc_proxy_watchers_coalescing_total 999\n").then_some(())
+        let metrics = http_get(&proxy.url(), "/proxy/metrics").1;
+        metrics.contains("\netcd_grpc_proxy_watchers_coalescing_total 999\n").then_some(())
     });
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watchers_behind_a_proxy_miss_nothing_when_members_die_and_come_back() {
     let mut members = started(&[]);
-    let proxy = Front::start("grpc-proxy", &urls(&members), &[]);
+    let proxy = ProxyProcess::start("grpc-proxy", &urls(&members), &[]);
     let mut streams = Vec::new();
     for _ in 0..3 {
-        let mut stream = Stream::open_asking(&proxy.url(), false, Some(prefix("k"))).await.unwrap();
+        let mut stream =
+            Stream::open_with_request(&proxy.url(), false, Some(prefix("k"))).await.unwrap();
         assert!(stream.next().await.unwrap().created);
         streams.push(stream);
     }
@@ -170,43 +172,43 @@ async fn until(stream: &mut Stream, is_last: impl Fn(&Event) -> bool) -> Vec<Eve
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn serializable_reads_are_answered_again_and_never_go_back() {
+async fn serializable_reads_are_cached_and_monotonic() {
     let mut server = Server::single();
     server.run();
-    let proxy = Front::start("grpc-proxy", &[&server.client_url], &[]);
+    let proxy = ProxyProcess::start("grpc-proxy", &[&server.client_url], &[]);
     let client = Client::connect(&proxy.url()).await;
     let get = RangeRequest { key: "a".into(), serializable: true, ..RangeRequest::default() };
     for n in 0..50 {
         let revision = client.put("a", &n.to_string()).await.unwrap();
         for _ in 0..3 {
-            let answer = client.range(get.clone()).await.unwrap();
-            assert_eq!(answer.header.unwrap().revision, revision);
-            assert_eq!(answer.kvs[0].value, n.to_string());
+            let response = client.range(get.clone()).await.unwrap();
+            assert_eq!(response.header.unwrap().revision, revision);
+            assert_eq!(response.kvs[0].value, n.to_string());
         }
         // A write to another key changes only the header.
         let revision = client.put("b", "").await.unwrap();
-        let answer = client.range(get.clone()).await.unwrap();
-        assert_eq!((answer.header.unwrap().revision, answer.kvs[0].version), (revision, n + 1));
+        let response = client.range(get.clone()).await.unwrap();
+        assert_eq!((response.header.unwrap().revision, response.kvs[0].version), (revision, n + 1));
     }
     let hits = || {
-        let page = http_get(&proxy.url(), "/proxy/metrics").1;
+        let metrics = http_get(&proxy.url(), "/proxy/metrics").1;
         let line =
-            page.lines().find_map(|line| line.strip_prefix("etcd_grpc_proxy_cache_hits_total "));
+            metrics.lines().find_map(|line| line.strip_prefix("etcd_grpc_proxy_cache_hits_total "));
         line.unwrap().parse::<u64>().unwrap()
     };
     assert!(hits() > 20, "{}", hits());
     client.kv.clone().compact(CompactionRequest { revision: 50, physical: false }).await.unwrap();
     let old = RangeRequest { revision: 49, ..get };
-    let refused = client.range(old).await.unwrap_err();
-    assert_eq!(refused.message(), "etcdserver: mvcc: required revision has been compacted");
+    let error = client.range(old).await.unwrap_err();
+    assert_eq!(error.message(), "etcdserver: mvcc: required revision has been compacted");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_read_goes_back_behind_a_streamed_range() {
+async fn read_is_never_older_than_a_preceding_streamed_range() {
     let mut server = Server::single();
     server.run();
     let flags = ["--experimental-serializable-ordering"];
-    let proxy = Front::start("grpc-proxy", &[&server.client_url], &flags);
+    let proxy = ProxyProcess::start("grpc-proxy", &[&server.client_url], &flags);
     let (client, direct) = (Client::connect(&proxy.url()).await, server.client().await);
     let get = RangeRequest { key: "a".into(), serializable: true, ..RangeRequest::default() };
     client.range(get.clone()).await.unwrap();
@@ -220,7 +222,7 @@ async fn no_read_goes_back_behind_a_streamed_range() {
 async fn a_namespace_hides_its_prefix_everywhere() {
     let mut server = Server::single();
     server.run();
-    let proxy = Front::start("grpc-proxy", &[&server.client_url], &["--namespace=app/"]);
+    let proxy = ProxyProcess::start("grpc-proxy", &[&server.client_url], &["--namespace=app/"]);
     let (inside, outside) = (Client::connect(&proxy.url()).await, server.client().await);
     let mut stream = Stream::open(&proxy.url()).await;
     stream.watch(prefix("k")).await;
@@ -241,11 +243,11 @@ async fn a_namespace_hides_its_prefix_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn proxies_are_listed_in_the_place_of_members_and_have_pages() {
+async fn proxies_replace_the_member_list_and_serve_http_endpoints() {
     let mut server = Server::single();
     server.run();
     let flags = ["--resolver-prefix=proxies", "--resolver-ttl=30"];
-    let start = || Front::start("grpc-proxy", &[&server.client_url], &flags);
+    let start = || ProxyProcess::start("grpc-proxy", &[&server.client_url], &flags);
     let (one, other) = (start(), start());
     let client = Client::connect(&one.url()).await;
     let wait_listed = async |expected: Vec<&String>| {
@@ -277,12 +279,12 @@ async fn proxies_are_listed_in_the_place_of_members_and_have_pages() {
 }
 
 #[test]
-fn a_proxy_speaks_tls_on_both_sides_and_passes_users_on() {
-    let authority = Authority::new("authority");
+fn proxy_uses_tls_on_both_sides_and_forwards_tokens() {
+    let authority = TestCa::new("authority");
     authority.issue("member", &LOCAL);
     authority.issue("proxy", &LOCAL);
     authority.issue("client", &[]);
-    let mut flags = authority.mutual("member").to_vec();
+    let mut flags = authority.mtls_flags("member").to_vec();
     flags.push("--bcrypt-cost=4".to_owned());
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     let mut server = members(1, &flags).remove(0);
@@ -293,7 +295,7 @@ fn a_proxy_speaks_tls_on_both_sides_and_passes_users_on() {
         ["--trusted-ca-file", &ca, "--cert-file", &certificate, "--key-file", &key],
     ];
     let flags = [flags.as_flattened(), &["--allow-cert-common-name"]].concat();
-    let proxy = Front::start("grpc-proxy", &[&secure(&server.client_url)], &flags);
+    let proxy = ProxyProcess::start("grpc-proxy", &[&secure(&server.client_url)], &flags);
     assert!(proxy.log().contains("has the common name proxy: if that user exists"));
     let url = secure(&proxy.url());
     let run = |certificate, line: &str| authority.ctl(&QUORATE, &url, certificate, line);
@@ -320,7 +322,7 @@ fn a_proxy_speaks_tls_on_both_sides_and_passes_users_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_old_flag_for_a_proxy_makes_one() {
+async fn legacy_proxy_flag_starts_a_proxy() {
     let mut server = Server::single();
     server.run();
     let start = |mode: &str| {
@@ -333,14 +335,14 @@ async fn the_old_flag_for_a_proxy_makes_one() {
             "--proxy-refresh-interval=1000",
             "--proxy-read-timeout=0",
         ]);
-        Front::run(command, address)
+        ProxyProcess::run(command, address)
     };
     let (proxy, readonly) = (start("on"), start("readonly"));
     Client::connect(&proxy.url()).await.put("a", "1").await.unwrap();
     let reader = Client::connect(&readonly.url()).await;
     assert_eq!(reader.get("a").await.unwrap().unwrap(), "1");
-    let refused = reader.put("a", "2").await.unwrap_err();
-    assert!(refused.message().contains("--proxy=readonly"), "{refused}");
+    let error = reader.put("a", "2").await.unwrap_err();
+    assert!(error.message().contains("--proxy=readonly"), "{error}");
     assert_eq!(http_get(&proxy.url(), "/version"), server.get("/version"));
     let body = "{\"key\":\"YQ==\",\"value\":\"Mg==\"}";
     assert_eq!(http_post(&proxy.url(), "/v3/kv/put", body).0, 200);
@@ -350,10 +352,10 @@ async fn the_old_flag_for_a_proxy_makes_one() {
 }
 
 #[test]
-fn pages_come_from_another_member_as_soon_as_one_has_died() {
+fn metrics_requests_fail_over_immediately() {
     let mut members = Server::cluster(2);
     start_all(&mut members);
-    let proxy = Front::start("grpc-proxy", &urls(&members), &[]);
+    let proxy = ProxyProcess::start("grpc-proxy", &urls(&members), &[]);
     for gone in &mut members {
         gone.kill();
         assert_eq!(http_get(&proxy.url(), "/metrics").0, 200);
@@ -364,11 +366,11 @@ fn pages_come_from_another_member_as_soon_as_one_has_died() {
 /// While the voter is down, calls go to the learner. Writes must return to the voter once it
 /// recovers.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proxy_passes_a_learner_by() {
+async fn proxy_fails_over_from_a_learner() {
     let mut members = vec![Server::single()];
     members[0].run();
     crate::membership::grow(&mut members, "learner", "--learner");
-    let proxy = Front::start("grpc-proxy", &urls(&members), &[]);
+    let proxy = ProxyProcess::start("grpc-proxy", &urls(&members), &[]);
     let client = Client::connect(&proxy.url()).await;
     members[0].kill();
     let local = RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
@@ -381,11 +383,11 @@ async fn a_proxy_passes_a_learner_by() {
 /// A put that the learner rejects has no other member to try. That must not fail a read that is
 /// waiting for a dial.
 #[tokio::test]
-async fn a_call_that_no_member_takes_fails_no_other_call_at_a_proxy() {
+async fn call_that_no_member_accepts_does_not_fail_concurrent_calls() {
     let mut members = vec![Server::single()];
     members[0].run();
     crate::membership::grow(&mut members, "learner", "--learner");
-    let proxy = Front::start("grpc-proxy", &urls(&members), &[]);
+    let proxy = ProxyProcess::start("grpc-proxy", &urls(&members), &[]);
     let client = Client::connect(&proxy.url()).await;
     members[0].kill();
     let reads_and_writes = async |caller: usize| {
@@ -401,14 +403,14 @@ async fn a_call_that_no_member_takes_fails_no_other_call_at_a_proxy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proxy_passes_a_member_by_that_accepts_connections_and_says_nothing() {
+async fn proxy_fails_over_from_a_hung_member() {
     let mut server = Server::single();
     server.run();
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let frozen_url = format!("http://{}", frozen.local_addr().unwrap());
     // Each proxy picks its first member at random.
     for _ in 0..40 {
-        let proxy = Front::start("grpc-proxy", &[&frozen_url, &server.client_url], &[]);
+        let proxy = ProxyProcess::start("grpc-proxy", &[&frozen_url, &server.client_url], &[]);
         // Every call times out before the dial does.
         let (client, begin) = (Client::connect(&proxy.url()).await, Instant::now());
         while timeout(Duration::from_secs(1), client.put("a", "b"))

@@ -4,17 +4,17 @@ use quorate_core::api::etcdserverpb::RangeRequest;
 use rcgen::{DnType, DnValue};
 
 use crate::common::etcd::free_address;
-use crate::common::front::Front;
-use crate::common::tls::{Authority, LOCAL, QUORATE, members, params, secure};
-use crate::common::{Client, Server, ended, http_post, quorate, wait};
+use crate::common::front::ProxyProcess;
+use crate::common::tls::{LOCAL, QUORATE, TestCa, members, params, secure};
+use crate::common::{Client, Server, http_post, quorate, run_to_exit, wait};
 
 const ADD_ROOT: [&str; 2] = ["user add root:pw", "user grant-role root root"];
 
 /// Starts a member that authenticates users by their certificates.
-fn protected_member() -> (Authority, Server) {
-    let ca = Authority::new("ca");
+fn protected_member() -> (TestCa, Server) {
+    let ca = TestCa::new("ca");
     ca.issue("root", &LOCAL);
-    let flags = ca.mutual("root");
+    let flags = ca.mtls_flags("root");
     let mut server =
         members(1, &flags.each_ref().map(String::as_str)).remove(0).with("--bcrypt-cost=4");
     server.run();
@@ -56,10 +56,10 @@ async fn a_proxy_lends_its_user_only_if_a_flag_allows_it() {
             command.args(words).args(flags);
             command
         };
-        let proxy = Front::run(command(&[flag]), address.clone());
+        let proxy = ProxyProcess::run(command(&[flag]), address.clone());
         assert_eq!(Client::connect(&proxy.url()).await.get("k").await.unwrap().unwrap(), "v");
         // The address is in use now, so this exits even if the certificate is accepted.
-        let (code, text) = ended(command(&[]));
+        let (code, text) = run_to_exit(command(&[]));
         assert!(
             code == Some(1) && text.contains("Common Name (root)") && text.contains(flag),
             "{text}"
@@ -76,7 +76,7 @@ async fn a_renewed_certificate_cannot_give_a_proxy_a_user() {
     ca.issue_as("proxy", anonymous);
     let [trusted, cert, key] = ["ca.crt", "proxy.crt", "proxy.key"].map(|it| ca.path(it));
     let flags = ["--cacert", &trusted, "--cert", &cert, "--key", &key];
-    let proxy = Front::start("grpc-proxy", &[&secure(&server.client_url)], &flags);
+    let proxy = ProxyProcess::start("grpc-proxy", &[&secure(&server.client_url)], &flags);
     let client = Client::connect(&proxy.url()).await;
     assert_eq!(client.get("k").await.unwrap_err().message(), "etcdserver: user name is empty");
     ca.issue_as("proxy", params("root", &[]));
@@ -97,11 +97,11 @@ async fn enabling_auth_invalidates_the_cache() {
     let (address, mut command) = (free_address(), quorate());
     command.args(["--proxy=on", &format!("--listen-client-urls=http://{address}")]);
     command.arg(format!("--initial-cluster=m0={}", server.peer_url));
-    let proxy = Front::run(command, address);
+    let proxy = ProxyProcess::run(command, address);
     let ctl = |url: &str, line: &str| {
         let mut command = quorate();
         command.args(["ctl", "--endpoints", url]).args(line.split(' '));
-        assert_eq!(ended(command).0, Some(0), "{line}");
+        assert_eq!(run_to_exit(command).0, Some(0), "{line}");
     };
     ADD_ROOT.into_iter().for_each(|line| ctl(&server.client_url, line));
     let client = Client::connect(&proxy.url()).await;

@@ -7,29 +7,29 @@ use quorate_core::api::etcdserverpb::{
 };
 use tonic::Code;
 
-use crate::common::front::Front;
+use crate::common::front::ProxyProcess;
 use crate::common::raw::Connection;
 use crate::common::watch::{Stream, one};
 use crate::common::{Client, SOON, Server, http_post_with, wait};
 
 /// Starts a member and a proxy, and watches `k` through the proxy.
-async fn watched(flags: &[&str]) -> (Server, Front, Stream) {
+async fn watched(flags: &[&str]) -> (Server, ProxyProcess, Stream) {
     let mut member = Server::single();
     member.run();
-    let proxy = Front::start("grpc-proxy", &[&member.client_url], flags);
+    let proxy = ProxyProcess::start("grpc-proxy", &[&member.client_url], flags);
     let mut stream = Stream::open(&proxy.url()).await;
     stream.watch(one("k")).await;
     (member, proxy, stream)
 }
 
-async fn hears(proxy: &Front, stream: &mut Stream) {
+async fn assert_event_arrives(proxy: &ProxyProcess, stream: &mut Stream) {
     let client = Client::connect(&proxy.url()).await;
     tokio::time::timeout(SOON, client.put("k", "")).await.expect("the put timed out").unwrap();
     stream.events(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_that_nobody_reads_hold_up_no_others() {
+async fn unread_responses_do_not_block_other_clients() {
     let (member, proxy, mut witness) = watched(&[]).await;
     let (client, value) = (member.client().await, "v".repeat(500_000));
     for n in 0..16 {
@@ -44,11 +44,11 @@ async fn answers_that_nobody_reads_hold_up_no_others() {
         stream.next::<RangeStreamResponse>().await.unwrap();
         unread.push((connection, stream));
     }
-    hears(&proxy, &mut witness).await;
+    assert_event_arrives(&proxy, &mut witness).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_request_that_cannot_be_read_or_passed_on_ends_its_own_stream() {
+async fn malformed_or_oversized_watch_request_fails_only_its_stream() {
     let (_member, proxy, mut witness) = watched(&[]).await;
     let mut connection = Connection::open(&proxy.url()).await;
     let mut garbled = connection.stream("Watch/Watch").await;
@@ -58,28 +58,29 @@ async fn a_watch_request_that_cannot_be_read_or_passed_on_ends_its_own_stream() 
     let mut large = Stream::open(&proxy.url()).await;
     large.create(one(&"k".repeat(512 << 10)));
     assert_eq!(large.next().await.unwrap_err().code(), Code::ResourceExhausted);
-    hears(&proxy, &mut witness).await;
+    assert_event_arrives(&proxy, &mut witness).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_so_many_streamed_ranges_are_under_way() {
+async fn concurrent_streamed_ranges_are_limited() {
     let mut member = Server::cluster(3).remove(0); // Without a quorum, calls block.
     member.start();
     wait("its port", || member.try_get("/livez").ok());
-    let proxy = Front::start("grpc-proxy", &[&member.client_url], &[]);
+    let proxy = ProxyProcess::start("grpc-proxy", &[&member.client_url], &[]);
     let client = Client::connect(&proxy.url()).await.kv;
     let range = RangeRequest { key: "r".into(), ..Default::default() };
-    let ask = |_| Box::pin(async { client.clone().range_stream(range.clone()).await });
+    let start_range = |_| Box::pin(async { client.clone().range_stream(range.clone()).await });
     let first =
-        tokio::time::timeout(SOON, futures_util::future::select_all((0..257).map(ask))).await;
+        tokio::time::timeout(SOON, futures_util::future::select_all((0..257).map(start_range)))
+            .await;
     assert_eq!(first.unwrap().0.unwrap_err().message(), "etcdserver: too many requests");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_no_call_of_grpc_does_not_reach_the_member() {
+async fn non_grpc_requests_do_not_reach_the_member() {
     let mut member = Server::single().with("--enable-v2");
     member.run();
-    let proxy = Front::start("grpc-proxy", &[&member.client_url], &["--namespace=app/"]);
+    let proxy = ProxyProcess::start("grpc-proxy", &[&member.client_url], &["--namespace=app/"]);
     let mut connection = Connection::open(&proxy.url()).await;
     let mut call = connection.stream("/v2/keys/outside?value=x").await;
     call.send(&RangeRequest::default());
@@ -95,7 +96,7 @@ async fn what_is_no_call_of_grpc_does_not_reach_the_member() {
 
 /// Together, these requests exceed the budget for large requests.
 #[tokio::test(flavor = "multi_thread")]
-async fn large_requests_that_are_not_finished_share_their_room_as_at_a_member() {
+async fn incomplete_large_requests_share_a_budget_as_on_a_member() {
     let (_member, proxy, mut witness) = watched(&[]).await;
     let (mut connection, mut calls) = (Connection::open(&proxy.url()).await, Vec::new());
     for _ in 0..18 {
@@ -105,7 +106,7 @@ async fn large_requests_that_are_not_finished_share_their_room_as_at_a_member() 
     }
     let (first, _, _unfinished) = futures_util::future::select_all(calls).await;
     assert_eq!(first.unwrap_err().message(), "etcdserver: too many requests");
-    hears(&proxy, &mut witness).await;
+    assert_event_arrives(&proxy, &mut witness).await;
 }
 
 /// Together, the prefixes of these events exceed a client's limit of unread bytes.
@@ -114,6 +115,6 @@ async fn the_prefix_of_a_namespace_does_not_count_as_unread() {
     let namespace = format!("--namespace={}", "n".repeat(60_000));
     let (_member, proxy, mut stream) = watched(&[&namespace]).await;
     for _ in 0..20 {
-        hears(&proxy, &mut stream).await;
+        assert_event_arrives(&proxy, &mut stream).await;
     }
 }

@@ -1,12 +1,12 @@
 //! Watches that require a leader, as those of etcdctl and Kubernetes do, through a proxy.
 
 use crate::common::cluster::start_all;
-use crate::common::front::Front;
+use crate::common::front::ProxyProcess;
 use crate::common::watch::{Stream, one};
 use crate::common::{Server, wait};
 
-async fn watch_through_proxy(member: &Server) -> (Front, Stream) {
-    let proxy = Front::start("grpc-proxy", &[&member.client_url], &["--debug"]);
+async fn watch_through_proxy(member: &Server) -> (ProxyProcess, Stream) {
+    let proxy = ProxyProcess::start("grpc-proxy", &[&member.client_url], &["--debug"]);
     let mut stream = Stream::open_with(&proxy.url(), true).await.unwrap();
     stream.watch(one("k")).await;
     (proxy, stream)

@@ -12,7 +12,7 @@ use crate::common::{Server, wait};
 fn a_python_program_works_over_mutual_tls() {
     let python = Python::with("tests/clients/requirements.txt");
     for secured in Secured::each("a_python_program_works_over_mutual_tls") {
-        let (url, certificates) = (secured.url(0), secured.authority.path(""));
+        let (url, certificates) = (secured.url(0), secured.ca.path(""));
         let (_, port) = url.rsplit_once(':').unwrap();
         python.run(&["tests/clients/etcd3_over_tls.py", port, &certificates]);
     }
@@ -28,7 +28,7 @@ fn a_python_program_works_over_the_json_gateway() {
     {
         server.start();
         wait("the server", || {
-            server.try_get("/health").is_ok_and(|page| page.0 == 200).then_some(())
+            server.try_get("/health").is_ok_and(|response| response.0 == 200).then_some(())
         });
         let (_, port) = server.client_url.rsplit_once(':').unwrap();
         python.run(&["tests/clients/etcd3gw_over_http.py", port]);

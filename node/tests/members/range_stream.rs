@@ -7,7 +7,7 @@ use quorate_core::api::etcdserverpb::{
 use tonic::{Code, Status};
 
 use crate::common::raw::{Connection, End, Stream};
-use crate::common::{Client, Server, ended, quorate};
+use crate::common::{Client, Server, quorate, run_to_exit};
 
 /// Enough keys for several pages.
 const KEYS: usize = 2500;
@@ -53,7 +53,7 @@ fn merged(pages: Vec<RangeResponse>) -> RangeResponse {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_pages_together_are_the_answer_to_the_range() {
+async fn merged_pages_equal_the_range_response() {
     let mut server = Server::single();
     let client = filled(&mut server, 1000).await;
     let past = client.put("k00000", "new").await.unwrap() - 700;
@@ -76,15 +76,15 @@ async fn all_pages_together_are_the_answer_to_the_range() {
         ("nothing", RangeRequest { key: "x".into(), serializable: true, ..Default::default() }),
         ("all keys", RangeRequest { key: "\0".into(), range_end: "\0".into(), ..all() }),
     ];
-    for (what, range) in cases {
+    for (case, range) in cases {
         let pages = streamed(&client, range.clone()).await.unwrap();
         let (last, others) = pages.split_last().unwrap();
-        assert!(last.header.is_some(), "{what}");
+        assert!(last.header.is_some(), "{case}");
         let bare = |page: &RangeResponse| page.header.is_none() && !page.more && page.count == 0;
-        assert!(others.iter().all(|page| bare(page) && !page.kvs.is_empty()), "{what}");
+        assert!(others.iter().all(|page| bare(page) && !page.kvs.is_empty()), "{case}");
         assert!(range != all() || others.len() > 2, "{} pages", pages.len());
         let whole = client.range(range).await.unwrap();
-        assert!(merged(pages) == whole, "{what}: {} of {}", whole.kvs.len(), whole.count);
+        assert!(merged(pages) == whole, "{case}: {} of {}", whole.kvs.len(), whole.count);
     }
 }
 
@@ -173,7 +173,7 @@ async fn ctl_shows_the_same_with_and_without_pages() {
         let mut command = quorate();
         command.args(["ctl", "--endpoints", &server.client_url, "get", "k", "--prefix"]);
         command.args(options);
-        ended(command)
+        run_to_exit(command)
     };
     for options in [
         &[][..],
@@ -182,9 +182,9 @@ async fn ctl_shows_the_same_with_and_without_pages() {
         &["-w", "json"],
         &["-w", "fields", "--count-only"],
     ] {
-        let (at_once, paged) = (get(options), get(&[options, &["--stream"]].concat()));
-        assert_eq!(at_once.0, Some(0));
-        assert!(at_once == paged, "{options:?}: {} and {}", at_once.1.len(), paged.1.len());
+        let (unary, paged) = (get(options), get(&[options, &["--stream"]].concat()));
+        assert_eq!(unary.0, Some(0));
+        assert!(unary == paged, "{options:?}: {} and {}", unary.1.len(), paged.1.len());
     }
     let (code, text) = get(&["--stream", "--order=DESCEND"]);
     assert_eq!(code, Some(1));

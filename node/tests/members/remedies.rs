@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::common::cluster::{assert_equal, put_somehow, start_all, started};
-use crate::common::{Server, ended, files, wait};
+use crate::common::cluster::{assert_equal, put_with_retry, start_all, started};
+use crate::common::{Server, files, run_to_exit, wait};
 use crate::copies::recorded;
 use crate::directories::copy_all;
 use crate::membership::{ctl, grow, id_of};
@@ -21,11 +21,11 @@ fn shell(member: &Server, line: &str) -> (Option<i32>, String) {
     let mut command = Command::new("/bin/sh");
     command.env_clear().env("PATH", Path::new(env!("CARGO_BIN_EXE_quorate")).parent().unwrap());
     command.current_dir(member.data.parent().unwrap()).args(["-c", line]);
-    ended(command)
+    run_to_exit(command)
 }
 
 fn error_of(member: &Server, cause: &str) -> String {
-    let (code, text) = member.refused();
+    let (code, text) = member.run_expecting_failure();
     assert!(code == Some(1) && text.contains(cause), "{cause}: {code:?}: {text}");
     text
 }
@@ -59,7 +59,7 @@ fn recover_without_quorum(mut members: Vec<Server>, error: &str) -> Vec<Server> 
     chosen.run();
     let mut recovered = vec![chosen.without(flag)];
     for member in members {
-        let name = member.founding_flags().find_map(|it| it.strip_prefix("--name=")).unwrap();
+        let name = member.bootstrap_flags().find_map(|it| it.strip_prefix("--name=")).unwrap();
         let add = format!("member add {name} --peer-urls={}", member.peer_url);
         add_again(&mut recovered, member, &add);
     }
@@ -83,7 +83,7 @@ fn recover_alone(member: Server, error: &str) -> Server {
 }
 
 async fn with_key(members: Vec<Server>) -> Vec<Server> {
-    put_somehow(&members[0].client().await, "key", "value").await;
+    put_with_retry(&members[0].client().await, "key", "value").await;
     assert_equal(&members).await;
     recorded(&members);
     members
@@ -91,13 +91,13 @@ async fn with_key(members: Vec<Server>) -> Vec<Server> {
 
 async fn single_with_key(mut member: Server) -> Server {
     member.run();
-    put_somehow(&member.client().await, "key", "value").await;
+    put_with_retry(&member.client().await, "key", "value").await;
     member
 }
 
 async fn assert_recovered(members: &[Server]) {
     let client = members[0].client().await;
-    put_somehow(&client, "later", "value").await;
+    put_with_retry(&client, "later", "value").await;
     assert_eq!(client.get("key").await.unwrap().as_deref(), Some("value"));
     assert_eq!(client.members().await.unwrap().len(), members.len());
     assert_equal(members).await;
@@ -148,7 +148,7 @@ const FAULTS: [Fault; 6] = [NO_WAL, EMPTIED, ROLLED_BACK, OLD_WAL, BAD_IDENTITY,
 /// Stops the first member and injects a fault. Returns the error of its next startup.
 async fn break_first(members: &mut [Server], (cause, inject): Fault) -> String {
     let copy = cold_copy(members, 0);
-    put_somehow(&members[0].client().await, "after", "the copy").await;
+    put_with_retry(&members[0].client().await, "after", "the copy").await;
     members[0].stop("TERM");
     inject(&members[0].data.join("member"), &copy.join("member"));
     error_of(&members[0], cause)
@@ -164,7 +164,7 @@ async fn with_a_quorum_the_member_is_replaced() {
         let id = id_of(&members[0]).await;
         let error = break_first(&mut members, fault).await;
         let broken = members.remove(0);
-        put_somehow(&members[0].client().await, "has", "a quorum").await;
+        put_with_retry(&members[0].client().await, "has", "a quorum").await;
         ctl(&members, &printed(&error, "member remove").replace("ID (see member list)", &id));
         add_again(&mut members, broken, add_command(&error));
         assert_recovered(&members).await;
@@ -195,7 +195,7 @@ async fn a_cluster_that_was_rolled_back_to_different_times_recovers() {
     members.iter_mut().for_each(Server::kill);
     members.iter().zip(copies).for_each(|(member, copy)| put_back(&copy, &member.data));
     members.iter_mut().for_each(Server::start);
-    assert_eq!([0, 1].map(|at| members[at].end().code()), [Some(1); 2]);
+    assert_eq!([0, 1].map(|at| members[at].wait_for_exit().code()), [Some(1); 2]);
     let error = error_of(&members[0], "is an older copy");
     assert_recovered(&recover_without_quorum(members, &error)).await;
 }
@@ -246,14 +246,14 @@ async fn a_removed_member_rejoins() {
         let id = id_of(&members[0]).await;
         let mut removed = members.remove(0).with(&format!("--initial-cluster-state={state}"));
         removed.stop("TERM");
-        put_somehow(&members[0].client().await, "has", "a quorum").await;
+        put_with_retry(&members[0].client().await, "has", "a quorum").await;
         ctl(&members, &format!("member remove {id}"));
         let lists_it = |at: usize| ctl(&members[at..=at], "member list").contains(&id);
         wait("the removal to be applied", || (!(0..2).any(lists_it)).then_some(()));
         if is_emptied {
             fs::remove_dir_all(&removed.data).unwrap();
         }
-        let (_, error) = removed.refused();
+        let (_, error) = removed.run_expecting_failure();
         assert!(error.contains(cause), "{error}");
         add_again(&mut members, removed, add_command(&error));
         assert_recovered(&members).await;

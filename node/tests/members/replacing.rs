@@ -13,10 +13,10 @@ use tempfile::TempDir;
 
 use crate::common::etcd::is_installed;
 use crate::common::ports::free_port;
-use crate::common::{ended, quorate, wait};
+use crate::common::{quorate, run_to_exit, wait};
 
 /// The command for a member's first start.
-const FOUND: &str = r"etcd --data-dir=${DATA}/data${N}.etcd --name ${THIS_NAME} \
+const BOOTSTRAP: &str = r"etcd --data-dir=${DATA}/data${N}.etcd --name ${THIS_NAME} \
 	--initial-advertise-peer-urls http://${THIS_IP}:${PEER} --listen-peer-urls http://${THIS_IP}:${PEER} \
 	--advertise-client-urls http://${THIS_IP}:${PORT} --listen-client-urls http://${THIS_IP}:${PORT} \
 	--initial-cluster ${CLUSTER} \
@@ -79,7 +79,7 @@ impl Machine {
 
     /// Runs a line, which must succeed, and returns what it has printed.
     fn run(&self, line: &str) -> String {
-        let (code, text) = ended(self.shell(line));
+        let (code, text) = run_to_exit(self.shell(line));
         assert_eq!(code, Some(0), "{line}: {text}");
         text
     }
@@ -102,7 +102,7 @@ impl Machine {
     /// Waits until a member is healthy.
     fn wait_healthy(&self, n: usize) {
         let line = format!("etcdctl --endpoints=$THIS_IP:$PORT_{n} endpoint health");
-        wait(&line, || (ended(self.shell(&line)).0 == Some(0)).then_some(()));
+        wait(&line, || (run_to_exit(self.shell(&line)).0 == Some(0)).then_some(()));
     }
 
     fn kill(&mut self, n: usize) {
@@ -112,7 +112,7 @@ impl Machine {
     }
 
     /// Waits for a member to exit, and returns its status and log output.
-    fn end(&mut self, n: usize) -> (ExitStatus, String) {
+    fn wait_for_exit(&mut self, n: usize) -> (ExitStatus, String) {
         let mut process = self.members.remove(&n).unwrap();
         let status = wait("the end of a member", || process.try_wait().unwrap());
         (status, std::fs::read_to_string(self.log(n)).unwrap())
@@ -150,7 +150,7 @@ struct Client {
 /// directory, and start it.
 fn follow_the_guide(client: &Client) {
     let mut machine = Machine::new(client.is_ours);
-    (1..=3).for_each(|n| machine.start(n, "", FOUND));
+    (1..=3).for_each(|n| machine.start(n, "", BOOTSTRAP));
     (1..=3).for_each(|n| machine.wait_healthy(n));
     machine.run("etcdctl --endpoints=${ENDPOINTS} put before 1");
 
@@ -176,8 +176,8 @@ fn follow_the_guide(client: &Client) {
     let added = machine.run("etcdctl member list");
     let added = added.lines().find(|line| line.contains("unstarted")).unwrap();
     let added = added.split(',').next().unwrap();
-    let sentence = format!("Added member named machine-2 with ID {added} to cluster\n");
-    assert!(printed.starts_with(&sentence) || !client.is_ours, "{printed}");
+    let expected = format!("Added member named machine-2 with ID {added} to cluster\n");
+    assert!(printed.starts_with(&expected) || !client.is_ours, "{printed}");
     let settings = printed.lines().filter(|line| line.starts_with("ETCD_"));
     // The guides export three settings, and pass the fourth, which etcdctl now prints, as a flag.
     let settings = settings.filter(|line| client.is_ours || !line.contains("ADVERTISE"));
@@ -187,7 +187,7 @@ fn follow_the_guide(client: &Client) {
     assert!(settings.contains("ETCD_INITIAL_CLUSTER_STATE=\"existing\""), "{printed}");
 
     machine.start(2, &settings, JOIN);
-    let (_, log) = machine.end(2);
+    let (_, log) = machine.wait_for_exit(2);
     assert!(log.contains("was removed from its cluster"), "with its old directory: {log}");
     machine.run("rm -r ${DATA}/data2.etcd");
     machine.start(2, &settings, JOIN);
@@ -201,7 +201,7 @@ fn follow_the_guide(client: &Client) {
 }
 
 #[test]
-fn our_client_takes_urls_as_arguments_as_old_guides_have_them() {
+fn ctl_accepts_positional_peer_urls_from_old_guides() {
     follow_the_guide(&Client { is_ours: true, flag: "" });
 }
 
@@ -211,8 +211,8 @@ fn a_genuine_etcdctl_does_it_with_the_flag_that_it_asks_for() {
         return;
     }
     let line = "etcdctl member add machine-4 http://${THIS_IP}:32380";
-    let (code, refused) = ended(Machine::new(false).shell(line));
-    let asked = "did you mean --peer-urls=http://127.0.0.1:32380";
-    assert!(code != Some(0) && refused.contains(asked), "{refused}");
+    let (code, error) = run_to_exit(Machine::new(false).shell(line));
+    let suggestion = "did you mean --peer-urls=http://127.0.0.1:32380";
+    assert!(code != Some(0) && error.contains(suggestion), "{error}");
     follow_the_guide(&Client { is_ours: false, flag: "--peer-urls=" });
 }

@@ -9,14 +9,14 @@ use serde_json::Value;
 use crate::common::cluster::{leader, started};
 use crate::common::lease::{grant, put_with, revoke};
 use crate::common::watch::{Stream, one};
-use crate::common::{Server, ended, http_ask, quorate, wait};
+use crate::common::{Server, quorate, run_to_exit, send_http, wait};
 
 const JSON: &str = "--log-format=json";
 
 fn ctl(member: &Server, line: &str) -> bool {
     let mut command = quorate();
     command.args(["ctl", "--endpoints", &member.client_url]).args(line.split(' '));
-    ended(command).0 == Some(0)
+    run_to_exit(command).0 == Some(0)
 }
 
 fn lines(member: &Server) -> Vec<Value> {
@@ -79,7 +79,7 @@ async fn every_way_to_delete_a_key_is_logged_but_no_read() {
     line(&member, "Lock/Unlock", r#"key:"lock""#);
     member.post("/v3/kv/put", r#"{"key":"YQ==","lease":"SECRET"}"#);
 
-    let v2 = |request: &str| http_ask(&member.client_url, request, "", "").unwrap().0;
+    let v2 = |request: &str| send_http(&member.client_url, request, "", "").unwrap().0;
     wait("the v2 API", || (v2("PUT /v2/keys/old?value=SECRET") < 300).then_some(()));
     assert_eq!(v2("DELETE /v2/keys/old?prevValue=OTHER-SECRET"), 412);
     assert_eq!(line(&member, "DELETE /v2/keys", r#"key:"/old""#)["error"], "Compare failed");
@@ -104,7 +104,7 @@ async fn a_line_is_bounded() {
 async fn the_debug_level_logs_users_watches_and_rejections_without_secrets() {
     let mut member = Server::single().with(JSON).with("--log-level=debug").with("--bcrypt-cost=4");
     member.run();
-    let _watch = Stream::open_asking(&member.client_url, false, Some(one("watched"))).await;
+    let _watch = Stream::open_with_request(&member.client_url, false, Some(one("watched"))).await;
     assert_eq!(line(&member, "Watch/Watch", r#"key:"watched""#)["result"], "OK");
     for command in [
         "user add root:SECRET1",
@@ -134,7 +134,7 @@ async fn the_debug_level_logs_users_watches_and_rejections_without_secrets() {
     let login: Value = serde_json::from_str(&login).unwrap();
     let token = login["token"].as_str().unwrap();
     let header = format!("Authorization: {token}");
-    http_ask(&member.client_url, "POST /v3/kv/range", &header, r#"{"key":"anNvbg=="}"#).unwrap();
+    send_http(&member.client_url, "POST /v3/kv/range", &header, r#"{"key":"anNvbg=="}"#).unwrap();
     assert_eq!(line(&member, "KV/Range", r#"key:"json""#)["user"], "ann");
     let log = member.log();
     for secret in ["SECRET", "$2a$", "$2b$", token] {
@@ -145,8 +145,8 @@ async fn the_debug_level_logs_users_watches_and_rejections_without_secrets() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_is_logged_even_if_its_client_gives_up() {
     let mut members = started(&[JSON, "--log-requests=writes"]);
-    let leads = leader(&members).await;
-    members.swap(0, leads);
+    let leader_index = leader(&members).await;
+    members.swap(0, leader_index);
     members[1..].iter_mut().for_each(Server::kill);
     assert!(!ctl(&members[0], "del abandoned --command-timeout=1s"));
     assert_eq!(line(&members[0], "KV/DeleteRange", "abandoned")["result"], "Canceled");

@@ -11,7 +11,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::mvccpb::{Event, KeyValue};
 
-use crate::common::cluster::{assert_equal, put_somehow, started};
+use crate::common::cluster::{assert_equal, put_with_retry, started};
 use crate::common::etcd::{Etcd, free_address};
 use crate::common::watch::{Stream, from, prefix};
 use crate::common::{Client, SOON, Server, wait};
@@ -59,7 +59,7 @@ async fn repeat_keys(url: &str) -> (Vec<Vec<KeyValue>>, Vec<Event>, Vec<(u32, i6
     let all = |start| from(start, WatchCreateRequest { prev_kv: true, ..prefix("k") });
     let mut client = Client::connect(url).await;
     client.lease.lease_grant(LeaseGrantRequest { id: 7, ttl: 3600 }).await.unwrap();
-    let mut live = Stream::open_asking(url, false, Some(all(0))).await.unwrap();
+    let mut live = Stream::open_with_request(url, false, Some(all(0))).await.unwrap();
     assert!(live.next().await.unwrap().created);
     let (mut seen, mut hashes) = (Vec::new(), Vec::new());
     for list in [
@@ -104,7 +104,7 @@ async fn a_transaction_may_put_and_delete_a_key_as_in_etcd() {
 }
 
 /// Sends `to` the handshake of release 0.2.0, as member `id`. Returns the status line.
-async fn greet_as_old_release(id: &str, to: &Server) -> String {
+async fn handshake_as_old_release(id: &str, to: &Server) -> String {
     let header = to.client().await.status().await.unwrap().header.unwrap();
     let (cluster, member) = (header.cluster_id, header.member_id);
     let mut stream = TcpStream::connect(to.peer_url.strip_prefix("http://").unwrap()).unwrap();
@@ -120,16 +120,16 @@ async fn greet_as_old_release(id: &str, to: &Server) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn such_a_transaction_waits_for_the_upgrade_and_then_excludes_older_members() {
+async fn a_txn_that_repeats_a_key_waits_for_the_upgrade_and_then_excludes_older_members() {
     let mut members = started(&[]);
     let replace = || txn(vec![delete("k", "\0"), put("k", 0)]);
     let (mut client, id) = (members[0].client().await, id_of(&members[2]).await);
-    put_somehow(&client, "k", "old").await;
+    put_with_retry(&client, "k", "old").await;
     members[2].kill();
     // A handshake of the killed process may still be in the member's queue, and override ours.
     assert_equal(&members[..2]).await;
-    put_somehow(&client, "k", "old").await;
-    assert!(greet_as_old_release(&id, &members[0]).await.contains(" 101 "));
+    put_with_retry(&client, "k", "old").await;
+    assert!(handshake_as_old_release(&id, &members[0]).await.contains(" 101 "));
     let rejected = client.kv.txn(replace()).await.unwrap_err();
     assert_eq!(rejected.message(), "etcdserver: duplicate key given in txn request");
 
@@ -141,7 +141,7 @@ async fn such_a_transaction_waits_for_the_upgrade_and_then_excludes_older_member
     }
     assert_equal(&members).await;
     members[2].kill();
-    assert!(greet_as_old_release(&id, &members[0]).await.contains(" 412 "));
+    assert!(handshake_as_old_release(&id, &members[0]).await.contains(" 412 "));
 }
 
 #[tokio::test]

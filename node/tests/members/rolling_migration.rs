@@ -1,20 +1,20 @@
 //! `--migrate-from-etcd`: members of a genuine etcd are replaced in turn, on their own directories.
 
-mod untidy;
-mod way_back;
+mod irregular_files;
+mod rollback;
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::backup::shown;
+use crate::backup::checked_output;
 use crate::common::cluster::start_all;
 use crate::common::etcd::Release;
 use crate::common::watch::{Stream, from, one};
 use crate::common::writers::Writers;
-use crate::common::{Server, ended, files, wait};
+use crate::common::{Server, files, run_to_exit, wait};
 use crate::migration::{assert_has_keys, change, releases};
-use crate::restore::{done, text, utl};
+use crate::restore::{path_str, utl, utl_ok};
 
 const FLAG: &str = "--migrate-from-etcd";
 
@@ -39,11 +39,11 @@ fn await_log(member: &Server, line: &str) {
 }
 
 fn ctl(member: &Server, line: &str) -> String {
-    shown(&["etcdctl"], &member.client_url, line)
+    checked_output(&["etcdctl"], &member.client_url, line)
 }
 
 fn unfence(member: &Server) -> (Option<i32>, String) {
-    utl(["unfence", "--data-dir", text(&member.data)])
+    utl(["unfence", "--data-dir", path_str(&member.data)])
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -55,11 +55,11 @@ fn copy(from: &Path, to: &Path) {
 fn assert_etcd_is_fenced(release: &Release, member: &Server) {
     let before = files(&member.data);
     let mut etcd = std::process::Command::new(&release.server);
-    etcd.args(member.founding_flags()).args(["--listen-peer-urls", &member.peer_url]);
+    etcd.args(member.bootstrap_flags()).args(["--listen-peer-urls", &member.peer_url]);
     for flag in ["--listen-client-urls", "--advertise-client-urls"] {
         etcd.args([flag, &member.client_url]);
     }
-    let (code, output) = ended(etcd);
+    let (code, output) = run_to_exit(etcd);
     let (expected, cause) = match member.data.join("proxy").exists() {
         true => (1, "member and proxy directories"),
         false => (2, "is a directory"),
@@ -128,7 +128,7 @@ async fn history_leases_users_and_alarms_carry_over_once() {
     for release in releases("history_leases_users_and_alarms_carry_over_once") {
         let member = Server::single().into_program(&release.server).with("--bcrypt-cost=4");
         let wal = member.data.with_file_name("wal");
-        let mut member = member.with(&format!("--wal-dir={}", text(&wal)));
+        let mut member = member.with(&format!("--wal-dir={}", path_str(&wal)));
         member.run();
         let lease = ctl(&member, "lease grant 900").split(' ').nth(1).unwrap().to_owned();
         for line in ["put k 1", "put k 2", "compact 3", "put k 3", "del k", "put k 4"] {
@@ -177,10 +177,10 @@ async fn history_leases_users_and_alarms_carry_over_once() {
         fs::rename(snap.join("etcd/db"), snap.join("db")).unwrap();
         fs::remove_dir_all(member.data.join("member/store")).unwrap();
         fs::remove_file(member.data.join("member/identity")).unwrap();
-        let (code, output) = member.refused();
+        let (code, output) = member.run_expecting_failure();
         assert!(code == Some(1) && output.contains("has already migrated"), "{output}");
         let (_, output) =
-            utl(["unfence", "--data-dir", text(&member.data), "--wal-dir", text(&wal)]);
+            utl(["unfence", "--data-dir", path_str(&member.data), "--wal-dir", path_str(&wal)]);
         assert!(output.contains("still has Quorate's WAL"), "{output}");
     }
 }
@@ -195,7 +195,7 @@ async fn a_waiting_member_is_live_and_can_return_to_etcd() {
     let member = &mut members[0];
     let mut dry_run = member.quorate_command();
     dry_run.arg("--migrate-dry-run");
-    let (code, report) = ended(dry_run);
+    let (code, report) = run_to_exit(dry_run);
     assert!(code == Some(0) && report.contains("when 2 of 3 voters are replaced"), "{report}");
     assert!(!member.data.join("proxy").exists());
 
@@ -218,7 +218,7 @@ async fn a_waiting_member_is_live_and_can_return_to_etcd() {
     assert!(member.stop("TERM").success());
     assert_etcd_is_fenced(&release, member);
     let mut member = members.remove(0).without(FLAG);
-    assert!(member.refused().1.contains("quorate utl unfence"));
+    assert!(member.run_expecting_failure().1.contains("quorate utl unfence"));
 
     assert_eq!(unfence(&member).0, Some(0));
     assert_eq!(files(&member.data), before);
@@ -280,14 +280,14 @@ fn a_failed_conversion_changes_nothing() {
         "--listen-client-urls=http://127.0.0.1:0",
         "--listen-peer-urls=http://127.0.0.1:0",
     ]);
-    assert!(ended(running).1.contains("stop the etcd process"));
+    assert!(run_to_exit(running).1.contains("stop the etcd process"));
     assert_eq!(member.post("/v2/keys/queue?value=1", "").0, 201);
     member.stop("TERM");
     let before = files(&member.data);
     member.become_quorate(&[FLAG]);
     let mut dry_run = member.command();
     dry_run.arg("--migrate-dry-run");
-    for (code, output) in [ended(dry_run), member.refused()] {
+    for (code, output) in [run_to_exit(dry_run), member.run_expecting_failure()] {
         assert!(code == Some(1) && output.contains("v2 keys, which are not migrated"), "{output}");
     }
     assert_eq!(files(&member.data), before);
@@ -295,8 +295,8 @@ fn a_failed_conversion_changes_nothing() {
 
 fn restore_with_etcd(release: &Release, member: &Server, backup: &Path) {
     let mut restore = std::process::Command::new(&release.tool);
-    restore.args(["snapshot", "restore", text(backup)]).args(member.founding_flags());
-    let (code, output) = ended(restore);
+    restore.args(["snapshot", "restore", path_str(backup)]).args(member.bootstrap_flags());
+    let (code, output) = run_to_exit(restore);
     assert_eq!(code, Some(0), "{output}");
 }
 
@@ -306,10 +306,10 @@ fn directories_that_etcds_tools_restored_start_without_the_flag() {
     source.run();
     let mut put = crate::common::quorate();
     put.args(["ctl", "--endpoints", &source.client_url, "put", "k", "v"]);
-    assert_eq!(ended(put).0, Some(0));
+    assert_eq!(run_to_exit(put).0, Some(0));
     source.kill();
     let backup = source.data.with_file_name("backup");
-    done(["snapshot", "save", "--data-dir", text(&source.data), text(&backup)]);
+    utl_ok(["snapshot", "save", "--data-dir", path_str(&source.data), path_str(&backup)]);
     let test = "directories_that_etcds_tools_restored_start_without_the_flag";
     for (release, size) in releases(test).zip([1, 3]) {
         let mut members = Server::cluster(size);
@@ -328,7 +328,7 @@ fn a_member_that_is_added_to_etcd_exits_and_explains_the_migration() {
         change(&etcd, &format!("add m1 --learner --peer-urls={url}")).unwrap();
         format!("m0={},m1={url}", etcd.peer_url)
     });
-    let (code, output) = added.refused();
+    let (code, output) = added.run_expecting_failure();
     assert!(code == Some(1) && output.contains("runs etcd") && output.contains(FLAG), "{output}");
     assert!(!added.data.exists());
 }

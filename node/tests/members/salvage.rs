@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use crate::backup::restored;
 use crate::common::etcd::Release;
-use crate::common::{Server, ended, metadata_tree, quorate};
-use crate::restore::{done, restore, text, utl};
+use crate::common::{Server, metadata_tree, quorate, run_to_exit};
+use crate::restore::{path_str, restore, utl, utl_ok};
 
 fn ctl(member: &Server, line: &str) -> String {
     crate::membership::ctl(std::slice::from_ref(member), line)
@@ -18,7 +18,7 @@ pub fn load(member: &Server, count: usize) {
     let mut bench = quorate();
     bench.args(["bench", "put", "--endpoints", &member.client_url, "--sequential-keys"]);
     bench.args(["--key-size=6", "--val-size=100000", &format!("--total={count}")]);
-    let (code, output) = ended(bench);
+    let (code, output) = run_to_exit(bench);
     assert_eq!(code, Some(0), "{output}");
 }
 
@@ -26,9 +26,9 @@ pub fn load(member: &Server, count: usize) {
 pub fn in_tables(mut source: Server) -> Server {
     source.stop("TERM");
     let (member, file) = (Server::single().with("--value-cache-bytes=0"), backup_of(&source));
-    done(["snapshot", "save", "--data-dir", text(&source.data), text(&file)]);
+    utl_ok(["snapshot", "save", "--data-dir", path_str(&source.data), path_str(&file)]);
     restore(&member, &file, &[]);
-    done(["defrag", "--data-dir", text(&member.data)]);
+    utl_ok(["defrag", "--data-dir", path_str(&member.data)]);
     fs::remove_file(member.data.join("member/store/0.jnl")).unwrap();
     member
 }
@@ -52,7 +52,8 @@ fn corrupt(member: &Server, text: &str) {
 
 fn save(member: &Server, flags: &[&str]) -> (Option<i32>, String) {
     let file = backup_of(member);
-    utl([&["snapshot", "save", "--data-dir", text(&member.data), text(&file)], flags].concat())
+    utl([&["snapshot", "save", "--data-dir", path_str(&member.data), path_str(&file)], flags]
+        .concat())
 }
 
 fn started_from_backup(member: &Server) -> Server {
@@ -83,12 +84,13 @@ fn one_bad_byte_costs_one_value() {
     corrupt(&member, "MARKED");
 
     let (mut online, file) = (quorate(), backup_of(&member));
-    online.args(["ctl", "--endpoints", &member.client_url, "snapshot", "save", text(&file)]);
-    assert_ne!(ended(online).0, Some(0));
-    assert_eq!(member.end().code(), Some(1));
-    let command = format!("quorate utl snapshot save --salvage --data-dir {}", text(&member.data));
+    online.args(["ctl", "--endpoints", &member.client_url, "snapshot", "save", path_str(&file)]);
+    assert_ne!(run_to_exit(online).0, Some(0));
+    assert_eq!(member.wait_for_exit().code(), Some(1));
+    let command =
+        format!("quorate utl snapshot save --salvage --data-dir {}", path_str(&member.data));
     assert!(member.log().contains(&command) && !member.log().contains("panic"), "{}", member.log());
-    let defrag = utl(["defrag", "--data-dir", text(&member.data)]);
+    let defrag = utl(["defrag", "--data-dir", path_str(&member.data)]);
     for (code, output) in [save(&member, &[]), save(&member, &["--without-log"]), defrag] {
         assert!(code == Some(1) && output.contains("snapshot save --salvage"), "{output}");
     }
@@ -168,7 +170,7 @@ fn misuse_is_rejected_without_a_backup() {
     member.kill();
     rejected(&member, &["--without-auth"], "--salvage");
     rejected(&member, &["--salvage", "--without-log"], "cannot be used with");
-    let wal = format!("--wal-dir={}/member/wal", text(&other.data));
+    let wal = format!("--wal-dir={}/member/wal", path_str(&other.data));
     rejected(&member, &["--salvage", &wal], "is not a directory");
     other.run();
     other.kill();
@@ -201,7 +203,7 @@ fn a_backend_can_be_salvaged_until_its_replacement_arrives() {
     let obstacle = members[0].data.join("member/identity.draft");
     fs::create_dir(&obstacle).unwrap();
     for _ in 0..2 {
-        let (_, output) = members[0].refused();
+        let (_, output) = members[0].run_expecting_failure();
         assert!(output.contains("identity.draft") && kept.exists(), "{output}");
     }
     let (code, output) = save(&members[0], &["--salvage"]);

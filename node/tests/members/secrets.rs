@@ -8,7 +8,7 @@ use crate::certificates::issue::Keys;
 use crate::certificates::table::{Files, Shape};
 use crate::common::etcd::free_address;
 use crate::common::tls::{members, secure};
-use crate::common::{Server, ended, quorate};
+use crate::common::{Server, quorate, run_to_exit};
 
 /// Asserts that no part of a key appears in `output`, as text or as a list of bytes.
 #[track_caller]
@@ -24,7 +24,7 @@ fn assert_hidden(key: &str, output: &str) {
 fn failure(words: &[&str]) -> String {
     let mut command = quorate();
     command.args(words);
-    let (code, output) = ended(command);
+    let (code, output) = run_to_exit(command);
     assert_ne!(code, Some(0), "{output}");
     output
 }
@@ -46,7 +46,7 @@ fn errors_for(value: &str) -> Vec<String> {
         "auth-token=jwt,sign-method=ES256,pub-key",
     ] {
         let server = members(1, &flags).remove(0).with_instead(&format!("--{flag}={value}"));
-        errors.push(server.refused().1);
+        errors.push(server.run_expecting_failure().1);
     }
     let (key, address) = (format!("--key={value}"), free_address());
     let tls = ["--endpoints", &address, "--cacert", &files.ca, "--cert", &files.cert, &key];
@@ -99,7 +99,9 @@ fn a_misplaced_password_is_not_quoted() {
         errors.push(failure(&["--config-file", file.path().to_str().unwrap()]));
     }
     for value in ["hunter2", "jwt,hunter2", "jwt,sign-method=HS256,priv-key=hunter2"] {
-        errors.push(Server::single().with(&format!("--auth-token={value}")).refused().1);
+        errors.push(
+            Server::single().with(&format!("--auth-token={value}")).run_expecting_failure().1,
+        );
     }
     for flag in ["-password=hunter2", "-uroot:hunter2", "---password=hunter2"] {
         errors.push(failure(&["ctl", "version", flag]));
@@ -132,7 +134,7 @@ fn pem_files_work_as_people_save_them() {
             fs::write(path, save(&fs::read_to_string(path).unwrap())).unwrap();
             command.args([flag, path]);
         }
-        ended(command)
+        run_to_exit(command)
     };
     let variants: [fn(&str) -> Vec<u8>; 9] = [
         |pem| pem.replace('\n', "\r\n").into(),
@@ -170,7 +172,7 @@ fn a_jwt_key_that_cannot_work_is_rejected_before_any_data_is_written() {
             let flag = format!("--auth-token=jwt,sign-method={method},{option}={path}");
             let mut server = Server::single().with(&flag);
             server.start();
-            assert_eq!(server.end().code(), Some(1));
+            assert_eq!(server.wait_for_exit().code(), Some(1));
             assert!(server.log().contains(required) && !server.data.exists(), "{flag}: {key}");
         }
     }

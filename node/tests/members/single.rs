@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{Client, Server, ended, quorate};
+use crate::common::{Client, Server, quorate, run_to_exit};
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use quorate_core::api::mvccpb::KeyValue;
@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tonic::Code;
 
 #[tokio::test]
-async fn what_was_put_can_be_got_and_deleted() {
+async fn put_get_and_delete() {
     let mut server = Server::single();
     server.run();
     let client = server.client().await;
@@ -28,7 +28,7 @@ async fn what_was_put_can_be_got_and_deleted() {
 }
 
 #[tokio::test]
-async fn a_long_range_comes_whole_and_from_one_revision() {
+async fn a_long_range_is_complete_and_sorted() {
     let mut server = Server::single();
     server.run();
     let client = server.client().await;
@@ -56,7 +56,7 @@ async fn fill(client: &Client, letter: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_range_is_whole_whatever_is_written_while_it_is_sent() {
+async fn a_large_range_is_consistent_under_concurrent_writes() {
     let mut server = Server::single();
     server.run();
     let client = server.client().await;
@@ -82,11 +82,11 @@ async fn a_large_range_is_whole_whatever_is_written_while_it_is_sent() {
         let revision = response.header.unwrap().revision;
         assert_eq!((response.kvs.len(), response.count, response.more), (1000, 1000, false));
         assert!(response.kvs.is_sorted_by(|a, b| a.key < b.key));
-        assert!(response.kvs.iter().all(|pair| pair.mod_revision <= revision));
+        assert!(response.kvs.iter().all(|kv| kv.mod_revision <= revision));
         // Each transaction is visible atomically.
         for part in response.kvs.chunks(100) {
-            let one = |pair: &KeyValue| (pair.mod_revision, pair.version, pair.value.clone());
-            assert!(part.iter().all(|pair| one(pair) == one(&part[0])), "{}", part[0].mod_revision);
+            let one = |kv: &KeyValue| (kv.mod_revision, kv.version, kv.value.clone());
+            assert!(part.iter().all(|kv| one(kv) == one(&part[0])), "{}", part[0].mod_revision);
         }
         revisions.insert(revision);
     }
@@ -98,11 +98,11 @@ async fn a_large_range_is_whole_whatever_is_written_while_it_is_sent() {
     assert_eq!((response.kvs.len(), response.count, response.more), (600, 1000, true));
     let keys_only = RangeRequest { keys_only: true, ..all };
     let response = client.range(keys_only).await.unwrap();
-    assert!(response.kvs.len() == 1000 && response.kvs.iter().all(|pair| pair.value.is_empty()));
+    assert!(response.kvs.len() == 1000 && response.kvs.iter().all(|kv| kv.value.is_empty()));
 }
 
 #[tokio::test]
-async fn refusals_have_the_codes_and_texts_of_etcd() {
+async fn errors_have_etcds_codes_and_messages() {
     let mut server = Server::single();
     server.run();
     let client = server.client().await;
@@ -127,7 +127,7 @@ async fn refusals_have_the_codes_and_texts_of_etcd() {
 }
 
 #[tokio::test]
-async fn the_member_tells_who_it_is() {
+async fn status_and_member_list_describe_the_member() {
     let mut server = Server::single();
     server.run();
     let client = server.client().await;
@@ -147,7 +147,7 @@ async fn the_member_tells_who_it_is() {
 }
 
 #[tokio::test]
-async fn the_pages_answer_on_the_port_of_grpc() {
+async fn http_endpoints_are_served_on_the_grpc_port() {
     let mut server = Server::single();
     server.run();
     server.client().await.put("a", "1").await.unwrap();
@@ -163,7 +163,7 @@ async fn the_pages_answer_on_the_port_of_grpc() {
     assert_eq!(server.get("/readyz/non_learner"), (200, "ok\n".to_owned()));
     assert_eq!(server.get("/livez/nonsense"), (404, "404 page not found\n".to_owned()));
     assert_eq!(server.get("/"), (404, "404 page not found\n".to_owned()));
-    let (status, page) = server.get("/metrics");
+    let (status, metrics) = server.get("/metrics");
     assert_eq!(status, 200);
     for line in [
         "etcd_server_has_leader 1",
@@ -173,7 +173,7 @@ async fn the_pages_answer_on_the_port_of_grpc() {
         "etcd_debugging_mvcc_keys_total 1",
         "etcd_server_version{server_version=\"3.6.14\"} 1",
     ] {
-        assert!(page.lines().any(|have| have == line), "{line} is missing in\n{page}");
+        assert!(metrics.lines().any(|actual| actual == line), "{line} is missing in\n{metrics}");
     }
 }
 
@@ -181,7 +181,7 @@ async fn the_pages_answer_on_the_port_of_grpc() {
 async fn nothing_acknowledged_is_lost_by_kill_9() {
     // Low enough that the Raft log is compacted during the test.
     let mut server = Server::single().with("--snapshot-count=20");
-    for life in 0..3 {
+    for round in 0..3 {
         server.run();
         let client = server.client().await;
         let acknowledged = Arc::new(Mutex::new(BTreeMap::new()));
@@ -189,7 +189,7 @@ async fn nothing_acknowledged_is_lost_by_kill_9() {
             let (client, acknowledged) = (client.clone(), Arc::clone(&acknowledged));
             tokio::spawn(async move {
                 for n in 0.. {
-                    let (key, value) = (format!("{life}/{writer}/{n}"), format!("v{n}"));
+                    let (key, value) = (format!("{round}/{writer}/{n}"), format!("v{n}"));
                     let Ok(revision) = client.put(&key, &value).await else { return };
                     acknowledged.lock().unwrap().insert(key, (value, revision));
                 }
@@ -205,17 +205,17 @@ async fn nothing_acknowledged_is_lost_by_kill_9() {
         let acknowledged = Arc::try_unwrap(acknowledged).unwrap().into_inner().unwrap();
         assert!(acknowledged.len() > 10, "too little happened: {}", acknowledged.len());
         let all = server.client().await.all().await;
-        let kept: BTreeMap<_, _> = all.kvs.iter().map(|pair| (pair.key.clone(), pair)).collect();
+        let stored: BTreeMap<_, _> = all.kvs.iter().map(|kv| (kv.key.clone(), kv)).collect();
         for (key, (value, revision)) in &acknowledged {
-            let pair = kept.get(key.as_bytes()).unwrap_or_else(|| panic!("{key} is lost"));
-            assert_eq!((pair.value.as_ref(), pair.mod_revision), (value.as_bytes(), *revision));
+            let kv = stored.get(key.as_bytes()).unwrap_or_else(|| panic!("{key} is lost"));
+            assert_eq!((kv.value.as_ref(), kv.mod_revision), (value.as_bytes(), *revision));
         }
         server.kill();
     }
 }
 
 #[tokio::test]
-async fn a_signal_stops_it_cleanly() {
+async fn sigterm_and_sigint_stop_the_member_cleanly() {
     let mut server = Server::single();
     for signal in ["TERM", "INT"] {
         server.run();
@@ -229,10 +229,10 @@ async fn a_signal_stops_it_cleanly() {
 }
 
 #[test]
-fn the_version_begins_with_that_of_etcd() {
+fn version_prints_the_etcd_version_first() {
     let mut command = quorate();
     command.arg("--version");
-    let (code, text) = ended(command);
+    let (code, text) = run_to_exit(command);
     assert_eq!(code, Some(0));
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines[0].starts_with("etcd Version: 3.6."), "{text}");

@@ -10,7 +10,7 @@ const APPLY: &str = "apply request took too long";
 const REQUEST: &str = "request stats";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_request_is_logged_with_its_parts_and_without_its_value() {
+async fn a_slow_request_is_logged_with_timings_but_without_its_value() {
     let mut server = Server::single()
         .with("--warning-apply-duration=0s")
         .with("--experimental-warning-unary-request-duration=1ns");
@@ -43,21 +43,21 @@ async fn a_slow_request_is_logged_with_its_parts_and_without_its_value() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_slow_requests_leave_few_lines_and_their_number() {
+async fn slow_request_warnings_are_rate_limited_and_counted() {
     let mut server = Server::single().with("--warning-unary-request-duration=1ns");
     server.run();
     let client = server.client().await;
     for _ in 0..300 {
         client.put("k", "").await.unwrap();
     }
-    let told = || {
+    let logged = || {
         let log = server.log();
         let lines = log.lines().filter(|line| line.contains(REQUEST));
-        let left_out = |line: &str| {
+        let suppressed = |line: &str| {
             let (_, number) = line.split_once("lines-left-out=").unwrap();
             number.split(' ').next().unwrap().parse::<usize>().unwrap()
         };
-        let all: Vec<usize> = lines.map(left_out).collect();
+        let all: Vec<usize> = lines.map(suppressed).collect();
         (all.len(), all.iter().sum::<usize>())
     };
     let mut puts = 300;
@@ -66,18 +66,18 @@ async fn many_slow_requests_leave_few_lines_and_their_number() {
             tokio::runtime::Handle::current().block_on(client.put("k", "")).unwrap();
         });
         puts += 1;
-        (told().1 > 0).then_some(())
+        (logged().1 > 0).then_some(())
     });
-    let (lines, left_out) = told();
-    assert!(lines < puts / 2 && lines + left_out <= puts, "{lines} and {left_out} of {puts}");
+    let (lines, suppressed) = logged();
+    assert!(lines < puts / 2 && lines + suppressed <= puts, "{lines} and {suppressed} of {puts}");
 }
 
 #[test]
-fn a_limit_has_one_name_at_a_time() {
+fn a_flag_conflicts_with_its_experimental_alias() {
     let server = Server::single()
         .with("--warning-apply-duration=1s")
         .with("--experimental-warning-apply-duration=1s");
-    let (code, text) = server.refused();
+    let (code, text) = server.run_expecting_failure();
     assert_eq!(code, Some(1));
     assert!(text.contains("cannot set --experimental-warning-apply-duration and"), "{text}");
 }

@@ -1,12 +1,12 @@
 //! Unix sockets on both ports, and the source address of peer connections.
 
 use crate::common::cluster::start_all;
-use crate::common::tls::{Authority, QUORATE};
+use crate::common::tls::{QUORATE, TestCa};
 use crate::common::{Server, wait};
 
 /// Returns three members whose URLs are all Unix sockets in the CA's directory.
-fn on_sockets(scheme: &str, authority: &Authority, flags: &[String]) -> Vec<Server> {
-    let url = |port: usize| format!("{scheme}://{}", authority.path(&format!("localhost:{port}")));
+fn on_sockets(scheme: &str, ca: &TestCa, flags: &[String]) -> Vec<Server> {
+    let url = |port: usize| format!("{scheme}://{}", ca.path(&format!("localhost:{port}")));
     let cluster = format!("--initial-cluster=m0={},m1={},m2={}", url(0), url(1), url(2));
     let configure = |(n, server): (usize, Server)| {
         let own = [
@@ -24,16 +24,16 @@ fn on_sockets(scheme: &str, authority: &Authority, flags: &[String]) -> Vec<Serv
 #[test]
 fn a_cluster_runs_on_unix_sockets_with_and_without_tls() {
     for scheme in ["unix", "unixs"] {
-        let authority = Authority::new("authority");
-        authority.issue("member", &["localhost"]);
-        let mut servers = on_sockets(scheme, &authority, &authority.mutual("member"));
+        let ca = TestCa::new("authority");
+        ca.issue("member", &["localhost"]);
+        let mut servers = on_sockets(scheme, &ca, &ca.mtls_flags("member"));
         start_all(&mut servers);
         // The sockets of a killed member remain.
         servers[2].kill();
         servers[2].run();
-        let socket = authority.path("localhost:12");
+        let socket = ca.path("localhost:12");
         let ctl = |url: &str, line: &str| {
-            let (code, text) = authority.ctl(&QUORATE, url, Some("member"), line);
+            let (code, text) = ca.ctl(&QUORATE, url, Some("member"), line);
             (code == Some(0)).then_some(text)
         };
         wait("a write", || ctl(&format!("{scheme}://{socket}"), "put k v"));
@@ -52,7 +52,7 @@ fn a_cluster_runs_on_unix_sockets_with_and_without_tls() {
 #[test]
 #[cfg(target_os = "linux")]
 fn members_connect_from_their_advertised_address_if_asked() {
-    let authority = Authority::new("authority");
+    let ca = TestCa::new("authority");
     let hosts = ["127.0.0.2", "127.0.0.3"];
     let cluster = |gate: &str| -> Vec<Server> {
         let servers = crate::common::tls::members(2, &[gate]);
@@ -65,13 +65,13 @@ fn members_connect_from_their_advertised_address_if_asked() {
                 format!("--initial-advertise-peer-urls={}", urls[n]),
                 format!("--initial-cluster=m0={},m1={}", urls[0], urls[1]),
             ];
-            let flags = own.into_iter().chain(authority.mutual(&format!("m{n}")));
+            let flags = own.into_iter().chain(ca.mtls_flags(&format!("m{n}")));
             flags.fold(server, |server, flag| server.with_instead(&flag))
         };
         servers.into_iter().enumerate().map(configure).collect()
     };
-    authority.issue("m0", &hosts[..1]);
-    authority.issue("m1", &hosts[1..]);
+    ca.issue("m0", &hosts[..1]);
+    ca.issue("m1", &hosts[1..]);
     start_all(&mut cluster("--feature-gates=SetMemberLocalAddr=true"));
     let mut servers = cluster("--feature-gates=SetMemberLocalAddr=false");
     servers.iter_mut().for_each(Server::start);

@@ -4,12 +4,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::common::cluster::{assert_equal, put_somehow, start_all, started};
+use crate::common::cluster::{assert_equal, put_with_retry, start_all, started};
 use crate::common::{Server, files, wait};
 use crate::directories::copy_all;
 use crate::membership::{ctl, grow, id_of};
 
-fn first() -> Vec<Server> {
+fn start_first_member() -> Vec<Server> {
     let mut members = vec![Server::single()];
     members[0].run();
     members
@@ -27,7 +27,7 @@ async fn grow_and_kill_first(members: &mut Vec<Server>) -> String {
             |via: &Server| via.post("/v3/maintenance/transfer-leadership", &body).0 == 200;
         wait("a leadership transfer", || members.iter().any(transfers).then_some(()));
     }
-    put_somehow(&members[2].client().await, "balance", "100").await;
+    put_with_retry(&members[2].client().await, "balance", "100").await;
     assert_equal(members).await;
     let id = id_of(&members[0]).await;
     members[0].kill();
@@ -52,19 +52,19 @@ async fn assert_rejected(members: &mut [Server], id: &str, cause: &str) {
             assert!(text.contains(part), "{part} is not in {text}");
         }
     };
-    check(members[0].refused());
+    check(members[0].run_expecting_failure());
     let client = members[1].client().await;
-    put_somehow(&client, "later", "value").await;
+    put_with_retry(&client, "later", "value").await;
     assert_eq!(client.get("balance").await.unwrap().as_deref(), Some("100"));
     members[1..].iter_mut().for_each(Server::kill);
     let before = files(&members[0].data);
-    check(members[0].refused());
+    check(members[0].run_expecting_failure());
     assert_eq!(files(&members[0].data), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_emptied_first_member_is_rejected() {
-    let mut members = first();
+    let mut members = start_first_member();
     let id = grow_and_kill_first(&mut members).await;
     fs::remove_dir_all(&members[0].data).unwrap();
     assert_rejected(&mut members, &id, "is not the data directory").await;
@@ -74,7 +74,7 @@ async fn an_emptied_first_member_is_rejected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_member_that_was_replaced_cannot_bootstrap_with_its_old_flags() {
-    let mut members = first();
+    let mut members = start_first_member();
     let id = grow_and_kill_first(&mut members).await;
     ctl(&members, &format!("member remove {id}"));
     ctl(&members, &format!("member add m0 --learner --peer-urls={}", members[0].peer_url));
@@ -84,7 +84,7 @@ async fn a_first_member_that_was_replaced_cannot_bootstrap_with_its_old_flags() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_snapshot_from_before_the_growth_is_rejected_until_it_is_forced() {
-    let mut members = first();
+    let mut members = start_first_member();
     members[0].client().await.put("balance", "1").await.unwrap();
     members[0].signal("STOP");
     let copy = copy_of(&members[0]);
@@ -99,7 +99,7 @@ async fn a_disk_snapshot_from_before_the_growth_is_rejected_until_it_is_forced()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stale_member_that_started_alone_exits_when_its_peers_return() {
-    let mut members = first();
+    let mut members = start_first_member();
     members[0].kill();
     let copy = copy_of(&members[0]);
     members[0].run();
@@ -108,7 +108,7 @@ async fn a_stale_member_that_started_alone_exits_when_its_peers_return() {
     put_back(&copy, &members[0]);
     members[0].run();
     start_all(&mut members[1..]);
-    assert_eq!(members[0].end().code(), Some(1), "{}", members[0].log());
+    assert_eq!(members[0].wait_for_exit().code(), Some(1), "{}", members[0].log());
     assert_rejected(&mut members, &id, "is an older copy").await;
 }
 
@@ -119,7 +119,7 @@ async fn a_directory_of_an_earlier_cluster_with_the_same_ids_stops_no_healthy_me
     let copy = copy_of(&members[0]);
     members.iter().for_each(|member| fs::remove_dir_all(&member.data).unwrap());
     start_all(&mut members);
-    put_somehow(&members[1].client().await, "balance", "100").await;
+    put_with_retry(&members[1].client().await, "balance", "100").await;
     let id = id_of(&members[0]).await;
     members[0].kill();
     put_back(&copy, &members[0]);
@@ -128,7 +128,7 @@ async fn a_directory_of_an_earlier_cluster_with_the_same_ids_stops_no_healthy_me
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_cluster_can_be_forced_again_after_a_start_without_the_flag() {
-    let mut members = first();
+    let mut members = start_first_member();
     for _ in 0..2 {
         grow(&mut members, "lost", "");
         members.iter_mut().for_each(Server::kill);

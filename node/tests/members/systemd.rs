@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::net::UnixDatagram;
 
-use crate::common::cluster::{put_somehow, started};
+use crate::common::cluster::{put_with_retry, started};
 use crate::common::{SOON, Server, wait};
 
 const EXTEND: &str = "EXTEND_TIMEOUT_USEC=90000000";
@@ -14,7 +14,7 @@ async fn a_repair_extends_the_start_timeout_until_the_member_is_ready() {
     assert!(members[0].stop("TERM").success());
     let client = members[2].client().await;
     for _ in 0..50 {
-        put_somehow(&client, "key", "value").await;
+        put_with_retry(&client, "key", "value").await;
     }
     wait("log compaction", || members[2].log().contains("compacted the Raft log").then_some(()));
     members[1..].iter_mut().for_each(Server::kill);

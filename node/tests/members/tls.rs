@@ -16,15 +16,15 @@ use tokio_rustls::rustls::{
 };
 
 use crate::common::cluster::start_all;
-use crate::common::tls::{Authority, LOCAL, QUORATE, members, params, secure};
-use crate::common::{Server, ended, etcd, quorate, wait};
+use crate::common::tls::{LOCAL, QUORATE, TestCa, members, params, secure};
+use crate::common::{Server, etcd, quorate, run_to_exit, wait};
 
 #[test]
 fn members_and_clients_check_each_other() {
-    let authority = Authority::new("authority");
-    authority.issue("member", &LOCAL);
-    authority.issue("client", &[]);
-    let mut flags = authority.mutual("member").to_vec();
+    let ca = TestCa::new("authority");
+    ca.issue("member", &LOCAL);
+    ca.issue("client", &[]);
+    let mut flags = ca.mtls_flags("member").to_vec();
     flags.push("--experimental-initial-corrupt-check=true".to_owned());
     flags.push("--snapshot-count=10000".to_owned());
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
@@ -36,49 +36,49 @@ fn members_and_clients_check_each_other() {
         programs.push(&["etcdctl"]);
     }
     for program in &programs {
-        let put = authority.ctl(program, &urls[0], Some("client"), "put key value");
+        let put = ca.ctl(program, &urls[0], Some("client"), "put key value");
         assert_eq!(put, (Some(0), "OK\n".to_owned()));
-        let get = authority.ctl(program, &urls[1], Some("client"), "get key");
+        let get = ca.ctl(program, &urls[1], Some("client"), "get key");
         assert_eq!(get, (Some(0), "key\nvalue\n".to_owned()));
-        let refused = authority.ctl(program, &urls[2], None, "get key");
-        assert_ne!(refused.0, Some(0), "{}", refused.1);
+        let rejected = ca.ctl(program, &urls[2], None, "get key");
+        assert_ne!(rejected.0, Some(0), "{}", rejected.1);
     }
-    let stranger = Authority::new("stranger");
-    stranger.issue("client", &[]);
-    fs::copy(authority.path("ca.crt"), stranger.path("ca.crt")).unwrap();
-    assert_ne!(stranger.ctl(&QUORATE, &urls[0], Some("client"), "get key").0, Some(0));
+    let other_ca = TestCa::new("stranger");
+    other_ca.issue("client", &[]);
+    fs::copy(ca.path("ca.crt"), other_ca.path("ca.crt")).unwrap();
+    assert_ne!(other_ca.ctl(&QUORATE, &urls[0], Some("client"), "get key").0, Some(0));
     let plain = Command::new(QUORATE[0])
         .args(["ctl", "--command-timeout=1s", "--endpoints", &servers[1].client_url, "get", "key"])
         .status();
     assert!(!plain.unwrap().success());
-    for (server, why) in [
+    for (server, reason) in [
         (2, "presented no certificate"),
         (0, "the remote certificate is not from a trusted certificate authority"),
         (1, "the client uses plain HTTP, but the listen URL is https://"),
     ] {
-        wait(why, || servers[server].log().contains(why).then_some(()));
+        wait(reason, || servers[server].log().contains(reason).then_some(()));
     }
     // A restarted member reconnects to its peers, whichever side dials.
     servers[2].kill();
     servers[2].run();
-    let get = authority.ctl(&QUORATE, &urls[2], Some("client"), "get key");
+    let get = ca.ctl(&QUORATE, &urls[2], Some("client"), "get key");
     assert_eq!(get, (Some(0), "key\nvalue\n".to_owned()));
 }
 
 #[test]
-fn certificates_that_are_marked_as_an_authoritys_are_accepted_and_revoked_ones_are_not() {
-    let authority = Authority::new("authority");
-    authority.issue_marked("member", &LOCAL);
-    authority.issue_marked("client", &[]);
+fn leaf_certificates_with_the_ca_flag_are_accepted_and_revoked_ones_rejected() {
+    let ca = TestCa::new("authority");
+    ca.issue_with_ca_flag("member", &LOCAL);
+    ca.issue_with_ca_flag("client", &[]);
     let mut bad = params("bad", &[]);
     bad.serial_number = Some(SerialNumber::from(77u64));
-    authority.issue_as("bad", bad);
-    authority.issue_below(77, "below-bad");
-    authority.issue_below(78, "below-good");
-    authority.revoke(77);
-    let stranger = Authority::new("stranger");
-    stranger.revoke(77);
-    let path = |file| authority.path(file);
+    ca.issue_as("bad", bad);
+    ca.issue_via_intermediate(77, "below-bad");
+    ca.issue_via_intermediate(78, "below-good");
+    ca.revoke(77);
+    let other_ca = TestCa::new("stranger");
+    other_ca.revoke(77);
+    let path = |file| ca.path(file);
     let flags = [
         format!("--cert-file={}", path("member.crt")),
         format!("--key-file={}", path("member.key")),
@@ -87,7 +87,7 @@ fn certificates_that_are_marked_as_an_authoritys_are_accepted_and_revoked_ones_a
         format!("--peer-cert-file={}", path("member.crt")),
         format!("--peer-key-file={}", path("member.key")),
         format!("--peer-trusted-ca-file={}", path("ca.crt")),
-        format!("--peer-crl-file={}", stranger.path("revoked.pem")),
+        format!("--peer-crl-file={}", other_ca.path("revoked.pem")),
         "--cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_RSA_WITH_AES_128_CBC_SHA"
             .into(),
     ];
@@ -99,8 +99,8 @@ fn certificates_that_are_marked_as_an_authoritys_are_accepted_and_revoked_ones_a
     assert!(log.contains("CN=stranger") && !log.contains("CN=authority"), "{log}");
     let url = secure(&servers[0].client_url);
     for (good, bad) in [("client", "bad"), ("below-good", "below-bad")] {
-        assert_eq!(authority.ctl(&QUORATE, &url, Some(good), "put a b").0, Some(0));
-        let (code, text) = authority.ctl(&QUORATE, &url, Some(bad), "get a");
+        assert_eq!(ca.ctl(&QUORATE, &url, Some(good), "put a b").0, Some(0));
+        let (code, text) = ca.ctl(&QUORATE, &url, Some(bad), "get a");
         assert!(
             code != Some(0) && text.contains("reports that our certificate was revoked"),
             "{text}"
@@ -111,16 +111,16 @@ fn certificates_that_are_marked_as_an_authoritys_are_accepted_and_revoked_ones_a
 
 /// A client that resumes a session presents no certificate, so an expired one would go unnoticed.
 #[test]
-fn a_client_shows_its_certificate_for_each_connection() {
-    let authority = Authority::new("authority");
-    authority.issue("member", &LOCAL);
-    let flags = authority.mutual("member");
+fn mtls_sessions_are_not_resumed() {
+    let ca = TestCa::new("authority");
+    ca.issue("member", &LOCAL);
+    let flags = ca.mtls_flags("member");
     let mut servers = members(1, &flags.each_ref().map(String::as_str));
     start_all(&mut servers);
     let mut roots = RootCertStore::empty();
-    roots.add(authority.issuer.der().clone()).unwrap();
-    let own = CertificateDer::from_pem_file(authority.path("member.crt")).unwrap();
-    let key = PrivateKeyDer::from_pem_file(authority.path("member.key")).unwrap();
+    roots.add(ca.issuer.der().clone()).unwrap();
+    let own = CertificateDer::from_pem_file(ca.path("member.crt")).unwrap();
+    let key = PrivateKeyDer::from_pem_file(ca.path("member.key")).unwrap();
     let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
     let config =
         config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
@@ -136,7 +136,7 @@ fn a_client_shows_its_certificate_for_each_connection() {
 }
 
 #[test]
-fn a_port_can_speak_both() {
+fn one_port_serves_tls_and_plaintext() {
     let mut servers = members(1, &["--auto-tls", "--peer-auto-tls"]);
     let (plain, url) = (servers[0].client_url.clone(), secure(&servers[0].client_url));
     let both = format!("--listen-client-urls={plain},{url}");
@@ -146,13 +146,13 @@ fn a_port_can_speak_both() {
     for url in [&plain, &url] {
         let mut command = quorate();
         command.args(["ctl", "--insecure-skip-tls-verify", "--endpoints", url, "put", "a", "b"]);
-        assert_eq!(ended(command), (Some(0), "OK\n".to_owned()), "{url}");
+        assert_eq!(run_to_exit(command), (Some(0), "OK\n".to_owned()), "{url}");
     }
 }
 
 #[test]
-fn a_renewed_certificate_counts_without_a_restart() {
-    let (old, new) = (Authority::new("old"), Authority::new("new"));
+fn a_renewed_certificate_takes_effect_without_a_restart() {
+    let (old, new) = (TestCa::new("old"), TestCa::new("new"));
     old.issue("member", &LOCAL);
     new.issue("member", &LOCAL);
     let certificate = format!("--cert-file={}", old.path("member.crt"));
@@ -160,8 +160,7 @@ fn a_renewed_certificate_counts_without_a_restart() {
     let mut servers = members(1, &[&certificate, &key, "--peer-auto-tls"]);
     start_all(&mut servers);
     let url = secure(&servers[0].client_url);
-    let healthy =
-        |authority: &Authority| authority.ctl(&QUORATE, &url, None, "get key").0 == Some(0);
+    let healthy = |ca: &TestCa| ca.ctl(&QUORATE, &url, None, "get key").0 == Some(0);
     assert!(healthy(&old) && !healthy(&new));
     // The new certificate is not used until its key is in place.
     fs::copy(new.path("member.crt"), old.path("member.crt")).unwrap();
@@ -175,14 +174,14 @@ fn a_renewed_certificate_counts_without_a_restart() {
 }
 
 #[test]
-fn members_make_certificates_of_their_own() {
+fn auto_tls_generates_and_reuses_certificates() {
     let mut servers = members(3, &["--auto-tls", "--peer-auto-tls"]);
     start_all(&mut servers);
     let ctl = |server: &Server, line: &str| {
         let mut command = quorate();
         command.args(["ctl", "--insecure-skip-tls-verify", "--endpoints"]);
         command.arg(secure(&server.client_url)).args(line.split(' '));
-        ended(command)
+        run_to_exit(command)
     };
     assert_eq!(ctl(&servers[0], "put key value"), (Some(0), "OK\n".to_owned()));
     assert_eq!(ctl(&servers[1], "get key").1, "key\nvalue\n");
@@ -195,28 +194,28 @@ fn members_make_certificates_of_their_own() {
 }
 
 #[test]
-fn a_start_names_what_is_wrong_with_its_certificates() {
-    let authority = Authority::new("authority");
-    authority.issue("one", &LOCAL);
-    authority.issue("two", &["elsewhere.example"]);
-    fs::write(authority.path("empty"), "").unwrap();
-    for (certificate, key, words) in [
+fn startup_explains_certificate_problems() {
+    let ca = TestCa::new("authority");
+    ca.issue("one", &LOCAL);
+    ca.issue("two", &["elsewhere.example"]);
+    fs::write(ca.path("empty"), "").unwrap();
+    for (certificate, key, expected) in [
         ("one.crt", "missing", "missing: No such file"),
         ("one.crt", "two.key", "does not belong to the certificate"),
         ("one.crt", "one.crt", "contains a certificate, but no private key"),
         ("empty", "one.key", "contains no certificate"),
     ] {
-        let certificate = format!("--cert-file={}", authority.path(certificate));
-        let key = format!("--key-file={}", authority.path(key));
+        let certificate = format!("--cert-file={}", ca.path(certificate));
+        let key = format!("--key-file={}", ca.path(key));
         let server = members(1, &[&certificate, &key, "--peer-auto-tls"]).remove(0);
-        let (code, text) = server.refused();
-        assert!(code == Some(1) && text.contains(words), "{words}: {text}");
+        let (code, text) = server.run_expecting_failure();
+        assert!(code == Some(1) && text.contains(expected), "{expected}: {text}");
         assert!(!server.data.exists(), "a failed start must create no files");
     }
-    let (code, text) = members(1, &["--peer-auto-tls"]).remove(0).refused();
+    let (code, text) = members(1, &["--peer-auto-tls"]).remove(0).run_expecting_failure();
     assert!(code == Some(1) && text.contains("--cert-file and --key-file"), "{text}");
-    let certificate = format!("--cert-file={}", authority.path("two.crt"));
-    let key = format!("--key-file={}", authority.path("two.key"));
+    let certificate = format!("--cert-file={}", ca.path("two.crt"));
+    let key = format!("--key-file={}", ca.path("two.key"));
     let mut servers = members(1, &[&certificate, &key, "--peer-auto-tls"]);
     start_all(&mut servers);
     let log = servers[0].log();

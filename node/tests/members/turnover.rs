@@ -28,36 +28,36 @@ const CLIENTS: usize = 8;
 /// The number of keys that each client cycles through.
 const KEYS: u64 = 500;
 /// The memory limit for a member in a debug build, regardless of the test's duration.
-const MOST: u64 = 300;
+const MAX_MEMORY_MIB: u64 = 300;
 /// The time between compactions. Each compacts up to the revision seen in the previous round.
-const COMPACTION: Duration = Duration::from_secs(3);
+const COMPACTION_INTERVAL: Duration = Duration::from_secs(3);
 
 /// State shared by all clients.
 struct Load {
     /// The client URLs of the members that are neither joining nor about to be removed.
     urls: Mutex<Vec<String>>,
     stop: AtomicBool,
-    done: Mutex<Done>,
+    stats: Mutex<RequestStats>,
 }
 
 #[derive(Default)]
-struct Done {
-    answered: u64,
+struct RequestStats {
+    succeeded: u64,
     /// The number of retries, by error.
-    repeated: BTreeMap<String, u64>,
+    retries: BTreeMap<String, u64>,
     /// The highest latency, including retries.
     slowest: Duration,
 }
 
 impl Load {
-    fn follow(&self, members: &[Server]) {
+    fn set_endpoints(&self, members: &[Server]) {
         *self.urls.lock().unwrap() = members.iter().map(|it| it.client_url.clone()).collect();
     }
 
-    async fn connect(&self, at: usize) -> Client {
+    async fn connect(&self, endpoint_index: usize) -> Client {
         let url = {
             let urls = self.urls.lock().unwrap();
-            urls[at % urls.len()].clone()
+            urls[endpoint_index % urls.len()].clone()
         };
         Client::connect(&url).await
     }
@@ -65,7 +65,7 @@ impl Load {
 
 /// Whether etcd's Go client retries automatically: a read on any `Unavailable`, but a write only if
 /// it was certainly not processed.
-fn is_hidden(status: &Status, is_read: bool) -> bool {
+fn is_retryable(status: &Status, is_read: bool) -> bool {
     // `Canceled` means that the connection closed before the request was sent. `GoAway` is reported
     // only for streams after the last one that the member accepted (RFC 9113 §6.8).
     let is_unprocessed = [
@@ -79,9 +79,9 @@ fn is_hidden(status: &Status, is_read: bool) -> bool {
 }
 
 /// Runs one client, which repeats three writes and a read that must see the last of them.
-async fn work(load: Arc<Load>, number: usize) {
-    let mut at = number;
-    let mut client = load.connect(at).await;
+async fn run_client(load: Arc<Load>, number: usize) {
+    let mut endpoint_index = number;
+    let mut client = load.connect(endpoint_index).await;
     for n in 0.. {
         if load.stop.load(Ordering::Relaxed) {
             return;
@@ -89,7 +89,7 @@ async fn work(load: Arc<Load>, number: usize) {
         let begin = Instant::now();
         loop {
             let is_read = n % 4 == 3;
-            let asked = if is_read {
+            let result = if is_read {
                 let key = format!("{number}/{}", (n - 1) % KEYS);
                 client
                     .get(&key)
@@ -98,17 +98,17 @@ async fn work(load: Arc<Load>, number: usize) {
             } else {
                 client.put(&format!("{number}/{}", n % KEYS), &value_of(n)).await.map(drop)
             };
-            let Err(status) = asked else { break };
-            let is_hidden = is_hidden(&status, is_read);
+            let Err(status) = result else { break };
+            let is_hidden = is_retryable(&status, is_read);
             assert!(is_hidden && begin.elapsed() < SOON, "client {number}: {status:?}");
-            let why = format!("{:?}: {}", status.code(), status.message());
-            *load.done.lock().unwrap().repeated.entry(why).or_default() += 1;
-            at += 1;
-            client = load.connect(at).await;
+            let reason = format!("{:?}: {}", status.code(), status.message());
+            *load.stats.lock().unwrap().retries.entry(reason).or_default() += 1;
+            endpoint_index += 1;
+            client = load.connect(endpoint_index).await;
         }
-        let mut done = load.done.lock().unwrap();
-        done.answered += 1;
-        done.slowest = done.slowest.max(begin.elapsed());
+        let mut stats = load.stats.lock().unwrap();
+        stats.succeeded += 1;
+        stats.slowest = stats.slowest.max(begin.elapsed());
     }
 }
 
@@ -123,13 +123,13 @@ async fn compact(load: Arc<Load>) {
         let client = load.connect(0).await;
         if let Ok(status) = client.status().await {
             if until > 0 {
-                let ask = CompactionRequest { revision: until, physical: false };
+                let request = CompactionRequest { revision: until, physical: false };
                 // This may fail if the member is being replaced.
-                let _ = client.kv.clone().compact(ask).await;
+                let _ = client.kv.clone().compact(request).await;
             }
             until = status.header.unwrap().revision;
         }
-        sleep(COMPACTION).await;
+        sleep(COMPACTION_INTERVAL).await;
     }
 }
 
@@ -150,22 +150,22 @@ async fn every_member_is_replaced_under_load() {
     let load = Arc::new(Load {
         urls: Mutex::default(),
         stop: AtomicBool::new(false),
-        done: Mutex::default(),
+        stats: Mutex::default(),
     });
-    load.follow(&members);
+    load.set_endpoints(&members);
     let mut tasks: Vec<JoinHandle<()>> =
-        (0..CLIENTS).map(|number| tokio::spawn(work(Arc::clone(&load), number))).collect();
+        (0..CLIENTS).map(|number| tokio::spawn(run_client(Arc::clone(&load), number))).collect();
     tasks.push(tokio::spawn(compact(Arc::clone(&load))));
     let mut peaks = Vec::new();
     for left in (1..=3).rev() {
         // Spread the replacements evenly over the remaining time.
         sleep(end.saturating_duration_since(Instant::now()) / (left + 1)).await;
         grow(&mut members, &format!("n{}", 3 - left), "");
-        load.follow(&members[1..]);
+        load.set_endpoints(&members[1..]);
         let id = id_of(&members[0]).await;
         peaks.push(members[0].peak_memory());
         ctl(&members, &format!("member remove {id}"));
-        assert!(members.remove(0).end().success());
+        assert!(members.remove(0).wait_for_exit().success());
     }
     sleep(end.saturating_duration_since(Instant::now())).await;
     load.stop.store(true, Ordering::Relaxed);
@@ -179,9 +179,9 @@ async fn every_member_is_replaced_under_load() {
         hashes.push(hash(member).await);
         peaks.push(member.peak_memory());
     }
-    let Done { answered, repeated, slowest } = &*load.done.lock().unwrap();
-    println!("{seconds} s: {answered} requests, the slowest took {slowest:?}; {peaks:?} MiB");
-    println!("repeated: {repeated:#?}");
+    let RequestStats { succeeded, retries, slowest } = &*load.stats.lock().unwrap();
+    println!("{seconds} s: {succeeded} requests, the slowest took {slowest:?}; {peaks:?} MiB");
+    println!("repeated: {retries:#?}");
     assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
-    assert!(peaks.iter().all(|peak| *peak < MOST), "{peaks:?} MiB");
+    assert!(peaks.iter().all(|peak| *peak < MAX_MEMORY_MIB), "{peaks:?} MiB");
 }

@@ -21,13 +21,13 @@ use crate::users::Caller;
 
 /// Selects the token that a step sends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Who {
-    Nobody,
+enum Identity {
+    Anon,
     Root,
     Ann,
     Bob,
     /// A token that was never issued.
-    Liar,
+    Forged,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -36,13 +36,13 @@ enum Step {
     Enable,
     Disable,
     AddUser(&'static str, &'static str),
-    AddUserWithout(&'static str),
+    AddPasswordlessUser(&'static str),
     DeleteUser(&'static str),
     Password(&'static str, &'static str),
     User(&'static str),
     Users,
-    Give(&'static str, &'static str),
-    Take(&'static str, &'static str),
+    GrantRole(&'static str, &'static str),
+    RevokeRole(&'static str, &'static str),
     AddRole(&'static str),
     DeleteRole(&'static str),
     Role(&'static str),
@@ -57,67 +57,67 @@ enum Step {
     Hash,
 }
 
+use Identity::*;
 use Step::*;
-use Who::*;
 
 #[rustfmt::skip]
-const STEPS: &[(Who, Step)] = &[
-    (Nobody, LogIn("root", "r")), (Nobody, Enable), (Nobody, AddUser("", "x")),
-    (Nobody, AddUser("root", "r")), (Nobody, AddUser("root", "r")), (Nobody, Enable),
-    (Nobody, Give("root", "none")), (Nobody, Give("none", "root")), (Nobody, Give("root", "root")),
-    (Nobody, Give("root", "root")), (Nobody, User("root")), (Nobody, User("none")),
-    (Nobody, AddRole("")), (Nobody, AddRole("dev")), (Nobody, AddRole("dev")), (Nobody, Role("none")),
-    (Nobody, Allow("none", 0, "a", "")), 
-    (Nobody, Allow("dev", 2, "a", "c")),
-    (Nobody, Allow("dev", 0, "c", "e")), (Nobody, Allow("dev", 1, "k", "")), (Nobody, Role("dev")),
-    (Nobody, Allow("dev", 0, "k", "")), (Nobody, Role("dev")), (Nobody, Forbid("dev", "k", "l")),
-    (Nobody, Forbid("dev", "k", "")), (Nobody, Role("dev")),
-    (Nobody, AddUser("ann", "a")), (Nobody, Give("ann", "dev")), (Nobody, AddUserWithout("bob")),
-    (Nobody, Users), (Nobody, Roles), (Nobody, Role("root")), (Nobody, AddRole("root")),
-    (Nobody, Put("x", false)), (Nobody, Enable), (Nobody, Get("a", "")),
-    (Nobody, Put("a", false)), (Nobody, Users), (Liar, Get("a", "")), (Liar, Put("a", false)),
-    (Nobody, LogIn("root", "wrong")), (Nobody, LogIn("none", "r")), (Nobody, LogIn("bob", "")),
+const STEPS: &[(Identity, Step)] = &[
+    (Anon, LogIn("root", "r")), (Anon, Enable), (Anon, AddUser("", "x")),
+    (Anon, AddUser("root", "r")), (Anon, AddUser("root", "r")), (Anon, Enable),
+    (Anon, GrantRole("root", "none")), (Anon, GrantRole("none", "root")), (Anon, GrantRole("root", "root")),
+    (Anon, GrantRole("root", "root")), (Anon, User("root")), (Anon, User("none")),
+    (Anon, AddRole("")), (Anon, AddRole("dev")), (Anon, AddRole("dev")), (Anon, Role("none")),
+    (Anon, Allow("none", 0, "a", "")), 
+    (Anon, Allow("dev", 2, "a", "c")),
+    (Anon, Allow("dev", 0, "c", "e")), (Anon, Allow("dev", 1, "k", "")), (Anon, Role("dev")),
+    (Anon, Allow("dev", 0, "k", "")), (Anon, Role("dev")), (Anon, Forbid("dev", "k", "l")),
+    (Anon, Forbid("dev", "k", "")), (Anon, Role("dev")),
+    (Anon, AddUser("ann", "a")), (Anon, GrantRole("ann", "dev")), (Anon, AddPasswordlessUser("bob")),
+    (Anon, Users), (Anon, Roles), (Anon, Role("root")), (Anon, AddRole("root")),
+    (Anon, Put("x", false)), (Anon, Enable), (Anon, Get("a", "")),
+    (Anon, Put("a", false)), (Anon, Users), (Forged, Get("a", "")), (Forged, Put("a", false)),
+    (Anon, LogIn("root", "wrong")), (Anon, LogIn("none", "r")), (Anon, LogIn("bob", "")),
     (Root, LogIn("root", "r")), (Ann, LogIn("ann", "a")), (Root, Put("x", false)), (Root, Enable),
     (Ann, Put("a", false)), (Ann, Put("a", true)), (Ann, Put("d", false)), (Ann, Put("x", false)),
     (Ann, Get("b", "d")), (Ann, Get("a", "e")), (Ann, Get("a", "f")), (Ann, Get("a", "\0")),
     (Ann, Get("\0", "\0")), (Ann, Delete("a", "c")), (Ann, Delete("a", "d")), (Root, Compact),
     (Root, Hash), (Ann, User("ann")), (Ann, User("root")), (Ann, Role("dev")),
     (Ann, Role("root")), (Ann, Users), (Ann, AddUser("eve", "e")), (Ann, Disable),
-    (Root, DeleteUser("root")), (Root, DeleteRole("root")), (Root, Take("root", "root")),
-    (Root, Take("ann", "none")), (Root, Take("none", "dev")), (Root, Take("ann", "dev")),
-    (Ann, Get("a", "")), (Root, Give("ann", "dev")), (Ann, Get("a", "")),
-    (Root, Password("ann", "new")), (Ann, Get("a", "")), (Nobody, LogIn("ann", "a")),
+    (Root, DeleteUser("root")), (Root, DeleteRole("root")), (Root, RevokeRole("root", "root")),
+    (Root, RevokeRole("ann", "none")), (Root, RevokeRole("none", "dev")), (Root, RevokeRole("ann", "dev")),
+    (Ann, Get("a", "")), (Root, GrantRole("ann", "dev")), (Ann, Get("a", "")),
+    (Root, Password("ann", "new")), (Ann, Get("a", "")), (Anon, LogIn("ann", "a")),
     (Ann, LogIn("ann", "new")), (Ann, Get("a", "")), (Root, Password("none", "x")),
     (Root, DeleteRole("dev")), (Root, DeleteRole("dev")), (Root, User("ann")), (Ann, Get("a", "")),
     (Root, DeleteUser("ann")), (Root, DeleteUser("ann")), (Ann, Get("a", "")), (Bob, Get("a", "")),
-    (Root, Disable), (Nobody, Disable), (Nobody, Get("a", "")), (Nobody, LogIn("root", "r")),
-    (Nobody, DeleteUser("root")), (Nobody, Enable), (Nobody, Users),
+    (Root, Disable), (Anon, Disable), (Anon, Get("a", "")), (Anon, LogIn("root", "r")),
+    (Anon, DeleteUser("root")), (Anon, Enable), (Anon, Users),
 ];
 
 /// One of the two servers, with a caller for each user.
 struct Side {
-    nobody: Caller,
+    anonymous: Caller,
     root: Caller,
     ann: Caller,
 }
 
 impl Side {
     fn new(url: &str) -> Self {
-        let nobody = Caller::to(url);
-        Self { root: nobody.clone(), ann: nobody.clone(), nobody }
+        let anonymous = Caller::connect(url);
+        Self { root: anonymous.clone(), ann: anonymous.clone(), anonymous }
     }
 
     /// Runs a step, and summarizes the response without the fields that vary between runs.
-    async fn take(&mut self, who: Who, step: Step) -> String {
-        let caller = match who {
-            Nobody | Bob => self.nobody.clone(),
+    async fn run_step(&mut self, identity: Identity, step: Step) -> String {
+        let caller = match identity {
+            Anon | Bob => self.anonymous.clone(),
             Root => self.root.clone(),
             Ann => self.ann.clone(),
-            Liar => self.nobody.with("AAAAAAAAAAAAAAAA.1"),
+            Forged => self.anonymous.with_token("AAAAAAAAAAAAAAAA.1"),
         };
         if let LogIn(name, password) = step {
-            let told = self.nobody.log_in(name, password).await;
-            return match (told, who) {
+            let response = self.anonymous.authenticate(name, password).await;
+            return match (response, identity) {
                 (Ok(caller), Root) => {
                     self.root = caller;
                     "logged in".to_owned()
@@ -127,14 +127,14 @@ impl Side {
                     "logged in".to_owned()
                 }
                 (Ok(_), _) => "logged in".to_owned(),
-                (Err(status), _) => refusal(&status),
+                (Err(status), _) => format_error(&status),
             };
         }
-        caller.step(step).await.unwrap_or_else(|status| refusal(&status))
+        caller.step(step).await.unwrap_or_else(|status| format_error(&status))
     }
 }
 
-fn refusal(status: &Status) -> String {
+fn format_error(status: &Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
 }
 
@@ -144,113 +144,122 @@ impl Caller {
         let bytes = |text: &'static str| text.into();
         Ok(match step {
             LogIn(..) => unreachable!("handled by the caller"),
-            Enable => shown(
-                self.ask::<_, AuthEnableResponse>("Auth/AuthEnable", AuthEnableRequest {}).await?,
+            Enable => summarize(
+                self.unary::<_, AuthEnableResponse>("Auth/AuthEnable", AuthEnableRequest {})
+                    .await?,
             ),
-            Disable => shown(
-                self.ask::<_, AuthDisableResponse>("Auth/AuthDisable", AuthDisableRequest {})
+            Disable => summarize(
+                self.unary::<_, AuthDisableResponse>("Auth/AuthDisable", AuthDisableRequest {})
                     .await?,
             ),
             AddUser(name, password) => {
                 let (name, password) = (text(name), text(password));
                 let add = AuthUserAddRequest { name, password, ..Default::default() };
-                shown(self.ask::<_, AuthUserAddResponse>("Auth/UserAdd", add).await?)
+                summarize(self.unary::<_, AuthUserAddResponse>("Auth/UserAdd", add).await?)
             }
-            AddUserWithout(name) => {
+            AddPasswordlessUser(name) => {
                 let options = Some(UserAddOptions { no_password: true });
                 let add = AuthUserAddRequest { name: text(name), options, ..Default::default() };
-                shown(self.ask::<_, AuthUserAddResponse>("Auth/UserAdd", add).await?)
+                summarize(self.unary::<_, AuthUserAddResponse>("Auth/UserAdd", add).await?)
             }
             DeleteUser(name) => {
                 let delete = AuthUserDeleteRequest { name: text(name) };
-                shown(self.ask::<_, AuthUserDeleteResponse>("Auth/UserDelete", delete).await?)
+                summarize(self.unary::<_, AuthUserDeleteResponse>("Auth/UserDelete", delete).await?)
             }
             Password(name, password) => {
                 let (name, password) = (text(name), text(password));
                 let new = AuthUserChangePasswordRequest { name, password, ..Default::default() };
-                let told =
-                    self.ask::<_, AuthUserChangePasswordResponse>("Auth/UserChangePassword", new);
-                shown(told.await?)
+                let response =
+                    self.unary::<_, AuthUserChangePasswordResponse>("Auth/UserChangePassword", new);
+                summarize(response.await?)
             }
             User(name) => {
                 let get = AuthUserGetRequest { name: text(name) };
                 format!(
                     "{:?}",
-                    self.ask::<_, AuthUserGetResponse>("Auth/UserGet", get).await?.roles
+                    self.unary::<_, AuthUserGetResponse>("Auth/UserGet", get).await?.roles
                 )
             }
             Users => {
-                let told =
-                    self.ask::<_, AuthUserListResponse>("Auth/UserList", AuthUserListRequest {});
-                format!("{:?}", told.await?.users)
+                let response =
+                    self.unary::<_, AuthUserListResponse>("Auth/UserList", AuthUserListRequest {});
+                format!("{:?}", response.await?.users)
             }
-            Give(user, role) => {
-                let give = AuthUserGrantRoleRequest { user: text(user), role: text(role) };
-                shown(self.ask::<_, AuthUserGrantRoleResponse>("Auth/UserGrantRole", give).await?)
+            GrantRole(user, role) => {
+                let grant = AuthUserGrantRoleRequest { user: text(user), role: text(role) };
+                summarize(
+                    self.unary::<_, AuthUserGrantRoleResponse>("Auth/UserGrantRole", grant).await?,
+                )
             }
-            Take(name, role) => {
-                let take = AuthUserRevokeRoleRequest { name: text(name), role: text(role) };
-                shown(self.ask::<_, AuthUserRevokeRoleResponse>("Auth/UserRevokeRole", take).await?)
+            RevokeRole(name, role) => {
+                let revoke = AuthUserRevokeRoleRequest { name: text(name), role: text(role) };
+                summarize(
+                    self.unary::<_, AuthUserRevokeRoleResponse>("Auth/UserRevokeRole", revoke)
+                        .await?,
+                )
             }
             AddRole(name) => {
                 let add = AuthRoleAddRequest { name: text(name) };
-                shown(self.ask::<_, AuthRoleAddResponse>("Auth/RoleAdd", add).await?)
+                summarize(self.unary::<_, AuthRoleAddResponse>("Auth/RoleAdd", add).await?)
             }
             DeleteRole(role) => {
                 let delete = AuthRoleDeleteRequest { role: text(role) };
-                shown(self.ask::<_, AuthRoleDeleteResponse>("Auth/RoleDelete", delete).await?)
+                summarize(self.unary::<_, AuthRoleDeleteResponse>("Auth/RoleDelete", delete).await?)
             }
             Role(role) => {
                 let get = AuthRoleGetRequest { role: text(role) };
-                format!("{:?}", self.ask::<_, AuthRoleGetResponse>("Auth/RoleGet", get).await?.perm)
+                format!(
+                    "{:?}",
+                    self.unary::<_, AuthRoleGetResponse>("Auth/RoleGet", get).await?.perm
+                )
             }
             Roles => {
-                let told =
-                    self.ask::<_, AuthRoleListResponse>("Auth/RoleList", AuthRoleListRequest {});
-                format!("{:?}", told.await?.roles)
+                let response =
+                    self.unary::<_, AuthRoleListResponse>("Auth/RoleList", AuthRoleListRequest {});
+                format!("{:?}", response.await?.roles)
             }
             Allow(name, perm_type, key, end) => {
                 let perm = Some(Permission { perm_type, key: bytes(key), range_end: bytes(end) });
                 let allow = AuthRoleGrantPermissionRequest { name: text(name), perm };
-                let told = self
-                    .ask::<_, AuthRoleGrantPermissionResponse>("Auth/RoleGrantPermission", allow);
-                shown(told.await?)
+                let response = self
+                    .unary::<_, AuthRoleGrantPermissionResponse>("Auth/RoleGrantPermission", allow);
+                summarize(response.await?)
             }
             Forbid(role, key, end) => {
                 let (key, range_end) = (bytes(key), bytes(end));
                 let forbid = AuthRoleRevokePermissionRequest { role: text(role), key, range_end };
-                let told = self.ask::<_, AuthRoleRevokePermissionResponse>(
+                let response = self.unary::<_, AuthRoleRevokePermissionResponse>(
                     "Auth/RoleRevokePermission",
                     forbid,
                 );
-                shown(told.await?)
+                summarize(response.await?)
             }
             Get(key, end) => {
                 let range =
                     RangeRequest { key: bytes(key), range_end: bytes(end), ..Default::default() };
-                let told = self.ask::<_, RangeResponse>("KV/Range", range).await?;
-                format!("{} pairs at {}", told.count, told.header.unwrap().revision)
+                let response = self.unary::<_, RangeResponse>("KV/Range", range).await?;
+                format!("{} pairs at {}", response.count, response.header.unwrap().revision)
             }
             Put(key, prev_kv) => {
                 let put = PutRequest { key: bytes(key), prev_kv, ..Default::default() };
-                let told = self.ask::<_, PutResponse>("KV/Put", put).await?;
-                format!("{:?} at {}", told.prev_kv, told.header.unwrap().revision)
+                let response = self.unary::<_, PutResponse>("KV/Put", put).await?;
+                format!("{:?} at {}", response.prev_kv, response.header.unwrap().revision)
             }
             Delete(key, end) => {
                 let (key, range_end) = (bytes(key), bytes(end));
                 let delete = DeleteRangeRequest { key, range_end, prev_kv: false };
                 format!(
                     "{} deleted",
-                    self.ask::<_, DeleteRangeResponse>("KV/DeleteRange", delete).await?.deleted
+                    self.unary::<_, DeleteRangeResponse>("KV/DeleteRange", delete).await?.deleted
                 )
             }
             Compact => {
                 let compact = CompactionRequest { revision: 1, physical: false };
-                self.ask::<_, CompactionResponse>("KV/Compact", compact).await?;
+                self.unary::<_, CompactionResponse>("KV/Compact", compact).await?;
                 "compacted".to_owned()
             }
             Hash => {
-                self.ask::<_, HashKvResponse>("Maintenance/HashKV", HashKvRequest::default())
+                self.unary::<_, HashKvResponse>("Maintenance/HashKV", HashKvRequest::default())
                     .await?;
                 "hashed".to_owned()
             }
@@ -259,9 +268,9 @@ impl Caller {
 }
 
 /// Summarizes a response by the revision in its header.
-fn shown(told: impl std::fmt::Debug) -> String {
-    let told = format!("{told:?}");
-    let revision = told.split("revision: ").nth(1).and_then(|rest| rest.split(',').next());
+fn summarize(response: impl std::fmt::Debug) -> String {
+    let response = format!("{response:?}");
+    let revision = response.split("revision: ").nth(1).and_then(|rest| rest.split(',').next());
     format!("done at {}", revision.unwrap_or("no revision"))
 }
 
@@ -272,14 +281,15 @@ async fn the_same_changes_get_the_same_answers() {
     server.run();
     let mut sides =
         [Side::new(&server.client_url), Side::new(&format!("http://{}", etcd.endpoint))];
-    let mut different = Vec::new();
-    for (place, (who, step)) in STEPS.iter().enumerate() {
-        let ours = sides[0].take(*who, *step).await;
-        let theirs = sides[1].take(*who, *step).await;
+    let mut differences = Vec::new();
+    for (index, (identity, step)) in STEPS.iter().enumerate() {
+        let ours = sides[0].run_step(*identity, *step).await;
+        let theirs = sides[1].run_step(*identity, *step).await;
         if ours != theirs {
-            different
-                .push(format!("{place}: {who:?} {step:?}\n  ours    {ours}\n  etcd's  {theirs}"));
+            differences.push(format!(
+                "{index}: {identity:?} {step:?}\n  ours    {ours}\n  etcd's  {theirs}"
+            ));
         }
     }
-    assert!(different.is_empty(), "{}", different.join("\n"));
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }

@@ -12,18 +12,19 @@ use serde_json::{Value, json};
 
 use crate::common::cluster::{assert_equal, leader, started};
 use crate::common::etcd::{Release, is_installed};
-use crate::common::{Server, http_ask, wait};
+use crate::common::{Server, send_http, wait};
 
 const REQUESTS: usize = 2000;
 const V2: &str = "--enable-v2";
 
-fn ask(server: &Server, what: &str) -> (u16, Value) {
-    let (status, text) = http_ask(&server.client_url, what, "", "").unwrap();
-    let value = serde_json::from_str(&text).unwrap_or_else(|_| panic!("{what}: {status} {text}"));
+fn request_json(server: &Server, request: &str) -> (u16, Value) {
+    let (status, text) = send_http(&server.client_url, request, "", "").unwrap();
+    let value =
+        serde_json::from_str(&text).unwrap_or_else(|_| panic!("{request}: {status} {text}"));
     (status, value)
 }
 
-fn running(flags: &[&str]) -> Server {
+fn start_v2_server(flags: &[&str]) -> Server {
     let server = flags.iter().fold(Server::single().with(V2), |server, flag| server.with(flag));
     let mut server = server;
     server.run();
@@ -31,12 +32,12 @@ fn running(flags: &[&str]) -> Server {
 }
 
 /// Generates random v2 requests.
-struct Draw {
+struct RequestGenerator {
     random: Random,
     index: u64,
 }
 
-impl Draw {
+impl RequestGenerator {
     fn below(&mut self, bound: usize) -> usize {
         usize::try_from(self.random.below(bound as u64)).unwrap()
     }
@@ -93,59 +94,66 @@ impl Draw {
 }
 
 /// Masks the time-dependent fields of a response.
-fn plain(value: Value) -> Value {
+fn mask_times(value: Value) -> Value {
     match value {
         Value::Object(fields) => fields
             .into_iter()
             .map(|(name, value)| {
-                let is_moment = name == "expiration" || name == "ttl";
-                (name, if is_moment { json!("some") } else { plain(value) })
+                let is_time = name == "expiration" || name == "ttl";
+                (name, if is_time { json!("some") } else { mask_times(value) })
             })
             .collect(),
-        Value::Array(list) => list.into_iter().map(plain).collect(),
+        Value::Array(list) => list.into_iter().map(mask_times).collect(),
         other => other,
     }
 }
 
 #[test]
-fn random_requests_get_the_answers_of_a_genuine_etcd() {
+fn random_requests_get_the_same_responses_as_from_etcd() {
     let Some(release) = Release::installed("v2::random_requests") else { return };
-    let ours = running(&[]);
+    let ours = start_v2_server(&[]);
     let mut theirs = Server::single().with(V2).into_program(&release.server);
     theirs.start();
     // etcd stores the cluster version in a v2 key, so setting it advances the index.
     let is_decided = |text: String| text.contains("etcdcluster") && !text.contains("not_decided");
     wait("etcd", || is_decided(theirs.try_get("/version").ok()?.1).then_some(()));
     let begin = |server: &Server| {
-        ask(server, "PUT /v2/keys/begin?value=0").1["node"]["modifiedIndex"].as_u64().unwrap()
+        request_json(server, "PUT /v2/keys/begin?value=0").1["node"]["modifiedIndex"]
+            .as_u64()
+            .unwrap()
     };
     let index = begin(&theirs);
     while begin(&ours) < index {}
 
-    let mut draw = Draw { random: Random::new(7), index };
-    let mut good = 0;
+    let mut generator = RequestGenerator { random: Random::new(7), index };
+    let mut succeeded = 0;
     for number in 0..REQUESTS {
-        let request = draw.request();
-        let [(our, told), (their, expected)] = [&ours, &theirs].map(|it| ask(it, &request));
-        assert_eq!((our, plain(told.clone())), (their, plain(expected)), "{number}: {request}");
-        good += usize::from(our < 300);
-        let node = &told["node"];
+        let request = generator.request();
+        let [(our, response), (their, expected)] =
+            [&ours, &theirs].map(|it| request_json(it, &request));
+        assert_eq!(
+            (our, mask_times(response.clone())),
+            (their, mask_times(expected)),
+            "{number}: {request}"
+        );
+        succeeded += usize::from(our < 300);
+        let node = &response["node"];
         if let (Some(index), Some(key)) = (node["modifiedIndex"].as_u64(), node["key"].as_str())
-            && index > draw.index
+            && index > generator.index
         {
-            draw.index = index;
+            generator.index = index;
             if !key.contains("/_") && key.is_ascii() {
                 let wait = format!("GET /v2/keys{key}?wait=true&waitIndex={index}");
-                let [our, their] = [&ours, &theirs].map(|it| ask(it, &wait));
-                assert_eq!(plain(our.1), plain(their.1), "{number}: {wait}");
+                let [our, their] = [&ours, &theirs].map(|it| request_json(it, &wait));
+                assert_eq!(mask_times(our.1), mask_times(their.1), "{number}: {wait}");
             }
         }
     }
-    assert!((REQUESTS / 3..REQUESTS).contains(&good), "{good} requests succeeded");
+    assert!((REQUESTS / 3..REQUESTS).contains(&succeeded), "{succeeded} requests succeeded");
 }
 
 /// Starts a long-polling request. Returns the stream and the response headers.
-fn waiting(server: &Server, path: &str) -> (TcpStream, String) {
+fn start_watch(server: &Server, path: &str) -> (TcpStream, String) {
     let address = server.client_url.strip_prefix("http://").unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").unwrap();
@@ -157,32 +165,34 @@ fn waiting(server: &Server, path: &str) -> (TcpStream, String) {
     (stream, String::from_utf8(head).unwrap())
 }
 
-fn rest(mut stream: TcpStream) -> String {
+fn read_body(mut stream: TcpStream) -> String {
     let mut text = String::new();
     stream.read_to_string(&mut text).unwrap();
     text
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_on_any_member_reaches_who_waits_and_keys_end_by_themselves() {
+async fn watchers_see_changes_from_any_member_and_keys_expire() {
     let members = started(&[V2]);
-    let leads = leader(&members).await;
-    let (one, other) = (&members[(leads + 1) % 3], &members[(leads + 2) % 3]);
-    let (next, head) = waiting(one, "/v2/keys/a?wait=true&recursive=true");
+    let leader_index = leader(&members).await;
+    let (one, other) = (&members[(leader_index + 1) % 3], &members[(leader_index + 2) % 3]);
+    let (next, head) = start_watch(one, "/v2/keys/a?wait=true&recursive=true");
     assert!(head.contains("200 OK") && head.to_lowercase().contains("x-etcd-index: 0"), "{head}");
-    let (all, _) = waiting(one, "/v2/keys/?wait=true&recursive=true&stream=true&waitIndex=1");
-    for what in ["PUT /v2/keys/b?value=1", "PUT /v2/keys/a/c?value=2&ttl=1"] {
-        assert_eq!(ask(other, what).0, 201);
+    let (all, _) = start_watch(one, "/v2/keys/?wait=true&recursive=true&stream=true&waitIndex=1");
+    for request in ["PUT /v2/keys/b?value=1", "PUT /v2/keys/a/c?value=2&ttl=1"] {
+        assert_eq!(request_json(other, request).0, 201);
     }
-    let next = rest(next);
+    let next = read_body(next);
     assert!(next.contains("\"key\":\"/a/c\"") && next.contains("\"ttl\":1"), "{next}");
-    let (ended, _) = waiting(one, "/v2/keys/a/c?wait=true&waitIndex=3");
-    assert!(rest(ended).contains("\"action\":\"expire\""));
-    wait("the end on another member", || (ask(other, "GET /v2/keys/a/c").0 == 404).then_some(()));
+    let (ended, _) = start_watch(one, "/v2/keys/a/c?wait=true&waitIndex=3");
+    assert!(read_body(ended).contains("\"action\":\"expire\""));
+    wait("the end on another member", || {
+        (request_json(other, "GET /v2/keys/a/c").0 == 404).then_some(())
+    });
     assert_equal(&members).await;
     // Shutdown closes open watches.
     let mut members = members;
-    let lines = thread::spawn(move || rest(all));
+    let lines = thread::spawn(move || read_body(all));
     for member in &mut members {
         member.stop("TERM");
     }
@@ -204,7 +214,7 @@ fn the_old_client_of_etcd_works() {
     if !is_installed("v2::the_old_client_of_etcd_works") {
         return;
     }
-    let server = running(&[]);
+    let server = start_v2_server(&[]);
     let ctl = |line: &str| {
         let mut command = Command::new("etcdctl");
         command.env("ETCDCTL_API", "2").args(["--endpoints", &server.client_url]);
@@ -233,8 +243,8 @@ fn the_old_client_of_etcd_works() {
 }
 
 #[test]
-fn only_root_uses_it_while_users_are_checked() {
-    let server = running(&["--bcrypt-cost=4"]);
+fn only_root_may_use_v2_while_auth_is_enabled() {
+    let server = start_v2_server(&["--bcrypt-cost=4"]);
     let post = |path: &str, body: &str| server.post(path, body).0;
     let user = |name: &str| format!("{{\"name\":\"{name}\",\"password\":\"pw\"}}");
     assert_eq!(post("/v3/auth/user/add", &user("root")), 200);
@@ -243,7 +253,7 @@ fn only_root_uses_it_while_users_are_checked() {
     assert_eq!(post("/v3/auth/enable", "{}"), 200);
     let status = |login: &str, path: &str| {
         let header = format!("Authorization: Basic {}", BASE64_STANDARD.encode(login));
-        http_ask(&server.client_url, &format!("GET {path}"), &header, "").unwrap().0
+        send_http(&server.client_url, &format!("GET {path}"), &header, "").unwrap().0
     };
     for path in ["/v2/keys/", "/v2/members", "/v2/machines", "/v2/stats/self", "/v2/stats/store"] {
         assert_eq!(status("root:pw", path), 200, "{path}");
@@ -255,9 +265,9 @@ fn only_root_uses_it_while_users_are_checked() {
 
 /// Paths and names become backend keys, which fjall limits to 64 KiB.
 #[test]
-fn the_longest_paths_and_names_are_stored_and_longer_ones_refused() {
-    let mut server = running(&["--bcrypt-cost=4"]);
-    let put = |path: &str| ask(&server, &format!("PUT /v2/keys{path}?value=1")).0;
+fn the_longest_paths_and_names_are_stored_and_longer_ones_rejected() {
+    let mut server = start_v2_server(&["--bcrypt-cost=4"]);
+    let put = |path: &str| request_json(&server, &format!("PUT /v2/keys{path}?value=1")).0;
     let (long, deep) = (format!("/{}", "x".repeat(4095)), "/d".repeat(100));
     assert_eq!([put(&long), put(&deep)], [201, 201]);
     assert_eq!([put(&format!("{long}x")), put(&"/e".repeat(101))], [413, 413]);
@@ -273,7 +283,7 @@ fn the_longest_paths_and_names_are_stored_and_longer_ones_refused() {
 }
 
 #[test]
-fn without_its_flag_it_is_not_there() {
+fn v2_is_disabled_by_default() {
     let mut server = Server::single();
     server.run();
     for path in ["/v2/keys/a", "/v2/members", "/v2/machines"] {

@@ -35,31 +35,31 @@ async fn a_stream_holds_watchers_of_every_kind() {
     let previous = WatchCreateRequest { prev_kv: true, watch_id: 7, ..one("k0") };
     assert_eq!(stream.watch(previous).await.watch_id, 7);
     client.delete("k0").await.unwrap();
-    let mut told = [stream.next().await.unwrap(), stream.next().await.unwrap()];
-    told.sort_by_key(|message| message.watch_id);
-    let previous = told.map(|message| (message.watch_id, message.events[0].prev_kv.clone()));
+    let mut received = [stream.next().await.unwrap(), stream.next().await.unwrap()];
+    received.sort_by_key(|message| message.watch_id);
+    let previous = received.map(|message| (message.watch_id, message.events[0].prev_kv.clone()));
     assert_eq!((previous[0].0, &previous[0].1), (0, &None));
     assert_eq!(previous[1].1.as_ref().unwrap().value, "9");
 
-    stream.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 0 }));
+    stream.send(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 0 }));
     let canceled = stream.next().await.unwrap();
     assert_eq!((canceled.watch_id, canceled.canceled, canceled.created), (0, true, false));
     client.put("k0", "again").await.unwrap();
-    let told = stream.next().await.unwrap();
-    assert_eq!((told.watch_id, told.events.len()), (7, 1));
-    stream.ask(RequestUnion::ProgressRequest(WatchProgressRequest {}));
+    let received = stream.next().await.unwrap();
+    assert_eq!((received.watch_id, received.events.len()), (7, 1));
+    stream.send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
     let progress = stream.next().await.unwrap();
     assert_eq!((progress.watch_id, progress.header.unwrap().revision), (-1, 13));
     assert!(progress.events.is_empty());
-    let (_, page) = server.get("/metrics");
-    assert!(page.contains("\netcd_debugging_mvcc_watch_stream_total 1\n"), "{page}");
-    assert!(page.contains("\netcd_debugging_mvcc_watcher_total 1\n"), "{page}");
-    assert!(page.contains("\netcd_debugging_mvcc_events_total 11\n"), "{page}");
+    let (_, metrics) = server.get("/metrics");
+    assert!(metrics.contains("\netcd_debugging_mvcc_watch_stream_total 1\n"), "{metrics}");
+    assert!(metrics.contains("\netcd_debugging_mvcc_watcher_total 1\n"), "{metrics}");
+    assert!(metrics.contains("\netcd_debugging_mvcc_events_total 11\n"), "{metrics}");
 }
 
 /// Every watcher on every stream receives every event.
 #[tokio::test(flavor = "multi_thread")]
-async fn many_watchers_of_one_key_are_told_alike() {
+async fn many_watchers_of_one_key_receive_the_same_events() {
     const STREAMS: usize = 10;
     const WATCHERS: usize = 50;
     const PUTS: usize = 20;
@@ -110,13 +110,13 @@ async fn a_slow_reader_is_left_behind_and_catches_up() {
     let all: Vec<i64> = (2..).take(PUTS).collect();
     assert_eq!(revisions(&fast.events(PUTS).await), all);
     writer.await.unwrap();
-    let (_, page) = server.get("/metrics");
-    assert!(page.contains("\netcd_debugging_mvcc_slow_watcher_total 1\n"), "{page}");
+    let (_, metrics) = server.get("/metrics");
+    assert!(metrics.contains("\netcd_debugging_mvcc_slow_watcher_total 1\n"), "{metrics}");
     assert_eq!(revisions(&slow.events(PUTS).await), all);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_goes_on_after_a_restart_of_the_server() {
+async fn a_client_resumes_its_watch_after_a_server_restart() {
     let mut server = Server::single();
     server.run();
     let client = server.client().await;
@@ -135,7 +135,7 @@ async fn a_client_goes_on_after_a_restart_of_the_server() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_end_of_the_server_is_the_end_of_its_streams() {
+async fn shutdown_closes_watch_streams() {
     let mut server = Server::single();
     server.run();
     let mut stream = Stream::open(&server.client_url).await;
@@ -143,14 +143,14 @@ async fn the_end_of_the_server_is_the_end_of_its_streams() {
     let begin = Instant::now();
     assert!(server.stop("TERM").success());
     assert!(begin.elapsed() < Duration::from_secs(2), "it waited for the stream");
-    let end = stream.next().await.unwrap_err();
-    assert_eq!((end.code(), end.message()), (Code::Unavailable, "etcdserver: server stopped"));
+    let error = stream.next().await.unwrap_err();
+    assert_eq!((error.code(), error.message()), (Code::Unavailable, "etcdserver: server stopped"));
 }
 
 /// All members deliver the same events, whichever member received the write. When the quorum is
 /// lost, only streams that require a leader fail (NL-2).
 #[tokio::test(flavor = "multi_thread")]
-async fn every_member_tells_the_same_and_some_are_told_of_a_lost_leader() {
+async fn members_deliver_the_same_events_and_require_leader_streams_fail_without_a_leader() {
     let mut members = started(&[]);
     let mut streams = Vec::new();
     for member in &members {
@@ -167,14 +167,14 @@ async fn every_member_tells_the_same_and_some_are_told_of_a_lost_leader() {
     for stream in &mut streams[1..] {
         assert_eq!(stream.events(30).await, first);
     }
-    let mut needy = Stream::open_with(&members[2].client_url, true).await.unwrap();
-    needy.watch(prefix("k")).await;
+    let mut require_leader = Stream::open_with(&members[2].client_url, true).await.unwrap();
+    require_leader.watch(prefix("k")).await;
     members[0].kill();
     members[1].kill();
-    let end = needy.next().await.unwrap_err();
-    assert_eq!((end.code(), end.message()), (Code::Unavailable, "etcdserver: no leader"));
-    let refused = Stream::open_with(&members[2].client_url, true).await.err().unwrap();
-    assert_eq!((refused.code(), refused.message()), (Code::Unavailable, "etcdserver: no leader"));
+    let error = require_leader.next().await.unwrap_err();
+    assert_eq!((error.code(), error.message()), (Code::Unavailable, "etcdserver: no leader"));
+    let rejected = Stream::open_with(&members[2].client_url, true).await.err().unwrap();
+    assert_eq!((rejected.code(), rejected.message()), (Code::Unavailable, "etcdserver: no leader"));
     // The ordinary stream stays open, and receives the next write.
     members[0].start();
     members[0].wait_ready();
@@ -184,7 +184,7 @@ async fn every_member_tells_the_same_and_some_are_told_of_a_lost_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quiet_watcher_is_told_that_it_misses_nothing() {
+async fn an_idle_watcher_receives_progress_notifications() {
     let mut server = Server::single().with("--watch-progress-notify-interval=100ms");
     server.run();
     let client = server.client().await;

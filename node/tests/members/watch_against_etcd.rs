@@ -13,12 +13,12 @@ use quorate_core::api::etcdserverpb::{
 };
 
 use crate::common::etcd::Etcd;
-use crate::common::front::Front;
+use crate::common::front::ProxyProcess;
 use crate::common::watch::{Stream, from, one, prefix};
 use crate::common::{Client, Server};
 
 /// One of the two servers, with one stream.
-struct Party {
+struct Side {
     client: Client,
     stream: Stream,
 }
@@ -27,28 +27,28 @@ struct Party {
 enum Step {
     Put(&'static str, &'static str),
     Delete(&'static str),
-    Together(&'static [(&'static str, &'static str)]),
+    Txn(&'static [(&'static str, &'static str)]),
     Compact(i64),
     Watch(WatchCreateRequest),
     Cancel(i64),
     Progress,
 }
 
-impl Party {
-    async fn at(url: &str) -> Self {
+impl Side {
+    async fn connect(url: &str) -> Self {
         let first = WatchCreateRequest { watch_id: 99, ..one("nobody writes this") };
-        let mut stream = Stream::open_asking(url, false, Some(first)).await.unwrap();
+        let mut stream = Stream::open_with_request(url, false, Some(first)).await.unwrap();
         assert!(stream.next().await.unwrap().created);
         Self { client: Client::connect(url).await, stream }
     }
 
     /// Runs a step and waits for `messages` responses. Normalizes their headers and order for
     /// comparison.
-    async fn take(&mut self, step: &Step, messages: usize) -> Vec<WatchResponse> {
+    async fn run_step(&mut self, step: &Step, messages: usize) -> Vec<WatchResponse> {
         match step {
             Step::Put(key, value) => drop(self.client.put(key, value).await.unwrap()),
             Step::Delete(key) => drop(self.client.delete(key).await.unwrap()),
-            Step::Together(pairs) => self.together(pairs).await,
+            Step::Txn(kvs) => self.put_in_txn(kvs).await,
             Step::Compact(revision) => {
                 let compaction = CompactionRequest { revision: *revision, physical: false };
                 self.client.kv.compact(compaction).await.unwrap();
@@ -56,38 +56,38 @@ impl Party {
             Step::Watch(create) => self.stream.create(create.clone()),
             Step::Cancel(watch_id) => {
                 let cancel = WatchCancelRequest { watch_id: *watch_id };
-                self.stream.ask(RequestUnion::CancelRequest(cancel));
+                self.stream.send(RequestUnion::CancelRequest(cancel));
             }
             Step::Progress => {
-                self.stream.ask(RequestUnion::ProgressRequest(WatchProgressRequest {}));
+                self.stream.send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
             }
         }
-        let mut told = Vec::new();
+        let mut responses = Vec::new();
         for _ in 0..messages {
             let mut message = self.stream.next().await.unwrap();
             let revision = message.header.unwrap().revision;
             message.header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
-            told.push(message);
+            responses.push(message);
         }
-        told.sort_by_key(|message| message.watch_id);
-        told
+        responses.sort_by_key(|message| message.watch_id);
+        responses
     }
 
-    async fn together(&mut self, pairs: &[(&'static str, &'static str)]) {
+    async fn put_in_txn(&mut self, kvs: &[(&'static str, &'static str)]) {
         let put = |(key, value): &(&'static str, &'static str)| {
             let put =
                 PutRequest { key: (*key).into(), value: (*value).into(), ..Default::default() };
             RequestOp { request: Some(Op::RequestPut(put)) }
         };
-        let success = pairs.iter().map(put).collect();
+        let success = kvs.iter().map(put).collect();
         self.client.kv.txn(TxnRequest { success, ..TxnRequest::default() }).await.unwrap();
     }
 }
 
 /// Returns the steps, each with the number of responses to expect. The first steps build up a
 /// history, and the rest create and cancel watchers.
-fn course() -> Vec<(Step, usize)> {
-    use Step::{Cancel, Compact, Delete, Progress, Put, Together, Watch};
+fn script() -> Vec<(Step, usize)> {
+    use Step::{Cancel, Compact, Delete, Progress, Put, Txn, Watch};
     let previous = |request| WatchCreateRequest { prev_kv: true, ..request };
     let chosen = |watch_id, request| WatchCreateRequest { watch_id, ..request };
     let filtered = |filters, request| WatchCreateRequest { filters, ..request };
@@ -98,7 +98,7 @@ fn course() -> Vec<(Step, usize)> {
         (Put("k0", "2"), 0),
         (Delete("k1"), 0),
         (Put("k3", "3"), 0),
-        (Together(&[("k4", "a"), ("k5", "b"), ("x", "c")]), 0),
+        (Txn(&[("k4", "a"), ("k5", "b"), ("x", "c")]), 0),
         (Put("k1", "again"), 0),
         (Delete("none"), 0),
         (Watch(previous(from(2, prefix("k")))), 2),
@@ -107,7 +107,7 @@ fn course() -> Vec<(Step, usize)> {
         (Progress, 1),
         (Put("k0", ""), 2),
         (Delete("k0"), 3),
-        (Together(&[("k0", "new"), ("k4", "b")]), 2),
+        (Txn(&[("k0", "new"), ("k4", "b")]), 2),
         (Watch(chosen(9, one("k0"))), 1),
         (Watch(empty), 1),
         (Cancel(77), 0),
@@ -126,7 +126,7 @@ fn course() -> Vec<(Step, usize)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_servers_tell_their_watchers_the_same() {
+async fn watchers_receive_the_same_messages_as_from_etcd() {
     let Some(etcd) = Etcd::start("watch_against_etcd") else { return };
     let mut server = Server::single();
     server.run();
@@ -134,20 +134,21 @@ async fn both_servers_tell_their_watchers_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watchers_behind_a_proxy_are_told_the_same_as_by_a_member() {
-    let (mut direct, mut behind) = (Server::single(), Server::single());
+async fn watchers_receive_the_same_messages_through_a_proxy() {
+    let (mut direct, mut proxied) = (Server::single(), Server::single());
     direct.run();
-    behind.run();
-    let proxy = Front::start("grpc-proxy", &[&behind.client_url], &[]);
+    proxied.run();
+    let proxy = ProxyProcess::start("grpc-proxy", &[&proxied.client_url], &[]);
     compare(&proxy.url(), &direct.client_url).await;
 }
 
 /// Runs the same steps against both endpoints, and compares the responses.
 async fn compare(ours: &str, theirs: &str) {
-    let (mut ours, mut theirs) = (Party::at(ours).await, Party::at(theirs).await);
-    for (at, (step, messages)) in course().iter().enumerate() {
-        let [we, they] = [&mut ours, &mut theirs].map(|party| party.take(step, *messages));
-        let (we, they) = tokio::join!(we, they);
-        assert_eq!(we, they, "step {at}");
+    let (mut ours, mut theirs) = (Side::connect(ours).await, Side::connect(theirs).await);
+    for (index, (step, messages)) in script().iter().enumerate() {
+        let [actual, expected] =
+            [&mut ours, &mut theirs].map(|side| side.run_step(step, *messages));
+        let (actual, expected) = tokio::join!(actual, expected);
+        assert_eq!(actual, expected, "step {index}");
     }
 }

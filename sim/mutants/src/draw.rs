@@ -9,19 +9,19 @@ use std::path::PathBuf;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::changes::{Change, Kind};
+use crate::mutations::{Kind, Mutation};
 
 /// A mutation and the file that it applies to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Mutant {
     /// Relative to the workspace root.
     pub file: PathBuf,
-    pub change: Change,
+    pub mutation: Mutation,
 }
 
 impl Mutant {
     fn overlaps(&self, other: &Self) -> bool {
-        let (a, b) = (&self.change.range, &other.change.range);
+        let (a, b) = (&self.mutation.range, &other.mutation.range);
         self.file == other.file && a.start < b.end && b.start < a.end
     }
 }
@@ -31,7 +31,7 @@ pub fn draw(possible: Vec<Mutant>, seed: u64, count: usize) -> Vec<Mutant> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut kinds: Vec<Vec<Mutant>> = vec![Vec::new(); Kind::ALL.len()];
     for mutant in possible {
-        let at = Kind::ALL.iter().position(|kind| *kind == mutant.change.kind);
+        let at = Kind::ALL.iter().position(|kind| *kind == mutant.mutation.kind);
         kinds[at.expect("each kind is listed")].push(mutant);
     }
     let mut drawn: Vec<Mutant> = Vec::new();

@@ -9,14 +9,14 @@
 //! Planted bugs show that the simulator finds anticipated bugs; mutants test it against
 //! unanticipated ones. A surviving mutant is either equivalent, or reveals a gap in the simulator.
 
-mod changes;
+mod coverage;
+mod detect;
 mod draw;
-mod hunt;
-mod known;
+mod equivalents;
+mod instrument;
+mod mutations;
 mod program;
-mod reach;
 mod report;
-mod weave;
 
 use std::fmt::Display;
 use std::fs;
@@ -28,11 +28,11 @@ use std::thread;
 
 use clap::Parser;
 
+use crate::detect::Detectors;
 use crate::draw::{Mutant, draw};
-use crate::hunt::Hunters;
-use crate::known::Known;
+use crate::equivalents::Equivalents;
+use crate::instrument::Tree;
 use crate::report::Report;
-use crate::weave::Tree;
 
 /// Mutate the core, and report which mutants the seeds and tests detect.
 #[derive(Parser)]
@@ -66,43 +66,45 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
 }
 
 /// A fatal error, with its message.
-pub struct Failed(pub String);
+pub struct FatalError(pub String);
 
-impl Failed {
+impl FatalError {
     /// Creates an error that names the affected file.
-    pub fn file(file: &Path, why: &dyn Display) -> Self {
-        Self(format!("{}: {why}", file.display()))
+    pub fn file(file: &Path, error: &dyn Display) -> Self {
+        Self(format!("{}: {error}", file.display()))
     }
 }
 
 fn main() -> ExitCode {
-    match hunt_all(&Options::parse()) {
+    match run_mutants(&Options::parse()) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Failed(why)) => {
-            eprintln!("error: {why}");
+        Err(FatalError(error)) => {
+            eprintln!("error: {error}");
             ExitCode::from(2)
         }
     }
 }
 
-fn hunt_all(options: &Options) -> Result<(), Failed> {
-    fs::create_dir_all(&options.folder).map_err(|why| Failed::file(&options.folder, &why))?;
+fn run_mutants(options: &Options) -> Result<(), FatalError> {
+    fs::create_dir_all(&options.folder)
+        .map_err(|error| FatalError::file(&options.folder, &error))?;
     let folder =
-        options.folder.canonicalize().map_err(|why| Failed::file(&options.folder, &why))?;
+        options.folder.canonicalize().map_err(|error| FatalError::file(&options.folder, &error))?;
     let tree = Tree::copy(Path::new("."), &folder)?;
     eprintln!("building the core with {} mutants", options.count);
     // Draw extra mutants, because about a fifth do not compile.
-    let drawn = draw(possible(&tree, &options.within)?, options.seed, options.count * 3 / 2 + 10);
-    let mutants = tree.weave(drawn, options.count)?;
-    let hunters = Hunters::build(&tree, options.seeds.clone())?;
-    let known = Known::read(include_str!("../equivalent.txt"));
-    for gone in known.gone(&tree.sources) {
-        println!("equivalent.txt has an entry whose lines are gone: {gone}\n");
+    let drawn =
+        draw(all_mutants(&tree, &options.within)?, options.seed, options.count * 3 / 2 + 10);
+    let mutants = tree.instrument(drawn, options.count)?;
+    let detectors = Detectors::build(&tree, options.seeds.clone())?;
+    let equivalents = Equivalents::read(include_str!("../equivalent.txt"));
+    for stale in equivalents.stale_entries(&tree.sources) {
+        println!("equivalent.txt has an entry whose lines are gone: {stale}\n");
     }
-    let report = Mutex::new(Report::new(known));
-    let is_asked = |number: &usize| options.only.is_empty() || options.only.contains(number);
-    at_once((0..mutants.len()).filter(is_asked), |number| {
-        let found = hunters.hunt(number)?;
+    let report = Mutex::new(Report::new(equivalents));
+    let is_selected = |number: &usize| options.only.is_empty() || options.only.contains(number);
+    parallel_map((0..mutants.len()).filter(is_selected), |number| {
+        let found = detectors.detect(number)?;
         let mutant = &mutants[number];
         let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
         report.add(&tree.sources[&mutant.file], (number, mutant), found);
@@ -113,15 +115,15 @@ fn hunt_all(options: &Options) -> Result<(), Failed> {
 }
 
 /// Runs `job` on each item, with one thread per CPU. Returns the results in input order.
-fn at_once<T: Send, R: Send>(
+fn parallel_map<T: Send, R: Send>(
     items: impl Iterator<Item = T> + Send,
-    job: impl Fn(T) -> Result<R, Failed> + Sync,
-) -> Result<Vec<R>, Failed> {
+    job: impl Fn(T) -> Result<R, FatalError> + Sync,
+) -> Result<Vec<R>, FatalError> {
     let items = Mutex::new(items.enumerate());
     let next = || items.lock().unwrap_or_else(PoisonError::into_inner).next();
-    let work = || -> Result<Vec<_>, Failed> {
+    let work = || -> Result<Vec<_>, FatalError> {
         let jobs = std::iter::from_fn(next);
-        jobs.map(|(place, item)| Ok((place, job(item)?))).collect()
+        jobs.map(|(index, item)| Ok((index, job(item)?))).collect()
     };
     let mut results = Vec::new();
     thread::scope(|scope| {
@@ -132,32 +134,33 @@ fn at_once<T: Send, R: Send>(
         }
         Ok(())
     })?;
-    results.sort_by_key(|(place, _)| *place);
+    results.sort_by_key(|(index, _)| *index);
     Ok(results.into_iter().map(|(_, result)| result).collect())
 }
 
 /// Returns all possible mutants of the files whose path contains `within`.
-fn possible(tree: &Tree, within: &str) -> Result<Vec<Mutant>, Failed> {
-    let is_meant = |file: &Path| {
+fn all_mutants(tree: &Tree, within: &str) -> Result<Vec<Mutant>, FatalError> {
+    let is_target = |file: &Path| {
         let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let path = file.to_string_lossy();
         let is_code = name.ends_with(".rs") && !["tests.rs", "planted.rs"].contains(&name);
         is_code && !path.contains("/tests/") && path.contains(within)
     };
     let mut possible = Vec::new();
-    for (file, source) in tree.sources.iter().filter(|(file, _)| is_meant(file)) {
-        let changes = changes::find(source).map_err(|why| Failed::file(file, &why))?;
-        possible.extend(changes.into_iter().map(|change| Mutant { file: file.clone(), change }));
+    for (file, source) in tree.sources.iter().filter(|(file, _)| is_target(file)) {
+        let changes = mutations::find(source).map_err(|error| FatalError::file(file, &error))?;
+        possible
+            .extend(changes.into_iter().map(|mutation| Mutant { file: file.clone(), mutation }));
     }
     Ok(possible)
 }
 
 /// Runs a command and returns its stdout, or an error if it fails.
-pub fn run(command: &mut Command) -> Result<String, Failed> {
-    let output = command.output().map_err(|why| Failed(format!("{command:?}: {why}")))?;
+pub fn run(command: &mut Command) -> Result<String, FatalError> {
+    let output = command.output().map_err(|error| FatalError(format!("{command:?}: {error}")))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let why = String::from_utf8_lossy(&output.stderr).into_owned();
-    Err(Failed(format!("{command:?} has failed:\n{why}")))
+    let error = String::from_utf8_lossy(&output.stderr).into_owned();
+    Err(FatalError(format!("{command:?} has failed:\n{error}")))
 }

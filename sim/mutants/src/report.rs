@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
+use crate::detect::FoundBy;
 use crate::draw::Mutant;
-use crate::hunt::FoundBy;
-use crate::known::{Difference, Known};
+use crate::equivalents::{Difference, Equivalents};
 
 /// The results so far.
 pub struct Report {
-    known: Known,
+    equivalents: Equivalents,
     /// The detecting seed of each mutant that the simulator found.
     seeds: Vec<u64>,
     by_tests_alone: usize,
@@ -20,20 +20,20 @@ pub struct Report {
 
 impl Report {
     /// Creates an empty report.
-    pub fn new(known: Known) -> Self {
+    pub fn new(equivalents: Equivalents) -> Self {
         let (seeds, survivors) = (Vec::new(), Vec::new());
-        Self { known, seeds, by_tests_alone: 0, equivalent: 0, survivors }
+        Self { equivalents, seeds, by_tests_alone: 0, equivalent: 0, survivors }
     }
 
     /// Prints and records the result of one mutant.
     pub fn add(&mut self, source: &str, (number, mutant): (usize, &Mutant), found: FoundBy) {
         let (line, marked) = difference(source, mutant);
-        let known = self.known.reason(&Difference::new(&mutant.file, &marked));
-        let place = format!("  {}:{line}\n{marked}", mutant.file.display());
-        let who = match found {
-            FoundBy::Seed(seed, why) => {
+        let known = self.equivalents.reason(&Difference::new(&mutant.file, &marked));
+        let location = format!("  {}:{line}\n{marked}", mutant.file.display());
+        let detector = match found {
+            FoundBy::Seed(seed, violation) => {
                 self.seeds.push(seed);
-                format!("seed {seed} ({why})")
+                format!("seed {seed} ({violation})")
             }
             FoundBy::Test(test) => {
                 self.by_tests_alone += 1;
@@ -41,16 +41,16 @@ impl Report {
             }
             FoundBy::Nothing { .. } if let Some(reason) = known => {
                 self.equivalent += 1;
-                println!("#{number} is equivalent: {reason}\n{place}");
+                println!("#{number} is equivalent: {reason}\n{location}");
                 return;
             }
             FoundBy::Nothing { differs } => {
                 let differs = if differs { "runs differ" } else { "runs do not differ" };
-                self.survivors.push(format!("#{number} ({differs})\n{place}"));
+                self.survivors.push(format!("#{number} ({differs})\n{location}"));
                 format!("nothing ({differs})")
             }
         };
-        println!("#{number} found by {who}\n{place}");
+        println!("#{number} found by {detector}\n{location}");
         if let Some(reason) = known {
             println!("  although it is listed as equivalent: {reason}\n");
         }
@@ -76,10 +76,11 @@ impl Report {
 
 /// Returns the number of the first mutated line, and the diff.
 fn difference(source: &str, mutant: &Mutant) -> (usize, String) {
-    let range = &mutant.change.range;
+    let range = &mutant.mutation.range;
     let start = source[..range.start].rfind('\n').map_or(0, |at| at + 1);
     let end = source[range.end..].find('\n').map_or(source.len(), |at| range.end + at);
-    let new = [&source[start..range.start], &mutant.change.new, &source[range.end..end]].concat();
+    let new = [&source[start..range.start], &mutant.mutation.replacement, &source[range.end..end]]
+        .concat();
     let marked = |mark, text: &str| -> String {
         text.lines().map(|line| format!("{mark}{line}\n")).collect()
     };

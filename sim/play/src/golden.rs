@@ -20,33 +20,33 @@ pub fn story(text: &str) -> Value {
     let mut plan = Plan::default();
     plan.settings.members = members;
     let mut story = Story::new(&plan);
-    let mut told = 0;
+    let mut count = 0;
     let mut is_output = false;
     for line in text.lines() {
         is_output = (is_output || line == "----") && !line.is_empty();
-        let said = match line.split_once(": ") {
-            Some((member, said)) if is_output => format!("{member} {}", as_in_traces(said)),
+        let event = match line.split_once(": ") {
+            Some((member, event)) if is_output => format!("{member} {}", to_trace_syntax(event)),
             _ => match line.strip_prefix("# ") {
-                Some(remark) => remark.to_owned(),
+                Some(comment) => comment.to_owned(),
                 None => continue,
             },
         };
-        told += 1;
-        let at = told * STEP;
-        story.add(&format!("{}.{:06} {said}", at / 1_000_000, at % 1_000_000));
+        count += 1;
+        let at = count * STEP;
+        story.add(&format!("{}.{:06} {event}", at / 1_000_000, at % 1_000_000));
     }
-    let end = (told + 1) * STEP;
-    let mut news = story.news(end as u64);
-    (news["now"], news["members"]) = (end.into(), members.into());
-    news
+    let end = (count + 1) * STEP;
+    let mut update = story.news(end as u64);
+    (update["now"], update["members"]) = (end.into(), members.into());
+    update
 }
 
 /// Drops the member prefix: `send n1 -> n2 @1 vote` becomes `send 1 -> 2 @1 vote`.
-fn as_in_traces(said: &str) -> String {
-    match said.split_once(" @") {
-        Some((way, rest)) if said.starts_with("send n") || said.starts_with("receive n") => {
-            format!("{} @{rest}", way.replace(" n", " "))
+fn to_trace_syntax(event: &str) -> String {
+    match event.split_once(" @") {
+        Some((route, rest)) if event.starts_with("send n") || event.starts_with("receive n") => {
+            format!("{} @{rest}", route.replace(" n", " "))
         }
-        _ => said.to_owned(),
+        _ => event.to_owned(),
     }
 }

@@ -63,11 +63,11 @@ const HANDLERS: &[(&str, &[(File, &str)])] = &[
     ("state-kept", &[(SENDER, "handle_recovery_ack")]),
     ("timeout-now", &[(TRANSFER, "handle_timeout_now")]),
     // The member handles these without passing them to Raft.
-    ("read-index", &[(READS, "answered")]),
+    ("read-index", &[(READS, "confirmed")]),
     ("forward", &[(FORWARDS, "on_forward")]),
     ("returned", &[(FORWARDS, "on_returned")]),
-    ("ask-leases", &[(LEASE, "on_ask_leases")]),
-    ("tell-leases", &[(LEASE, "on_tell_leases")]),
+    ("ask-leases", &[(LEASE, "on_lease_requests")]),
+    ("tell-leases", &[(LEASE, "on_lease_responses")]),
 ];
 
 /// A function with its doc comment.

@@ -3,7 +3,7 @@
 use quorate_sim::base::counters::Counter;
 use serde::Serialize;
 
-use crate::past::Past;
+use crate::milestones::Milestones;
 
 /// The default plan. Latencies are long enough to watch messages travel, and timeouts are generous.
 /// The last client is an operator.
@@ -53,7 +53,7 @@ pub struct Lesson {
     pub plan: &'static str,
     /// Returns whether the goal has been reached.
     #[serde(skip)]
-    pub goal: fn(&Past) -> bool,
+    pub goal: fn(&Milestones) -> bool,
 }
 
 /// Looks up a lesson by name.
@@ -69,7 +69,7 @@ pub static LESSONS: &[Lesson] = &[
         source: "Raft §5.2",
         file: "core/raft/src/node/election.rs",
         plan: "",
-        goal: Past::has_changed_leader,
+        goal: Milestones::has_changed_leader,
     },
     Lesson {
         name: "split-votes",
@@ -77,14 +77,14 @@ pub static LESSONS: &[Lesson] = &[
         file: "core/raft/src/node/election.rs",
         // High latency lets two members time out before either receives the other's vote request.
         plan: "members 4\nseed 4\nlatency 600ms\njitter 100ms\nelection 2s",
-        goal: Past::had_split_vote,
+        goal: Milestones::had_split_vote,
     },
     Lesson {
         name: "log",
         source: "Raft §5.3",
         file: "core/raft/src/node/replication.rs",
         plan: "",
-        goal: Past::has_caught_up,
+        goal: Milestones::has_caught_up,
     },
     Lesson {
         name: "conflicts",
@@ -98,14 +98,14 @@ pub static LESSONS: &[Lesson] = &[
         source: "Raft §5.4.2",
         file: "core/raft/src/node/commit.rs",
         plan: "",
-        goal: Past::had_old_entry_on_majority,
+        goal: Milestones::had_old_entry_on_majority,
     },
     Lesson {
         name: "reads",
         source: "Raft §8, thesis §6.4",
         file: "core/raft/src/node/read_index.rs",
         plan: "",
-        goal: Past::had_two_leaders,
+        goal: Milestones::had_two_leaders,
     },
     Lesson {
         name: "snapshots",
@@ -119,7 +119,7 @@ pub static LESSONS: &[Lesson] = &[
         source: "Raft §6, thesis §4",
         file: "core/src/member/membership.rs",
         plan: "reserve 1\npublishes 1",
-        goal: Past::has_grown,
+        goal: Milestones::has_grown,
     },
     Lesson {
         name: "revisions",
@@ -133,7 +133,7 @@ pub static LESSONS: &[Lesson] = &[
         source: "etcd",
         file: "core/src/watch/mod.rs",
         plan: "",
-        goal: Past::has_resumed_watch,
+        goal: Milestones::has_resumed_watch,
     },
     Lesson {
         name: "leases",
@@ -147,6 +147,6 @@ pub static LESSONS: &[Lesson] = &[
         source: "etcd",
         file: "core/src/lock/mod.rs",
         plan: "seed 34\nmembers 1\nlock-clients 2\nunfenced 1\nduration 20s",
-        goal: Past::was_fenced,
+        goal: Milestones::was_fenced,
     },
 ];

@@ -8,13 +8,13 @@
 //! knows when each message will arrive.
 //!
 //! The API consists of JSON requests and responses ([`Playground::ask`]). The browser passes them
-//! through WebAssembly memory (`border.rs`); tests call it directly.
+//! through WebAssembly memory (`wasm.rs`); tests call it directly.
 
-mod border;
 mod golden;
 mod lessons;
-mod past;
+mod milestones;
 mod session;
+mod wasm;
 
 use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::Micros;
@@ -30,7 +30,7 @@ use session::Session;
 /// A request from the page.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-enum Question {
+enum PageRequest {
     /// Lists the lessons and planted bugs.
     About,
     /// Starts a plan, optionally with a planted bug or for a lesson.
@@ -51,45 +51,46 @@ pub struct Playground(Option<Session>);
 
 impl Playground {
     /// Handles a JSON request and returns a JSON response, which has an `error` field on failure.
-    pub fn ask(&mut self, question: &str) -> String {
-        let question = serde_json::from_str(question).map_err(|why| why.to_string());
-        let answer = question.and_then(|question| self.answer(question));
-        answer.unwrap_or_else(|why| json!({ "error": why })).to_string()
+    pub fn ask(&mut self, request: &str) -> String {
+        let request = serde_json::from_str(request).map_err(|error| error.to_string());
+        let response = request.and_then(|request| self.dispatch(request));
+        response.unwrap_or_else(|error| json!({ "error": error })).to_string()
     }
 
-    fn answer(&mut self, question: Question) -> Result<Value, String> {
-        let nothing = || "no plan is open".to_owned();
-        match question {
-            Question::About => {
+    fn dispatch(&mut self, request: PageRequest) -> Result<Value, String> {
+        let not_open = || "no plan is open".to_owned();
+        match request {
+            PageRequest::About => {
                 let bugs = Bug::all().filter(|_| is_planted());
                 let bugs: Vec<_> = bugs.map(|bug| (bug.name(), bug.about())).collect();
                 Ok(json!({ "cluster": CLUSTER, "lessons": LESSONS, "bugs": bugs }))
             }
-            Question::Open { plan, bug, lesson } => {
+            PageRequest::Open { plan, bug, lesson } => {
                 // Clicks append lines, which may override settings.
-                let plan = Parsed::lenient(&plan).map_err(|why| why.to_string())?.plan;
+                let plan = Parsed::lenient(&plan).map_err(|error| error.to_string())?.plan;
                 let lesson = lesson.map(|name| lessons::find(&name)).transpose()?;
                 let (members, clients) = (plan.settings.machines(), plan.settings.clients);
-                let founders = plan.settings.members;
-                self.0 = Some(Session::new(plan, bug.as_deref().map(find).transpose()?, lesson));
-                Ok(json!({ "members": members, "founders": founders, "clients": clients }))
+                let initial_members = plan.settings.members;
+                self.0 =
+                    Some(Session::new(plan, bug.as_deref().map(find_bug).transpose()?, lesson));
+                Ok(json!({ "members": members, "founders": initial_members, "clients": clients }))
             }
-            Question::Run { to } => Ok(self.0.as_mut().ok_or_else(nothing)?.run(to)),
-            Question::Judge => Ok(self.0.as_ref().ok_or_else(nothing)?.judge()),
-            Question::Draw { seed, bug } => {
-                let bug = bug.as_deref().map(find).transpose()?;
+            PageRequest::Run { to } => Ok(self.0.as_mut().ok_or_else(not_open)?.run(to)),
+            PageRequest::Judge => Ok(self.0.as_ref().ok_or_else(not_open)?.check_history()),
+            PageRequest::Draw { seed, bug } => {
+                let bug = bug.as_deref().map(find_bug).transpose()?;
                 let recorded = || bug?.seed();
                 let seed =
                     seed.or_else(recorded).ok_or("no failing seed is recorded for this bug")?;
                 let plan = Generator::Current.plan(seed, bug).text(Format::V2);
                 Ok(json!({ "seed": seed, "plan": plan }))
             }
-            Question::Transcript { text } => Ok(golden::story(&text)),
+            PageRequest::Transcript { text } => Ok(golden::story(&text)),
         }
     }
 }
 
-fn find(name: &str) -> Result<Bug, String> {
+fn find_bug(name: &str) -> Result<Bug, String> {
     if !is_planted() {
         return Err("this build has no planted bugs".to_owned());
     }

@@ -64,8 +64,8 @@ struct Options {
 fn main() -> ExitCode {
     match build(&Options::parse()) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            eprintln!("error: {why}");
+        Err(error) => {
+            eprintln!("error: {error}");
             ExitCode::from(2)
         }
     }
@@ -73,10 +73,10 @@ fn main() -> ExitCode {
 
 fn build(options: &Options) -> Result<(), Box<dyn Error>> {
     let core =
-        fs::read(&options.core).map_err(|why| format!("{}: {why}", options.core.display()))?;
+        fs::read(&options.core).map_err(|error| format!("{}: {error}", options.core.display()))?;
     let library = json!({
-        "plans": texts(&options.traces, "plan")?,
-        "transcripts": texts(&options.traces, "trace")?,
+        "plans": read_files(&options.traces, "plan")?,
+        "transcripts": read_files(&options.traces, "trace")?,
     "handlers": handlers::excerpts()?,
     });
     // Insert the data last, so that no placeholder is replaced inside it.
@@ -84,8 +84,8 @@ fn build(options: &Options) -> Result<(), Box<dyn Error>> {
         .replace("@STYLE@\n", &STYLES.concat())
         .replace("@WORKER@\n", WORKER)
         .replace("@SCRIPT@\n", &SCRIPTS.concat())
-        .replace("@LIBRARY@", &packed(library.to_string().as_bytes())?)
-        .replace("@CORE@", &packed(&core)?);
+        .replace("@LIBRARY@", &gzip_base64(library.to_string().as_bytes())?)
+        .replace("@CORE@", &gzip_base64(&core)?);
     fs::create_dir_all(&options.out)?;
     let file = options.out.join("index.html");
     fs::write(&file, &page)?;
@@ -94,13 +94,13 @@ fn build(options: &Options) -> Result<(), Box<dyn Error>> {
 }
 
 /// Recursively reads the files with this extension, keyed by file stem.
-fn texts(folder: &Path, extension: &str) -> Result<BTreeMap<String, String>, Box<dyn Error>> {
+fn read_files(folder: &Path, extension: &str) -> Result<BTreeMap<String, String>, Box<dyn Error>> {
     let mut found = BTreeMap::new();
-    let entries = fs::read_dir(folder).map_err(|why| format!("{}: {why}", folder.display()))?;
+    let entries = fs::read_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     for entry in entries {
         let path = entry?.path();
         if path.is_dir() {
-            found.extend(texts(&path, extension)?);
+            found.extend(read_files(&path, extension)?);
         } else if path.extension().is_some_and(|it| it == extension) {
             let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
             found.insert(name, fs::read_to_string(&path)?);
@@ -109,24 +109,24 @@ fn texts(folder: &Path, extension: &str) -> Result<BTreeMap<String, String>, Box
     Ok(found)
 }
 
-fn packed(bytes: &[u8]) -> Result<String, Box<dyn Error>> {
-    let mut packer = GzEncoder::new(Vec::new(), Compression::best());
-    packer.write_all(bytes)?;
-    Ok(BASE64_STANDARD.encode(packer.finish()?))
+fn gzip_base64(bytes: &[u8]) -> Result<String, Box<dyn Error>> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
+    encoder.write_all(bytes)?;
+    Ok(BASE64_STANDARD.encode(encoder.finish()?))
 }
 
 fn serve(port: u16, page: &str) -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
-        .map_err(|why| format!("cannot listen on 127.0.0.1:{port}: {why}"))?;
+        .map_err(|error| format!("cannot listen on 127.0.0.1:{port}: {error}"))?;
     println!("http://{} (press Ctrl-C to stop)", listener.local_addr()?);
     for browser in listener.incoming() {
         // Ignore clients that disconnect early.
-        let _ = browser.and_then(|browser| answer(browser, page));
+        let _ = browser.and_then(|browser| respond(browser, page));
     }
     Ok(())
 }
 
-fn answer(mut browser: TcpStream, page: &str) -> std::io::Result<()> {
+fn respond(mut browser: TcpStream, page: &str) -> std::io::Result<()> {
     browser.set_read_timeout(Some(PATIENCE))?;
     let mut request = String::new();
     let mut lines = BufReader::new(browser.try_clone()?);
@@ -136,8 +136,8 @@ fn answer(mut browser: TcpStream, page: &str) -> std::io::Result<()> {
     while lines.read_line(&mut line)? > 2 {
         line.clear();
     }
-    let asked = request.split(' ').nth(1).unwrap_or_default();
-    let (status, body) = match asked.split(['?', '#']).next() {
+    let target = request.split(' ').nth(1).unwrap_or_default();
+    let (status, body) = match target.split(['?', '#']).next() {
         Some("/" | "/index.html") => ("200 OK", page),
         _ => ("404 Not Found", "Not found. The playground is at /"),
     };

@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::lessons::Lesson;
-use crate::past::Past;
+use crate::milestones::Milestones;
 
 /// A run in progress.
 pub struct Session {
@@ -28,13 +28,13 @@ pub struct Session {
     now: Micros,
     lines: Recorder,
     story: Story,
-    looks: Changes<Look>,
+    views: Changes<Look>,
     states: Changes<RaftState>,
     timers: Changes<Option<ElectionTimer>>,
-    past: Past,
+    milestones: Milestones,
     lesson: Option<&'static Lesson>,
     /// When the lesson's goal was reached.
-    done: Option<Micros>,
+    goal_reached_at: Option<Micros>,
 }
 
 /// One value per member, and the changes that the page has not received yet.
@@ -81,12 +81,12 @@ impl Session {
             now: 0,
             lines,
             story: Story::new(&plan),
-            looks: Changes::new(&plan),
+            views: Changes::new(&plan),
             states: Changes::new(&plan),
             timers: Changes::new(&plan),
-            past: Past::new(&plan),
+            milestones: Milestones::new(&plan),
             lesson,
-            done: None,
+            goal_reached_at: None,
             plan,
             bug,
         }
@@ -108,17 +108,17 @@ impl Session {
                 None => self.end(),
             }
         }
-        let mut news = self.story.news(self.now);
-        news["now"] = self.now.into();
-        news["looks"] = self.looks.take();
-        news["states"] = self.states.take();
-        news["timers"] = self.timers.take();
-        news["done"] = self.done.into();
+        let mut update = self.story.news(self.now);
+        update["now"] = self.now.into();
+        update["looks"] = self.views.take();
+        update["states"] = self.states.take();
+        update["timers"] = self.timers.take();
+        update["done"] = self.goal_reached_at.into();
         if let Some(outcome) = &self.outcome {
-            news["end"] = judgement(&self.plan, outcome);
-            news["end"]["hash"] = format!("{:016x}", outcome.hash).into();
+            update["end"] = judgement(&self.plan, outcome);
+            update["end"]["hash"] = format!("{:016x}", outcome.hash).into();
         }
-        news
+        update
     }
 
     /// Records what the last event changed. Only timers change without a line in the trace.
@@ -131,15 +131,17 @@ impl Session {
             return;
         }
         lines.iter().for_each(|line| self.story.add(line));
-        self.looks.update(self.now, |member| world.look(member));
+        self.views.update(self.now, |member| world.look(member));
         self.states.update(self.now, |member| world.raft_state(member));
-        self.past.note(&self.looks.current, world.counters());
-        self.look_at_task();
+        self.milestones.note(&self.views.current, world.counters());
+        self.check_goal();
     }
 
-    fn look_at_task(&mut self) {
-        if self.done.is_none() && self.lesson.is_some_and(|lesson| (lesson.goal)(&self.past)) {
-            self.done = Some(self.now);
+    fn check_goal(&mut self) {
+        if self.goal_reached_at.is_none()
+            && self.lesson.is_some_and(|lesson| (lesson.goal)(&self.milestones))
+        {
+            self.goal_reached_at = Some(self.now);
         }
     }
 
@@ -147,13 +149,13 @@ impl Session {
         let Some(steps) = self.steps.take() else { return };
         let outcome = steps.close();
         self.lines.take().iter().for_each(|line| self.story.add(line));
-        self.past.end(&outcome);
-        self.look_at_task();
+        self.milestones.end(&outcome);
+        self.check_goal();
         self.outcome = Some(outcome);
     }
 
     /// Checks the client history so far, and returns the verdict.
-    pub fn judge(&self) -> Value {
+    pub fn check_history(&self) -> Value {
         if let Some(outcome) = &self.outcome {
             return judgement(&self.plan, outcome);
         }

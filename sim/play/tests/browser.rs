@@ -37,7 +37,8 @@ fn lessons_are_done_by_clicks() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), Into::into);
     let file = target.join("play/index.html");
-    let page = fs::read_to_string(&file).unwrap_or_else(|why| panic!("{}: {why}", file.display()));
+    let page =
+        fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     assert!(page.len() < 2_000_000, "{} bytes are too many to load", page.len());
     let script = format!(
         "<script>{}{}</script></body>",
@@ -77,8 +78,8 @@ fn lessons_are_done_by_clicks() {
     assert!(broken.starts_with("Violation of"), "a lock without fencing: {broken}");
     let found = results["bug"]["verdict"].as_str().unwrap_or_default();
     // Two checkers detect it. Which one reports first depends on the browser's frame timing.
-    let by = ["Violation of linearizability", "Violation of an answer holds"];
-    assert!(by.iter().any(|judge| found.starts_with(judge)), "a planted bug: {found}");
+    let prefixes = ["Violation of linearizability", "Violation of an answer holds"];
+    assert!(prefixes.iter().any(|prefix| found.starts_with(prefix)), "a planted bug: {found}");
     assert!(results["bug"]["now"].as_f64().is_some_and(|now| now < 20e6), "the page stops at once");
     assert_eq!(results["undo"], 1);
     assert_eq!(results["link"], true);
@@ -113,11 +114,11 @@ fn results_of(page: &str) -> Value {
         }
         let mut body = vec![0; length];
         lines.read_exact(&mut body).expect("the whole body");
-        let answer = if request.starts_with("GET / ") { page } else { "" };
+        let response = if request.starts_with("GET / ") { page } else { "" };
         let head =
             "HTTP/1.1 200 OK\r\nContent-Type: text/html; charset=utf-8\r\nConnection: close\r\n";
         // The browser may have closed the connection already.
-        let _ = write!(browser, "{head}Content-Length: {}\r\n\r\n{answer}", answer.len());
+        let _ = write!(browser, "{head}Content-Length: {}\r\n\r\n{response}", response.len());
         if request.starts_with("POST /results") {
             return serde_json::from_slice(&body).expect("the page sends JSON");
         }

@@ -60,35 +60,35 @@ const SOLUTIONS: &[(&str, &str)] = &[
 ];
 
 /// How long to simulate at first, in microseconds. The faults are over by then.
-const LONG: u64 = 25_000_000;
+const RUN_TIME: u64 = 25_000_000;
 
-fn ask(playground: &mut Playground, question: &Value) -> Value {
-    let answer = playground.ask(&question.to_string());
-    serde_json::from_str(&answer).expect("an answer is JSON")
+fn send(playground: &mut Playground, request: &Value) -> Value {
+    let response = playground.ask(&request.to_string());
+    serde_json::from_str(&response).expect("an answer is JSON")
 }
 
 #[test]
-fn the_task_of_each_lesson_can_be_done() {
-    let mut undone = Vec::new();
+fn every_lesson_is_solvable() {
+    let mut unsolved = Vec::new();
     for (lesson, (name, solution)) in LESSONS.iter().zip(SOLUTIONS) {
         assert_eq!(lesson.name, *name);
         let mut playground = Playground::default();
         let mut done = |more: &str| {
             let plan = format!("{CLUSTER}{}\n{more}\nduration 20s\n", lesson.plan);
-            let opened = ask(&mut playground, &json!({"open": {"plan": plan, "lesson": name}}));
+            let opened = send(&mut playground, &json!({"open": {"plan": plan, "lesson": name}}));
             assert_eq!(opened["error"], Value::Null, "{name}");
-            let mut news = ask(&mut playground, &json!({"run": {"to": LONG}}));
-            if news["end"].is_null() {
-                news = ask(&mut playground, &json!({"run": {"to": 10 * LONG}}));
+            let mut update = send(&mut playground, &json!({"run": {"to": RUN_TIME}}));
+            if update["end"].is_null() {
+                update = send(&mut playground, &json!({"run": {"to": 10 * RUN_TIME}}));
             }
-            (news["done"].clone(), news["end"]["verdict"].clone())
+            (update["done"].clone(), update["end"]["verdict"].clone())
         };
         let (before, _) = done("");
         let (after, verdict) = done(solution);
         println!("{name}: {before} {after} {verdict}");
         if !before.is_null() || after.is_null() || !verdict.is_null() {
-            undone.push(name);
+            unsolved.push(name);
         }
     }
-    assert!(undone.is_empty(), "{undone:?}");
+    assert!(unsolved.is_empty(), "{unsolved:?}");
 }

@@ -30,10 +30,10 @@ impl Reached {
     pub fn take_up(&mut self) -> usize {
         self.0.resize(counters().len(), 0);
         let mut new = 0;
-        take_moved(|at, count| {
-            let extent = extent(count);
-            new += usize::from(self.0[at] & extent == 0);
-            self.0[at] |= extent;
+        drain_counters(|at, count| {
+            let bit = bucket(count);
+            new += usize::from(self.0[at] & bit == 0);
+            self.0[at] |= bit;
         });
         new
     }
@@ -52,13 +52,13 @@ impl Reached {
     /// Returns whether a counter was hit. Counters are indexed as in [`places`].
     #[must_use]
     pub fn has(&self, counter: usize) -> bool {
-        self.0.get(counter).is_some_and(|extents| *extents != 0)
+        self.0.get(counter).is_some_and(|buckets| *buckets != 0)
     }
 
     /// Returns the number of counters that were hit.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.iter().filter(|extents| **extents != 0).count()
+        self.0.iter().filter(|buckets| **buckets != 0).count()
     }
 
     /// Returns whether no counter was hit.
@@ -78,7 +78,7 @@ pub fn is_counting() -> bool {
 /// for code that the linker discarded.
 #[must_use]
 pub fn places() -> Vec<usize> {
-    let Range { start, end } = PLACES.range();
+    let Range { start, end } = ADDRESSES.range();
     // Each entry has a second word, which flags function entry points.
     let words = (end - start) / size_of::<usize>();
     if words == 0 {
@@ -86,11 +86,11 @@ pub fn places() -> Vec<usize> {
     }
     // SAFETY: the linker's table of constants, which was given to `__sanitizer_cov_pcs_init`.
     let table = unsafe { std::slice::from_raw_parts(start as *const usize, words) };
-    table.iter().step_by(2).map(|place| place.saturating_sub(begin())).collect()
+    table.iter().step_by(2).map(|address| address.saturating_sub(load_address())).collect()
 }
 
 /// Returns the address at which the binary is loaded.
-fn begin() -> usize {
+fn load_address() -> usize {
     #[cfg(reached)]
     {
         unsafe extern "C" {
@@ -104,13 +104,13 @@ fn begin() -> usize {
 }
 
 fn reset() {
-    take_moved(|_, _| {});
+    drain_counters(|_, _| {});
 }
 
 /// Passes each nonzero counter to `each`, and resets it.
-fn take_moved(mut each: impl FnMut(usize, u8)) {
+fn drain_counters(mut each: impl FnMut(usize, u8)) {
     let counters = counters();
-    let mut look = |range: Range<usize>| {
+    let mut scan = |range: Range<usize>| {
         for at in range {
             let count = counters[at].load(Relaxed);
             if count != 0 {
@@ -122,16 +122,16 @@ fn take_moved(mut each: impl FnMut(usize, u8)) {
     // Nearly all counters are zero, so scan eight at a time.
     // SAFETY: eight atomic bytes are an atomic word, if it is aligned.
     let (before, words, after) = unsafe { counters.align_to::<AtomicU64>() };
-    look(0..before.len());
+    scan(0..before.len());
     for (n, _) in words.iter().enumerate().filter(|(_, word)| word.load(Relaxed) != 0) {
         let at = before.len() + n * 8;
-        look(at..at + 8);
+        scan(at..at + 8);
     }
-    look(counters.len() - after.len()..counters.len());
+    scan(counters.len() - after.len()..counters.len());
 }
 
 /// Maps a hit count to the bit of its bucket.
-fn extent(count: u8) -> u8 {
+fn bucket(count: u8) -> u8 {
     match count {
         0 => 0,
         1 => 1,
@@ -157,7 +157,7 @@ fn counters() -> &'static [AtomicU8] {
 }
 
 static COUNTERS: Table = Table::new();
-static PLACES: Table = Table::new();
+static ADDRESSES: Table = Table::new();
 
 /// The bounds of a linker-generated table. Every object file reports the same bounds.
 struct Table {
@@ -190,5 +190,5 @@ extern "C" fn __sanitizer_cov_8bit_counters_init(start: *mut u8, end: *mut u8) {
 #[cfg(reached)]
 #[unsafe(no_mangle)]
 extern "C" fn __sanitizer_cov_pcs_init(start: *const usize, end: *const usize) {
-    PLACES.set(start.addr(), end.addr());
+    ADDRESSES.set(start.addr(), end.addr());
 }

@@ -11,7 +11,7 @@ use std::cell::Cell;
 
 thread_local! {
     static IN_USE: Cell<isize> = const { Cell::new(0) };
-    static MOST: Cell<isize> = const { Cell::new(0) };
+    static PEAK: Cell<isize> = const { Cell::new(0) };
 }
 
 /// Wraps an allocator to count the bytes in use.
@@ -24,18 +24,18 @@ impl Memory {
 }
 
 /// Runs `run`, and returns its peak additional memory in bytes and its result.
-pub(crate) fn during<T>(run: impl FnOnce() -> T) -> (usize, T) {
+pub(crate) fn measure_peak<T>(run: impl FnOnce() -> T) -> (usize, T) {
     let before = IN_USE.get();
-    MOST.set(before);
+    PEAK.set(before);
     let result = run();
-    (usize::try_from(MOST.get() - before).unwrap_or(0), result)
+    (usize::try_from(PEAK.get() - before).unwrap_or(0), result)
 }
 
-fn count(taken: usize, returned: usize) {
+fn count(allocated: usize, freed: usize) {
     // An exiting thread may still free memory, which is no longer counted.
     let _ = IN_USE.try_with(|in_use| {
-        in_use.set(in_use.get().wrapping_add_unsigned(taken).wrapping_sub_unsigned(returned));
-        let _ = MOST.try_with(|most| most.set(most.get().max(in_use.get())));
+        in_use.set(in_use.get().wrapping_add_unsigned(allocated).wrapping_sub_unsigned(freed));
+        let _ = PEAK.try_with(|peak| peak.set(peak.get().max(in_use.get())));
     });
 }
 
@@ -52,13 +52,13 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Memory<A> {
         unsafe { self.0.alloc_zeroed(layout) }
     }
 
-    unsafe fn dealloc(&self, place: *mut u8, layout: Layout) {
+    unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
         count(0, layout.size());
-        unsafe { self.0.dealloc(place, layout) }
+        unsafe { self.0.dealloc(ptr, layout) }
     }
 
-    unsafe fn realloc(&self, place: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+    unsafe fn realloc(&self, ptr: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         count(size, layout.size());
-        unsafe { self.0.realloc(place, layout, size) }
+        unsafe { self.0.realloc(ptr, layout, size) }
     }
 }

@@ -55,15 +55,15 @@ counters! {
     /// Messages that a fault delayed.
     Delayed = "messages delayed",
     /// Messages that were not sent because of a network partition.
-    CutOff = "messages cut off",
+    DroppedByPartition = "messages cut off",
     /// Messages in flight that a partition dropped.
-    CutInFlight = "messages cut in flight",
+    PartitionedInFlight = "messages cut in flight",
     /// Network partitions, in one or both directions.
-    Cuts = "cuts",
+    Partitions = "cuts",
     /// Partitions in one direction only.
-    OneWayCuts = "one-way cuts",
+    OneWayPartitions = "one-way cuts",
     /// Partitions in which some member can reach both sides.
-    PartialCuts = "partial cuts",
+    PartialPartitions = "partial cuts",
     /// Peer connections that were dialed and accepted.
     Dialled = "connections dialled",
     /// Attempts to dial a member that accepts no connections.
@@ -77,11 +77,11 @@ counters! {
     /// Messages that were not sent because there was no connection.
     Unconnected = "messages unconnected",
     /// Messages sent over a connection that the receiver had opened.
-    OverPeers = "messages over peer's own",
+    SentOverInbound = "messages over peer's own",
     /// Members that reported that a peer does not dial them.
-    OneWayTold = "one-way dialling told",
+    OneWayWarnings = "one-way dialling told",
     /// Messages that were dropped because the inbox of the member was full.
-    Unheard = "messages without room",
+    InboxOverflows = "messages without room",
     /// Connections without a handshake that were closed to admit new ones.
     SilentReplaced = "silent connections replaced",
     /// Processes that were killed.
@@ -89,7 +89,7 @@ counters! {
     /// Machines that lost power.
     PowerLosses = "power losses",
     /// Disk steps after which a hypothetical power loss was checked.
-    ImaginedOutages = "imagined power losses",
+    PowerLossChecks = "imagined power losses",
     /// Graceful shutdowns.
     Stops = "orderly stops",
     /// Graceful shutdowns in which a leader transferred leadership first.
@@ -109,11 +109,11 @@ counters! {
     /// WAL segments that were started.
     Segments = "segments begun",
     /// Attempts to preallocate a WAL segment.
-    SegmentsAhead = "segments made ahead",
+    SegmentsPreallocated = "segments made ahead",
     /// Preallocations that failed because the disk was full.
-    SegmentsNotMade = "segments without room",
+    PreallocationFailures = "segments without room",
     /// Writes that waited for a preallocation.
-    PlansHeldUp = "writes held up by a segment",
+    PreallocationWaits = "writes held up by a segment",
     /// WAL segments that were removed.
     SegmentsRemoved = "segments removed",
     /// Crashes that rolled a backend back to an earlier batch.
@@ -129,17 +129,17 @@ counters! {
     /// Processes that exited because there was no disk space for a new file.
     FullDisks = "full disks",
     /// Bits that were flipped in a file at rest.
-    BitsRotten = "bits rotten",
+    BitsFlipped = "bits rotten",
     /// Members that lost their WAL, and nothing else.
-    LogsLost = "logs lost",
+    WalsLost = "logs lost",
     /// Startups that detected corruption.
-    RotFound = "rot found",
+    CorruptionDetected = "rot found",
     /// Corrupted WALs that were repaired.
-    LogsMended = "logs mended",
+    WalsRepaired = "logs mended",
     /// Repairs that lost entries which the member had acknowledged.
     EntriesLost = "logs mended with a loss",
     /// Corrupted WALs that could not be repaired, so that the member stayed down.
-    LogsBeyondRepair = "logs beyond repair",
+    WalsUnrepairable = "logs beyond repair",
     /// Data directories that were lost.
     DirectoriesLost = "directories lost",
     /// Backends that were lost while the WAL stayed intact.
@@ -147,9 +147,9 @@ counters! {
     /// Lost backends that were replaced from another member.
     StoresReplaced = "key spaces replaced",
     /// Data directories that were replaced by an older copy.
-    CopiesBroughtBack = "older copies brought back",
+    OldCopiesRestored = "older copies brought back",
     /// Members that were rejected because their data directory had been replaced.
-    DirectoriesRefused = "directories refused",
+    DirectoriesRejected = "directories refused",
     /// Members that joined with a new data directory.
     Joins = "members joined",
     /// Clocks that jumped.
@@ -157,27 +157,27 @@ counters! {
     /// Clocks that ran too fast or too slow, or stood still.
     ClockDrifts = "clock drifts",
     /// Faults that were triggered at a specific point in the protocol.
-    AimedFaults = "aimed faults",
+    TriggeredFaults = "aimed faults",
     /// Client calls.
     Calls = "calls",
     /// Calls that succeeded.
-    Answered = "calls answered",
+    Responses = "calls answered",
     /// Calls that were rejected without effect.
-    Refused = "calls refused",
+    Rejections = "calls refused",
     /// Calls whose outcome is unknown to the client.
     Unknown = "unknown outcomes",
     /// Calls that timed out on a member.
-    GivenUp = "calls given up by members",
+    Timeouts = "calls given up by members",
     /// Timed-out calls that certainly never left the member.
     NeverProposed = "calls never proposed",
     /// Clusters that stabilized after the faults, so that their leader must not change.
     Settled = "clusters settled",
     /// Calls that had to succeed, because no fault could explain a failure.
-    JudgedCalls = "calls that must succeed",
+    RequiredCalls = "calls that must succeed",
     /// Checked reads that used every field of a range request.
     FieldReads = "reads with every field",
     /// Responses that were checked against the state at the time of their request.
-    AnswersJudged = "answers held against their questions",
+    ResponsesChecked = "answers held against their questions",
     /// Checked lease expirations under a leader other than the one that granted the lease.
     LeaseGraces = "leases ended by a later leader",
     /// Faults on one follower that must not affect the other members.
@@ -185,11 +185,11 @@ counters! {
     /// Calls that waited until their member was ready.
     EarlyCalls = "calls before the member was ready",
     /// Calls that were rejected because too many were waiting.
-    Crowded = "calls refused for lack of room",
+    Overloads = "calls refused for lack of room",
     /// Operator requests and health checks that got a response.
     Observed = "looks at members",
     /// Invalid requests that were rejected with the right error.
-    NonsenseRefused = "nonsense refused",
+    InvalidRequests = "nonsense refused",
     /// Reads at an old revision.
     OldReads = "reads at old revisions",
     /// Serializable reads that showed an older revision than some client had seen.
@@ -199,17 +199,17 @@ counters! {
     /// Pages of streamed ranges, excluding the last of each.
     StreamedPages = "pages streamed",
     /// Clients that moved to another member.
-    Moves = "clients moved",
+    ClientFailovers = "clients moved",
     /// Snapshots that a leader began to send.
     SnapshotsBegun = "snapshots begun",
     /// Snapshot chunks that were captured.
-    SnapshotParts = "snapshot parts",
+    SnapshotChunks = "snapshot parts",
     /// Followers that had to catch up while others wrote, after the faults.
     Races = "races to catch up",
     /// Snapshot chunks that were corrupted before they were sent.
-    SnapshotsSpoilt = "snapshot parts spoilt",
+    ChunksCorrupted = "snapshot parts spoilt",
     /// Snapshot chunks that were rejected because the disk was full.
-    SnapshotsWithoutRoom = "snapshot parts without room",
+    ChunksWithoutSpace = "snapshot parts without room",
     /// Snapshots that replaced the store of a follower.
     SnapshotsInstalled = "snapshots installed",
     /// Restarts that finished the installation of a snapshot after a crash.
@@ -227,7 +227,7 @@ counters! {
     /// Compactions that changed the compact revision.
     Compactions = "compactions",
     /// Of these, compactions at a revision that deleted a key.
-    TombstonesAtMark = "tombstones at the mark",
+    TombstonesAtCompaction = "tombstones at the mark",
     /// Steps in which compacted history was removed.
     SweepSteps = "sweep steps",
     /// Rows that were removed.
@@ -239,7 +239,7 @@ counters! {
     /// Key-values that were read back from the backend.
     HistoryReads = "history reads",
     /// Crashes between two steps of removing compacted history.
-    SweepsCut = "sweeps cut by crash",
+    SweepsInterrupted = "sweeps cut by crash",
     /// Leases that were granted.
     LeasesGranted = "leases granted",
     /// Renewals that were acknowledged.
@@ -257,7 +257,7 @@ counters! {
     /// Watches that clients requested.
     Watches = "watches",
     /// Watches that were rejected.
-    WatchesRefused = "watches refused",
+    WatchesRejected = "watches refused",
     /// Watches that were started again after their stream had broken.
     WatchesResumed = "watches resumed",
     /// Events that reached a client.
@@ -279,9 +279,9 @@ counters! {
     /// Events that a watcher had to get.
     EventsRequired = "watch events required",
     /// Events whose create revision and version were checked.
-    BirthsChecked = "watch births checked",
+    CreationsChecked = "watch births checked",
     /// Events whose `prev_kv` was checked.
-    PairsBefore = "watch pairs before checked",
+    PrevKvsChecked = "watch pairs before checked",
     /// Lease removals that were checked against the TTL.
     LeaseEndsTimed = "lease ends timed",
     /// Renewals that were checked against the lease's removal.
@@ -291,15 +291,15 @@ counters! {
     /// Lease removals whose deleted keys were checked.
     LeaseRemovals = "lease removals checked",
     /// Changes of users and roles.
-    RightsChanged = "rights changed",
+    PermissionsChanged = "rights changed",
     /// Responses about users, roles and permissions.
-    RolesTold = "users and roles told",
+    AuthQueries = "users and roles told",
     /// Clients that authenticated.
-    LogIns = "log-ins",
+    Authentications = "log-ins",
     /// Passwords that were wrong.
     WrongPasswords = "passwords wrong",
     /// Commands that were rejected at apply, in plans with users.
-    CommandsRefused = "commands of users refused",
+    CommandsDenied = "commands of users refused",
     /// Watchers that were rejected or canceled for lack of a permission.
     WatchersDenied = "watchers denied",
     /// Alarms that were raised or disarmed.
@@ -315,7 +315,7 @@ counters! {
     /// Members that exited because they were removed.
     MembersRemoved = "members removed",
     /// Responses that arrived after the requesting process had restarted.
-    LateAnswers = "answers to an earlier process",
+    LateResponses = "answers to an earlier process",
     /// Members that were removed, and were started again.
     RemovedStarted = "removed members started",
     /// Locks that were granted, and elections won.
@@ -323,7 +323,7 @@ counters! {
     /// Calls that waited for a lock.
     LocksAwaited = "locks waited for",
     /// Lock calls that their client abandoned.
-    LocksGivenUp = "locks given up",
+    LocksAbandoned = "locks given up",
     /// Holders of a lock that were paused.
     HoldersPaused = "holders paused",
     /// Writes under a lock that were checked against the next holder.
@@ -333,13 +333,13 @@ counters! {
     /// Events on v2 keys.
     V2Events = "events of API version 2",
     /// Reads of v2 keys, and polls for their events.
-    V2Answers = "looks by API version 2",
+    V2Reads = "looks by API version 2",
     /// Committed changes to the set of voters.
     VotersChanged = "changes of voters",
     /// Entries that changed the cluster version.
     VersionsChanged = "changes of the version",
     /// Processes that exited because their release was too old for the cluster.
-    ReleasesRefused = "releases refused",
+    ReleasesRejected = "releases refused",
     /// Undecided histories that were rechecked with the outcomes from the Raft log.
     Revealed = "histories told more",
     /// Histories that the WGL checker also accepted.
@@ -391,7 +391,7 @@ impl Counter {
     pub const OF_LOCKS: [Self; 6] = [
         Self::LocksGranted,
         Self::LocksAwaited,
-        Self::LocksGivenUp,
+        Self::LocksAbandoned,
         Self::HoldersPaused,
         Self::FencedWrites,
         Self::LeadersObserved,
@@ -413,19 +413,19 @@ impl Default for Counters {
 
 impl Counters {
     /// Increments a counter.
-    pub fn count(&mut self, what: Counter) {
-        self.add(what, 1);
+    pub fn count(&mut self, counter: Counter) {
+        self.add(counter, 1);
     }
 
     /// Adds `times` to a counter.
-    pub fn add(&mut self, what: Counter, times: u64) {
-        self.counts[what as usize] += times;
+    pub fn add(&mut self, counter: Counter, times: u64) {
+        self.counts[counter as usize] += times;
     }
 
     /// Returns the value of a counter.
     #[must_use]
-    pub fn get(&self, what: Counter) -> u64 {
-        self.counts[what as usize]
+    pub fn get(&self, counter: Counter) -> u64 {
+        self.counts[counter as usize]
     }
 
     /// Adds the counts of other runs.
@@ -446,15 +446,16 @@ impl Counters {
     /// use.
     #[must_use]
     pub fn missing(&self) -> Vec<Counter> {
-        let drawn = Counter::ALL.iter().copied().filter(|what| !Counter::OF_LOCKS.contains(what));
-        drawn.filter(|what| self.get(*what) == 0).collect()
+        let drawn =
+            Counter::ALL.iter().copied().filter(|counter| !Counter::OF_LOCKS.contains(counter));
+        drawn.filter(|counter| self.get(*counter) == 0).collect()
     }
 }
 
 impl fmt::Display for Counters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for what in Counter::ALL {
-            writeln!(f, "  {:<26}{:>12}", what.name(), self.get(*what))?;
+        for counter in Counter::ALL {
+            writeln!(f, "  {:<26}{:>12}", counter.name(), self.get(*counter))?;
         }
         Ok(())
     }

@@ -11,24 +11,24 @@
 /// Removes elements from `items` until no single one can be removed. `fails` reports whether a run
 /// with the given elements still fails.
 pub(crate) fn ddmin<T: Clone>(items: Vec<T>, mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
-    let mut left = items;
-    let mut group = left.len();
-    while group > 0 && !left.is_empty() {
-        let before = left.len();
+    let mut remaining = items;
+    let mut group = remaining.len();
+    while group > 0 && !remaining.is_empty() {
+        let before = remaining.len();
         // Start at the end, because late elements are rarely the cause.
-        let mut end = left.len();
+        let mut end = remaining.len();
         while end > 0 {
             let start = end.saturating_sub(group);
-            let rest = [&left[..start], &left[end..]].concat();
+            let rest = [&remaining[..start], &remaining[end..]].concat();
             if fails(&rest) {
-                left = rest;
+                remaining = rest;
             }
             end = start;
         }
-        let again = group == 1 && left.len() < before;
-        group = if again { 1 } else { group.min(left.len()) / 2 };
+        let again = group == 1 && remaining.len() < before;
+        group = if again { 1 } else { group.min(remaining.len()) / 2 };
     }
-    left
+    remaining
 }
 
 #[cfg(test)]
@@ -38,27 +38,27 @@ mod tests {
     /// Minimizes `0..100` when the failure requires all of `needed`. Also returns the number of
     /// runs.
     fn reduced(needed: &[u32]) -> (Vec<u32>, usize) {
-        let mut asked = 0;
-        let left = ddmin((0..100).collect(), |rest| {
-            asked += 1;
+        let mut runs = 0;
+        let remaining = ddmin((0..100).collect(), |rest| {
+            runs += 1;
             needed.iter().all(|each| rest.contains(each))
         });
-        (left, asked)
+        (remaining, runs)
     }
 
     #[test]
-    fn what_is_needed_is_left_and_nothing_else() {
+    fn exactly_the_needed_elements_remain() {
         for needed in [&[][..], &[0], &[99], &[3, 4], &[0, 50, 99], &[7, 21, 22, 23, 80, 81]] {
-            let (left, asked) = reduced(needed);
-            assert_eq!(left, needed);
-            assert!(asked <= 20 + 16 * needed.len(), "{asked} runs for {needed:?}");
+            let (remaining, runs) = reduced(needed);
+            assert_eq!(remaining, needed);
+            assert!(runs <= 20 + 16 * needed.len(), "{runs} runs for {needed:?}");
         }
     }
 
     #[test]
-    fn things_that_need_each_other_go_together() {
+    fn interdependent_elements_are_removed_together() {
         // Only lists of even length fail, so no element can be removed alone.
-        let whole = |rest: &[u32]| rest.len().is_multiple_of(2);
-        assert_eq!(ddmin((0..8).collect(), whole), Vec::<u32>::new());
+        let is_even = |rest: &[u32]| rest.len().is_multiple_of(2);
+        assert_eq!(ddmin((0..8).collect(), is_even), Vec::<u32>::new());
     }
 }

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fates_are_fixed_for_ever() {
+    fn the_seed_and_key_determine_the_value() {
         let fate = Fate::new(1, "link").of(2).of(3);
         assert_eq!(fate, Fate::new(1, "link").of(2).of(3));
         assert_ne!(fate, Fate::new(1, "link").of(3).of(2));
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_kept() {
+    fn events_happen_at_the_given_rate() {
         let hits = (0..10_000).filter(|n| Fate::new(7, "t").of(*n).happens(300_000)).count();
         assert!((2_850..3_150).contains(&hits), "{hits} of 10,000 at 30 %");
         assert!(!Fate::new(7, "t").happens(0));

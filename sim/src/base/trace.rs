@@ -34,22 +34,22 @@ impl Trace {
     }
 
     /// Adds a line.
-    pub fn event(&mut self, now: Micros, what: fmt::Arguments<'_>) {
+    pub fn event(&mut self, now: Micros, text: fmt::Arguments<'_>) {
         self.lines += 1;
         self.fold(&now.to_le_bytes());
         // Writing into a hash or a string cannot fail.
-        let _ = fmt::Write::write_fmt(self, what);
-        self.show(now);
+        let _ = fmt::Write::write_fmt(self, text);
+        self.emit(now);
     }
 
     /// Adds a line, but hashes only `numbers`. They must cover everything in it that earlier lines
     /// do not imply.
-    pub fn numbers(&mut self, now: Micros, numbers: &[u64], what: fmt::Arguments<'_>) {
+    pub fn numbers(&mut self, now: Micros, numbers: &[u64], text: fmt::Arguments<'_>) {
         self.lines += 1;
         self.hash = numbers.iter().fold(mix(self.hash ^ now), |hash, number| mix(hash ^ number));
         if self.reader.is_some() {
-            let _ = fmt::Write::write_fmt(&mut self.line, what);
-            self.show(now);
+            let _ = fmt::Write::write_fmt(&mut self.line, text);
+            self.emit(now);
         }
     }
 
@@ -59,10 +59,10 @@ impl Trace {
         self.fold(&now.to_le_bytes());
         self.fold(hashed.as_bytes());
         line.clone_into(&mut self.line);
-        self.show(now);
+        self.emit(now);
     }
 
-    fn show(&mut self, now: Micros) {
+    fn emit(&mut self, now: Micros) {
         if let Some(reader) = &mut self.reader {
             reader(&format!("{:>4}.{:06} {}", now / 1_000_000, now % 1_000_000, self.line));
             self.line.clear();

@@ -19,10 +19,10 @@ use crate::base::cpu_time::processor_time;
 use crate::base::violation::{Invariant, Violation};
 
 /// The longest steps are the history checkers, whose budgets run out far sooner.
-const PATIENCE: u32 = 30;
+const TIMEOUT_SECONDS: u32 = 30;
 
 /// The maximum number of consecutive polls to skip.
-const SKIPPED: u32 = 59;
+const MAX_SKIPPED_POLLS: u32 = 59;
 
 static RUNS: Mutex<Vec<Watched>> = Mutex::new(Vec::new());
 
@@ -43,29 +43,29 @@ struct Watched {
     report: Weak<Report>,
     steps: Arc<AtomicU64>,
     /// The step count at the last poll.
-    seen: u64,
-    still: u32,
+    last_steps: u64,
+    stalled_polls: u32,
 }
 
 /// The CPU time at the last poll, and the number of polls skipped since.
 #[derive(Default)]
-struct Looked {
-    used: Duration,
+struct LastPoll {
+    cpu_time: Duration,
     skipped: u32,
 }
 
 /// Starts monitoring the run on the current thread.
 pub fn watch(report: impl Fn(Violation) -> String + Send + Sync + 'static) -> Guard {
-    static BEGUN: Once = Once::new();
+    static STARTED: Once = Once::new();
     // On platforms without threads, there is no watchdog.
-    BEGUN.call_once(|| drop(thread::Builder::new().spawn(keep_watch)));
+    STARTED.call_once(|| drop(thread::Builder::new().spawn(run_watchdog)));
     let report: Arc<Report> = Arc::new(report);
     RUNS.lock().unwrap_or_else(PoisonError::into_inner).push(Watched::new(&report));
     Guard { _report: report }
 }
 
 /// Wraps `work` for another thread, so that its steps count toward the current thread's run.
-pub fn elsewhere<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
+pub fn share_step_counter<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let steps = STEPS.with_borrow(Arc::clone);
     move || {
         STEPS.set(steps);
@@ -78,12 +78,12 @@ pub fn step() {
     STEPS.with_borrow(|steps| steps.store(steps.load(Ordering::Relaxed) + 1, Ordering::Relaxed));
 }
 
-fn keep_watch() {
-    let mut looked = Looked::default();
+fn run_watchdog() {
+    let mut last_poll = LastPoll::default();
     loop {
         thread::sleep(Duration::from_secs(1));
         let mut runs = RUNS.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(report) = look(&mut runs, &mut looked, processor_time()) {
+        if let Some(report) = poll(&mut runs, &mut last_poll, processor_time()) {
             // Bypass the test harness's output capture, which would be lost on exit.
             let _ = writeln!(io::stdout(), "{report}");
             process::exit(1);
@@ -93,30 +93,37 @@ fn keep_watch() {
 
 /// Polls all runs, unless too little CPU time has passed since the last poll. Returns the report of
 /// a stuck run.
-fn look(runs: &mut Vec<Watched>, looked: &mut Looked, used: Option<Duration>) -> Option<String> {
+fn poll(
+    runs: &mut Vec<Watched>,
+    last_poll: &mut LastPoll,
+    cpu_time: Option<Duration>,
+) -> Option<String> {
     runs.retain(|run| run.report.strong_count() > 0);
-    let due = looked.used + Duration::from_secs(runs.len() as u64);
-    if used.is_some_and(|used| used < due) && looked.skipped < SKIPPED {
-        looked.skipped += 1;
+    let due = last_poll.cpu_time + Duration::from_secs(runs.len() as u64);
+    if cpu_time.is_some_and(|cpu_time| cpu_time < due) && last_poll.skipped < MAX_SKIPPED_POLLS {
+        last_poll.skipped += 1;
         return None;
     }
-    *looked = Looked { used: used.unwrap_or_default(), skipped: 0 };
+    *last_poll = LastPoll { cpu_time: cpu_time.unwrap_or_default(), skipped: 0 };
     for run in runs.iter_mut() {
         let steps = run.steps.load(Ordering::Relaxed);
-        run.still = if steps == run.seen { run.still + 1 } else { 0 };
-        run.seen = steps;
+        run.stalled_polls = if steps == run.last_steps { run.stalled_polls + 1 } else { 0 };
+        run.last_steps = steps;
     }
-    let report =
-        runs.iter().filter(|run| run.still >= PATIENCE).find_map(|run| run.report.upgrade())?;
-    let what = format!("a step has not finished after {PATIENCE} s: probably an infinite loop");
+    let report = runs
+        .iter()
+        .filter(|run| run.stalled_polls >= TIMEOUT_SECONDS)
+        .find_map(|run| run.report.upgrade())?;
+    let what =
+        format!("a step has not finished after {TIMEOUT_SECONDS} s: probably an infinite loop");
     Some(report(Violation::new(Invariant::Liveness, what)))
 }
 
 impl Watched {
     fn new(report: &Arc<Report>) -> Self {
         let steps = STEPS.with_borrow(Arc::clone);
-        let seen = steps.load(Ordering::Relaxed);
-        Self { report: Arc::downgrade(report), steps, seen, still: 0 }
+        let last_steps = steps.load(Ordering::Relaxed);
+        Self { report: Arc::downgrade(report), steps, last_steps, stalled_polls: 0 }
     }
 }
 
@@ -125,31 +132,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_run_that_stands_still_for_long_and_has_not_ended_is_named() {
+    fn only_an_unfinished_run_without_progress_is_reported() {
         let report: Arc<Report> = Arc::new(|violation| violation.what);
         let mut runs = vec![Watched::new(&report)];
-        let mut is_named =
-            |looks| (0..looks).any(|_| look(&mut runs, &mut Looked::default(), None).is_some());
-        assert!(!is_named(PATIENCE - 1));
+        let mut is_reported =
+            |polls| (0..polls).any(|_| poll(&mut runs, &mut LastPoll::default(), None).is_some());
+        assert!(!is_reported(TIMEOUT_SECONDS - 1));
         step();
-        assert!(!is_named(PATIENCE));
-        thread::spawn(elsewhere(step)).join().unwrap();
-        assert!(!is_named(PATIENCE));
-        assert!(is_named(1));
+        assert!(!is_reported(TIMEOUT_SECONDS));
+        thread::spawn(share_step_counter(step)).join().unwrap();
+        assert!(!is_reported(TIMEOUT_SECONDS));
+        assert!(is_reported(1));
         drop(report);
-        assert!(!is_named(1));
+        assert!(!is_reported(1));
         assert!(runs.is_empty());
     }
 
     #[test]
-    fn a_run_that_gets_less_of_a_processor_has_longer_but_not_for_ever() {
+    fn a_starved_run_gets_a_longer_but_finite_timeout() {
         let report: Arc<Report> = Arc::new(|violation| violation.what);
         for (percent, times) in [(100, 1), (5, 20), (0, 60)] {
-            let (mut runs, mut looked) = (vec![Watched::new(&report)], Looked::default());
-            let used = |second| Some(Duration::from_millis(10 * percent) * second);
-            let named =
-                (1..10_000).find(|second| look(&mut runs, &mut looked, used(*second)).is_some());
-            assert_eq!(named, Some(times * PATIENCE));
+            let (mut runs, mut last_poll) = (vec![Watched::new(&report)], LastPoll::default());
+            let cpu_time = |second| Some(Duration::from_millis(10 * percent) * second);
+            let reported_at = (1..10_000)
+                .find(|second| poll(&mut runs, &mut last_poll, cpu_time(*second)).is_some());
+            assert_eq!(reported_at, Some(times * TIMEOUT_SECONDS));
         }
     }
 }

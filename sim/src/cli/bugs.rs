@@ -16,7 +16,7 @@ use quorate_sim::search::sweep::Sweep;
 
 use super::shrink::runs_bar;
 use super::source::read_plan;
-use crate::{Answer, CliError, check_build, file_error};
+use crate::{CliError, CliResult, check_build, file_error};
 
 #[derive(Args)]
 pub struct BugsArgs {
@@ -46,35 +46,35 @@ pub struct BugsArgs {
     regressions: PathBuf,
 }
 
-pub fn hunt_all(args: &BugsArgs) -> Answer {
+pub fn hunt_all(args: &BugsArgs) -> CliResult {
     check_build(args.engine, Bug::all().next())?;
-    let asked: Vec<Bug> = args.bug.map_or_else(|| Bug::all().collect(), |only| vec![only]);
+    let selected: Vec<Bug> = args.bug.map_or_else(|| Bug::all().collect(), |only| vec![only]);
     say!("{}", bugs::HEAD);
-    let hunts = hunt_each(&asked, args)?;
+    let hunts = hunt_each(&selected, args)?;
     if let Some((faults, ops, seconds)) = bugs::medians(&hunts) {
         say!("median shrunk plan: {faults} faults, {ops} operations, {seconds:.1} s");
     }
     let caught = hunts.iter().filter(|hunt| hunt.is_good()).count();
     say!("{caught} of {} caught by an expected invariant", hunts.len());
-    let late = hunts.iter().filter(|hunt| args.quick && !hunt.is_repeated()).count();
-    if late > 0 && !args.record {
-        say!("recorded seeds that are missing or out of date: {late}; RECORD=1 updates them");
+    let outdated = hunts.iter().filter(|hunt| args.quick && !hunt.is_repeated()).count();
+    if outdated > 0 && !args.record {
+        say!("recorded seeds that are missing or out of date: {outdated}; RECORD=1 updates them");
     }
     Ok(replay_all(args)? && caught == hunts.len())
 }
 
 /// Searches for several bugs in parallel. Prints the results in order, and records the seeds if
 /// requested.
-fn hunt_each(asked: &[Bug], args: &BugsArgs) -> Result<Vec<Hunt>, CliError> {
+fn hunt_each(selected: &[Bug], args: &BugsArgs) -> Result<Vec<Hunt>, CliError> {
     let known = read_seeds(args.seeds.as_deref())?;
-    let mut all = Sweep::new(1..args.max_seeds + 1, args.engine);
-    let processors = all.threads;
+    let mut sweep = Sweep::new(1..args.max_seeds + 1, args.engine);
+    let cpus = sweep.threads;
     // Divide the CPUs among the bugs.
-    all.threads = (processors / asked.len()).max(1);
+    sweep.threads = (cpus / selected.len()).max(1);
     let bar = runs_bar("{spinner} {elapsed} {pos} runs, {msg} done");
     let hunt = |bug: &Bug| {
         let recorded = known.get(*bug).filter(|_| args.quick);
-        let mut hunt = bugs::hunt(*bug, recorded, &all, &|| bar.inc(1));
+        let mut hunt = bugs::hunt(*bug, recorded, &sweep, &|| bar.inc(1));
         if args.seconds > 0 {
             let time = Duration::from_secs(args.seconds);
             hunt.shrink(Budget { time, ..Budget::default() }, &mut |_, _| bar.inc(1));
@@ -82,14 +82,14 @@ fn hunt_each(asked: &[Bug], args: &BugsArgs) -> Result<Vec<Hunt>, CliError> {
         hunt
     };
     let (mut hunts, mut seeds, mut written) = (Vec::new(), known.clone(), Ok(()));
-    in_order(asked, processors, hunt, |hunt| {
+    in_order(selected, cpus, hunt, |hunt| {
         bar.suspend(|| say!("{hunt}"));
         if args.record && written.is_ok() {
             seeds.note(&hunt);
             written = record(&seeds, hunt.bug, args.seeds.as_deref());
         }
         hunts.push(hunt);
-        bar.set_message(format!("{} of {} bugs", hunts.len(), asked.len()));
+        bar.set_message(format!("{} of {} bugs", hunts.len(), selected.len()));
     });
     bar.finish_and_clear();
     written.map(|()| hunts)
@@ -117,18 +117,18 @@ pub fn read_seeds(list: Option<&Path>) -> Result<Seeds, CliError> {
 }
 
 /// Checks that the stored plans that name a bug still find it.
-fn replay_all(args: &BugsArgs) -> Answer {
+fn replay_all(args: &BugsArgs) -> CliResult {
     let dir = &args.regressions;
-    let mut all = true;
+    let mut all_passed = true;
     for file in replay::stored(dir).map_err(|error| file_error(dir, &error))? {
         match replay::replay_planted(&read_plan(&file)?.plan) {
             Ok(None) => {}
             Ok(Some(bug)) => say!("{} still fails with {bug}", file.display()),
             Err(bad) => {
                 say!("{} {bad}", file.display());
-                all = false;
+                all_passed = false;
             }
         }
     }
-    Ok(all)
+    Ok(all_passed)
 }

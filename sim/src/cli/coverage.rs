@@ -14,7 +14,7 @@ use quorate_sim::run::Engine;
 use quorate_sim::run::simulate_cluster;
 use quorate_sim::search::sweep::Sweep;
 
-use crate::{Answer, CliError, progress, seeds};
+use crate::{CliError, CliResult, progress, seeds};
 
 /// One in this many seeds is also replayed, to cover the code that formats events.
 const REPLAY_EVERY: u64 = 100;
@@ -32,7 +32,7 @@ pub struct CoverageArgs {
     workers: NonZeroUsize,
 }
 
-pub fn coverage(args: &CoverageArgs) -> Answer {
+pub fn coverage(args: &CoverageArgs) -> CliResult {
     if env::var_os("LLVM_PROFILE_FILE").is_none() {
         return Err(CliError("this command runs under cargo-llvm-cov; use make coverage".into()));
     }

@@ -10,7 +10,7 @@ use quorate_sim::run::Engine;
 use quorate_sim::search::model_check::{Bounds, UNSOUND, search};
 use quorate_sim::search::parallel::in_order;
 
-use crate::{Answer, CliError, check_build};
+use crate::{CliError, CliResult, check_build};
 
 /// What to try.
 #[derive(Args)]
@@ -27,22 +27,22 @@ pub struct ExhaustArgs {
 }
 
 /// Runs the searches, and prints their results and the shortest path to a violation.
-pub fn exhaust(args: &ExhaustArgs) -> Answer {
+pub fn exhaust(args: &ExhaustArgs) -> CliResult {
     check_build(Engine::Raw, args.planted)?;
     if !args.bounds.are_sound() {
         return Err(CliError(UNSOUND.to_owned()));
     }
-    let asked = if args.all { args.bounds.each_alone() } else { vec![args.bounds] };
-    let processors = thread::available_parallelism().map_or(1, usize::from);
-    let (mut failure, mut states, begun) = (None, 0, Instant::now());
-    let try_all = |bounds: &Bounds| (*bounds, search(bounds, args.planted));
-    in_order(&asked, processors, try_all, |(bounds, report)| {
+    let searches = if args.all { args.bounds.each_alone() } else { vec![args.bounds] };
+    let cpus = thread::available_parallelism().map_or(1, usize::from);
+    let (mut failure, mut states, start) = (None, 0, Instant::now());
+    let run_search = |bounds: &Bounds| (*bounds, search(bounds, args.planted));
+    in_order(&searches, cpus, run_search, |(bounds, report)| {
         say!("{bounds}\n{report}\n");
         failure = failure.take().or(report.violation);
         states += report.states;
     });
-    let took = begun.elapsed().as_secs_f64();
-    say!("{states} states, {} searches, {took:.1} s{}", asked.len(), memory());
+    let elapsed = start.elapsed().as_secs_f64();
+    say!("{states} states, {} searches, {elapsed:.1} s{}", searches.len(), peak_memory());
     let Some((violation, path)) = failure else { return Ok(true) };
     let bounds = env::args().skip(2).collect::<Vec<_>>().join(" ");
     let bounds = args.planted.map_or(bounds.clone(), |bug| {
@@ -54,9 +54,9 @@ pub fn exhaust(args: &ExhaustArgs) -> Answer {
 }
 
 /// Formats the peak memory of this process, or returns an empty string if it is unavailable.
-fn memory() -> String {
+fn peak_memory() -> String {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let most = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let kilobytes = most.and_then(|most| most.trim().strip_suffix(" kB")?.parse::<u64>().ok());
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let kilobytes = peak.and_then(|peak| peak.trim().strip_suffix(" kB")?.parse::<u64>().ok());
     kilobytes.map_or(String::new(), |kilobytes| format!(", {} MiB", kilobytes / 1024))
 }

@@ -19,12 +19,12 @@ use quorate_sim::search::shrink::Budget;
 
 use super::bugs::read_seeds;
 use super::shrink::runs_bar;
-use crate::{Answer, CliError, check_build, file_error};
+use crate::{CliError, CliResult, check_build, file_error};
 
 /// The default of `--runs` with `--compare`.
-const MOST: u64 = 1000;
+const DEFAULT_MAX_RUNS: u64 = 1000;
 /// The header of the comparison table.
-const HEAD: &str = "bug                             random     time guided     time";
+const TABLE_HEADER: &str = "bug                             random     time guided     time";
 
 #[derive(Args)]
 pub struct ExploreArgs {
@@ -63,7 +63,7 @@ pub struct ExploreArgs {
     seeds: Option<PathBuf>,
 }
 
-pub fn explore(args: &ExploreArgs) -> Answer {
+pub fn explore(args: &ExploreArgs) -> CliResult {
     check_build(Engine::Raw, args.bug.or(args.compare.and(Bug::all().next())))?;
     let by_clock = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |time| time.as_secs());
     let seed = args.seed.unwrap_or_else(by_clock);
@@ -101,16 +101,21 @@ fn report(args: &ExploreArgs, found: &Finding) -> Result<(), CliError> {
 
 /// Searches for the hardest planted bugs with the random and the guided strategy, and prints the
 /// costs.
-fn compare(args: &ExploreArgs, count: usize, seed: u64, threads: usize) -> Answer {
-    let comparison =
-        Comparison { seed, times: args.times, most: args.runs.unwrap_or(MOST), threads };
+fn compare(args: &ExploreArgs, count: usize, seed: u64, threads: usize) -> CliResult {
+    let comparison = Comparison {
+        seed,
+        times: args.times,
+        most: args.runs.unwrap_or(DEFAULT_MAX_RUNS),
+        threads,
+    };
     let bar = runs_bar("{spinner} {elapsed} {pos} runs");
-    let each = || bar.inc(1);
-    let slowest = comparison.slowest(&candidates(args)?, count, &each);
-    say!("{HEAD}");
+    let on_run = || bar.inc(1);
+    let slowest = comparison.slowest(&candidates(args)?, count, &on_run);
+    say!("{TABLE_HEADER}");
     let (mut random, mut guided) = (Vec::new(), Vec::new());
     for bug in slowest {
-        let costs = [Way::Random, Way::Guided].map(|way| comparison.hunt(bug, way, &each));
+        let costs =
+            [Way::Random, Way::Guided].map(|strategy| comparison.hunt(bug, strategy, &on_run));
         bar.suspend(|| say!("{:<32}{}{}", bug.name(), costs[0], costs[1]));
         random.push(costs[0]);
         guided.push(costs[1]);

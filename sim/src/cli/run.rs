@@ -17,7 +17,7 @@ use quorate_sim::run::{Engine, Outcome};
 use quorate_sim::search::origin::Origin;
 
 use super::source::Source;
-use crate::{Answer, CliError, check_build, file_error, show};
+use crate::{CliError, CliResult, check_build, file_error, show};
 
 #[derive(Args)]
 pub struct RunArgs {
@@ -43,7 +43,7 @@ pub struct RunArgs {
     world: Option<SmallWorld>,
 }
 
-pub fn run_one(args: &RunArgs) -> Answer {
+pub fn run_one(args: &RunArgs) -> CliResult {
     check_build(args.engine, args.planted)?;
     let (plan, _) = args.source.read(args.planted)?;
     if let Some(world) = args.world {

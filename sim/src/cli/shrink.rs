@@ -18,7 +18,7 @@ use quorate_sim::search::shrink::{Budget, Shrunk, Size, shrink};
 use quorate_sim::search::sweep::Failure;
 
 use super::source::Source;
-use crate::{Answer, CliError, check_build, file_error, show};
+use crate::{CliError, CliResult, check_build, file_error, show};
 
 #[derive(Args)]
 pub struct ShrinkArgs {
@@ -52,7 +52,7 @@ struct Job {
     out: Option<PathBuf>,
 }
 
-pub fn shrink_one(args: &ShrinkArgs) -> Answer {
+pub fn shrink_one(args: &ShrinkArgs) -> CliResult {
     let (plan, default) = args.source.read(args.bug)?;
     let bug = args.bug.or_else(|| plan.expect.broken.map(|broken| broken.bug));
     check_build(Engine::Raw, bug)?;
@@ -96,7 +96,7 @@ impl Job {
             false => "stopped at --seconds or --runs; shrink the result again to continue",
         };
         eprintln!("{} runs in {:.1} s; {end}", shrunk.runs, shrunk.took.as_secs_f64());
-        let text = text(&shrunk, bug, format);
+        let text = format_plan(&shrunk, bug, format);
         // Even if the file cannot be written, the result is printed.
         let write = |file| fs::write(file, &text).map_err(|error| file_error(file, &error));
         let written = out.as_deref().map_or(Ok(()), write);
@@ -128,7 +128,7 @@ fn nothing_to_shrink(plan: &Plan, bug: Option<Bug>) -> CliError {
 }
 
 /// Formats the shrunk plan, preceded by comments that give its seed and its violation.
-fn text(shrunk: &Shrunk, bug: Option<Bug>, format: Format) -> String {
+fn format_plan(shrunk: &Shrunk, bug: Option<Bug>, format: Format) -> String {
     let seed = shrunk.plan.settings.seed;
     let with = bug.map_or_else(String::new, |bug| format!(" with {bug}"));
     let mut text = format!("# From seed {seed}{with}: {},\n", shrunk.before);

@@ -10,7 +10,7 @@ use quorate_sim::plan::text::{Format, Parsed};
 use quorate_sim::plan::types::Plan;
 use quorate_sim::search::origin::Origin;
 
-use crate::{Answer, CliError, file_error, show};
+use crate::{CliError, CliResult, file_error, show};
 
 /// The number of warnings or errors that are printed for one file.
 const MAX_MESSAGES: usize = 10;
@@ -46,7 +46,7 @@ pub struct PlanArgs {
     bug: Option<Bug>,
 }
 
-pub fn print_plan(args: &PlanArgs) -> Answer {
+pub fn print_plan(args: &PlanArgs) -> CliResult {
     let (plan, default) = args.source.read(args.bug)?;
     show(&plan.to_text(args.format.unwrap_or(default))?);
     Ok(true)

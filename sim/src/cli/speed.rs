@@ -14,7 +14,7 @@ use quorate_sim::base::time::SECOND;
 use quorate_sim::plan::types::Plan;
 use quorate_sim::run::{Engine, simulate};
 
-use crate::{Answer, CliError, check_build};
+use crate::{CliError, CliResult, check_build};
 
 /// Timings and sizes typical of three machines on a local network.
 const SETTINGS: &str = "
@@ -50,9 +50,9 @@ const REQUESTS: [&str; 5] =
 /// The faults to inject, in rotation.
 const FAULTS: [&str; 3] = ["crash leader", "isolate 2 with 0 both drops", "loss all 100000"];
 const CLIENTS: u64 = 4;
-/// The number of calls per client. With `PAUSE`, it determines the duration of the run.
+/// The number of calls per client. With `THINK_TIME_MS`, it determines the duration of the run.
 const CALLS: u64 = 300;
-const PAUSE: u64 = 200;
+const THINK_TIME_MS: u64 = 200;
 
 /// How long to measure.
 #[derive(Args)]
@@ -66,11 +66,11 @@ pub struct SpeedArgs {
 }
 
 /// Runs the benchmark plan with successive seeds, and prints the simulation speed.
-pub fn speed(args: &SpeedArgs) -> Answer {
+pub fn speed(args: &SpeedArgs) -> CliResult {
     check_build(args.engine, None)?;
     let unknown = || CliError("cannot measure CPU time on this platform".to_owned());
-    let mut plan = usual();
-    let begun = processor_time().ok_or_else(unknown)?;
+    let mut plan = benchmark_plan();
+    let start = processor_time().ok_or_else(unknown)?;
     let (mut simulated, mut seed) = (0, 0);
     let used = loop {
         seed += 1;
@@ -82,7 +82,7 @@ pub fn speed(args: &SpeedArgs) -> Answer {
             )));
         }
         simulated += outcome.simulated;
-        let used = processor_time().ok_or_else(unknown)?.saturating_sub(begun);
+        let used = processor_time().ok_or_else(unknown)?.saturating_sub(start);
         if used.as_secs() >= args.seconds {
             break used.as_secs_f64();
         }
@@ -92,8 +92,8 @@ pub fn speed(args: &SpeedArgs) -> Answer {
     Ok(true)
 }
 
-fn usual() -> Plan {
-    let seconds = CALLS * PAUSE / 1000;
+fn benchmark_plan() -> Plan {
+    let seconds = CALLS * THINK_TIME_MS / 1000;
     let mut text = format!("quorate plan 2\nseed 1{SETTINGS}\n");
     let _ = writeln!(text, "clients {CLIENTS}\nduration {seconds}s"); // Cannot fail, as below.
     let mut line = |text_of_line: String| {
@@ -104,7 +104,7 @@ fn usual() -> Plan {
     }
     for number in 1..=CALLS * CLIENTS {
         let (client, request) = (number % CLIENTS, REQUESTS[number as usize % REQUESTS.len()]);
-        line(format!("op {number} client {client} think {PAUSE}ms {request}"));
+        line(format!("op {number} client {client} think {THINK_TIME_MS}ms {request}"));
     }
     text.parse().expect("the benchmark plan is valid")
 }

@@ -14,7 +14,7 @@ use quorate_sim::run::startup::StartupPlan;
 use quorate_sim::search::origin::Origin;
 
 use super::source::{read_text, warn};
-use crate::{Answer, check_build, file_error, show};
+use crate::{CliResult, check_build, file_error, show};
 
 #[derive(Args)]
 pub struct StartupArgs {
@@ -42,15 +42,15 @@ struct Plans {
     seeds: Option<Range<u64>>,
 }
 
-pub fn startup(args: &StartupArgs) -> Answer {
+pub fn startup(args: &StartupArgs) -> CliResult {
     check_build(Engine::Raw, args.bug)?;
     Bug::activate(args.bug);
     let Plans { seed, plan, seeds } = &args.plans;
     let replay = |plan: StartupPlan, variable: String| {
         show(&plan);
-        holds(args, &plan, &variable, Some(Box::new(|line| say!("{line}"))))
+        run_and_report(args, &plan, &variable, Some(Box::new(|line| say!("{line}"))))
     };
-    let held = if let Some(file) = plan {
+    let passed = if let Some(file) = plan {
         let parsed = StartupPlan::parse_with_warnings(&read_text(file)?);
         let (plan, warnings) = parsed.map_err(|error| file_error(file, &error))?;
         warn(file, &warnings);
@@ -58,18 +58,24 @@ pub fn startup(args: &StartupArgs) -> Answer {
     } else if let Some(seed) = seed {
         replay(StartupPlan::draw(*seed), format!("SEED={seed}"))?
     } else {
-        let run = |seed| holds(args, &StartupPlan::draw(seed), &format!("SEED={seed}"), None);
+        let run =
+            |seed| run_and_report(args, &StartupPlan::draw(seed), &format!("SEED={seed}"), None);
         let mut results = seeds.clone().unwrap_or_default().map(run);
         results.find(|result| !matches!(result, Ok(true))).unwrap_or(Ok(true))?
     };
-    if held {
+    if passed {
         say!("verdict: everything held");
     }
-    Ok(held)
+    Ok(passed)
 }
 
 /// Runs the plan that a make `variable` selects. If it fails, prints the shrunk plan and a summary.
-fn holds(args: &StartupArgs, plan: &StartupPlan, variable: &str, reader: Option<Reader>) -> Answer {
+fn run_and_report(
+    args: &StartupArgs,
+    plan: &StartupPlan,
+    variable: &str,
+    reader: Option<Reader>,
+) -> CliResult {
     let Err(violation) = plan.run(reader) else { return Ok(true) };
     say!("# verdict: {}\n# shrunk to:", violation.to_string().replace('\n', "\n# "));
     let (shrunk, recorder) = (plan.shrink(violation.invariant), Recorder::default());

@@ -14,7 +14,7 @@ use quorate_sim::search::sweep::{Sweep, Tally};
 
 use super::shrink::shrink_failure;
 use super::source::GeneratorArg;
-use crate::{Answer, check_build, progress, seeds, show};
+use crate::{CliResult, check_build, progress, seeds, show};
 
 #[derive(Args)]
 pub struct SweepArgs {
@@ -46,7 +46,7 @@ pub struct SweepArgs {
     failures: usize,
 }
 
-pub fn run_many(args: &SweepArgs) -> Answer {
+pub fn run_many(args: &SweepArgs) -> CliResult {
     check_build(args.engine, args.planted)?;
     let mut sweep = Sweep::new(args.seeds.clone(), args.engine);
     (sweep.planted, sweep.enough) = (args.planted, args.failures);
@@ -75,9 +75,9 @@ pub fn run_many(args: &SweepArgs) -> Answer {
     Ok(tally.failures.is_empty())
 }
 
-pub fn print_hashes(seeds: &Range<u64>, only: Option<Engine>, generator: Generator) -> Answer {
-    let asked = |engine: &Engine| only.is_none_or(|only| only == *engine);
-    for engine in Engine::ALL.into_iter().filter(asked) {
+pub fn print_hashes(seeds: &Range<u64>, only: Option<Engine>, generator: Generator) -> CliResult {
+    let is_selected = |engine: &Engine| only.is_none_or(|only| only == *engine);
+    for engine in Engine::ALL.into_iter().filter(is_selected) {
         check_build(engine, None)?;
         let mut sweep = Sweep::new(seeds.clone(), engine);
         sweep.generator = generator;

@@ -18,7 +18,9 @@ pub fn observe(cluster: &mut Cluster, member: usize) {
         Activity::Compact => store.has_to_sweep(),
         Activity::Backup => running.backup.is_some(),
         Activity::Send => running.snapshots.captures() > 0,
-        Activity::Install => running.snapshots.install.is_some() || running.snapshots.refills(),
+        Activity::Install => {
+            running.snapshots.install.is_some() || running.snapshots.is_replacing_backend()
+        }
         Activity::Members => {
             running.member_changes > 0
                 || store.configuration().is_joint()

@@ -26,13 +26,13 @@ use crate::base::violation::{Invariant, Violation};
 use crate::env::data_directory::DataDirectory;
 
 /// The tick interval of a member that has not joined yet.
-const STEP: Ticks = Ticks(5);
+const JOIN_TICK_INTERVAL: Ticks = Ticks(5);
 /// If the cluster bootstraps during the run, its members start within this time.
-const FIRST_STARTS: Micros = 2 * SECOND;
+const FIRST_START_WINDOW: Micros = 2 * SECOND;
 
 /// A request from a member that has not joined yet to one of its peers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct JoinQuestion {
+pub struct JoinRequest {
     pub(super) from: usize,
     /// The sender's boot number.
     pub(super) boot: u64,
@@ -40,10 +40,10 @@ pub struct JoinQuestion {
 }
 
 /// The latest start of each peer that each member has accepted, keyed by (member, peer).
-pub type Introduced = BTreeMap<(usize, usize), Start>;
+pub type AcceptedStarts = BTreeMap<(usize, usize), Start>;
 
 /// A peer's reply and introduction, or `None` if the peer was unreachable.
-pub type JoinAnswer = Option<Box<(JoinReply, Introduction)>>;
+pub type JoinResponse = Option<Box<(JoinReply, Introduction)>>;
 
 /// Schedules the first start of every machine.
 pub fn start_all(cluster: &mut Cluster, checker: &mut dyn Checker) {
@@ -58,7 +58,7 @@ fn first_start(cluster: &Cluster, member: usize) -> Micros {
     if !cluster.plan.settings.bootstrap {
         return 0;
     }
-    cluster.fate("first start").of(member as u64).below(FIRST_STARTS)
+    cluster.fate("first start").of(member as u64).below(FIRST_START_WINDOW)
 }
 
 /// If the cluster was bootstrapped before the run, records each member in every other member's
@@ -70,10 +70,11 @@ fn introduce_all(cluster: &mut Cluster, checker: &mut dyn Checker) {
     let members = cluster.plan.settings.members as usize;
     let rosters: Vec<Roster> =
         (0..members).map(|member| Roster::new(incarnation(cluster, member))).collect();
-    let said = rosters.iter().zip(0..).map(|(roster, member)| roster.introduce(id(member)));
-    let said: Vec<Introduction> = said.map(|said| Introduction { joined: true, ..said }).collect();
+    let intro = rosters.iter().zip(0..).map(|(roster, member)| roster.introduce(id(member)));
+    let intro: Vec<Introduction> =
+        intro.map(|intro| Introduction { joined: true, ..intro }).collect();
     for (member, mut roster) in rosters.into_iter().enumerate() {
-        for other in said.iter().filter(|said| said.member != id(member)) {
+        for other in intro.iter().filter(|intro| intro.member != id(member)) {
             let met = roster.meet(other, Status::default());
             assert!(met.is_ok(), "a new roster rejects no peer");
         }
@@ -118,7 +119,7 @@ pub fn begin_admission(
     process.stage = Stage::Waiting(started);
     if cluster.hosts.len() == 1 {
         // No other machine could dial it, so the idle time is skipped.
-        return tell_newcomer(cluster, hooks, member, Input::Tick(LISTEN));
+        return step_admission(cluster, hooks, member, Input::Tick(LISTEN));
     }
     cluster.log(format_args!("{} waits: {state:?}", Name(member)));
     cluster.schedule_after(1, Event::JoinTick { host: member, boot });
@@ -127,57 +128,52 @@ pub fn begin_admission(
 
 pub fn schedule_join_tick(cluster: &mut Cluster, member: usize) {
     let boot = cluster.hosts[member].boots;
-    cluster.schedule_after(STEP.0 * TICK, Event::JoinTick { host: member, boot });
+    cluster.schedule_after(JOIN_TICK_INTERVAL.0 * TICK, Event::JoinTick { host: member, boot });
 }
 
 /// Ticks a member that is still starting or waiting for admission.
-pub fn pass_time_to_newcomer(
-    cluster: &mut Cluster,
-    hooks: &mut Hooks,
-    member: usize,
-    boot: u64,
-) -> Check {
+pub fn on_join_tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, boot: u64) -> Check {
     if !cluster.is_alive(member, boot) {
         return Ok(());
     }
-    membership::end_if_removed(cluster, hooks, member);
+    membership::exit_if_removed(cluster, hooks, member);
     let was_added = match cluster.hosts[member].process.as_ref().map(|process| &process.stage) {
         Some(Stage::Starting(_)) => return planner::continue_startup(cluster, hooks, member),
         Some(Stage::Waiting(started)) => started.voters.is_some(),
         Some(Stage::Running(_)) | None => return Ok(()),
     };
-    if has_nobody_to_ask(cluster, member) || waits_for_the_lost(cluster, member) {
+    if all_initial_peers_retired(cluster, member) || depends_on_retired_members(cluster, member) {
         // Otherwise it would wait until an operator replaces it.
         process::retire(cluster, hooks, member, Refusal::Replaced);
         return Ok(());
     }
     schedule_join_tick(cluster, member);
     if was_added && let Some(found) = planner::cluster_as_reported(cluster, member) {
-        tell_newcomer(cluster, hooks, member, Input::Voters(found.voters))?;
+        step_admission(cluster, hooks, member, Input::Voters(found.voters))?;
     }
-    tell_newcomer(cluster, hooks, member, Input::Tick(STEP))
+    step_admission(cluster, hooks, member, Input::Tick(JOIN_TICK_INTERVAL))
 }
 
 /// Whether an initial member with a new data directory has no peer to contact: its flags name only
 /// the other initial members, and all of them are retired.
-fn has_nobody_to_ask(cluster: &Cluster, member: usize) -> bool {
-    let founders = cluster.plan.settings.members as usize;
-    let mut others = (0..founders).filter(|other| *other != member);
+fn all_initial_peers_retired(cluster: &Cluster, member: usize) -> bool {
+    let initial_count = cluster.plan.settings.members as usize;
+    let mut others = (0..initial_count).filter(|other| *other != member);
     newcomer(cluster, member).is_some()
-        && member < founders
+        && member < initial_count
         && others.all(|other| cluster.hosts[other].retired)
 }
 
 /// Whether, after the faults, only retired members could decide the admission of a new data
 /// directory. All others have replied, and some of them remember a different directory for this
 /// member.
-fn waits_for_the_lost(cluster: &Cluster, member: usize) -> bool {
+fn depends_on_retired_members(cluster: &Cluster, member: usize) -> bool {
     let Some(newcomer) = newcomer(cluster, member) else { return false };
-    let (mut accept, mut refuse, mut lost) = (0, 0, 0);
-    for (other, answer) in newcomer.answers() {
-        match answer {
-            Some(JoinReply::Remembered { joined: true, .. }) => accept += 1,
-            Some(JoinReply::Refused(_)) => refuse += 1,
+    let (mut accepted, mut rejected, mut lost) = (0, 0, 0);
+    for (other, reply) in newcomer.answers() {
+        match reply {
+            Some(JoinReply::Remembered { joined: true, .. }) => accepted += 1,
+            Some(JoinReply::Refused(_)) => rejected += 1,
             // A retired member may have replied before it had joined.
             Some(JoinReply::Remembered { joined: false, .. } | JoinReply::CannotTell) | None => {
                 match cluster.hosts[index_of(other)].retired {
@@ -188,20 +184,20 @@ fn waits_for_the_lost(cluster: &Cluster, member: usize) -> bool {
         }
     }
     let quorum = newcomer.quorum();
-    let is_open = accept < quorum && accept + lost >= quorum;
-    cluster.timeline.phase != Phase::Safety && refuse > 0 && is_open
+    let is_undecided = accepted < quorum && accepted + lost >= quorum;
+    cluster.timeline.phase != Phase::Safety && rejected > 0 && is_undecided
 }
 
-fn tell_newcomer(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, input: Input) -> Check {
+fn step_admission(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, input: Input) -> Check {
     if cluster.hosts[member].as_running().is_some() {
         return Ok(());
     }
     let stepped = with_admission(cluster, hooks, member, |it, _| (it.step(input), it.state()));
-    let Some((asked, state)) = stepped else { return Ok(()) };
-    for to in asked.into_iter().map(index_of) {
-        let question = JoinQuestion { from: member, boot: cluster.hosts[member].boots, to };
-        let delay = question_takes(cluster, question, "question");
-        cluster.schedule_after(delay, Event::JoinQuestion(question));
+    let Some((recipients, state)) = stepped else { return Ok(()) };
+    for to in recipients.into_iter().map(index_of) {
+        let request = JoinRequest { from: member, boot: cluster.hosts[member].boots, to };
+        let delay = message_delay(cluster, request, "question");
+        cluster.schedule_after(delay, Event::JoinQuestion(request));
     }
     match state {
         AdmissionState::Joining | AdmissionState::Listening(_) => {}
@@ -226,60 +222,61 @@ fn tell_newcomer(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, input:
 }
 
 /// Handles a join request at its recipient, and schedules the response.
-pub fn on_join_question(cluster: &mut Cluster, hooks: &mut Hooks, question: JoinQuestion) {
-    let JoinQuestion { from, to, .. } = question;
-    let said = introduce(cluster, from).filter(|_| cluster.network.is_open(from, to));
-    let response = said.and_then(|said| {
+pub fn on_join_request(cluster: &mut Cluster, hooks: &mut Hooks, request: JoinRequest) {
+    let JoinRequest { from, to, .. } = request;
+    let intro = introduce(cluster, from).filter(|_| cluster.network.is_open(from, to));
+    let response = intro.and_then(|intro| {
         let term = cluster.hosts[to].view().map_or(Term(1), |view| view.term);
-        let reply =
-            with_admission(cluster, hooks, to, |it, store| it.on_join_request(&said, store, term))?;
+        let reply = with_admission(cluster, hooks, to, |it, store| {
+            it.on_join_request(&intro, store, term)
+        })?;
         if matches!(reply, JoinReply::Remembered { .. }) {
-            cluster.report(hooks.checker.on_directory_accepted(cluster, to, said.start.directory));
-            cluster.introduced.insert((to, from), said.start);
+            cluster.report(hooks.checker.on_directory_accepted(cluster, to, intro.start.directory));
+            cluster.introduced.insert((to, from), intro.start);
         }
         Some(Box::new((reply, introduce(cluster, to)?)))
     });
     cluster.schedule_after(
-        question_takes(cluster, question, "answer"),
-        Event::JoinAnswer(question, response),
+        message_delay(cluster, request, "answer"),
+        Event::JoinAnswer(request, response),
     );
 }
 
 /// Handles the response to a join request.
-pub fn on_join_answer(
+pub fn on_join_response(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
-    question: JoinQuestion,
-    response: JoinAnswer,
+    request: JoinRequest,
+    response: JoinResponse,
 ) -> Check {
-    let JoinQuestion { from, boot, to } = question;
+    let JoinRequest { from, boot, to } = request;
     if !cluster.is_alive(from, boot) {
         return Ok(());
     }
     let met = response.filter(|_| cluster.network.is_open(from, to)).and_then(|response| {
-        let (answer, said) = *response;
-        if matches!(answer, JoinReply::Remembered { .. }) {
-            with_admission(cluster, hooks, from, |it, _| it.on_join_response(&said))?.ok()?;
-            cluster.introduced.insert((from, to), said.start);
+        let (reply, intro) = *response;
+        if matches!(reply, JoinReply::Remembered { .. }) {
+            with_admission(cluster, hooks, from, |it, _| it.on_join_response(&intro))?.ok()?;
+            cluster.introduced.insert((from, to), intro.start);
         }
-        Some(answer)
+        Some(reply)
     });
     cluster.hosts[from].process.iter_mut().for_each(|process| _ = process.tried.insert(to));
     let unreached = Input::Unreached(id(to));
-    tell_newcomer(
+    step_admission(
         cluster,
         hooks,
         from,
-        met.map_or(unreached, |answer| Input::Answered(id(to), answer)),
+        met.map_or(unreached, |reply| Input::Answered(id(to), reply)),
     )
 }
 
 /// Returns whether `to` accepts messages from `from`. A real connection starts with a handshake, so
 /// this performs one for each pair of processes.
-pub fn is_heard(cluster: &mut Cluster, hooks: &mut Hooks, from: usize, to: usize) -> bool {
+pub fn accepts_messages(cluster: &mut Cluster, hooks: &mut Hooks, from: usize, to: usize) -> bool {
     let Some(running) = cluster.hosts[to].running() else { return false };
     let removed = running.store.has_removed(id(from));
-    let met = cluster.hosts[to].process.as_ref().map_or(0, |process| process.met[from]);
+    let met = cluster.hosts[to].process.as_ref().map_or(0, |process| process.peer_boots[from]);
     let boot = cluster.hosts[from].boot();
     if boot == Some(met) {
         return true;
@@ -294,21 +291,23 @@ pub fn is_heard(cluster: &mut Cluster, hooks: &mut Hooks, from: usize, to: usize
     for (member, outcome) in outcomes {
         match outcome {
             Some(Err(HandshakeError::Stale(Refusal::Removed))) => {
-                membership::end_removed(cluster, hooks, member);
+                membership::retire_removed(cluster, hooks, member);
             }
-            Some(Err(HandshakeError::Stale(why))) => process::retire(cluster, hooks, member, why),
+            Some(Err(HandshakeError::Stale(reason))) => {
+                process::retire(cluster, hooks, member, reason);
+            }
             Some(_) | None => {}
         }
     }
-    let heard = outcomes.iter().all(|(_, outcome)| *outcome == Some(Ok(())));
-    if heard && removed {
+    let accepted = outcomes.iter().all(|(_, outcome)| *outcome == Some(Ok(())));
+    if accepted && removed {
         let what = format!("{} accepts messages from removed member {}", Name(to), Name(from));
         cluster.fail(Violation::new(Invariant::Membership, what));
     }
-    if let Some(process) = cluster.hosts[to].process.as_mut().filter(|_| heard) {
-        process.met[from] = boot;
+    if let Some(process) = cluster.hosts[to].process.as_mut().filter(|_| accepted) {
+        process.peer_boots[from] = boot;
     }
-    heard
+    accepted
 }
 
 /// One half of a handshake. Returns the recipient's outcome.
@@ -328,16 +327,21 @@ fn send_hello(
 
 /// Performs a handshake with every reachable peer. A real member dials all peers, but two simulated
 /// followers may never exchange a message.
-pub fn introduce_to_all(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub fn handshake_with_all(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     for other in (0..cluster.hosts.len()).filter(|other| *other != member) {
         if cluster.hosts[member].running().is_some() && cluster.network.is_open(member, other) {
-            is_heard(cluster, hooks, member, other);
+            accepts_messages(cluster, hooks, member, other);
         }
     }
 }
 
 /// Whether `by` has seen a later start of `member` than the one recorded in `copy`.
-pub fn knows_better(cluster: &Cluster, by: usize, member: usize, copy: &DataDirectory) -> bool {
+pub fn knows_later_start(
+    cluster: &Cluster,
+    by: usize,
+    member: usize,
+    copy: &DataDirectory,
+) -> bool {
     let Ok(Some(copied)) = startup::read(&copy.identity) else { return false };
     let Start { directory, number, .. } = copied.introduce(id(member)).start;
     let known = cluster.introduced.get(&(by, member));
@@ -374,8 +378,8 @@ fn with_admission<T>(
     Some(result)
 }
 
-fn question_takes(cluster: &Cluster, question: JoinQuestion, kind: &str) -> Micros {
-    let JoinQuestion { from, boot, to } = question;
+fn message_delay(cluster: &Cluster, request: JoinRequest, kind: &str) -> Micros {
+    let JoinRequest { from, boot, to } = request;
     let fate = cluster.fate(kind).of(from as u64).of(boot).of(to as u64);
     let settings = &cluster.plan.settings;
     settings.latency + fate.below(settings.jitter + 1)

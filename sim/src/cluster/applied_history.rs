@@ -15,29 +15,29 @@ use crate::cluster::record;
 #[derive(Debug, Default)]
 pub struct AppliedHistory {
     /// The events of each revision.
-    revealed: BTreeMap<i64, history::Revealed>,
+    revisions: BTreeMap<i64, history::Revealed>,
     lease_ends: Vec<history::LeaseEnd>,
     /// The last entry that some store has applied.
     index: u64,
     /// The newest compact revision.
-    mark: i64,
+    compact_revision: i64,
 }
 
 /// What an entry did when it was applied for the first time.
 #[derive(Clone, Copy, Debug)]
 pub struct FirstApplied {
     /// Whether the entry removed an expired lease.
-    pub lease_ended: bool,
+    pub lease_expired: bool,
 }
 
 impl AppliedHistory {
-    /// Records that a store applied entry `index`. `ends` is the lease that the entry expires, if
-    /// any. Returns `None` if another store applied the entry first.
-    pub fn applied(
+    /// Records that a store applied entry `index`. `expiring` is the lease that the entry expires,
+    /// if any. Returns `None` if another store applied the entry first.
+    pub fn record_apply(
         &mut self,
         now: Micros,
         index: u64,
-        ends: Option<LeaseId>,
+        expiring: Option<LeaseId>,
         effects: &Effects,
     ) -> Option<FirstApplied> {
         if !self.is_first(index) {
@@ -48,7 +48,7 @@ impl AppliedHistory {
         if let Some(main) = revision {
             let events = effects.events.iter().map(event).collect();
             let revision = history::Revision(main);
-            self.revealed.insert(main, history::Revealed { revision, events });
+            self.revisions.insert(main, history::Revealed { revision, events });
         }
         // Either fact qualifies, because a leader may also revoke a lease without a client's
         // request.
@@ -56,10 +56,10 @@ impl AppliedHistory {
             let over = [Fact::LeaseExpired(*lease), Fact::LeaseRevoked(*lease)];
             effects.facts.iter().any(|fact| over.contains(fact))
         };
-        let ended = ends.filter(ended).and_then(|id| history::Lease::new(id.0));
+        let ended = expiring.filter(ended).and_then(|id| history::Lease::new(id.0));
         let (at, revision) = (history::Micros(now), revision.map(history::Revision));
         self.lease_ends.extend(ended.map(|lease| history::LeaseEnd { lease, at, revision }));
-        Some(FirstApplied { lease_ended: ended.is_some() })
+        Some(FirstApplied { lease_expired: ended.is_some() })
     }
 
     /// Whether no store has applied this entry yet.
@@ -69,31 +69,31 @@ impl AppliedHistory {
 
     /// The newest compact revision of any store.
     pub const fn compact_revision(&self) -> i64 {
-        self.mark
+        self.compact_revision
     }
 
     /// Records the compact revision of the store that applied last. Returns whether it advanced.
-    pub fn compacted(&mut self, mark: i64) -> bool {
-        let new = mark > self.mark;
-        self.mark = mark.max(self.mark);
+    pub fn record_compaction(&mut self, compact_revision: i64) -> bool {
+        let new = compact_revision > self.compact_revision;
+        self.compact_revision = compact_revision.max(self.compact_revision);
         new
     }
 
     /// Returns the changes of each revision, in order.
     pub fn revisions(&self) -> impl Iterator<Item = &history::Revealed> {
-        self.revealed.values()
+        self.revisions.values()
     }
 
     /// Whether a revision removed a key.
     pub fn removes(&self, revision: i64) -> bool {
         let removal = |event: &history::WatchEvent| event.kind == history::EventKind::Delete;
-        self.revealed.get(&revision).is_some_and(|revealed| revealed.events.iter().any(removal))
+        self.revisions.get(&revision).is_some_and(|revealed| revealed.events.iter().any(removal))
     }
 
     /// Returns all records.
-    pub fn close(&mut self) -> impl Iterator<Item = history::Record> + use<> {
+    pub fn take_records(&mut self) -> impl Iterator<Item = history::Record> + use<> {
         let ends = std::mem::take(&mut self.lease_ends).into_iter().map(history::Record::LeaseEnd);
-        let revealed = std::mem::take(&mut self.revealed).into_values();
+        let revealed = std::mem::take(&mut self.revisions).into_values();
         ends.chain(revealed.map(history::Record::Revealed))
     }
 }

@@ -11,7 +11,7 @@ use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::member::Input;
 use quorate_core::raft::Entry;
-use quorate_core::request::{Answer, requester_of};
+use quorate_core::request::{RequestOutcome, requester_of};
 use quorate_core::store::{Effects, Revision, Row, Store};
 use quorate_core::types::{LeaseId, LogId};
 use quorate_core::watch::WatchInput;
@@ -161,7 +161,7 @@ fn apply_one(
     }
     let inline_bytes = values::inline_bytes(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(None) };
-    let ended = running.store.v2_next_end();
+    let v2_expiry_before = running.store.v2_next_end();
     // Checkers read the response and events of the member that applies an entry first.
     let is_awaited = |id| is_first || running.waiters.is_own(id);
     let is_watched = running.hub.backlog.is_open();
@@ -194,8 +194,8 @@ fn apply_one(
         let line = format_args!("{name} finishes entry {index}");
         cluster.out.trace.numbers(cluster.now, &[member as u64, index.0], line);
     }
-    if running.store.v2_next_end() != ended {
-        running.v2_ends.look_again();
+    if running.store.v2_next_end() != v2_expiry_before {
+        running.v2_expiry.recheck();
     }
     let state = State::from(&running.store);
     let effects = step.effects;
@@ -208,11 +208,13 @@ fn apply_one(
     }
     cluster.raft_model.on_state(member, entry.index, state)?;
     hooks.checker.on_store_change(cluster, member)?;
-    let ends = command.as_ref().and_then(|command| lease_end(cluster, entry, command));
-    let first = cluster.ledger.applied.applied(cluster.now, entry.index.0, ends, &effects);
-    let (Some(news), Some(command)) = (first, &command) else { return Ok(Some(effects)) };
+    let expiring = command.as_ref().and_then(|command| expiring_lease(cluster, entry, command));
+    let first = cluster.ledger.applied.record_apply(cluster.now, entry.index.0, expiring, &effects);
+    let (Some(first_applied), Some(command)) = (first, &command) else { return Ok(Some(effects)) };
     cluster.ledger.tokens.extend(effects.log_ins.iter().cloned());
-    if let [(_, Answer::Applied(Ok(quorate_core::api::Response::V2(v2))))] = &effects.answers[..] {
+    if let [(_, RequestOutcome::Applied(Ok(quorate_core::api::Response::V2(v2))))] =
+        &effects.answers[..]
+    {
         cluster.ledger.v2_index = v2.index;
     }
     hooks.checker.on_first_apply(
@@ -221,13 +223,13 @@ fn apply_one(
         &AppliedEntry { entry, command, effects: &effects, state },
     )?;
     cluster.out.add(Counter::AlarmsChanged, u64::from(effects.alarms));
-    cluster.out.add(Counter::LeasesExpired, u64::from(news.lease_ended));
-    let overtaken = ends.is_some() && !news.lease_ended;
+    cluster.out.add(Counter::LeasesExpired, u64::from(first_applied.lease_expired));
+    let overtaken = expiring.is_some() && !first_applied.lease_expired;
     cluster.out.add(Counter::LeaseEndsOvertaken, u64::from(overtaken));
-    if cluster.ledger.applied.compacted(state.compact_revision) {
+    if cluster.ledger.applied.record_compaction(state.compact_revision) {
         cluster.out.count(Counter::Compactions);
         let tombstone = cluster.ledger.applied.removes(state.compact_revision);
-        cluster.out.add(Counter::TombstonesAtMark, u64::from(tombstone));
+        cluster.out.add(Counter::TombstonesAtCompaction, u64::from(tombstone));
     }
     Ok(Some(effects))
 }
@@ -296,9 +298,9 @@ fn pass_effects(
         membership::members_changed(cluster, hooks, member);
     }
     watch_hub::publish(cluster, hooks, member, effects.events)?;
-    cluster.ledger.outcomes.told(&held.release());
-    cluster.ledger.outcomes.told(&effects.answers);
-    router::answer(cluster, hooks, member, effects.answers);
+    cluster.ledger.outcomes.record_responses(&held.release());
+    cluster.ledger.outcomes.record_responses(&effects.answers);
+    router::deliver_responses(cluster, hooks, member, effects.answers);
     if awaited {
         hooks.checker.on_apply_wakeup(cluster, member)?;
         cluster.wake(member, Actor::Consensus);
@@ -306,7 +308,7 @@ fn pass_effects(
     cluster.wake_after(member, Actor::Storage, cluster.plan.settings.backend_batch_interval);
     sweeper::wake_sweeper(cluster, member);
     if version {
-        releases::end_if_too_early(cluster, hooks, member);
+        releases::exit_if_too_old(cluster, hooks, member);
     }
     Ok(())
 }
@@ -315,19 +317,20 @@ fn pass_effects(
 /// is due.
 pub fn run_storage(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let settings = &cluster.plan.settings;
-    let (every, sync_every, span) = (
+    let (batch_interval, sync_interval, write_latency) = (
         settings.backend_batch_interval,
         settings.backend_sync_interval,
         settings.disk_write_latency,
     );
     let host = &mut cluster.hosts[member];
     let Some(running) = host.running() else { return };
-    if running.snapshots.refills() {
-        return snapshotter::refill(cluster, hooks, member);
+    if running.snapshots.is_replacing_backend() {
+        return snapshotter::replace_backend_step(cluster, hooks, member);
     }
     // The last step of a compaction may change no rows, but a call may still be waiting for it.
-    let (gone, told) = (running.store.removed(), running.removed);
-    let awaited = running.held.would_release(gone) && !running.held.would_release(told);
+    let (removed, removed_in_backend) = (running.store.removed(), running.removed);
+    let awaited =
+        running.held.would_release(removed) && !running.held.would_release(removed_in_backend);
     if running.batches.is_empty() && (running.image.bytes() > 0 || awaited) {
         running.batches = running.image.take(&running.store).into();
     }
@@ -339,16 +342,16 @@ pub fn run_storage(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
         host.data.store.write(batch.rows);
         sweeper::wake_sweeper(cluster, member);
         cluster.report(hooks.checker.on_backend_step(cluster, member, "write"));
-        cluster.wake_after(member, Actor::Storage, span);
+        cluster.wake_after(member, Actor::Storage, write_latency);
         return hooks.moment(cluster, member, Moment::Stores);
     }
-    let due = running.synced_at + sync_every;
+    let due = running.synced_at + sync_interval;
     // A physical compaction responds only once the removal is synced.
-    let hurry = running.held.would_release(running.removed);
-    if hurry || (running.written > running.stored && cluster.now >= due) {
+    let is_awaited = running.held.would_release(running.removed);
+    if is_awaited || (running.written > running.stored && cluster.now >= due) {
         sync_storage(cluster, hooks, member);
     } else if running.written > running.stored {
-        cluster.wake_after(member, Actor::Storage, every.min(due - cluster.now).max(1));
+        cluster.wake_after(member, Actor::Storage, batch_interval.min(due - cluster.now).max(1));
     }
 }
 
@@ -361,17 +364,18 @@ fn sync_storage(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     running.synced_at = cluster.now;
     running.inbox.push(Input::Stored(running.stored));
     running.held.synced(running.removed);
-    let answers = running.held.release();
+    let responses = running.held.release();
     cluster.wake(member, Actor::Consensus);
-    router::answer(cluster, hooks, member, answers);
+    router::deliver_responses(cluster, hooks, member, responses);
 }
 
 /// Returns the lease that an entry removes, unless a client requested the removal.
-fn lease_end(cluster: &Cluster, entry: &Entry, command: &Command) -> Option<LeaseId> {
-    let asked = requester_of(&entry.command).is_some_and(|id| cluster.ledger.outcomes.knows(id));
+fn expiring_lease(cluster: &Cluster, entry: &Entry, command: &Command) -> Option<LeaseId> {
+    let is_from_client =
+        requester_of(&entry.command).is_some_and(|id| cluster.ledger.outcomes.is_from_client(id));
     match command.action.as_ref()? {
         Action::LeaseEnd(end) => Some(LeaseId(end.id)),
-        Action::LeaseRevoke(revoke) if !asked => Some(LeaseId(revoke.id)),
+        Action::LeaseRevoke(revoke) if !is_from_client => Some(LeaseId(revoke.id)),
         Action::LeaseRevoke(_)
         | Action::Put(_)
         | Action::DeleteRange(_)

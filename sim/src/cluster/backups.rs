@@ -12,13 +12,13 @@ use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros};
 
 /// Periods of this length alternate: backups may begin in one, but not in the next.
-const PAUSE: Micros = 200 * MILLI;
+const PERIOD: Micros = 200 * MILLI;
 /// The bytes of records per step during the faults, which models a slow client.
-const STEP: usize = 300;
+const STEP_BYTES: usize = 300;
 
 /// A backup in progress.
 #[derive(Debug)]
-pub struct BackupUnderWay {
+pub struct ActiveBackup {
     backup: Backup,
     values: Values,
     file: Vec<u8>,
@@ -49,10 +49,10 @@ pub fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     }
     // A backup blocks the removal of compacted history, which must finish before the run does.
     let may_begin =
-        cluster.timeline.phase == Phase::Safety && (cluster.now / PAUSE).is_multiple_of(2);
+        cluster.timeline.phase == Phase::Safety && (cluster.now / PERIOD).is_multiple_of(2);
     let values = values::new(cluster);
     let Some(running) = cluster.hosts[member].running() else { return };
-    let Some(mut under_way) = running.backup.take() else {
+    let Some(mut active) = running.backup.take() else {
         if !may_begin {
             return;
         }
@@ -63,7 +63,7 @@ pub fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
             cluster.out.count(Counter::BackupsMidEntry);
         }
         let content = Content::of(&running.store);
-        running.backup = content.map(|content| BackupUnderWay {
+        running.backup = content.map(|content| ActiveBackup {
             backup: running.store.back_up(),
             values,
             file: Vec::new(),
@@ -71,18 +71,18 @@ pub fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
         });
         return;
     };
-    let budget = if cluster.timeline.phase == Phase::Safety { STEP } else { usize::MAX };
-    let BackupUnderWay { backup, values, .. } = &mut under_way;
+    let budget = if cluster.timeline.phase == Phase::Safety { STEP_BYTES } else { usize::MAX };
+    let ActiveBackup { backup, values, .. } = &mut active;
     let loaded = backend_reads::load(cluster, member, "a backup", values);
     let Some(running) = cluster.hosts[member].running() else { return };
     let step = || backup.step_with(&running.store, budget, values);
     match loaded.and_then(|()| backend_reads::step(step)) {
         Err(error) => return backend_reads::exit(cluster, hooks, member, error),
         Ok(Poll::Pending | Poll::Ready(BackupStep::Counting)) => {}
-        Ok(Poll::Ready(BackupStep::Part(part, _))) => under_way.file.extend(part),
+        Ok(Poll::Ready(BackupStep::Part(part, _))) => active.file.extend(part),
         Ok(Poll::Ready(BackupStep::Replaced)) => return,
         Ok(Poll::Ready(BackupStep::Done)) => {
-            let BackupUnderWay { file, content, .. } = under_way;
+            let ActiveBackup { file, content, .. } = active;
             return cluster.report(hooks.checker.on_backup(
                 cluster,
                 member,
@@ -91,5 +91,5 @@ pub fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
             ));
         }
     }
-    running.backup = Some(under_way);
+    running.backup = Some(active);
 }

@@ -30,7 +30,7 @@ use super::passwords::PendingLogIns;
 use super::preallocator::Preallocator;
 use super::slow_readers::SlowReaders;
 use super::snapshotter::Snapshots;
-use super::v2_expiry::{self, V2Ends};
+use super::v2_expiry::{self, V2ExpiryState};
 use super::watch_hub::{self, HubActor};
 use super::{
     CLUSTER, Cluster, Name, consensus, lost_backend, membership, planner, releases, router,
@@ -57,22 +57,22 @@ pub fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
         return Ok(());
     }
     host.boots += 1;
-    host.turned_away = None;
+    host.removal_visible_at = None;
     let boot = host.boots;
     releases::choose_release(cluster, member);
     cluster.hosts[member].process = Some(Process {
         boot,
         ops: VecDeque::new(),
-        wrote: 0,
+        last_write_offset: 0,
         stage: Stage::Starting(Box::new(planner::new_startup(cluster, member))),
         due: [None; Actor::ALL.len()],
         tried: Default::default(),
         stalls: [0; Actor::ALL.len()],
         admission: None,
-        met: vec![0; members],
+        peer_boots: vec![0; members],
     });
     cluster.out.changes.push(ProcessChange::Started(member));
-    lost_backend::tell_those_without_store(cluster);
+    lost_backend::refresh_peer_releases(cluster);
     cluster.log(format_args!("{} start {boot}", Name(member)));
     if boot > 1 {
         cluster.out.count(Counter::Restarts);
@@ -89,12 +89,12 @@ pub fn open_store(
     member: usize,
     started: Started,
 ) -> Check {
-    let others = started.keyspace_sources();
+    let keyspace_sources = started.keyspace_sources();
     let Started { wal: recovered, mut store, .. } = started;
     let log_model = LogModel::new(recovered.hard, recovered.base, &recovered.entries);
     let promised = recovered.promised;
-    if others.is_none() {
-        lost_backend::store_is_replaced(cluster, member);
+    if keyspace_sources.is_none() {
+        lost_backend::mark_recovered(cluster, member);
     }
     store.keep_v2_events(v2_expiry::v2_limits(cluster));
     let history = values::attach(cluster, member, &mut store);
@@ -111,16 +111,17 @@ pub fn open_store(
     cluster.log(line);
     check_log(cluster, member, log_model, promised)?;
     cluster.raft_model.on_load(member, applied.index, State::from(&store))?;
-    let lacks_store = others.is_some();
-    let running = match assemble(cluster, hooks, member, recovered, (store, history, others)) {
-        Ok(running) => running,
-        Err(why) => return must_start(member, &why),
-    };
+    let lacks_store = keyspace_sources.is_some();
+    let running =
+        match assemble(cluster, hooks, member, recovered, (store, history, keyspace_sources)) {
+            Ok(running) => running,
+            Err(error) => return startup_violation(member, &error),
+        };
     if let Some(process) = &mut cluster.hosts[member].process {
         process.stage = Stage::Running(Box::new(running));
     }
-    if lacks_store && cluster.has_former(cluster) {
-        lost_backend::tell_who_may_be_asked(cluster, member);
+    if lacks_store && cluster.has_old_release(cluster) {
+        lost_backend::report_peer_releases(cluster, member);
     }
     hooks.checker.on_running(cluster, member)?;
     hooks.checker.on_store_change(cluster, member)?;
@@ -129,7 +130,7 @@ pub fn open_store(
     cluster.wake(member, Actor::Consensus);
     sweeper::wake_sweeper(cluster, member);
     hooks.moment(cluster, member, Moment::Opens);
-    releases::end_if_too_early(cluster, hooks, member);
+    releases::exit_if_too_old(cluster, hooks, member);
     Ok(())
 }
 
@@ -141,14 +142,14 @@ fn check_log(
     promised: Option<LogId>,
 ) -> Check {
     let host = &mut cluster.hosts[member];
-    host.rotten &= !host.mended || promised.is_some();
-    host.rot_unread &= !host.mended;
-    let mended = std::mem::take(&mut host.mended);
+    host.corrupted &= !host.repaired || promised.is_some();
+    host.needs_repair &= !host.repaired;
+    let repaired = std::mem::take(&mut host.repaired);
     if cluster.hosts[member].data_lost {
         cluster.raft_model.on_loss(member, read);
         return Ok(());
     }
-    if mended {
+    if repaired {
         return cluster.raft_model.on_mended(member, read, promised);
     }
     cluster.raft_model.on_start(member, read, promised)
@@ -159,19 +160,19 @@ fn assemble(
     hooks: &mut Hooks,
     member: usize,
     mut recovered: Recovered,
-    (store, history, others): (Store, Arc<History>, Option<Vec<NodeId>>),
+    (store, history, keyspace_sources): (Store, Arc<History>, Option<Vec<NodeId>>),
 ) -> Result<Running, String> {
     let config = config(cluster, member);
     let (boot, lease_floor) = (config.boot, config.lease_floor());
     let LogId { index: applied, .. } = store.applied();
-    let (revision, mark) = (store.revision(), store.compact_revision());
+    let (revision, compact_revision) = (store.revision(), store.compact_revision());
     let hub =
         (watch_hub::hub_settings(cluster, member), cluster.plan.settings.watch_responses_per_step);
-    let hub = HubActor::new(hub, watch_hub::backlog(cluster), revision, mark);
+    let hub = HubActor::new(hub, watch_hub::backlog(cluster), revision, compact_revision);
     let removed = store.removed();
     let mut held = Held::default();
     held.synced(removed);
-    let consensus = quorate_core::startup::start(config, &mut recovered, &store, others)?;
+    let consensus = quorate_core::startup::start(config, &mut recovered, &store, keyspace_sources)?;
     let consensus = consensus.with_bounds(bounds(cluster)).with_lease_step(NonZeroUsize::MIN);
     let limits = Limits {
         lease_floor,
@@ -197,12 +198,12 @@ fn assemble(
         silent: Connections::of_members(SILENT_CONNECTIONS, None),
         lifecycle: Lifecycle::new(cluster.plan.settings.publish_attributes),
         compactor: compactor::new(cluster),
-        comparison: comparison(
+        corruption_check: comparison(
             cluster.plan.settings.corrupt_check_interval,
             cluster.plan.settings.members as usize,
         ),
         backup: None,
-        v2_ends: V2Ends::default(),
+        v2_expiry: V2ExpiryState::default(),
         wal: recovered.wal,
         writes: Vec::new(),
         unsynced: None,
@@ -273,6 +274,6 @@ fn bounds(cluster: &Cluster) -> Bounds {
     }
 }
 
-pub fn must_start<T>(member: usize, why: &dyn std::fmt::Display) -> Result<T, Violation> {
-    Violation::of(Invariant::MemberMustStart, format!("{} fails to start: {why}", Name(member)))
+pub fn startup_violation<T>(member: usize, error: &dyn std::fmt::Display) -> Result<T, Violation> {
+    Violation::of(Invariant::MemberMustStart, format!("{} fails to start: {error}", Name(member)))
 }

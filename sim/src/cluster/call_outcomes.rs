@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_checks::history::{Operation, Outcome, Refusal, Request};
 use quorate_core::api::Response;
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::types::RequestId;
 
 use super::reply::Reply;
@@ -19,37 +19,37 @@ use crate::cluster::record;
 /// The request IDs of calls, and the results of applying them.
 #[derive(Debug, Default)]
 pub struct CallOutcomes {
-    asked: BTreeMap<u32, RequestId>,
-    told: BTreeMap<RequestId, Reply>,
+    request_ids: BTreeMap<u32, RequestId>,
+    replies: BTreeMap<RequestId, Reply>,
     /// All requests that come from clients.
-    known: BTreeSet<RequestId>,
+    client_requests: BTreeSet<RequestId>,
 }
 
 impl CallOutcomes {
     /// Records the request ID that was assigned to a call.
-    pub fn asked(&mut self, number: u32, id: RequestId) {
-        self.asked.insert(number, id);
-        self.known.insert(id);
+    pub fn record_request(&mut self, number: u32, id: RequestId) {
+        self.request_ids.insert(number, id);
+        self.client_requests.insert(id);
     }
 
     /// Whether a request comes from a client.
-    pub fn knows(&self, id: RequestId) -> bool {
-        self.known.contains(&id)
+    pub fn is_from_client(&self, id: RequestId) -> bool {
+        self.client_requests.contains(&id)
     }
 
     /// Records a store's responses. Only the first for each request is kept, because all members
     /// compute the same.
-    pub fn told(&mut self, answers: &[(RequestId, Answer)]) {
-        for (id, answer) in answers {
-            if !self.told.contains_key(id) {
-                self.told.extend(reply(answer).map(|reply| (*id, reply)));
+    pub fn record_responses(&mut self, responses: &[(RequestId, RequestOutcome)]) {
+        for (id, result) in responses {
+            if !self.replies.contains_key(id) {
+                self.replies.extend(reply(result).map(|reply| (*id, reply)));
             }
         }
     }
 
     /// Returns the operations with each unknown write outcome resolved, as if it had arrived at
     /// `end`.
-    pub fn reveal(&self, record: &[Operation], end: Micros) -> Vec<Operation> {
+    pub fn resolve_unknown(&self, record: &[Operation], end: Micros) -> Vec<Operation> {
         let mut record = record.to_vec();
         for operation in &mut record {
             let unknown = matches!(operation.outcome, Outcome::Unknown { .. });
@@ -61,8 +61,8 @@ impl CallOutcomes {
     }
 
     fn outcome(&self, number: u64, end: Micros) -> Outcome {
-        let id = u32::try_from(number).ok().and_then(|number| self.asked.get(&number));
-        match id.and_then(|id| self.told.get(id)) {
+        let id = u32::try_from(number).ok().and_then(|number| self.request_ids.get(&number));
+        match id.and_then(|id| self.replies.get(id)) {
             Some(reply) => {
                 let outcome = record::outcome(reply, end);
                 outcome.expect("the history can represent every recorded reply")
@@ -76,21 +76,23 @@ impl CallOutcomes {
     }
 }
 
-fn reply(answer: &Answer) -> Option<Reply> {
-    match answer {
+fn reply(result: &RequestOutcome) -> Option<Reply> {
+    match result {
         // Requests of members and operators are not part of the history.
-        Answer::Applied(Ok(
+        RequestOutcome::Applied(Ok(
             Response::Done
             | Response::Alarm(_)
             | Response::Downgrade(_)
             | Response::Members { .. }
             | Response::V2(_),
         )) => None,
-        Answer::Applied(Ok(response)) => Some(Reply::applied(response.clone())),
-        Answer::Applied(Err(refusal)) => Some(Reply::Failed((*refusal).into())),
-        Answer::Ready | Answer::Readable | Answer::Lease(_) | Answer::Moved | Answer::Failed(_) => {
-            None
-        }
+        RequestOutcome::Applied(Ok(response)) => Some(Reply::applied(response.clone())),
+        RequestOutcome::Applied(Err(rejection)) => Some(Reply::Failed((*rejection).into())),
+        RequestOutcome::Ready
+        | RequestOutcome::Readable
+        | RequestOutcome::Lease(_)
+        | RequestOutcome::Moved
+        | RequestOutcome::Failed(_) => None,
     }
 }
 

@@ -9,7 +9,7 @@ use quorate_core::api::{Credentials, Failure, Login, Refusal};
 use quorate_core::maintenance::{CompactionInput, CompactionStep};
 use quorate_core::member::{Input, Round};
 use quorate_core::raft::{Entry, Envelope};
-use quorate_core::request::{Answer, Request as Question};
+use quorate_core::request::{Request as ConsensusRequest, RequestOutcome};
 use quorate_core::router::Request;
 use quorate_core::snap::Order;
 use quorate_core::startup::{Incarnation, Roster};
@@ -184,7 +184,7 @@ observations! {
     /// The router is about to admit, defer or reject a call of any origin.
     fn before_admit(member: usize, origin: CallOrigin, request: &Request);
     /// The router passes a request of `weight` bytes to consensus, or rejects it.
-    fn on_routed(member: usize, weight: usize, asked: &Result<Question, Refusal>);
+    fn on_routed(member: usize, weight: usize, asked: &Result<ConsensusRequest, Refusal>);
     /// The router proposes a client's command.
     fn on_client_proposal(member: usize, call: ClientCall, command: &Bytes);
     /// The router requests a read index.
@@ -192,7 +192,7 @@ observations! {
     /// The router serves a linearizable read without a read index.
     fn on_local_read(member: usize);
     /// Consensus or the store responds to requests from the router.
-    fn on_answers(member: usize, answers: &[(RequestId, Answer)]);
+    fn on_answers(member: usize, answers: &[(RequestId, RequestOutcome)]);
     /// A member responds to a call of any origin.
     fn on_response(member: usize, origin: CallOrigin, result: &CallResult);
     /// A member returns data to a client: a successful response, or a page of one.

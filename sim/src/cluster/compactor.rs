@@ -18,25 +18,25 @@ use crate::base::time::TICK;
 use crate::cluster::record;
 
 /// The operation number of the first automatic compaction. It exceeds those of all client calls.
-const FIRST: u32 = 4_000_000_000;
+const FIRST_OP_NUMBER: u32 = 4_000_000_000;
 /// The client ID of the first member's compactor. It exceeds those of all clients.
-const CLIENT: u64 = 1000;
+const FIRST_CLIENT_ID: u64 = 1000;
 /// The number of revisions to retain in revision mode.
-pub const KEPT: i64 = 20;
+pub const RETAINED_REVISIONS: i64 = 20;
 
 /// Creates the compactor of a new process, if the plan sets a retention.
 pub fn new(cluster: &Cluster) -> Option<AutoCompaction> {
     let ticks = Ticks(cluster.plan.settings.auto_compaction_retention / TICK);
-    let kept = if keeps_revisions(cluster) {
-        Retention::Revisions(KEPT, ticks)
+    let retention = if is_revision_mode(cluster) {
+        Retention::Revisions(RETAINED_REVISIONS, ticks)
     } else {
         Retention::Time(ticks)
     };
-    (ticks.0 > 0).then(|| AutoCompaction::new(kept, None))
+    (ticks.0 > 0).then(|| AutoCompaction::new(retention, None))
 }
 
 /// Whether compaction runs in revision mode rather than periodic mode.
-pub fn keeps_revisions(cluster: &Cluster) -> bool {
+pub fn is_revision_mode(cluster: &Cluster) -> bool {
     cluster.plan.settings.revision_retention && cluster.fate("retention").below(3) == 0
 }
 
@@ -58,10 +58,10 @@ pub fn step(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, input: Comp
 
 fn compact(cluster: &mut Cluster, member: usize, revision: i64) {
     let request = Request::Compact(CompactionRequest { revision, physical: false });
-    let number = FIRST + cluster.ledger.compactions.len() as u32;
+    let number = FIRST_OP_NUMBER + cluster.ledger.compactions.len() as u32;
     cluster.ledger.compactions.push(Operation {
         number: OpNumber(number.into()),
-        client: ClientId(CLIENT + member as u64),
+        client: ClientId(FIRST_CLIENT_ID + member as u64),
         endpoint: None,
         invoked: history::Micros(cluster.now),
         request: record::request(&request).expect("the history has compactions"),
@@ -78,15 +78,15 @@ pub fn on_response(
     hooks: &mut Hooks,
     member: usize,
     number: u32,
-    told: CallResult,
+    result: CallResult,
 ) {
-    let done = matches!(told, Ok(_) | Err(Failure::Refused(Refusal::Compacted)));
-    let reply = told.map_or_else(Reply::Failed, Reply::of);
-    let operation = &mut cluster.ledger.compactions[(number - FIRST) as usize];
+    let done = matches!(result, Ok(_) | Err(Failure::Refused(Refusal::Compacted)));
+    let reply = result.map_or_else(Reply::Failed, Reply::of);
+    let operation = &mut cluster.ledger.compactions[(number - FIRST_OP_NUMBER) as usize];
     operation.outcome = record::outcome(&reply, cluster.now).expect("the history has compactions");
     if !done && cluster.timeline.healthy_since.is_some_and(|healthy| operation.invoked.0 < healthy)
     {
-        cluster.timeline.compacts_again_since = Some(cluster.now);
+        cluster.timeline.compaction_failed_at = Some(cluster.now);
     }
     step(cluster, hooks, member, CompactionInput::Answered(done));
 }

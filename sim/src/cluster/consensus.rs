@@ -31,17 +31,17 @@ pub type Arrival = (usize, Term, Micros);
 /// Delivers a peer message to its recipient's inbox.
 pub fn deliver(cluster: &mut Cluster, hooks: &mut Hooks, message: MessageId) {
     let Some((envelope, over, sent)) = cluster.network.arrive(message) else { return };
-    if over.is_some_and(|end| !links::on_heard(cluster, hooks, end)) {
+    if over.is_some_and(|end| !links::on_receive(cluster, hooks, end)) {
         return;
     }
     let member = index_of(envelope.to);
     cluster.report(hooks.checker.on_deliver(cluster, member, &envelope));
-    if !admission::is_heard(cluster, hooks, index_of(envelope.from), member) {
+    if !admission::accepts_messages(cluster, hooks, index_of(envelope.from), member) {
         return;
     }
     let Some(running) = cluster.hosts[member].running() else { return };
     if running.received.admit(&envelope).is_err() {
-        return cluster.out.count(Counter::Unheard);
+        return cluster.out.count(Counter::InboxOverflows);
     }
     cluster.report(hooks.checker.before_enqueue(cluster, member));
     let Some(running) = cluster.hosts[member].running() else { return };
@@ -92,7 +92,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let before = running.view;
     for input in inputs.iter().filter(|input| is_traced(input)) {
         let line = format_args!("{} {input}", Name(member));
-        match numbers_of(input) {
+        match trace_numbers(input) {
             Some([kind, first, second]) => {
                 cluster.out.trace.numbers(cluster.now, &[member as u64, kind, first, second], line);
             }
@@ -112,7 +112,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     running.view = running.consensus.view();
     let turn = Turn { before, after: running.view };
     let requests = running.waiters.len();
-    if running.inbox.go_on(&round.writes, requests, local) {
+    if running.inbox.finish_turn(&round.writes, requests, local) {
         cluster.wake(member, Actor::Consensus);
     }
     hooks.checker.on_round(cluster, member, &turn, &round, ticks > 0)?;
@@ -128,7 +128,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     }
     // Most ticks change nothing.
     if !round.is_empty() || turn.before != turn.after {
-        pass_on(cluster, hooks, member, round, &turn)?;
+        dispatch_outputs(cluster, hooks, member, round, &turn)?;
     }
     let election = cluster.election_timeout();
     cluster.raft_model.on_contact(member, &turn, ticks > 0, election)?;
@@ -136,7 +136,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     lifecycle::tick(cluster, hooks, member, ticks)
 }
 
-fn pass_on(
+fn dispatch_outputs(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -144,11 +144,11 @@ fn pass_on(
     turn: &Turn,
 ) -> Check {
     let Some(boot) = cluster.hosts[member].boot() else { return Ok(()) };
-    pass_writes(cluster, hooks, member, &round, turn)?;
+    record_writes(cluster, hooks, member, &round, turn)?;
     cluster.raft_model.on_turn(member, turn)?;
     hooks.checker.on_outputs(cluster, member, turn, &round)?;
-    let asked = !round.writes.is_empty();
-    if let Some(running) = cluster.hosts[member].running().filter(|_| asked) {
+    let has_writes = !round.writes.is_empty();
+    if let Some(running) = cluster.hosts[member].running().filter(|_| has_writes) {
         running.writes.extend(round.writes);
         cluster.wake(member, Actor::Log);
     }
@@ -164,7 +164,7 @@ fn pass_on(
     if turn.committed() {
         hooks.moment(cluster, member, Moment::Commits);
     }
-    pass_sends(cluster, hooks, member, boot, round.sends)?;
+    send_all(cluster, hooks, member, boot, round.sends)?;
     if !cluster.is_alive(member, boot) {
         return Ok(());
     }
@@ -181,25 +181,25 @@ fn pass_on(
     }
     let (orders, ordered) = (round.orders, cluster.hosts[member].running());
     if let Some(running) = ordered {
-        let carries = !orders.is_empty();
-        running.snapshots.order(orders);
+        let has_orders = !orders.is_empty();
+        running.snapshots.enqueue(orders);
         running.snapshots.install = running.snapshots.install.or(round.install);
         running.entries.extend(round.apply);
-        if carries && running.snapshots.await_last_part() {
+        if has_orders && running.snapshots.is_last_chunk_next() {
             hooks.moment(cluster, member, Moment::Completes);
         }
         if applies {
             cluster.wake(member, Actor::Applier);
         }
-        if carries {
+        if has_orders {
             cluster.wake(member, Actor::Snapshotter);
         }
     }
-    router::answer(cluster, hooks, member, round.answers);
+    router::deliver_responses(cluster, hooks, member, round.answers);
     Ok(())
 }
 
-fn pass_writes(
+fn record_writes(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -209,7 +209,7 @@ fn pass_writes(
     for write in &round.writes {
         hooks.checker.before_write(cluster, member, write)?;
         let line = format_args!("{} persist {write}", Name(member));
-        cluster.out.trace.numbers(cluster.now, &numbers_of_write(member, write), line);
+        cluster.out.trace.numbers(cluster.now, &write_trace_numbers(member, write), line);
         let replaced = cluster.raft_model.on_write(member, write, turn)?;
         hooks.checker.on_write(cluster, member, turn, write)?;
         cluster.out.add(Counter::Truncations, u64::from(replaced > 0));
@@ -233,7 +233,7 @@ pub fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, size: usiz
 }
 
 /// Sends one message after the other, so that a fault can come between any two.
-fn pass_sends(
+fn send_all(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -281,7 +281,7 @@ fn sender(input: &Input) -> Option<NodeId> {
 }
 
 /// Returns the numbers to hash instead of the trace line, for frequent kinds of input.
-fn numbers_of(input: &Input) -> Option<[u64; 3]> {
+fn trace_numbers(input: &Input) -> Option<[u64; 3]> {
     match input {
         // The content was hashed when the message was sent.
         Input::Receive(envelope) => Some([0, envelope.from.0, 0]),
@@ -301,7 +301,7 @@ fn numbers_of(input: &Input) -> Option<[u64; 3]> {
 }
 
 /// Returns the numbers to hash instead of a write's trace line.
-fn numbers_of_write(member: usize, write: &Write) -> [u64; 8] {
+fn write_trace_numbers(member: usize, write: &Write) -> [u64; 8] {
     let Write { number, hard, entries, discard } = write;
     let (vote, last) = (hard.vote.map_or(0, |vote| vote.0), write.last().unwrap_or_default());
     let (count, discard) = (entries.len() as u64, discard.unwrap_or_default().index.0);

@@ -3,7 +3,7 @@
 //! Its messages are subject to partitions. No fault corrupts a keyspace, so any mismatch is a bug.
 
 use quorate_core::maintenance::{
-    Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
+    HashCheck, HashCheckInput, HashCheckOutput, HashCheckSchedule, HashQuery, MemberSample,
 };
 use quorate_core::store::{HashStep, KvHash};
 use quorate_core::types::Ticks;
@@ -17,23 +17,23 @@ use crate::base::violation::{Invariant, Violation};
 
 /// The timeout of a hash request. It is short enough that some responses arrive during the next
 /// round.
-const SHORT: Ticks = Ticks::from_millis(300);
+const REQUEST_TIMEOUT: Ticks = Ticks::from_millis(300);
 /// How many messages per million are delayed, and the maximum extra delay.
 const LATE: (u32, Micros) = (50_000, SECOND);
 
 /// A request in flight for a member's keyspace hash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SentQuestion {
+pub struct SentHashRequest {
     pub(super) from: usize,
     /// The sender's boot number.
     pub(super) boot: u64,
-    pub(super) asked: HashQuestion,
+    pub(super) request: HashQuery,
 }
 
-impl SentQuestion {
+impl SentHashRequest {
     /// Returns the recipient.
     pub(super) fn to(self) -> usize {
-        index_of(self.asked.member)
+        index_of(self.request.member)
     }
 }
 
@@ -44,21 +44,22 @@ pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
     }
     let leads = cluster.hosts[member].leads();
     let Some(store) = cluster.hosts[member].store() else { return };
-    let sight = Sight { leads, revision: store.revision(), compacted: store.compact_revision() };
-    step_comparison(cluster, member, ComparisonInput::Tick(Ticks(ticks), sight));
+    let sight =
+        MemberSample { leads, revision: store.revision(), compacted: store.compact_revision() };
+    step_comparison(cluster, member, HashCheckInput::Tick(Ticks(ticks), sight));
 }
 
-fn step_comparison(cluster: &mut Cluster, member: usize, input: ComparisonInput) {
+fn step_comparison(cluster: &mut Cluster, member: usize, input: HashCheckInput) {
     let Some(running) = cluster.hosts[member].running() else { return };
-    let Some(comparison) = &mut running.comparison else { return };
+    let Some(comparison) = &mut running.corruption_check else { return };
     let mut out = Vec::new();
     comparison.step(input, &mut out);
     for output in out {
         match output {
-            ComparisonOutput::Ask(asked) => ask_for_hash(cluster, member, asked),
-            ComparisonOutput::Compared(2..) => cluster.out.count(Counter::Comparisons),
-            ComparisonOutput::Compared(_) => {}
-            ComparisonOutput::Differs(wrong) => {
+            HashCheckOutput::Ask(request) => request_hash(cluster, member, request),
+            HashCheckOutput::Compared(2..) => cluster.out.count(Counter::Comparisons),
+            HashCheckOutput::Compared(_) => {}
+            HashCheckOutput::Differs(wrong) => {
                 let what = format!(
                     "{} finds that the hash of n{wrong} differs; expected equal hashes",
                     Name(member)
@@ -69,37 +70,37 @@ fn step_comparison(cluster: &mut Cluster, member: usize, input: ComparisonInput)
     }
 }
 
-fn ask_for_hash(cluster: &mut Cluster, from: usize, asked: HashQuestion) {
+fn request_hash(cluster: &mut Cluster, from: usize, request: HashQuery) {
     let Some(boot) = cluster.hosts[from].boot() else { return };
-    let question = SentQuestion { from, boot, asked };
-    let takes = hash_question_takes(cluster, question, "hash question");
-    cluster.schedule_after(takes, Event::HashQuestion(question));
+    let sent = SentHashRequest { from, boot, request };
+    let delay = message_delay(cluster, sent, "hash question");
+    cluster.schedule_after(delay, Event::HashQuestion(sent));
 }
 
 /// Computes the hash at the recipient, and schedules the response.
-pub fn on_hash_question(cluster: &mut Cluster, question: SentQuestion) {
-    let (from, to, revision) = (question.from, question.to(), question.asked.revision);
+pub fn on_hash_request(cluster: &mut Cluster, sent: SentHashRequest) {
+    let (from, to, revision) = (sent.from, sent.to(), sent.request.revision);
     let store =
         cluster.hosts[to].store().filter(|_| from == to || cluster.network.is_open(from, to));
     let hash = store.and_then(|store| match store.hash_kv(revision, None, usize::MAX) {
         Ok(HashStep::Done(hash)) => Some(hash),
         Ok(HashStep::More(_)) | Err(_) => None,
     });
-    let takes = hash_question_takes(cluster, question, "hash answer");
-    cluster.schedule_after(takes, Event::HashAnswer(question, hash.map(Box::new)));
+    let delay = message_delay(cluster, sent, "hash answer");
+    cluster.schedule_after(delay, Event::HashAnswer(sent, hash.map(Box::new)));
 }
 
 /// Passes a hash response to the requester, unless it has restarted.
-pub fn on_hash_answer(cluster: &mut Cluster, question: SentQuestion, hash: Option<KvHash>) {
-    let (SentQuestion { from, boot, asked }, to) = (question, question.to());
+pub fn on_hash_response(cluster: &mut Cluster, sent: SentHashRequest, hash: Option<KvHash>) {
+    let (SentHashRequest { from, boot, request }, to) = (sent, sent.to());
     if cluster.is_alive(from, boot) {
         let hash = hash.filter(|_| from == to || cluster.network.is_open(from, to));
-        step_comparison(cluster, from, ComparisonInput::Told(asked, hash));
+        step_comparison(cluster, from, HashCheckInput::Told(request, hash));
     }
 }
 
-fn hash_question_takes(cluster: &Cluster, question: SentQuestion, kind: &str) -> Micros {
-    let (from, to, revision) = (question.from, question.to(), question.asked.revision);
+fn message_delay(cluster: &Cluster, sent: SentHashRequest, kind: &str) -> Micros {
+    let (from, to, revision) = (sent.from, sent.to(), sent.request.revision);
     let fate = cluster.fate(kind).of(from as u64).of(to as u64).of(revision.cast_unsigned());
     let settings = &cluster.plan.settings;
     let late = if fate.named("late").happens(LATE.0) { fate.below(LATE.1) } else { 0 };
@@ -107,9 +108,9 @@ fn hash_question_takes(cluster: &Cluster, question: SentQuestion, kind: &str) ->
 }
 
 /// Creates the corruption check of a new process, or `None` if the plan disables it.
-pub fn comparison(interval: Micros, members: usize) -> Option<Comparison> {
+pub fn comparison(interval: Micros, members: usize) -> Option<HashCheck> {
     let interval = Some(Ticks(interval / TICK)).filter(|ticks| *ticks > Ticks(0));
-    let when = Comparisons { regular: interval, compactions: interval };
-    let new = || Comparison::new((0..members).map(id).collect(), when);
-    interval.map(|_| new().with_patience(SHORT))
+    let when = HashCheckSchedule { regular: interval, compactions: interval };
+    let new = || HashCheck::new((0..members).map(id).collect(), when);
+    interval.map(|_| new().with_timeout(REQUEST_TIMEOUT))
 }

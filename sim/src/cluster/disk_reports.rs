@@ -42,7 +42,7 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: Tick
     if !cluster.plan.settings.disk_reports {
         return;
     }
-    if cluster.is_former(member) {
+    if cluster.runs_old_release(member) {
         // This stands for the handshake, which shows the release.
         return broadcast(cluster, member, false);
     }
@@ -73,7 +73,7 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: Tick
         broadcast(cluster, member, true);
     }
     cluster.report(hooks.checker.on_space_state(cluster, member));
-    router::answer(cluster, hooks, member, rejections);
+    router::deliver_responses(cluster, hooks, member, rejections);
 }
 
 fn broadcast(cluster: &mut Cluster, member: usize, has_reports: bool) {

@@ -5,7 +5,7 @@
 //! `low-disk-space` keeps one disk below its reserve. All limits are lifted when the faults end.
 
 use quorate_core::member::SpaceState;
-use quorate_core::router::{DiskRoom, Room};
+use quorate_core::router::{DiskSpace, WriteCapacity};
 
 use super::Cluster;
 use super::timeline::Phase;
@@ -17,26 +17,28 @@ const MIB: u64 = 1 << 20;
 const DISKS: [(u64, u64); 3] =
     [(200 * MIB, 64 * MIB), (1024 * MIB, 128 * MIB), (100_000 * MIB, 256 * MIB)];
 /// How many of a million runs with a quota have disks that fill up.
-const RUNS: u32 = 600_000;
+const FILLING_RUNS_PPM: u32 = 600_000;
 /// How long the free space of a disk stays the same.
 const PERIOD: Micros = 500 * MILLI;
 /// In how many of a million periods a disk is nearly full.
-const NEARLY_FULL: u32 = 400_000;
+const NEARLY_FULL_PPM: u32 = 400_000;
 /// The bytes charged for a key-value in addition to its key and value.
-pub const PAIR: u64 = 256;
+pub const KV_OVERHEAD: u64 = 256;
 
 /// A file system of a member.
 #[derive(Debug)]
 pub struct FileSystem {
     /// What the member measures.
-    pub measured: DiskRoom,
+    pub measured: DiskSpace,
     /// The free bytes beyond the reserve. Only the checker sees this.
     pub spare: u64,
 }
 
 impl FileSystem {
-    const UNLIMITED: Self =
-        Self { measured: DiskRoom { size: u64::MAX, free: u64::MAX, merging: 0 }, spare: u64::MAX };
+    const UNLIMITED: Self = Self {
+        measured: DiskSpace { size: u64::MAX, free: u64::MAX, merging: 0 },
+        spare: u64::MAX,
+    };
 }
 
 /// The quota, while it applies.
@@ -48,7 +50,7 @@ pub fn quota(cluster: &Cluster) -> Option<u64> {
 /// The data disk and the WAL disk of a member, at this moment.
 pub fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
     let run = cluster.fate("disk space");
-    let fills = cluster.plan.settings.nearly_full_disks && run.happens(RUNS);
+    let fills = cluster.plan.settings.nearly_full_disks && run.happens(FILLING_RUNS_PPM);
     ["data", "wal"].map(|name| {
         let disk = run.named(name).of(member as u64);
         let (size, reserve) = DISKS[disk.below(DISKS.len() as u64) as usize];
@@ -57,14 +59,14 @@ pub fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
         let (free, merging) = match quota(cluster) {
             _ if cluster.hosts[member].low_space.iter().any(is_low) => (reserve / 2, 0),
             // Ranges from slightly below the reserve to about the reserve plus the quota.
-            Some(quota) if fills && period.happens(NEARLY_FULL) => {
-                let free = reserve - PAIR + period.named("free").below(quota.min(MIB));
+            Some(quota) if fills && period.happens(NEARLY_FULL_PPM) => {
+                let free = reserve - KV_OVERHEAD + period.named("free").below(quota.min(MIB));
                 let is_merging = name == "data" && period.named("merges").below(4) == 0;
                 (free, if is_merging { period.named("merged").below(quota) } else { 0 })
             }
             Some(_) | None => return FileSystem::UNLIMITED,
         };
-        let measured = DiskRoom { size, free, merging };
+        let measured = DiskSpace { size, free, merging };
         FileSystem { measured, spare: free.saturating_sub(reserve) }
     })
 }
@@ -78,12 +80,14 @@ pub fn spare(cluster: &Cluster, member: usize) -> u64 {
 }
 
 /// The capacity for client writes, as the member computes it.
-pub fn capacity(cluster: &Cluster, member: usize) -> Room {
-    let Some(store) = cluster.hosts[member].store() else { return Room::ENDLESS };
+pub fn capacity(cluster: &Cluster, member: usize) -> WriteCapacity {
+    let Some(store) = cluster.hosts[member].store() else { return WriteCapacity::ENDLESS };
     let ([data, wal], quota) = (file_systems(cluster, member), quota(cluster));
-    let with_disks = Room::with_disks(quota, store, id(member), data.measured, wal.measured);
-    let capacity = state(cluster, member).capacity(Room::new(quota, store, id(member)), with_disks);
-    capacity.among_old_members(cluster.has_former(cluster))
+    let with_disks =
+        WriteCapacity::with_disks(quota, store, id(member), data.measured, wal.measured);
+    let capacity =
+        state(cluster, member).capacity(WriteCapacity::new(quota, store, id(member)), with_disks);
+    capacity.among_old_members(cluster.has_old_release(cluster))
 }
 
 /// How a member's disk space affects it.

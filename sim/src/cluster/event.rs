@@ -3,8 +3,8 @@
 use quorate_core::limits::Attempt;
 use quorate_core::store::KvHash;
 
-use super::admission::{JoinAnswer, JoinQuestion};
-use super::corruption_check::SentQuestion;
+use super::admission::{JoinRequest, JoinResponse};
+use super::corruption_check::SentHashRequest;
 use crate::env::network::MessageId;
 use crate::env::network::connections::End;
 use crate::plan::types::{Actor, Stream};
@@ -55,13 +55,13 @@ pub enum Event {
         boot: u64,
     },
     /// A join request arrives at a peer.
-    JoinQuestion(JoinQuestion),
+    JoinQuestion(JoinRequest),
     /// A join request completes with a response, or fails.
-    JoinAnswer(JoinQuestion, JoinAnswer),
+    JoinAnswer(JoinRequest, JoinResponse),
     /// A request for a member's keyspace hash arrives.
-    HashQuestion(SentQuestion),
+    HashQuestion(SentHashRequest),
     /// A hash request completes with a response, or fails.
-    HashAnswer(SentQuestion, Option<Box<KvHash>>),
+    HashAnswer(SentHashRequest, Option<Box<KvHash>>),
     /// A client sends its next request.
     Ask {
         /// The client.

@@ -20,9 +20,9 @@ use crate::base::ids::id;
 use crate::base::time::{MILLI, Micros};
 
 /// The downtime of an upgrade.
-const UPGRADE: Micros = 100 * MILLI;
+const UPGRADE_DOWNTIME: Micros = 100 * MILLI;
 /// The number of restarts per million that are rollbacks, with `feature-rollbacks`.
-const ROLLBACKS: u32 = 300_000;
+const ROLLBACK_PPM: u32 = 300_000;
 
 /// The state of a machine's latest process.
 #[derive(Clone, Debug, Default)]
@@ -45,7 +45,7 @@ pub fn start(cluster: &mut Cluster, member: usize) {
     } else {
         settings.feature_rollbacks
             && !cluster.levels[member].needs_upgrade
-            && cluster.fate("rollback").of(member as u64).of(boot).happens(ROLLBACKS)
+            && cluster.fate("rollback").of(member as u64).of(boot).happens(ROLLBACK_PPM)
     };
     let is_base_level = is_chosen && cluster.timeline.phase == Phase::Safety;
     let met = vec![None; cluster.hosts.len()];
@@ -59,7 +59,7 @@ pub fn start(cluster: &mut Cluster, member: usize) {
 
 /// The highest level that a member's latest process supports.
 pub fn supported(cluster: &Cluster, member: usize) -> FeatureLevel {
-    let is_old = cluster.is_former(member) || cluster.levels[member].is_base_level;
+    let is_old = cluster.runs_old_release(member) || cluster.levels[member].is_base_level;
     if is_old || !cluster.plan.settings.feature_levels {
         FeatureLevel::BASE
     } else {
@@ -101,7 +101,7 @@ pub fn after_turn(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
         || running.store.feature_level() > FeatureLevel::BASE
         || running.entries.iter().any(exceeds_base_level)
     {
-        cluster.out.count(Counter::ReleasesRefused);
+        cluster.out.count(Counter::ReleasesRejected);
         upgrade(cluster, hooks, member);
     }
 }
@@ -116,7 +116,7 @@ pub fn upgrade(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
         ));
         cluster.levels[member].needs_upgrade = true;
         process::crash(cluster, hooks, member, false);
-        cluster.schedule_after(UPGRADE, Event::Start { host: member });
+        cluster.schedule_after(UPGRADE_DOWNTIME, Event::Start { host: member });
     }
 }
 

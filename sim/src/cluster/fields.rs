@@ -55,14 +55,14 @@ impl Fields {
     /// Records the fields of a request.
     pub fn sent(&mut self, request: &Request) {
         match request {
-            Request::Range(ask) | Request::RangeStream(ask) => self.range(ask),
-            Request::Put(ask) => self.put(ask),
-            Request::DeleteRange(ask) => self.delete(ask),
-            Request::Txn(ask) => self.txn(ask),
-            Request::Compact(ask) => note!(self, CompactionRequest ask { revision, physical }),
-            Request::LeaseGrant(ask) => note!(self, LeaseGrantRequest ask { ttl, id }),
-            Request::LeaseRevoke(ask) => note!(self, LeaseRevokeRequest ask { id }),
-            Request::TimeToLive(ask) => note!(self, LeaseTimeToLiveRequest ask { id, keys }),
+            Request::Range(req) | Request::RangeStream(req) => self.range(req),
+            Request::Put(req) => self.put(req),
+            Request::DeleteRange(req) => self.delete(req),
+            Request::Txn(req) => self.txn(req),
+            Request::Compact(req) => note!(self, CompactionRequest req { revision, physical }),
+            Request::LeaseGrant(req) => note!(self, LeaseGrantRequest req { ttl, id }),
+            Request::LeaseRevoke(req) => note!(self, LeaseRevokeRequest req { id }),
+            Request::TimeToLive(req) => note!(self, LeaseTimeToLiveRequest req { id, keys }),
             Request::HashKv(revision) => {
                 self.note("HashKVRequest", &[("revision", is_set(revision))]);
             }
@@ -72,8 +72,8 @@ impl Fields {
     }
 
     /// Records the fields of a watch creation request.
-    pub fn watch(&mut self, ask: &WatchCreateRequest) {
-        note!(self, WatchCreateRequest ask {
+    pub fn watch(&mut self, req: &WatchCreateRequest) {
+        note!(self, WatchCreateRequest req {
             key,
             range_end,
             start_revision,
@@ -85,8 +85,8 @@ impl Fields {
         });
     }
 
-    fn range(&mut self, ask: &RangeRequest) {
-        note!(self, RangeRequest ask {
+    fn range(&mut self, req: &RangeRequest) {
+        note!(self, RangeRequest req {
             key,
             range_end,
             limit,
@@ -103,26 +103,26 @@ impl Fields {
         });
     }
 
-    fn put(&mut self, ask: &PutRequest) {
-        note!(self, PutRequest ask { key, value, lease, prev_kv, ignore_value, ignore_lease });
+    fn put(&mut self, req: &PutRequest) {
+        note!(self, PutRequest req { key, value, lease, prev_kv, ignore_value, ignore_lease });
     }
 
-    fn delete(&mut self, ask: &DeleteRangeRequest) {
-        note!(self, DeleteRangeRequest ask { key, range_end, prev_kv });
+    fn delete(&mut self, req: &DeleteRangeRequest) {
+        note!(self, DeleteRangeRequest req { key, range_end, prev_kv });
     }
 
-    fn txn(&mut self, ask: &TxnRequest) {
-        note!(self, TxnRequest ask { compare, success, failure });
-        let TxnRequest { compare, success, failure } = ask;
-        for ask in compare {
-            note!(self, Compare ask { result, target, key, range_end, target_union });
+    fn txn(&mut self, req: &TxnRequest) {
+        note!(self, TxnRequest req { compare, success, failure });
+        let TxnRequest { compare, success, failure } = req;
+        for req in compare {
+            note!(self, Compare req { result, target, key, range_end, target_union });
         }
         for RequestOp { request } in success.iter().chain(failure) {
             match request {
-                Some(Op::RequestRange(ask)) => self.range(ask),
-                Some(Op::RequestPut(ask)) => self.put(ask),
-                Some(Op::RequestDeleteRange(ask)) => self.delete(ask),
-                Some(Op::RequestTxn(ask)) => self.txn(ask),
+                Some(Op::RequestRange(req)) => self.range(req),
+                Some(Op::RequestPut(req)) => self.put(req),
+                Some(Op::RequestDeleteRange(req)) => self.delete(req),
+                Some(Op::RequestTxn(req)) => self.txn(req),
                 None => {}
             }
         }

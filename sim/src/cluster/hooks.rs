@@ -2,10 +2,10 @@
 
 use quorate_core::api::Failure;
 use quorate_core::api::etcdserverpb::WatchResponse;
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::router::{Response, Route};
 use quorate_core::types::{NodeId, RequestId};
-use quorate_core::watch::{Ending, StreamId};
+use quorate_core::watch::{CloseReason, StreamId};
 
 use super::Cluster;
 use super::checker::{Checker, ClientCall};
@@ -79,7 +79,7 @@ pub trait Callers {
         cluster: &mut Cluster,
         member: usize,
         id: RequestId,
-        answer: &Answer,
+        response: &RequestOutcome,
     ) -> bool;
 
     /// A member sends a watch response with this encoded size.
@@ -93,7 +93,7 @@ pub trait Callers {
     );
 
     /// A member closes a watch stream.
-    fn on_watch_end(&mut self, cluster: &mut Cluster, stream: StreamId, ending: Ending);
+    fn on_watch_end(&mut self, cluster: &mut Cluster, stream: StreamId, ending: CloseReason);
 
     /// A process has died, and these calls and all its streams are lost.
     fn on_crash(&mut self, cluster: &mut Cluster, member: usize, lost: &[CallOrigin]);

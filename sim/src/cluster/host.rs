@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use quorate_core::limits::Connections;
-use quorate_core::maintenance::{AutoCompaction, Comparison};
+use quorate_core::maintenance::{AutoCompaction, HashCheck};
 use quorate_core::member::{Consensus, Inbox};
 use quorate_core::raft::{Entry, RoleKind, View};
 use quorate_core::router::{KeepAlives, Limits, Route, Waiters};
@@ -14,7 +14,7 @@ use quorate_core::tokens::Tokens;
 use quorate_core::types::{Index, LeaseId, RequestId};
 use quorate_core::wal::{FileOp, Unsynced, Wal, Write};
 
-use super::backups::BackupUnderWay;
+use super::backups::ActiveBackup;
 use super::consensus::Arrival;
 use super::disk_reports::Disks;
 use super::inbox::Inputs;
@@ -27,7 +27,7 @@ use super::preallocator::Preallocator;
 use super::router::{CallOrigin, PendingCall};
 use super::slow_readers::SlowReaders;
 use super::snapshotter::Snapshots;
-use super::v2_expiry::V2Ends;
+use super::v2_expiry::V2ExpiryState;
 use super::values::SlowLoads;
 use super::watch_hub::HubActor;
 use crate::base::time::Micros;
@@ -43,7 +43,7 @@ pub struct KeepAliveStreams {
     /// The requests of each stream that the member has not read yet.
     pub unread: BTreeMap<u64, VecDeque<LeaseId>>,
     /// The stream and lease of each renewal in progress.
-    pub asked: BTreeMap<RequestId, (u64, LeaseId)>,
+    pub pending: BTreeMap<RequestId, (u64, LeaseId)>,
 }
 
 /// A machine.
@@ -54,7 +54,7 @@ pub struct Host {
     /// The number of times that its process has started.
     pub boots: u64,
     /// Whether its WAL was ever fully initialized.
-    pub founded: bool,
+    pub wal_initialized: bool,
     pub process: Option<Process>,
     /// The faults that slow its disk, as (fault ID, slowdown factor).
     pub slow: Vec<(u32, u64)>,
@@ -68,33 +68,33 @@ pub struct Host {
     pub low_space: Vec<u32>,
     /// Whether a bit in its files was flipped, and the log has not yet caught up to its earlier
     /// position.
-    pub rotten: bool,
-    /// Like `rotten`, but cleared as soon as the WAL is repaired or the directory is replaced.
-    pub rot_unread: bool,
+    pub corrupted: bool,
+    /// Like `corrupted`, but cleared as soon as the WAL is repaired or the directory is replaced.
+    pub needs_repair: bool,
     /// Whether its WAL was repaired, and has not been read since.
-    pub mended: bool,
+    pub repaired: bool,
     /// Whether its backend is lost and not yet replaced.
-    pub store_lost: bool,
+    pub backend_lost: bool,
     /// Whether its data directory was ever lost, or replaced by an older copy.
     pub data_lost: bool,
     /// A copy of its data directory from before its newest start.
     pub copy: Option<Box<DataDirectory>>,
     /// Whether `copy` contains a flipped bit.
-    pub copy_is_rotten: bool,
+    pub copy_is_corrupted: bool,
     /// Whether `copy` contains an initialized WAL.
-    pub copy_has_log: bool,
+    pub copy_has_wal: bool,
     /// Whether `copy` has no backend.
-    pub copy_lacks_store: bool,
+    pub copy_lacks_backend: bool,
     /// Whether it must stay down, for example because its startup failed or its peers rejected it.
     pub retired: bool,
     /// Whether it is a spare machine, which starts only once it is added to the cluster.
-    pub in_reserve: bool,
+    pub is_spare: bool,
     /// Whether an operator has requested its removal.
-    pub dismissed: bool,
+    pub removal_requested: bool,
     /// Whether its process has exited because its member was removed.
     pub removed: bool,
     /// When its process could first have learned of the removal.
-    pub turned_away: Option<Micros>,
+    pub removal_visible_at: Option<Micros>,
 }
 
 /// A process.
@@ -104,7 +104,7 @@ pub struct Process {
     /// The planned WAL file operations. The first is in progress.
     pub ops: VecDeque<FileOp>,
     /// The offset of the last WAL write.
-    pub wrote: u64,
+    pub last_write_offset: u64,
     pub stage: Stage,
     /// The time of each actor's next turn, if one is scheduled.
     pub due: [Option<Micros>; Actor::ALL.len()],
@@ -115,7 +115,7 @@ pub struct Process {
     /// Set once the planner is done.
     pub admission: Option<Admission>,
     /// The boot number of each peer at the latest handshake with it.
-    pub met: Vec<u64>,
+    pub peer_boots: Vec<u64>,
 }
 
 /// The progress of startup.
@@ -148,9 +148,9 @@ pub struct Running {
     pub silent: Connections,
     pub lifecycle: Lifecycle,
     pub compactor: Option<AutoCompaction>,
-    pub comparison: Option<Comparison>,
-    pub backup: Option<BackupUnderWay>,
-    pub v2_ends: V2Ends,
+    pub corruption_check: Option<HashCheck>,
+    pub backup: Option<ActiveBackup>,
+    pub v2_expiry: V2ExpiryState,
 
     pub wal: Wal,
     pub writes: Vec<Write>,
@@ -205,13 +205,13 @@ impl Host {
     }
 
     /// Creates the machine of an initial member, or a spare one.
-    pub fn new(in_reserve: bool) -> Self {
-        Self { retired: in_reserve, in_reserve, ..Self::default() }
+    pub fn new(is_spare: bool) -> Self {
+        Self { retired: is_spare, is_spare, ..Self::default() }
     }
 
     /// Whether it has lost data and not recovered it yet.
     pub fn has_lost_data(&self) -> bool {
-        self.rotten || self.data_lost || self.store_lost
+        self.corrupted || self.data_lost || self.backend_lost
     }
 
     pub fn boot(&self) -> Option<u64> {
@@ -257,7 +257,7 @@ impl Host {
     }
 
     /// Whether it has a membership change request in progress.
-    pub fn changes_members(&self) -> bool {
+    pub fn has_pending_member_change(&self) -> bool {
         self.as_running().is_some_and(|running| running.member_changes > 0)
     }
 
@@ -291,8 +291,8 @@ impl Host {
         let Some(process) = &mut self.process else { return false };
         let stalls = &mut process.stalls[actor as usize];
         *stalls = if on { *stalls + 1 } else { stalls.saturating_sub(1) };
-        let goes_on = *stalls == 0;
-        goes_on && process.due[actor as usize].take_if(|due| *due <= now).is_some()
+        let is_resumed = *stalls == 0;
+        is_resumed && process.due[actor as usize].take_if(|due| *due <= now).is_some()
     }
 
     pub fn is_stalled(&self, actor: Actor) -> bool {
@@ -319,9 +319,9 @@ impl Process {
     }
 
     /// Returns the name of the WAL segment that is being preallocated.
-    pub fn draft(&self) -> Option<&str> {
+    pub fn preallocating_file(&self) -> Option<&str> {
         match &self.stage {
-            Stage::Running(running) => running.preallocator.draft(),
+            Stage::Running(running) => running.preallocator.current_file(),
             Stage::Starting(_) | Stage::Waiting(_) => None,
         }
     }

@@ -2,27 +2,27 @@
 
 use std::time::Duration;
 
-use quorate_core::member::{Gathering, Input, Urgency};
+use quorate_core::member::{Batcher, Input, Urgency};
 use quorate_core::wal::Write;
 
 use crate::base::time::{MILLI, Micros};
 
 /// The longest that proposals wait to be batched.
-const GATHER: Duration = Duration::from_micros(MILLI);
+const MAX_BATCH_DELAY: Duration = Duration::from_micros(MILLI);
 
 /// The pending inputs, in order of arrival.
 #[derive(Debug)]
 pub struct Inputs {
     waiting: Vec<Input>,
-    gathering: Option<Gathering>,
+    batching: Option<Batcher>,
 }
 
 impl Inputs {
-    /// Creates an inbox. Proposals are batched while at least `crowd` requests await a response; 0
-    /// disables batching.
-    pub fn new(first: Option<Input>, crowd: u64) -> Self {
-        let gathering = (crowd > 0).then(|| Gathering::new(crowd as usize, GATHER));
-        Self { waiting: first.into_iter().collect(), gathering }
+    /// Creates an inbox. Proposals are batched while at least `threshold` requests await a
+    /// response; 0 disables batching.
+    pub fn new(first: Option<Input>, threshold: u64) -> Self {
+        let batching = (threshold > 0).then(|| Batcher::new(threshold as usize, MAX_BATCH_DELAY));
+        Self { waiting: first.into_iter().collect(), batching }
     }
 
     pub fn push(&mut self, input: Input) {
@@ -37,7 +37,7 @@ impl Inputs {
     /// unless a tick has elapsed.
     pub fn take(&mut self, local: Micros, ticked: bool) -> Vec<Input> {
         let waiting = std::mem::take(&mut self.waiting);
-        let Some(gathering) = &mut self.gathering else { return waiting };
+        let Some(gathering) = &mut self.batching else { return waiting };
         let waits = !ticked && gathering.wait(Duration::from_micros(local)).is_some();
         let proposes = |input: &Input| Urgency::of(input) == Urgency::Batched;
         let (proposals, mut taken): (Vec<_>, Vec<_>) = waiting.into_iter().partition(proposes);
@@ -58,8 +58,8 @@ impl Inputs {
     }
 
     /// Records the writes of a turn. Returns whether held-back proposals can now be handled.
-    pub fn go_on(&mut self, writes: &[Write], requests: usize, local: Micros) -> bool {
-        let Some(gathering) = &mut self.gathering else { return false };
+    pub fn finish_turn(&mut self, writes: &[Write], requests: usize, local: Micros) -> bool {
+        let Some(gathering) = &mut self.batching else { return false };
         let now = Duration::from_micros(local);
         gathering.note_writes(writes, requests, now);
         !self.waiting.is_empty() && gathering.wait(now).is_none()

@@ -30,25 +30,26 @@ pub fn on_send(cluster: &mut Cluster, member: usize, envelope: &Envelope, size: 
     if !cluster.plan.settings.late_responses || cluster.timeline.phase != Phase::Safety {
         return;
     }
-    if let Some((_, topic)) = answer(&envelope.message) {
+    if let Some((_, topic)) = response_topic(&envelope.message) {
         let boot = cluster.hosts[member].boots;
         let to = index_of(envelope.to);
         cluster.late_responses.0.insert((to, topic), (boot, envelope.clone(), size));
     }
-    let Some((asker, topic)) = question(&envelope.message) else { return };
+    let Some((requester_boot, topic)) = request_topic(&envelope.message) else { return };
     let Some((boot, late, size)) = cluster.late_responses.0.remove(&(member, topic)) else {
         return;
     };
     let sender = index_of(late.from);
-    let is_old = answer(&late.message).is_some_and(|(meant_for, _)| meant_for != asker);
+    let is_old =
+        response_topic(&late.message).is_some_and(|(meant_for, _)| meant_for != requester_boot);
     if is_old && cluster.is_alive(sender, boot) {
-        cluster.out.count(Counter::LateAnswers);
+        cluster.out.count(Counter::LateResponses);
         consensus::send(cluster, sender, late, size);
     }
 }
 
 /// Returns the recipient's boot number and the topic, if the message is a response.
-fn answer(message: &Message) -> Option<(u64, Topic)> {
+fn response_topic(message: &Message) -> Option<(u64, Topic)> {
     match message {
         Message::ReadIndex { boot, round, .. } => Some((*boot, Topic::Read(*round))),
         Message::TellLeases { boot, answers, .. } => {
@@ -59,7 +60,7 @@ fn answer(message: &Message) -> Option<(u64, Topic)> {
 }
 
 /// Returns the sender's boot number and the topic, if the message is a request.
-fn question(message: &Message) -> Option<(u64, Topic)> {
+fn request_topic(message: &Message) -> Option<(u64, Topic)> {
     match message {
         Message::AskReadIndex { boot, round } => Some((*boot, Topic::Read(*round))),
         Message::AskLeases { boot, questions } => Some((*boot, Topic::Lease(questions.first()?.n))),

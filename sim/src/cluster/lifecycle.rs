@@ -8,7 +8,7 @@ use quorate_core::maintenance::CompactionInput;
 use quorate_core::member::{
     Publish, PublishInput, PublishStep, Resign, ResignInput, ResignStep, Resigned,
 };
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::types::Ticks;
 use quorate_core::watch::WatchInput;
@@ -30,7 +30,7 @@ use crate::base::violation::{Invariant, Violation};
 /// The time limit for a graceful shutdown, on the member's own clock.
 const STOP_TIMEOUT: Micros = 3 * SECOND;
 /// The maximum delay between the leadership transfer and the exit of the process.
-const GOODBYE: Micros = 5 * MILLI;
+const MAX_EXIT_DELAY: Micros = 5 * MILLI;
 
 /// The state of a process's URL publication and graceful shutdown.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl Lifecycle {
 
 /// Advances a member's background tasks after a turn of consensus.
 pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64) -> Check {
-    membership::end_if_removed(cluster, hooks, member);
+    membership::exit_if_removed(cluster, hooks, member);
     let Some(view) = cluster.hosts[member].view() else { return Ok(()) };
     compactor::step(cluster, hooks, member, CompactionInput::Tick(Ticks(ticks)));
     corruption_check::tick(cluster, member, ticks);
@@ -93,21 +93,21 @@ pub fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 }
 
 /// Handles the result of a publication or a leadership transfer.
-pub fn on_response(cluster: &mut Cluster, member: usize, origin: CallOrigin, told: &CallResult) {
+pub fn on_response(cluster: &mut Cluster, member: usize, origin: CallOrigin, result: &CallResult) {
     if origin == CallOrigin::Publish {
-        return step_publish(cluster, member, PublishInput::Answered(told.is_ok()));
+        return step_publish(cluster, member, PublishInput::Answered(result.is_ok()));
     }
-    let answer = match told {
+    let outcome = match result {
         Ok(_) => Ok(()),
-        Err(Failure::Unavailable(why)) => Err(*why),
+        Err(Failure::Unavailable(reason)) => Err(*reason),
         Err(Failure::Refused(_)) => Err(Unavailable::Unhealthy),
     };
-    step_resign(cluster, member, ResignInput::Answered(answer));
+    step_resign(cluster, member, ResignInput::Answered(outcome));
 }
 
 /// Checks that a member's publication is not throttled, even if its store lags (KV-35).
-pub fn check_publication(cluster: &mut Cluster, member: usize, answer: &Answer) {
-    if *answer == Answer::Failed(Unavailable::TooManyRequests) {
+pub fn check_publication(cluster: &mut Cluster, member: usize, outcome: &RequestOutcome) {
+    if *outcome == RequestOutcome::Failed(Unavailable::TooManyRequests) {
         let what = format!("{} throttles the publication of its own name", Name(member));
         cluster.fail(Violation::new(Invariant::Liveness, what));
     }
@@ -119,13 +119,13 @@ fn step_publish(cluster: &mut Cluster, member: usize, input: PublishInput) {
     match publish.step(input) {
         PublishStep::Wait(_) => {}
         PublishStep::Look => {
-            let (name, urls) = introduction(cluster, member);
+            let (name, urls) = attributes(cluster, member);
             let store = cluster.hosts[member].store();
             let listed = store.is_none_or(|store| store.lists(id(member), &name, &urls));
             step_publish(cluster, member, PublishInput::Listed(listed));
         }
         PublishStep::Ask => {
-            let (name, urls) = introduction(cluster, member);
+            let (name, urls) = attributes(cluster, member);
             let call = Call { caller: Caller::System, request: Request::Publish(name, urls) };
             cluster.submit(member, CallOrigin::Publish, call);
         }
@@ -149,8 +149,9 @@ fn step_resign(cluster: &mut Cluster, member: usize, input: ResignInput) -> bool
             cluster.log(format_args!("{} stops: {resigned:?}", Name(member)));
             // Watchers are notified if the hub runs before the process exits.
             watch_hub::send(cluster, member, WatchInput::Stop);
-            let goodbye = cluster.fate("goodbye").of(member as u64).of(boot).below(GOODBYE);
-            cluster.schedule_after(goodbye, Event::Stopped { host: member, boot });
+            let exit_delay =
+                cluster.fate("goodbye").of(member as u64).of(boot).below(MAX_EXIT_DELAY);
+            cluster.schedule_after(exit_delay, Event::Stopped { host: member, boot });
             false
         }
     }
@@ -160,7 +161,7 @@ fn step_resign(cluster: &mut Cluster, member: usize, input: ResignInput) -> bool
 pub fn unlisted(cluster: &Cluster) -> Vec<String> {
     let in_service = |member: &usize| !cluster.hosts[*member].retired;
     let listed = |member: usize, by: usize| {
-        let (name, urls) = introduction(cluster, member);
+        let (name, urls) = attributes(cluster, member);
         cluster.hosts[by].store().is_some_and(|store| store.lists(id(member), &name, &urls))
     };
     let all = || (0..cluster.hosts.len()).filter(in_service);
@@ -172,7 +173,7 @@ pub fn unlisted(cluster: &Cluster) -> Vec<String> {
 }
 
 /// Returns a member's name and the URLs of its current process.
-fn introduction(cluster: &Cluster, member: usize) -> (String, Vec<String>) {
+fn attributes(cluster: &Cluster, member: usize) -> (String, Vec<String>) {
     let url = format!("sim://{}/{}", Name(member), cluster.hosts[member].boots);
     (Name(member).to_string(), vec![url])
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::link::{ConnectionId, Input, Link, News, Output, TWO_WAY};
+use quorate_core::link::{ConnectionId, Input, Link, LinkNotice, Output, TWO_WAY};
 use quorate_core::member;
 use quorate_core::types::Ticks;
 
@@ -22,13 +22,13 @@ use crate::plan::types::Actor;
 /// The failure of a dial to a port on which no process listens, or that a firewall rejects.
 const REFUSED: &str = "connection refused";
 /// The time until the system reports that a machine cannot be reached.
-const UNREACHED: Micros = SECOND;
+const UNREACHABLE_TIMEOUT: Micros = SECOND;
 /// The delay before a signal for a stalled process is delivered again.
-const RETRY: Micros = 20 * MILLI;
+const RETRY_DELAY: Micros = 20 * MILLI;
 /// After the faults, members that can dial each other must be connected within this time. It takes
 /// up to 3 s to notice that a connection is dead or that an attempt has failed. After a pause the
 /// next attempt must succeed.
-pub const CONNECTED: Micros = 6 * SECOND;
+pub const RECONNECT_TIMEOUT: Micros = 6 * SECOND;
 /// The maximum number of accepted connections whose handshake has not begun.
 pub const SILENT_CONNECTIONS: usize = 16;
 
@@ -81,7 +81,7 @@ pub fn peer_urls(cluster: &Cluster) -> usize {
 
 /// Whether a member reports refused connections to Raft.
 pub fn has_fast_failover(cluster: &Cluster, member: usize) -> bool {
-    cluster.plan.settings.fast_failover && !cluster.is_former(member)
+    cluster.plan.settings.fast_failover && !cluster.runs_old_release(member)
 }
 
 /// Whether a member has a connection to a peer, or a dial in progress.
@@ -91,7 +91,7 @@ pub fn has_socket(cluster: &Cluster, member: usize, peer: usize) -> bool {
 }
 
 /// Records the URLs that a member's store lists for a peer, and notifies the link if they changed.
-pub fn readdress(
+pub fn update_peer_urls(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -115,7 +115,7 @@ pub fn route(cluster: &mut Cluster, member: usize, to: usize) -> Route {
         cluster.out.count(Counter::Unconnected);
         return Route::None;
     };
-    cluster.out.add(Counter::OverPeers, end.side as u64);
+    cluster.out.add(Counter::SentOverInbound, end.side as u64);
     if cluster.network.connections.is_unanswered(end) {
         let (from, to) = (Name(member), Name(to));
         let what = format!("{from} sends to {to} on a connection whose handshake did not complete");
@@ -125,7 +125,7 @@ pub fn route(cluster: &mut Cluster, member: usize, to: usize) -> Route {
 }
 
 /// Notifies the link that a message arrived at `end`. Returns whether a live process owns that end.
-pub fn on_heard(cluster: &mut Cluster, hooks: &mut Hooks, end: End) -> bool {
+pub fn on_receive(cluster: &mut Cluster, hooks: &mut Hooks, end: End) -> bool {
     let Some(owner) = live_owner(cluster, end) else {
         reset(cluster, end);
         return false;
@@ -155,10 +155,10 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64)
 }
 
 /// Drops the connections of a dead process. Peers see them close, unless the machine lost power.
-pub fn end_connections(cluster: &mut Cluster, member: usize, boot: u64, power: bool) {
+pub fn close_connections(cluster: &mut Cluster, member: usize, boot: u64, power_loss: bool) {
     for end in cluster.network.connections.ends_of(member, boot) {
         cluster.network.connections.drop_end(end);
-        if !power {
+        if !power_loss {
             send_signal(cluster, end, Signal::Gone("it was closed"));
         }
     }
@@ -169,11 +169,11 @@ pub fn on_signal(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
     let host = cluster.network.connections.host(end);
     if cluster.hosts[host].is_stalled(Actor::Consensus) {
         // The kernel buffers it until the process resumes.
-        return cluster.schedule_after(RETRY, Event::Signal(end));
+        return cluster.schedule_after(RETRY_DELAY, Event::Signal(end));
     }
     let Some(signal) = cluster.network.connections.take(end) else { return };
     if signal == Signal::Greeting {
-        return on_greeting(cluster, hooks, end);
+        return on_incoming(cluster, hooks, end);
     }
     let Some(owner) = live_owner(cluster, end) else {
         if matches!(signal, Signal::Beat(_)) {
@@ -199,22 +199,22 @@ pub fn on_signal(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
             }
             Input::Dialled(attempt, TWO_WAY)
         }
-        Signal::Failed(why) => {
+        Signal::Failed(reason) => {
             forget_end(cluster, end);
-            let event = if why == REFUSED { LinkEvent::Refused } else { LinkEvent::Failed };
+            let event = if reason == REFUSED { LinkEvent::Refused } else { LinkEvent::Failed };
             cluster.report(hooks.checker.on_link(cluster, host, peer, event));
-            if why == REFUSED && has_fast_failover(cluster, host) {
+            if reason == REFUSED && has_fast_failover(cluster, host) {
                 return on_refused(cluster, hooks, host, peer, attempt);
             }
-            Input::Failed(attempt, why.to_owned())
+            Input::Failed(attempt, reason.to_owned())
         }
         Signal::Beat(beat) => {
             step_link(cluster, hooks, host, peer, Input::Heard(owner.id));
             Input::Beat(owner.id, beat)
         }
-        Signal::Gone(why) => {
+        Signal::Gone(reason) => {
             forget_end(cluster, end);
-            Input::Broken(owner.id, why.to_owned())
+            Input::Broken(owner.id, reason.to_owned())
         }
     };
     step_link(cluster, hooks, host, peer, input);
@@ -224,7 +224,7 @@ fn on_refused(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, peer: usi
     let Some(peer_link) = peer_link(cluster, member, peer) else { return };
     let mut outputs = Vec::new();
     let is_down = peer_link.link.refused(attempt, REFUSED.to_owned(), &mut outputs);
-    outputs.into_iter().for_each(|output| follow_output(cluster, hooks, member, peer, output));
+    outputs.into_iter().for_each(|output| handle_output(cluster, hooks, member, peer, output));
     if is_down && let Some(running) = cluster.hosts[member].running() {
         running.consensus.report_down(crate::base::ids::id(peer));
         cluster.log(format_args!("{} suspects that {} is down", Name(member), Name(peer)));
@@ -279,7 +279,7 @@ fn route_to(cluster: &Cluster, member: usize, peer: usize) -> Option<End> {
 
 /// Whether the deadline for reconnecting after the faults has passed.
 pub fn must_be_connected(cluster: &Cluster) -> bool {
-    cluster.now > cluster.plan.settings.duration + CONNECTED
+    cluster.now > cluster.plan.settings.duration + RECONNECT_TIMEOUT
 }
 
 fn peer_link(cluster: &mut Cluster, member: usize, peer: usize) -> Option<&mut PeerLink> {
@@ -296,10 +296,10 @@ fn step_link(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, peer: usiz
     let Some(peer_link) = peer_link(cluster, member, peer) else { return };
     let mut outputs = Vec::new();
     peer_link.link.step(input, &mut outputs);
-    outputs.into_iter().for_each(|output| follow_output(cluster, hooks, member, peer, output));
+    outputs.into_iter().for_each(|output| handle_output(cluster, hooks, member, peer, output));
 }
 
-fn follow_output(
+fn handle_output(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -335,12 +335,12 @@ fn follow_output(
                 send_signal(cluster, end, Signal::Gone("it was closed"));
             }
         }
-        Output::Tell(news) => note_news(cluster, member, peer, &news),
+        Output::Tell(news) => log_notice(cluster, member, peer, &news),
     }
 }
 
-fn note_news(cluster: &mut Cluster, member: usize, peer: usize, news: &News) {
-    cluster.out.add(Counter::OneWayTold, u64::from(*news == News::OneWay));
+fn log_notice(cluster: &mut Cluster, member: usize, peer: usize, news: &LinkNotice) {
+    cluster.out.add(Counter::OneWayWarnings, u64::from(*news == LinkNotice::OneWay));
     cluster.log(format_args!("{} tells of {}: {news:?}", Name(member), Name(peer)));
 }
 
@@ -372,7 +372,7 @@ fn dial(
     } else if cluster.network.connections.is_rejected(member, peer) {
         schedule_signal(cluster, end, Signal::Failed(REFUSED), MILLI);
     } else if cluster.network.is_cut(member, peer) || cluster.network.is_cut(peer, member) {
-        schedule_signal(cluster, end, Signal::Failed("it was not reached"), UNREACHED);
+        schedule_signal(cluster, end, Signal::Failed("it was not reached"), UNREACHABLE_TIMEOUT);
     } else {
         if is_connected(cluster, member, peer) {
             cluster.report(hooks.checker.on_redundant_dial(cluster, member, peer));
@@ -391,14 +391,14 @@ fn is_connected(cluster: &mut Cluster, member: usize, peer: usize) -> bool {
 }
 
 /// Accepts or rejects an incoming connection.
-fn on_greeting(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
+fn on_incoming(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
     let (host, peer) =
         (cluster.network.connections.host(end), cluster.network.connections.host(end.other()));
     let boot = cluster.hosts[host].boot();
     let (Some(boot), Some(_)) = (boot, peer_link(cluster, host, peer)) else {
         return schedule_signal(cluster, end.other(), Signal::Failed(REFUSED), MILLI);
     };
-    if !has_room(cluster, host) {
+    if !can_accept(cluster, host) {
         return schedule_signal(cluster, end.other(), Signal::Failed("connection reset"), MILLI);
     }
     let Some(peer_link) = peer_link(cluster, host, peer) else { return };
@@ -419,7 +419,7 @@ fn on_greeting(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
 }
 
 /// Whether a member can accept another connection that has yet to send its handshake.
-fn has_room(cluster: &mut Cluster, member: usize) -> bool {
+fn can_accept(cluster: &mut Cluster, member: usize) -> bool {
     let Some(running) = cluster.hosts[member].running() else { return false };
     let entered = running.silent.enter();
     entered.is_ok_and(|it| {
@@ -429,7 +429,7 @@ fn has_room(cluster: &mut Cluster, member: usize) -> bool {
 }
 
 /// Opens more connections to a member than it accepts, and sends no handshake on them.
-pub fn connect_strangers(cluster: &mut Cluster, member: usize) {
+pub fn open_silent_connections(cluster: &mut Cluster, member: usize) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let replaced =
         (0..2 * SILENT_CONNECTIONS).filter_map(|_| running.silent.enter().ok()?.instead_of);

@@ -151,11 +151,12 @@ impl LogModel {
     /// Whether a recovered log matches this state. It may start earlier, because discarded entries
     /// need not be removed immediately.
     #[must_use]
-    pub fn matches_recovered(&self, back: &Self) -> bool {
+    pub fn matches_recovered(&self, recovered: &Self) -> bool {
         let from = self.base.index.0 + 1;
-        back.hard == self.hard
-            && back.last() == self.last()
-            && back.base.index <= self.base.index
-            && (from..=self.last().0).all(|index| back.at(Index(index)) == self.at(Index(index)))
+        recovered.hard == self.hard
+            && recovered.last() == self.last()
+            && recovered.base.index <= self.base.index
+            && (from..=self.last().0)
+                .all(|index| recovered.at(Index(index)) == self.at(Index(index)))
     }
 }

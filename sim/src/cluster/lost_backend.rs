@@ -10,12 +10,12 @@ use crate::base::counters::Counter;
 use crate::base::ids::id;
 
 /// Informs a member without a backend which peers support keyspace requests.
-pub fn tell_who_may_be_asked(cluster: &mut Cluster, member: usize) {
+pub fn report_peer_releases(cluster: &mut Cluster, member: usize) {
     for other in (0..cluster.hosts.len()).filter(|other| *other != member) {
-        if cluster.hosts[other].in_reserve {
+        if cluster.hosts[other].is_spare {
             continue;
         }
-        let release = (!cluster.is_former(other)).then_some(Release::FIRST);
+        let release = (!cluster.runs_old_release(other)).then_some(Release::FIRST);
         if let Some(running) = cluster.hosts[member].running() {
             running.inbox.push(Input::Runs(id(other), release));
         }
@@ -24,18 +24,18 @@ pub fn tell_who_may_be_asked(cluster: &mut Cluster, member: usize) {
 
 /// Updates all members without a backend after a process has started, possibly with another
 /// release.
-pub fn tell_those_without_store(cluster: &mut Cluster) {
-    if !cluster.has_former(cluster) {
+pub fn refresh_peer_releases(cluster: &mut Cluster) {
+    if !cluster.has_old_release(cluster) {
         return;
     }
-    let lost = |member: &usize| cluster.hosts[*member].store_lost;
-    let asking: Vec<usize> = (0..cluster.hosts.len()).filter(lost).collect();
-    asking.into_iter().for_each(|member| tell_who_may_be_asked(cluster, member));
+    let lost = |member: &usize| cluster.hosts[*member].backend_lost;
+    let fetching: Vec<usize> = (0..cluster.hosts.len()).filter(lost).collect();
+    fetching.into_iter().for_each(|member| report_peer_releases(cluster, member));
 }
 
 /// Records that a member has a backend again, if it had lost it.
-pub fn store_is_replaced(cluster: &mut Cluster, member: usize) {
-    if std::mem::take(&mut cluster.hosts[member].store_lost) {
+pub fn mark_recovered(cluster: &mut Cluster, member: usize) {
+    if std::mem::take(&mut cluster.hosts[member].backend_lost) {
         cluster.out.count(Counter::StoresReplaced);
     }
 }

@@ -13,38 +13,37 @@ use crate::base::ids::id;
 use crate::base::time::{Micros, SECOND};
 
 /// An added machine is started within this time.
-const STARTED: Micros = SECOND;
+const MAX_START_DELAY: Micros = SECOND;
 /// The longest that a removed member keeps running.
-const FAREWELL: Micros = SECOND;
+const MAX_EXIT_DELAY: Micros = SECOND;
 
 /// Handles an applied membership change: updates the links and the corruption check, and starts
 /// added machines.
 pub fn members_changed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(store) = cluster.hosts[member].store() else { return };
     let listed: Vec<usize> = store.members().iter().map(|member| member.id as usize - 1).collect();
-    let comparison = listed.iter().map(|member| id(*member)).collect();
+    let ids = listed.iter().map(|member| id(*member)).collect();
     let urls: Vec<Vec<String>> =
         store.members().iter().map(|member| member.peer_ur_ls.clone()).collect();
     for (peer, urls) in listed.iter().zip(urls) {
-        links::readdress(cluster, hooks, member, *peer, &urls);
+        links::update_peer_urls(cluster, hooks, member, *peer, &urls);
     }
     for added in listed {
-        if std::mem::take(&mut cluster.hosts[added].in_reserve) {
+        if std::mem::take(&mut cluster.hosts[added].is_spare) {
             cluster.hosts[added].retired = false;
             cluster.out.count(Counter::MembersAdded);
-            let after = cluster.fate("added").of(added as u64).below(STARTED);
+            let after = cluster.fate("added").of(added as u64).below(MAX_START_DELAY);
             cluster.schedule_after(after, Event::Start { host: added });
         }
     }
-    if let Some(comparison_of) =
-        cluster.hosts[member].running().and_then(|it| it.comparison.as_mut())
+    if let Some(check) = cluster.hosts[member].running().and_then(|it| it.corruption_check.as_mut())
     {
-        comparison_of.among(comparison);
+        check.set_members(ids);
     }
 }
 
 /// Whether a reachable member knows that this one was removed, and would report that when dialed.
-fn is_turned_away(cluster: &Cluster, member: usize) -> bool {
+fn can_learn_of_removal(cluster: &Cluster, member: usize) -> bool {
     cluster.may_reconfigure
         && (0..cluster.hosts.len()).any(|by| {
             cluster.hosts[by].store().is_some_and(|store| store.has_removed(id(member)))
@@ -53,41 +52,41 @@ fn is_turned_away(cluster: &Cluster, member: usize) -> bool {
 }
 
 /// Stops a removed member, a random time after it could have learned of its removal.
-pub fn end_if_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
-    if !is_turned_away(cluster, member) {
+pub fn exit_if_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    if !can_learn_of_removal(cluster, member) {
         return;
     }
     let now = cluster.now;
-    let since = *cluster.hosts[member].turned_away.get_or_insert(now);
+    let since = *cluster.hosts[member].removal_visible_at.get_or_insert(now);
     let fate = cluster.fate("farewell").of(member as u64).of(cluster.hosts[member].boots);
-    if now >= since + fate.below(FAREWELL) {
-        end_removed(cluster, hooks, member);
+    if now >= since + fate.below(MAX_EXIT_DELAY) {
+        retire_removed(cluster, hooks, member);
     }
 }
 
 /// Stops a removed member permanently.
-pub fn end_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub fn retire_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     cluster.out.count(Counter::MembersRemoved);
     process::retire(cluster, hooks, member, Refusal::Removed);
     let host = &mut cluster.hosts[member];
     host.removed = true;
-    host.turned_away.get_or_insert(cluster.now);
+    host.removal_visible_at.get_or_insert(cluster.now);
 }
 
 /// Whether the voter set matches the member list, and no membership change is pending. A pending
 /// request may reach the leader seconds after the faults, and cause a leadership transfer.
 pub fn members_are_settled(cluster: &Cluster) -> bool {
-    if cluster.hosts.iter().any(Host::changes_members) {
+    if cluster.hosts.iter().any(Host::has_pending_member_change) {
         return false;
     }
     let Some(store) = cluster.leader().and_then(|leader| cluster.hosts[leader].store()) else {
         return false;
     };
-    let counts = store.configuration();
+    let configuration = store.configuration();
     let is_settled = |member: &Member| {
-        let votes = counts.voters.contains(&NodeId(member.id));
+        let votes = configuration.voters.contains(&NodeId(member.id));
         // A rejected member may never have become a voter.
         votes != member.is_learner || (!votes && cluster.hosts[member.id as usize - 1].retired)
     };
-    !counts.is_joint() && store.members().iter().all(is_settled)
+    !configuration.is_joint() && store.members().iter().all(is_settled)
 }

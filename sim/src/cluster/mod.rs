@@ -63,11 +63,11 @@ pub mod watch_hub;
 
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::raft::Entry;
-use quorate_core::request::found;
+use quorate_core::request::bootstrap_command;
 use quorate_core::router::Call;
 use quorate_core::types::{ClusterId, HardState, Index, Term};
 
-use self::admission::Introduced;
+use self::admission::AcceptedStarts;
 use self::checker::Check;
 use self::event::Event;
 use self::feature_levels::ProcessLevels;
@@ -103,7 +103,7 @@ pub struct Cluster {
     pub network: Network,
     pub releases: Releases,
     levels: Vec<ProcessLevels>,
-    pub introduced: Introduced,
+    pub introduced: AcceptedStarts,
     late_responses: LateResponses,
     /// The model of every Raft log. It checks Raft's safety properties as it is updated.
     pub raft_model: Box<dyn RaftModel>,
@@ -130,9 +130,9 @@ impl Cluster {
             member_times: vec![MemberTime::default(); machines],
             releases: Releases::default(),
             levels: vec![ProcessLevels::default(); machines],
-            introduced: Introduced::new(),
+            introduced: AcceptedStarts::new(),
             late_responses: LateResponses::default(),
-            raft_model: Box::new(new_model((members, machines), hard, &founding(members))),
+            raft_model: Box::new(new_model((members, machines), hard, &bootstrap_entry(members))),
             ledger: Ledger::default(),
             timeline: Timeline::default(),
             out: Output::new(Trace::new(reader)),
@@ -214,7 +214,7 @@ impl Cluster {
     }
 
     pub fn wake_after(&mut self, member: usize, actor: Actor, span: Micros) {
-        let time = self.now + span + self.hiccup(member, actor);
+        let time = self.now + span + self.thread_stall(member, actor);
         if let Some(boot) = self.hosts[member].schedule_turn(actor, time) {
             self.schedule_at(time, Event::Turn { host: member, boot, actor });
         }
@@ -222,7 +222,7 @@ impl Cluster {
 
     /// Returns a random extra delay for an actor's next turn. Stalls are rare. Most are shorter
     /// than a heartbeat interval, but a few exceed the election timeout.
-    fn hiccup(&self, member: usize, actor: Actor) -> Micros {
+    fn thread_stall(&self, member: usize, actor: Actor) -> Micros {
         let rate = self.plan.settings.thread_stall_rate as u32;
         if rate == 0 || self.timeline.phase != Phase::Safety {
             return 0;
@@ -242,8 +242,8 @@ impl std::fmt::Display for Name {
 }
 
 /// Returns the first entry of every Raft log, which lists the initial members.
-fn founding(members: usize) -> Entry {
-    Entry { index: Index(1), term: Term(1), command: found(initial_members(members)) }
+fn bootstrap_entry(members: usize) -> Entry {
+    Entry { index: Index(1), term: Term(1), command: bootstrap_command(initial_members(members)) }
 }
 
 pub fn initial_members(members: usize) -> Vec<Member> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::api::Unavailable;
-use quorate_core::limits::{Attempt, LogIns, Source};
+use quorate_core::limits::{Attempt, AuthQueue, Source};
 use quorate_core::router::Route;
 
 use super::event::Event;
@@ -14,17 +14,17 @@ use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros};
 
 /// The duration of one verification.
-const CHECK: Micros = 2 * MILLI;
+const VERIFY_TIME: Micros = 2 * MILLI;
 /// The maximum number of concurrent verifications.
 const PARALLEL: usize = 2;
 /// The number of passwords per million that clients mistype.
-const MISTYPED: u32 = 100_000;
+const MISTYPED_PPM: u32 = 100_000;
 
 /// The pending authentication attempts of a process.
 #[derive(Debug)]
 pub struct PendingLogIns {
     /// Decides which attempt is verified next.
-    pub order: LogIns,
+    pub order: AuthQueue,
     calls: BTreeMap<Attempt, (CallOrigin, Route)>,
     last: u64,
 }
@@ -32,7 +32,7 @@ pub struct PendingLogIns {
 impl PendingLogIns {
     /// Creates an empty queue.
     pub fn new() -> Self {
-        Self { order: LogIns::new(PARALLEL), calls: BTreeMap::new(), last: 0 }
+        Self { order: AuthQueue::new(PARALLEL), calls: BTreeMap::new(), last: 0 }
     }
 }
 
@@ -73,20 +73,23 @@ pub fn check_passwords(cluster: &mut Cluster, member: usize) {
         due.extend(std::iter::from_fn(|| running.log_ins.order.begin()));
     }
     for attempt in due {
-        cluster.schedule_after(CHECK, Event::PasswordChecked { host: member, boot, attempt });
+        cluster.schedule_after(VERIFY_TIME, Event::PasswordChecked { host: member, boot, attempt });
     }
 }
 
 /// Completes a verification, and resumes or rejects its call.
 pub fn password_checked(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, attempt: Attempt) {
-    let right = !cluster.fate("mistyped").of(member as u64).of(cluster.now).happens(MISTYPED);
-    cluster.out.add(Counter::WrongPasswords, u64::from(!right));
+    let is_correct =
+        !cluster.fate("mistyped").of(member as u64).of(cluster.now).happens(MISTYPED_PPM);
+    cluster.out.add(Counter::WrongPasswords, u64::from(!is_correct));
     let Some(running) = cluster.hosts[member].running() else { return };
-    running.log_ins.order.finish(attempt, right);
+    running.log_ins.order.finish(attempt, is_correct);
     if let Some((origin, mut route)) = running.log_ins.calls.remove(&attempt) {
-        match route.verified(right) {
+        match route.verified(is_correct) {
             Ok(()) => router::advance(cluster, hooks, member, origin, route),
-            Err(refusal) => responses::respond(cluster, hooks, member, origin, Err(refusal.into())),
+            Err(rejection) => {
+                responses::respond(cluster, hooks, member, origin, Err(rejection.into()));
+            }
         }
     }
     check_passwords(cluster, member);

@@ -12,7 +12,7 @@ use quorate_core::startup::{
 };
 use quorate_core::wal::Identity;
 
-use super::boot::must_start;
+use super::boot::startup_violation;
 use super::checker::Check;
 use super::hooks::Hooks;
 use super::host::Stage;
@@ -23,7 +23,7 @@ use super::{
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::env::archive::History;
-use crate::env::data_directory::Reading;
+use crate::env::data_directory::DirectoryReader;
 
 /// A startup in progress.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ pub fn continue_startup(cluster: &mut Cluster, hooks: &mut Hooks, member: usize)
             Some(Operation::Report(notice)) => check_notice(cluster, member, &notice)?,
             Some(operation) => host.data.execute(operation),
             None => {
-                let mut dir = Reading { data: &host.data, recent, cache };
+                let mut dir = DirectoryReader { data: &host.data, recent, cache };
                 match startup.planner.step(&mut dir, |it: &Member| it.id == id(member).0) {
                     Ok(Step::Execute(operations)) => startup.pending = operations.into(),
                     Ok(Step::Bootstrap) => {
@@ -109,18 +109,20 @@ fn check_notice(cluster: &mut Cluster, member: usize, notice: &Notice) -> Check 
     cluster.log(format_args!("{} reports: {notice}", Name(member)));
     let host = &mut cluster.hosts[member];
     match notice {
-        Notice::Bootstrapping | Notice::Joining(_) if host.founded => {
-            return must_start(member, &"its WAL is missing");
+        Notice::Bootstrapping | Notice::Joining(_) if host.wal_initialized => {
+            return startup_violation(member, &"its WAL is missing");
         }
-        Notice::RepairingWal(damage, _) if !host.rotten => return must_start(member, damage),
+        Notice::RepairingWal(corruption, _) if !host.corrupted => {
+            return startup_violation(member, corruption);
+        }
         Notice::RepairingWal(_, lost) => {
-            host.mended = true;
-            cluster.out.count(Counter::RotFound);
-            cluster.out.count(Counter::LogsMended);
+            host.repaired = true;
+            cluster.out.count(Counter::CorruptionDetected);
+            cluster.out.count(Counter::WalsRepaired);
             cluster.out.add(Counter::EntriesLost, u64::from(lost.is_some()));
         }
-        Notice::RebuildingBackend(cause) | Notice::FetchingBackend(cause) if !host.store_lost => {
-            return must_start(member, cause);
+        Notice::RebuildingBackend(cause) | Notice::FetchingBackend(cause) if !host.backend_lost => {
+            return startup_violation(member, cause);
         }
         Notice::TornTail(_) => cluster.out.count(Counter::TornTails),
         Notice::ResumingSnapshot(_) => cluster.out.count(Counter::SnapshotsResumed),
@@ -137,17 +139,17 @@ fn fail_startup(
 ) -> Check {
     let host = &cluster.hosts[member];
     match error.kind {
-        ErrorKind::StateLost if host.rotten => {
-            cluster.out.count(Counter::RotFound);
+        ErrorKind::StateLost if host.corrupted => {
+            cluster.out.count(Counter::CorruptionDetected);
             process::reject_startup(cluster, hooks, member, error);
         }
-        ErrorKind::Version(too_early) => {
-            releases::replace_release(cluster, hooks, member, too_early);
+        ErrorKind::Version(too_old) => {
+            releases::replace_release(cluster, hooks, member, too_old);
         }
-        ErrorKind::Rejected(_, it) if it.reason == Refusal::Removed && host.dismissed => {
-            membership::end_removed(cluster, hooks, member);
+        ErrorKind::Rejected(_, it) if it.reason == Refusal::Removed && host.removal_requested => {
+            membership::retire_removed(cluster, hooks, member);
         }
-        _ => return must_start(member, error),
+        _ => return startup_violation(member, error),
     }
     Ok(())
 }

@@ -16,23 +16,23 @@ use crate::env::disk::{Disk, OpenFile};
 use crate::plan::types::{Actor, Moment};
 
 /// The time to fill a file, as a multiple of the write latency.
-const FILLING: Micros = 20;
+const FILL_LATENCY_FACTOR: Micros = 20;
 
 /// The preallocator of one process.
 #[derive(Debug, Default)]
 pub struct Preallocator {
     /// The WAL's requests. The first is in progress.
-    orders: VecDeque<Preallocation>,
+    requests: VecDeque<Preallocation>,
     /// The number of completed operations of the first request.
     done: usize,
     /// The file that it has open.
-    held: Option<OpenFile>,
+    open_file: Option<OpenFile>,
 }
 
 impl Preallocator {
     /// Returns the name of the file that is being created. The WAL does not use it yet.
-    pub fn draft(&self) -> Option<&str> {
-        match self.orders.front()?.ops.first()? {
+    pub fn current_file(&self) -> Option<&str> {
+        match self.requests.front()?.ops.first()? {
             FileOp::Create { name, .. } => Some(name),
             FileOp::Write { .. }
             | FileOp::Sync { .. }
@@ -44,19 +44,19 @@ impl Preallocator {
 
     /// The operation in progress.
     fn op(&self) -> Option<FileOp> {
-        self.orders.front()?.ops.get(self.done).cloned()
+        self.requests.front()?.ops.get(self.done).cloned()
     }
 
     /// Begins the next operation: a new file is visible before it is filled.
     fn begin(&mut self, disk: &mut Disk) {
         if let Some(FileOp::Create { name, .. }) = self.op() {
-            self.held = Some(disk.create_empty(&name));
+            self.open_file = Some(disk.create_empty(&name));
         }
     }
 
     /// Completes the current operation. After the last one, returns the result for the WAL.
     fn end(&mut self, op: &FileOp, disk: &mut Disk) -> Option<Preallocated> {
-        match (op, self.held) {
+        match (op, self.open_file) {
             (FileOp::Create { size, .. }, Some(held)) => disk.fill(held, *size),
             (FileOp::Sync { .. }, Some(held)) => disk.sync_open(held),
             (op, _) => disk.execute(op),
@@ -66,8 +66,8 @@ impl Preallocator {
     }
 
     fn finish(&mut self) -> Option<Preallocation> {
-        (self.done, self.held) = (0, None);
-        self.orders.pop_front()
+        (self.done, self.open_file) = (0, None);
+        self.requests.pop_front()
     }
 }
 
@@ -79,59 +79,59 @@ impl Host {
 }
 
 /// Queues the WAL's request for a segment.
-pub fn preallocate(cluster: &mut Cluster, member: usize, order: Preallocation) {
-    let Some((_, helper)) = cluster.hosts[member].preallocator() else { return };
-    helper.orders.push_back(order);
-    if helper.orders.len() == 1 {
-        go_on_preallocating(cluster, member);
+pub fn preallocate(cluster: &mut Cluster, member: usize, request: Preallocation) {
+    let Some((_, preallocator)) = cluster.hosts[member].preallocator() else { return };
+    preallocator.requests.push_back(request);
+    if preallocator.requests.len() == 1 {
+        begin_next_op(cluster, member);
     }
 }
 
 /// Completes the current operation, and begins the next.
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(boot) = cluster.hosts[member].boot() else { return };
-    if end_preallocation(cluster, hooks, member) && cluster.is_alive(member, boot) {
-        go_on_preallocating(cluster, member);
+    if complete_op(cluster, hooks, member) && cluster.is_alive(member, boot) {
+        begin_next_op(cluster, member);
     }
 }
 
 /// Begins the next operation, which takes some time.
-fn go_on_preallocating(cluster: &mut Cluster, member: usize) {
-    let Some((disk, helper)) = cluster.hosts[member].preallocator() else { return };
-    helper.begin(disk);
-    let Some(op) = helper.op() else { return };
-    let times = if matches!(op, FileOp::Create { .. }) { FILLING } else { 1 };
+fn begin_next_op(cluster: &mut Cluster, member: usize) {
+    let Some((disk, preallocator)) = cluster.hosts[member].preallocator() else { return };
+    preallocator.begin(disk);
+    let Some(op) = preallocator.op() else { return };
+    let times = if matches!(op, FileOp::Create { .. }) { FILL_LATENCY_FACTOR } else { 1 };
     let span = wal_writer::latency(cluster, member, &cluster.hosts[member].data.log, &op) * times;
     timeline::note_disk_busy(cluster, member, span);
     cluster.wake_after(member, Actor::Preallocator, span);
 }
 
 /// Completes the current operation. Returns whether the process is still running.
-fn end_preallocation(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> bool {
+fn complete_op(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> bool {
     let full = !cluster.hosts[member].full.is_empty();
-    let Some((disk, helper)) = cluster.hosts[member].preallocator() else { return false };
-    let Some(op) = helper.op() else { return true };
+    let Some((disk, preallocator)) = cluster.hosts[member].preallocator() else { return false };
+    let Some(op) = preallocator.op() else { return true };
     let result = if full && let FileOp::Create { name, .. } = &op {
         disk.execute(&FileOp::Remove { name: name.clone() });
-        cluster.out.count(Counter::SegmentsNotMade);
-        helper.finish().map(Preallocation::failed)
+        cluster.out.count(Counter::PreallocationFailures);
+        preallocator.finish().map(Preallocation::failed)
     } else {
         if process::fail_on_disk_error(cluster, hooks, member, &op) {
             return false;
         }
-        let Some((disk, helper)) = cluster.hosts[member].preallocator() else { return false };
-        helper.end(&op, disk)
+        let Some((disk, preallocator)) = cluster.hosts[member].preallocator() else { return false };
+        preallocator.end(&op, disk)
     };
     cluster.log(format_args!("{} preallocates: {op}", Name(member)));
     if let Some(result) = result {
-        tell_log(cluster, member, &result);
+        notify_wal(cluster, member, &result);
     }
     hooks.moment(cluster, member, Moment::Operates);
     true
 }
 
-fn tell_log(cluster: &mut Cluster, member: usize, result: &Preallocated) {
-    cluster.out.count(Counter::SegmentsAhead);
+fn notify_wal(cluster: &mut Cluster, member: usize, result: &Preallocated) {
+    cluster.out.count(Counter::SegmentsPreallocated);
     let Some(running) = cluster.hosts[member].running() else { return };
     running.wal.preallocated(result);
     if !running.writes.is_empty() {

@@ -20,7 +20,7 @@ pub fn fail_on_disk_error(
     let fate = cluster.fate("eio").of(member as u64).of(cluster.hosts[member].boots);
     let host = &mut cluster.hosts[member];
     let (failing, full) = (!host.failing.is_empty(), !host.full.is_empty());
-    let (counter, why) = match op {
+    let (counter, reason) = match op {
         FileOp::Sync { name } if failing => {
             let outage = host.data.log.fail_sync(name, fate.named(name));
             cluster.out.add(Counter::SectorsLost, outage.lost);
@@ -36,7 +36,7 @@ pub fn fail_on_disk_error(
         | FileOp::Remove { .. } => return false,
     };
     cluster.out.count(counter);
-    cluster.log(format_args!("{} ends: {why}", Name(member)));
+    cluster.log(format_args!("{} ends: {reason}", Name(member)));
     if let Some(process) = &mut cluster.hosts[member].process {
         process.ops.clear(); // The operations after it are never begun.
     }
@@ -49,24 +49,24 @@ pub fn reject_startup(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
-    damage: &dyn std::fmt::Display,
+    error: &dyn std::fmt::Display,
 ) {
-    cluster.log(format_args!("{} refuses to start: {damage}", Name(member)));
-    cluster.out.count(Counter::LogsBeyondRepair);
+    cluster.log(format_args!("{} refuses to start: {error}", Name(member)));
+    cluster.out.count(Counter::WalsUnrepairable);
     crash(cluster, hooks, member, false);
     cluster.hosts[member].retired = true;
 }
 
 /// Kills a process and discards its volatile state. A power loss also drops unsynced writes.
-pub fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, power: bool) {
+pub fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, power_loss: bool) {
     let fate = cluster.fate("crash").of(member as u64).of(cluster.hosts[member].boots);
     let host = &mut cluster.hosts[member];
     let Some(process) = host.process.take() else { return };
     cluster.out.changes.push(ProcessChange::Killed(member));
-    links::end_connections(cluster, member, process.boot, power);
-    let what = if power { "loses power" } else { "is killed" };
+    links::close_connections(cluster, member, process.boot, power_loss);
+    let what = if power_loss { "loses power" } else { "is killed" };
     cluster.log(format_args!("{} {what}", Name(member)));
-    cluster.out.count(if power { Counter::PowerLosses } else { Counter::Crashes });
+    cluster.out.count(if power_loss { Counter::PowerLosses } else { Counter::Crashes });
     let host = &mut cluster.hosts[member];
     if let Some(op) = process.ops.front() {
         host.data.log.interrupt(op, fate.named("interrupt"));
@@ -74,7 +74,7 @@ pub fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, power: boo
     if let Some(op) = process.snapshot_op() {
         host.data.snapshots.interrupt(op, fate.named("interrupt shelf"));
     }
-    if power {
+    if power_loss {
         let outage = host.data.log.lose_power(fate.named("disk"));
         cluster.out.add(Counter::SectorsLost, outage.lost);
         cluster.out.add(Counter::SectorsKept, outage.kept);
@@ -82,11 +82,11 @@ pub fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, power: boo
         host.data.snapshots.lose_power(fate.named("shelf"));
         host.data.identity.lose_power(fate.named("identity"));
     }
-    let gone = host.data.store.crash(fate.named("vault"), power);
-    cluster.out.add(Counter::Fallbacks, u64::from(gone > 0));
+    let lost_batches = host.data.store.crash(fate.named("vault"), power_loss);
+    cluster.out.add(Counter::Fallbacks, u64::from(lost_batches > 0));
     if let Stage::Running(running) = &process.stage {
-        let cut = running.store.has_to_sweep();
-        cluster.out.add(Counter::SweepsCut, u64::from(cut));
+        let was_compacting = running.store.has_to_sweep();
+        cluster.out.add(Counter::SweepsInterrupted, u64::from(was_compacting));
     }
     cluster.report(hooks.checker.on_wal_progress(cluster, member));
     let mut lost = Vec::new();
@@ -106,8 +106,8 @@ pub fn stall_all(cluster: &mut Cluster, member: usize, on: bool) {
 }
 
 pub fn stall(cluster: &mut Cluster, member: usize, actor: Actor, on: bool) {
-    let make_up = cluster.hosts[member].stall(actor, on, cluster.now);
-    if make_up {
+    let missed_turn = cluster.hosts[member].stall(actor, on, cluster.now);
+    if missed_turn {
         cluster.wake(member, actor);
     }
     if !on && actor == Actor::Consensus && !cluster.hosts[member].is_stalled(actor) {
@@ -116,9 +116,9 @@ pub fn stall(cluster: &mut Cluster, member: usize, actor: Actor, on: bool) {
 }
 
 /// Permanently stops a member whose data directory was rejected.
-pub fn retire(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, why: Refusal) {
-    cluster.log(format_args!("{} is refused: {why:?}", Name(member)));
-    cluster.out.count(Counter::DirectoriesRefused);
+pub fn retire(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, reason: Refusal) {
+    cluster.log(format_args!("{} is refused: {reason:?}", Name(member)));
+    cluster.out.count(Counter::DirectoriesRejected);
     crash(cluster, hooks, member, false);
     cluster.hosts[member].retired = true;
     hooks.callers.on_retired(member);

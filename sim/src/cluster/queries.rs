@@ -32,7 +32,7 @@ impl Cluster {
     }
 
     /// Whether a member runs the old release, which has no authentication.
-    pub fn is_former(&self, member: usize) -> bool {
+    pub fn runs_old_release(&self, member: usize) -> bool {
         let (settings, number) = (&self.plan.settings, member as u64 + 1);
         let older =
             number <= settings.members && number + settings.old_release_count > settings.members;
@@ -40,8 +40,8 @@ impl Cluster {
     }
 
     /// Whether any member runs the old release, in which case there can be no users.
-    pub fn has_former(&self, cluster: &Cluster) -> bool {
-        (0..cluster.hosts.len()).any(|member| self.is_former(member))
+    pub fn has_old_release(&self, cluster: &Cluster) -> bool {
+        (0..cluster.hosts.len()).any(|member| self.runs_old_release(member))
     }
 
     pub fn follower_of(&self, leader: usize) -> Option<usize> {

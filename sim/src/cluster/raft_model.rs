@@ -37,23 +37,23 @@ pub trait RaftModel: Send {
 
     /// A member has restarted, and recovered this log from its WAL. If the log lacks acknowledged
     /// entries, `promised` is the last of them.
-    fn on_start(&mut self, member: usize, back: LogModel, promised: Option<LogId>) -> Check;
+    fn on_start(&mut self, member: usize, recovered: LogModel, promised: Option<LogId>) -> Check;
 
     /// Checks the log that a member would recover if it started now. The flag is set if the WAL
     /// was corrupted, so that the rules of [`Self::on_mended`] apply.
     fn check_disk(
         &self,
         member: usize,
-        back: &LogModel,
+        recovered: &LogModel,
         promised: Option<LogId>,
-        mended: bool,
+        repaired: bool,
     ) -> Check;
 
     /// A member has restarted with this log, after its data directory was lost or replaced.
-    fn on_loss(&mut self, member: usize, back: LogModel);
+    fn on_loss(&mut self, member: usize, recovered: LogModel);
 
     /// Like [`Self::on_start`], after the repair of a corrupted WAL, which may have lost entries.
-    fn on_mended(&mut self, member: usize, back: LogModel, promised: Option<LogId>) -> Check;
+    fn on_mended(&mut self, member: usize, recovered: LogModel, promised: Option<LogId>) -> Check;
 
     /// Whether a member has persisted a term after the bootstrap, so it has voted or followed a leader.
     fn has_promised(&self, member: usize) -> bool;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::member::Input;
 use quorate_core::types::NodeId;
-use quorate_core::version::{ClusterVersion, Release, TooEarly};
+use quorate_core::version::{ClusterVersion, Release, ReleaseTooOld};
 
 use super::event::Event;
 use super::hooks::Hooks;
@@ -17,7 +17,7 @@ use crate::base::time::{MILLI, Micros};
 /// The minor versions of release 3 that a process may run. Repetition weights the common ones.
 const MINORS: [u64; 7] = [5, 6, 6, 7, 7, 7, 8];
 /// The delay before a rejected process restarts with another release.
-const REPLACED: Micros = 100 * MILLI;
+const RESTART_DELAY: Micros = 100 * MILLI;
 
 /// The release that each member runs.
 #[derive(Debug, Default)]
@@ -46,11 +46,11 @@ pub fn choose_release(cluster: &mut Cluster, member: usize) {
 }
 
 /// Restarts a member with a newer release if its own is too old for the cluster version.
-pub fn end_if_too_early(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub fn exit_if_too_old(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some((release, _)) = cluster.releases.runs.get(&member) else { return };
     let store = cluster.hosts[member].store();
-    let Some(Err(why)) = store.map(|store| store.version().admit(*release)) else { return };
-    replace_release(cluster, hooks, member, why);
+    let Some(Err(error)) = store.map(|store| store.version().admit(*release)) else { return };
+    replace_release(cluster, hooks, member, error);
 }
 
 pub fn release_of(cluster: &Cluster, member: usize) -> Release {
@@ -58,12 +58,17 @@ pub fn release_of(cluster: &Cluster, member: usize) -> Release {
 }
 
 /// Restarts a member with a release that its cluster accepts.
-pub fn replace_release(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, why: TooEarly) {
-    cluster.log(format_args!("{} ends: {why}", Name(member)));
-    cluster.out.count(Counter::ReleasesRefused);
-    cluster.releases.wanted.insert(member, why.cluster);
+pub fn replace_release(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    error: ReleaseTooOld,
+) {
+    cluster.log(format_args!("{} ends: {error}", Name(member)));
+    cluster.out.count(Counter::ReleasesRejected);
+    cluster.releases.wanted.insert(member, error.cluster);
     process::crash(cluster, hooks, member, false);
-    cluster.schedule_after(REPLACED, Event::Start { host: member });
+    cluster.schedule_after(RESTART_DELAY, Event::Start { host: member });
 }
 
 /// Exchanges feature levels and releases after a turn of consensus.
@@ -72,12 +77,12 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if !cluster.has_versions() {
         return;
     }
-    meet_releases(cluster, member);
+    report_releases(cluster, member);
     hooks.callers.on_release_tick(cluster, member);
 }
 
 /// Reports its own and each reachable peer's release to a member, once per pair of boots.
-fn meet_releases(cluster: &mut Cluster, member: usize) {
+fn report_releases(cluster: &mut Cluster, member: usize) {
     let Some(own) = cluster.hosts[member].boot() else { return };
     for other in 0..cluster.hosts.len() {
         let Some(boot) = cluster.hosts[other].boot() else { continue };

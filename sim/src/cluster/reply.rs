@@ -48,8 +48,8 @@ pub enum Reply {
 
 impl Reply {
     /// Converts the router's response to a client.
-    pub fn of(told: ApiResponse) -> Self {
-        match told {
+    pub fn of(api_response: ApiResponse) -> Self {
+        match api_response {
             ApiResponse::Applied(response) => Self::applied(response),
             ApiResponse::Range(found) => Self::Range(found.response()),
             ApiResponse::Txn(found) => Self::Txn(found.response()),
@@ -70,7 +70,7 @@ impl Reply {
             | ApiResponse::Role(_)
             | ApiResponse::Permitted
             | ApiResponse::V2(_)
-            | ApiResponse::Stream(_) => panic!("no client of a plan asks for {told:?}"),
+            | ApiResponse::Stream(_) => panic!("no client of a plan asks for {api_response:?}"),
         }
     }
 
@@ -154,7 +154,7 @@ impl Reply {
 impl fmt::Display for Reply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Failed(why) => why.fmt(f),
+            Self::Failed(failure) => failure.fmt(f),
             Self::Moved => f.write_str("moved"),
             Self::Lost => f.write_str("connection lost"),
             Self::NoMember => f.write_str("connection refused"),

@@ -22,22 +22,24 @@ pub fn respond(
     hooks: &mut Hooks,
     member: usize,
     origin: CallOrigin,
-    told: CallResult,
+    result: CallResult,
 ) {
-    if let Err(Failure::Unavailable(why)) = told {
-        count_failure(cluster, why);
+    if let Err(Failure::Unavailable(reason)) = result {
+        count_failure(cluster, reason);
     }
-    let told = told.map(|response| with_header(cluster, member, response));
-    cluster.report(hooks.checker.on_response(cluster, member, origin, &told));
+    let result = result.map(|response| with_header(cluster, member, response));
+    cluster.report(hooks.checker.on_response(cluster, member, origin, &result));
     match origin {
         CallOrigin::Publish | CallOrigin::Resign => {
-            lifecycle::on_response(cluster, member, origin, &told);
+            lifecycle::on_response(cluster, member, origin, &result);
         }
         CallOrigin::Compaction(number) => {
-            compactor::on_response(cluster, hooks, member, number, told);
+            compactor::on_response(cluster, hooks, member, number, result);
         }
-        CallOrigin::SlowRead(number) => slow_readers::respond(cluster, hooks, member, number, told),
-        CallOrigin::V2End => v2_expiry::on_response(cluster, member, told.is_err()),
+        CallOrigin::SlowRead(number) => {
+            slow_readers::respond(cluster, hooks, member, number, result);
+        }
+        CallOrigin::V2Expiry => v2_expiry::on_response(cluster, member, result.is_err()),
         CallOrigin::MemberChange => {
             if let Some(running) = cluster.hosts[member].running() {
                 running.member_changes -= 1;
@@ -48,7 +50,7 @@ pub fn respond(
         | CallOrigin::Lock(..)
         | CallOrigin::Roles(_)
         | CallOrigin::NewToken(_) => {
-            hooks.callers.on_response(cluster, hooks.checker, member, origin, told);
+            hooks.callers.on_response(cluster, hooks.checker, member, origin, result);
         }
         // Only the checker reads these responses.
         CallOrigin::Observer
@@ -59,16 +61,16 @@ pub fn respond(
     }
 }
 
-fn count_failure(cluster: &mut Cluster, why: Unavailable) {
-    match why {
+fn count_failure(cluster: &mut Cluster, reason: Unavailable) {
+    match reason {
         Unavailable::Timeout | Unavailable::TimeoutLeaderLost => {
-            cluster.out.count(Counter::GivenUp);
+            cluster.out.count(Counter::Timeouts);
         }
         Unavailable::NeverProposed => {
-            cluster.out.count(Counter::GivenUp);
+            cluster.out.count(Counter::Timeouts);
             cluster.out.count(Counter::NeverProposed);
         }
-        Unavailable::TooManyRequests => cluster.out.count(Counter::Crowded),
+        Unavailable::TooManyRequests => cluster.out.count(Counter::Overloads),
         Unavailable::NotReady
         | Unavailable::LeaderChanged
         | Unavailable::NoLeader

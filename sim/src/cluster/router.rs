@@ -5,7 +5,7 @@
 
 use quorate_core::api::{Failure, TokenId};
 use quorate_core::member::Input;
-use quorate_core::request::{Answer, Request as Question};
+use quorate_core::request::{Request as ConsensusRequest, RequestOutcome};
 use quorate_core::router::{
     Admission, Call, Caller, MemberState, Next, Request, Route, WaitLimits,
 };
@@ -65,7 +65,7 @@ pub enum CallOrigin {
     /// event index.
     V2(u32, u64),
     /// The member's expiry of v2 keys.
-    V2End,
+    V2Expiry,
     /// The slow reader with this number.
     SlowRead(u32),
 }
@@ -74,7 +74,7 @@ impl CallOrigin {
     /// Whether the member itself made the call.
     pub fn is_own(self) -> bool {
         match self {
-            Self::Publish | Self::Resign | Self::Compaction(_) | Self::V2End => true,
+            Self::Publish | Self::Resign | Self::Compaction(_) | Self::V2Expiry => true,
             Self::Client(..)
             | Self::Stream(..)
             | Self::Observer
@@ -143,7 +143,7 @@ fn is_wanted(cluster: &mut Cluster, hooks: &mut Hooks, origin: CallOrigin) -> bo
 }
 
 fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOrigin, call: Call) {
-    let (outdated, learner) = (cluster.has_former(cluster), cluster.is_learner(member));
+    let (outdated, learner) = (cluster.has_old_release(cluster), cluster.is_learner(member));
     // The server reads this separately from the store, and the cluster may grow in between.
     let seems_alone = cluster.fate("seems alone").of(cluster.now).below(8) == 0;
     cluster.report(hooks.checker.before_admit(cluster, member, origin, &call.request));
@@ -153,7 +153,7 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
     let view = running.view;
     let ready = running.waiters.is_ready();
     let led = view.leader.is_some() && !running.disks.is_paused();
-    let guarded = running.store.auth().is_enabled();
+    let auth_enabled = running.store.auth().is_enabled();
     let limits = running.limits;
     let state = MemberState { ready, led, outdated, learner, versions: Ok(()) };
     let is_linearizable = is_linearizable_read(&call.request);
@@ -166,18 +166,18 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
             return cluster.fail(Violation::new(Invariant::AccurateResponses, what));
         }
         Admission::Enter => {
-            Route::new(call, guarded, &limits).map_err(Failure::from).and_then(|mut route| {
+            Route::new(call, auth_enabled, &limits).map_err(Failure::from).and_then(|mut route| {
                 if let Some(levels) = levels.filter(|_| route.may_need_features()) {
                     route.enable_features(&running.store, &levels)?;
                 }
                 *route.values() = values;
-                Ok(route.at_lone_member(view.alone || seems_alone))
+                Ok(route.with_sole_voter(view.alone || seems_alone))
             })
         }
-        Admission::Refuse(why) => Err(why.into()),
+        Admission::Refuse(reason) => Err(reason.into()),
         Admission::Wait => match running.waiters.wait_until_ready(PendingCall::New(origin, call)) {
             Ok(_) => return cluster.out.count(Counter::EarlyCalls),
-            Err(why) => Err(why.into()),
+            Err(reason) => Err(reason.into()),
         },
     };
     if !is_wanted(cluster, hooks, origin) {
@@ -185,7 +185,7 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
     }
     match route {
         Ok(route) if is_linearizable && route.next() == Next::Look => {
-            look_at_store(cluster, hooks, member, origin, route, true);
+            read_store(cluster, hooks, member, origin, route, true);
         }
         Ok(route) => advance(cluster, hooks, member, origin, route),
         Err(failure) => responses::respond(cluster, hooks, member, origin, Err(failure)),
@@ -202,9 +202,9 @@ pub fn advance(
 ) {
     let Some(running) = cluster.hosts[member].running() else { return };
     match route.next() {
-        Next::Ask => ask_consensus(cluster, hooks, member, origin, route),
+        Next::Ask => submit_to_consensus(cluster, hooks, member, origin, route),
         Next::Look if route.values().is_waiting() => load(cluster, hooks, member, origin, route),
-        Next::Look => look_at_store(cluster, hooks, member, origin, route, false),
+        Next::Look => read_store(cluster, hooks, member, origin, route, false),
         Next::Verify => passwords::await_password(cluster, hooks, member, origin, route),
         Next::Send => hooks.callers.on_page(cluster, hooks.checker, member, origin, route),
         Next::Done if matches!(origin, CallOrigin::SlowRead(_)) => {
@@ -266,14 +266,14 @@ fn load(
     } else if let Err(error) = values::load_for_call(cluster, hooks, member, origin, route) {
         return backend_reads::exit(cluster, hooks, member, error);
     } else {
-        cluster.wake_after(member, Actor::Router, pause_of_reads(cluster));
+        cluster.wake_after(member, Actor::Router, step_delay(cluster));
     }
     backend_reads::exit_if_disk_fails(cluster, hooks, member);
 }
 
 /// Reads one page. `lacks_index` marks a newly admitted linearizable read, which has no read index
 /// yet.
-fn look_at_store(
+fn read_store(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
@@ -283,7 +283,7 @@ fn look_at_store(
 ) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let (view, tokens) = (running.view, &mut running.tokens);
-    let find = |token: &TokenId| tokens.find(token);
+    let find = |token: &TokenId| tokens.authenticate(token);
     let mut limits = running.limits;
     if let CallOrigin::SlowRead(_) = origin {
         limits.page = limits.page.min(slow_readers::STEP_KEYS);
@@ -297,15 +297,16 @@ fn look_at_store(
             true
         }
     };
-    let looked =
-        backend_reads::step(|| route.look_within(&running.store, find, || view, &limits, reserve));
+    let result = backend_reads::step(|| {
+        route.read_store_within(&running.store, find, || view, &limits, reserve)
+    });
     if lacks_memory {
         cluster.report(hooks.checker.on_small_read_queued(cluster, member));
     }
-    match looked {
+    match result {
         Ok(Ok(())) => {}
-        Ok(Err(refusal)) => {
-            return responses::respond(cluster, hooks, member, origin, Err(refusal.into()));
+        Ok(Err(rejection)) => {
+            return responses::respond(cluster, hooks, member, origin, Err(rejection.into()));
         }
         Err(error) => {
             // Queued, so that its client notices the exit.
@@ -329,7 +330,7 @@ fn look_at_store(
 }
 
 /// Returns the delay before a call's next step, during which the router serves other calls.
-fn pause_of_reads(cluster: &Cluster) -> Micros {
+fn step_delay(cluster: &Cluster) -> Micros {
     let settings = &cluster.plan.settings;
     if cluster.timeline.phase == Phase::Safety {
         settings.scheduling_delay.max(settings.range_step_delay)
@@ -338,37 +339,40 @@ fn pause_of_reads(cluster: &Cluster) -> Micros {
     }
 }
 
-fn ask_consensus(
+fn submit_to_consensus(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
     origin: CallOrigin,
     mut route: Route,
 ) {
-    let room = disk_space::capacity(cluster, member);
+    let capacity = disk_space::capacity(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return };
     let id = running.waiters.id();
     let weight = route.weight();
-    let asked = route.ask(id, room, &running.limits);
-    cluster.report(hooks.checker.on_routed(cluster, member, weight, &asked));
-    if let (CallOrigin::Client(client, number), Ok(Question::Propose(command))) = (origin, &asked) {
+    let routed = route.consensus_request(id, capacity, &running.limits);
+    cluster.report(hooks.checker.on_routed(cluster, member, weight, &routed));
+    if let (CallOrigin::Client(client, number), Ok(ConsensusRequest::Propose(command))) =
+        (origin, &routed)
+    {
         let call = hooks.callers.client_call(client, number);
         cluster.report(hooks.checker.on_client_proposal(cluster, member, call, command));
     }
     let Some(running) = cluster.hosts[member].running() else { return };
-    let question = match asked {
-        Ok(question) => question,
-        Err(refusal) => {
-            return responses::respond(cluster, hooks, member, origin, Err(refusal.into()));
+    let request = match routed {
+        Ok(request) => request,
+        Err(rejection) => {
+            return responses::respond(cluster, hooks, member, origin, Err(rejection.into()));
         }
     };
-    if let Err(why) = running.waiters.wait(id, weight, PendingCall::Admitted(origin, route)) {
-        return responses::respond(cluster, hooks, member, origin, Err(why.into()));
+    if let Err(reason) = running.waiters.wait(id, weight, PendingCall::Admitted(origin, route)) {
+        return responses::respond(cluster, hooks, member, origin, Err(reason.into()));
     }
-    let reads = matches!(question, Question::Read);
-    let is_of_lease = matches!(question, Question::KeepAlive(_) | Question::TimeToLive(_));
-    running.inbox.push(Input::Request(id, question));
-    if is_of_lease {
+    let reads = matches!(request, ConsensusRequest::Read);
+    let is_lease_request =
+        matches!(request, ConsensusRequest::KeepAlive(_) | ConsensusRequest::TimeToLive(_));
+    running.inbox.push(Input::Request(id, request));
+    if is_lease_request {
         cluster.ledger.lease_requests.insert(id, (cluster.now, cluster.raft_model.committed()));
     }
     if reads {
@@ -378,48 +382,48 @@ fn ask_consensus(
     | CallOrigin::Compaction(number)
     | CallOrigin::Lock(_, number) = origin
     {
-        cluster.ledger.outcomes.asked(number, id);
+        cluster.ledger.outcomes.record_request(number, id);
     }
     cluster.wake(member, Actor::Consensus);
 }
 
 /// Delivers responses from consensus or the store to the calls that await them.
-pub fn answer(
+pub fn deliver_responses(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
-    mut answers: Vec<(RequestId, Answer)>,
+    mut responses: Vec<(RequestId, RequestOutcome)>,
 ) {
-    if answers.is_empty() {
+    if responses.is_empty() {
         return;
     }
-    cluster.report(hooks.checker.on_answers(cluster, member, &answers));
-    answers.retain(|(id, answer)| {
-        let is_of_lease = cluster.ledger.lease_requests.remove(id).is_some();
-        !(is_of_lease && hooks.callers.on_keep_alive(cluster, member, *id, answer))
+    cluster.report(hooks.checker.on_answers(cluster, member, &responses));
+    responses.retain(|(id, response)| {
+        let is_lease_request = cluster.ledger.lease_requests.remove(id).is_some();
+        !(is_lease_request && hooks.callers.on_keep_alive(cluster, member, *id, response))
     });
     let Some(running) = cluster.hosts[member].running() else { return };
-    let mut told = Vec::new();
-    running.waiters.settle(answers, |id, item, answer| told.push((id, item, answer)));
-    for (id, item, answer) in told {
+    let mut completed = Vec::new();
+    running.waiters.settle(responses, |id, item, response| completed.push((id, item, response)));
+    for (id, item, response) in completed {
         let (origin, mut route) = match item {
             PendingCall::Admitted(origin, route) => (origin, route),
             PendingCall::New(origin, _) => {
-                if let Answer::Failed(error) = answer {
+                if let RequestOutcome::Failed(error) = response {
                     if is_wanted(cluster, hooks, origin) {
                         responses::respond(cluster, hooks, member, origin, Err(error.into()));
                     }
                     continue;
                 }
-                assert_eq!(answer, Answer::Ready, "{id} was only waiting for readiness");
+                assert_eq!(response, RequestOutcome::Ready, "{id} was only waiting for readiness");
                 requeue(cluster, member, item);
                 continue;
             }
         };
         if origin == CallOrigin::Publish {
-            lifecycle::check_publication(cluster, member, &answer);
+            lifecycle::check_publication(cluster, member, &response);
         }
-        if let Err(failure) = route.answered(answer) {
+        if let Err(failure) = route.on_outcome(response) {
             cluster.log(format_args!("{} answers {id} {failure}", Name(member)));
             responses::respond(cluster, hooks, member, origin, Err(failure));
         } else if route.next() == Next::Done {
@@ -435,7 +439,7 @@ pub fn answer(
 fn requeue(cluster: &mut Cluster, member: usize, item: PendingCall) {
     let Some(running) = cluster.hosts[member].running() else { return };
     running.calls.push_back(item);
-    cluster.wake_after(member, Actor::Router, pause_of_reads(cluster));
+    cluster.wake_after(member, Actor::Router, step_delay(cluster));
 }
 
 /// Resumes a streamed range after its client has read a page.

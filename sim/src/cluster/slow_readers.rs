@@ -326,10 +326,10 @@ fn interrupt(
     hooks: &mut Hooks,
     member: usize,
     number: u32,
-    why: Interruption,
+    reason: Interruption,
 ) {
     if let Some(reader) = reader(cluster, member, number) {
-        reader.read.interruption = Some(why);
+        reader.read.interruption = Some(reason);
     }
     finish(cluster, hooks, member, number, Err(Unavailable::Timeout.into()));
 }
@@ -353,7 +353,9 @@ fn finish(
         (Err(_), Some(Interruption::Canceled { .. })) => {
             cluster.log(format_args!("{name} cancels slow reader {number}, which has stalled"));
         }
-        (Err(why), None) => cluster.log(format_args!("{name} fails slow reader {number}: {why}")),
+        (Err(reason), None) => {
+            cluster.log(format_args!("{name} fails slow reader {number}: {reason}"));
+        }
     }
     cluster.report(hooks.checker.on_slow_read(cluster, member, &read, &result));
 }

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use quorate_core::member::Input;
-use quorate_core::snap::{IncomingId, Kept, Order, OutgoingId, Piece, SnapshotFiles, SnapshotRoom};
-use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter, Unkept};
+use quorate_core::snap::{
+    ChunkResult, IncomingId, Order, OutgoingId, ReceivedChunk, SnapshotFiles, SnapshotSpace,
+};
+use quorate_core::snapshotter::{PendingChunk, SnapshotRejection, Snapshotter};
 use quorate_core::store::{Recent, RefillStep, Values};
 use quorate_core::types::LogId;
 use quorate_core::wal::{FileOp, Identity};
@@ -38,11 +40,11 @@ pub struct Snapshots {
     /// Operations on the snapshot files, the first of them in progress.
     pub ops: VecDeque<FileOp>,
     /// The chunk that is being persisted. Consensus is notified when its file operations complete.
-    unkept: Option<Unkept>,
+    persisting: Option<PendingChunk>,
     /// The incoming snapshot, and the end offset of its latest chunk.
     received: Option<(IncomingId, u64)>,
     /// Whether a chunk of that snapshot was rejected for lack of disk space.
-    has_lacked_room: bool,
+    ran_out_of_space: bool,
     /// The snapshot that the applier is to install.
     pub install: Option<LogId>,
     /// The snapshot that the store has already installed, its revision, and the remaining steps to
@@ -52,17 +54,17 @@ pub struct Snapshots {
 
 impl Snapshots {
     /// Whether no snapshot is being persisted or installed.
-    pub fn are_idle(&self) -> bool {
-        let Self { orders, ops, unkept, install, refill, .. } = self;
+    pub fn is_idle(&self) -> bool {
+        let Self { orders, ops, persisting, install, refill, .. } = self;
         orders.is_empty()
             && ops.is_empty()
-            && unkept.is_none()
+            && persisting.is_none()
             && install.is_none()
             && refill.is_none()
     }
 
     /// Whether the only pending order is to persist the last chunk of a snapshot.
-    pub fn await_last_part(&self) -> bool {
+    pub fn is_last_chunk_next(&self) -> bool {
         let is_last = |order: &Order| matches!(order, Order::Keep(piece) if piece.chunk.last);
         self.orders.len() == 1 && self.orders.iter().all(is_last)
     }
@@ -70,11 +72,11 @@ impl Snapshots {
     pub fn new(
         cache: Option<(Recent, u64)>,
         member: usize,
-        part: usize,
+        chunk_bytes: usize,
         snapshot_files: SnapshotFiles,
     ) -> Self {
         let identity = Identity { cluster: CLUSTER, member: id(member) };
-        let mut snapshotter = Snapshotter::new(identity, part, snapshot_files, None);
+        let mut snapshotter = Snapshotter::new(identity, chunk_bytes, snapshot_files, None);
         if let Some((recent, bytes)) = cache {
             snapshotter = snapshotter.caching(recent, bytes);
         }
@@ -83,9 +85,9 @@ impl Snapshots {
             values: cache.map_or_else(Values::default, |_| Values::deferred()),
             orders: VecDeque::new(),
             ops: VecDeque::new(),
-            unkept: None,
+            persisting: None,
             received: None,
-            has_lacked_room: false,
+            ran_out_of_space: false,
             install: None,
             refill: None,
         }
@@ -101,12 +103,12 @@ impl Snapshots {
         self.snapshotter.holds_store()
     }
 
-    pub fn order(&mut self, orders: Vec<Order>) {
+    pub fn enqueue(&mut self, orders: Vec<Order>) {
         self.orders.extend(orders);
     }
 
     /// Whether the backend is being replaced.
-    pub fn refills(&self) -> bool {
+    pub fn is_replacing_backend(&self) -> bool {
         self.refill.is_some()
     }
 }
@@ -125,23 +127,23 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
         }
         cluster.report(hooks.checker.on_file_op(cluster, member, &op));
     }
-    finish_keeping(cluster, hooks, member)?;
+    finish_persisting(cluster, hooks, member)?;
     if cluster.is_alive(member, boot) {
         next_order(cluster, hooks, member)?;
     }
     Ok(())
 }
 
-fn finish_keeping(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+fn finish_persisting(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let host = &mut cluster.hosts[member];
     let durable = host.data.snapshots.is_durable();
     let Some(running) = host.running() else { return Ok(()) };
     if !running.snapshots.ops.is_empty() {
         return Ok(());
     }
-    let Some(unkept) = running.snapshots.unkept.take() else { return Ok(()) };
-    let input = unkept.done();
-    if let Input::Kept { kept: Kept::Whole(_), .. } = input
+    let Some(persisting) = running.snapshots.persisting.take() else { return Ok(()) };
+    let input = persisting.done();
+    if let Input::Kept { kept: ChunkResult::Whole(_), .. } = input
         && !durable
     {
         let what = format!(
@@ -159,18 +161,18 @@ fn finish_keeping(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
 /// Returns the disk space available for a chunk. Half of the processes notice a full disk in
 /// advance, and the others only when they write. In plans that corrupt chunks, the first half also
 /// see occasional shortages.
-fn room_for_snapshot(cluster: &Cluster, member: usize, offset: u64) -> SnapshotRoom {
+fn space_for_snapshot(cluster: &Cluster, member: usize, offset: u64) -> SnapshotSpace {
     let host = &cluster.hosts[member];
     let fate = || cluster.fate("room for snapshot").of(member as u64).of(host.boots);
     let is_tight = cluster.plan.settings.corrupt_chunk_every > 0
         && cluster.timeline.phase == Phase::Safety
         && fate().of(cluster.now).below(8) == 0;
     if (is_tight || !host.full.is_empty()) && fate().below(2) == 0 {
-        return SnapshotRoom { free: 0, store: 0 };
+        return SnapshotSpace { free: 0, store: 0 };
     }
     let [data, wal] = disk_space::file_systems(cluster, member).map(|disk| disk.measured);
     let free = disk_space::state(cluster, member).free_for_snapshot(data, wal, offset);
-    SnapshotRoom { free, store: 0 }
+    SnapshotSpace { free, store: 0 }
 }
 
 fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
@@ -195,7 +197,7 @@ fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check 
                 }
             }
             Some(Order::Release { outgoing, .. }) => snapshots.snapshotter.release(outgoing),
-            Some(Order::Keep(piece)) => keep_part(cluster, hooks, member, &piece, &mut ops)?,
+            Some(Order::Keep(piece)) => persist_chunk(cluster, hooks, member, &piece, &mut ops)?,
             Some(Order::Forget(snapshot)) => {
                 snapshots.snapshotter.forget(snapshot, &mut ops);
                 if snapshots.holds_store() {
@@ -210,7 +212,7 @@ fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check 
     }
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     running.snapshots.ops.extend(ops);
-    go_on_with_snapshots(cluster, member);
+    schedule_next(cluster, member);
     Ok(())
 }
 
@@ -228,7 +230,7 @@ fn capture(
         cluster.out.count(Counter::SnapshotsMidEntry);
     }
     backend_reads::load_in(cluster, member, "a snapshot", |it| &mut it.snapshots.values)?;
-    let spoils = spoils(cluster, member, outgoing, offset);
+    let corrupts = should_corrupt(cluster, member, outgoing, offset);
     let running = cluster.hosts[member].running().expect("it has an order");
     let Snapshots { snapshotter, values, .. } = &mut running.snapshots;
     let captured =
@@ -238,23 +240,23 @@ fn capture(
         return Ok(Poll::Pending);
     }
     if let Some(captured) = captured {
-        running.inbox.push(if spoils { spoiled(captured) } else { captured });
+        running.inbox.push(if corrupts { corrupt_chunk(captured) } else { captured });
     }
-    cluster.out.add(Counter::SnapshotsSpoilt, u64::from(spoils));
+    cluster.out.add(Counter::ChunksCorrupted, u64::from(corrupts));
     cluster.out.add(Counter::SnapshotsBegun, u64::from(offset == 0));
-    cluster.out.count(Counter::SnapshotParts);
+    cluster.out.count(Counter::SnapshotChunks);
     cluster.wake(member, Actor::Consensus);
     Ok(Poll::Ready(()))
 }
 
-fn keep_part(
+fn persist_chunk(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
-    piece: &Piece,
+    piece: &ReceivedChunk,
     ops: &mut Vec<FileOp>,
 ) -> Check {
-    let room = room_for_snapshot(cluster, member, piece.chunk.offset);
+    let space = space_for_snapshot(cluster, member, piece.chunk.offset);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let snapshots = &mut running.snapshots;
     let received = snapshots.received.filter(|(incoming, _)| *incoming == piece.incoming);
@@ -266,30 +268,30 @@ fn keep_part(
             format!("{name} accepted a snapshot chunk at byte {offset}; expected {expected}");
         return Violation::of(Invariant::ReplicaEquality, what);
     }
-    let (unkept, damage) = snapshots.snapshotter.keep(piece, room, ops);
-    snapshots.unkept = Some(unkept);
-    let lacks_room = matches!(damage, Some(SnapshotRefusal::NoRoom(_)));
+    let (persisting, error) = snapshots.snapshotter.keep(piece, space, ops);
+    snapshots.persisting = Some(persisting);
+    let lacks_space = matches!(error, Some(SnapshotRejection::NoRoom(_)));
     let is_first = piece.chunk.offset == 0;
-    snapshots.has_lacked_room = lacks_room || (snapshots.has_lacked_room && !is_first);
-    let is_sound = !snapshots.has_lacked_room && cluster.plan.settings.corrupt_chunk_every == 0;
-    cluster.out.add(Counter::SnapshotsWithoutRoom, u64::from(lacks_room));
+    snapshots.ran_out_of_space = lacks_space || (snapshots.ran_out_of_space && !is_first);
+    let must_accept = !snapshots.ran_out_of_space && cluster.plan.settings.corrupt_chunk_every == 0;
+    cluster.out.add(Counter::ChunksWithoutSpace, u64::from(lacks_space));
     hooks.checker.on_snapshot_chunk(cluster, member, piece.chunk.offset)?;
-    let Some(damage) = damage else { return Ok(()) };
+    let Some(error) = error else { return Ok(()) };
     let name = Name(member);
-    cluster.log(format_args!("{name} refuses {}: {damage}", piece.chunk));
-    if !is_sound {
+    cluster.log(format_args!("{name} refuses {}: {error}", piece.chunk));
+    if !must_accept {
         return Ok(());
     }
     // The network never corrupts messages, so the sender is at fault.
     let what = format!(
-        "{name} rejected the chunk at byte {offset} from n{} ({damage}); expected a valid snapshot",
+        "{name} rejected the chunk at byte {offset} from n{} ({error}); expected a valid snapshot",
         piece.from
     );
     Violation::of(Invariant::ReplicaEquality, what)
 }
 
 /// Whether to corrupt this outgoing chunk.
-fn spoils(cluster: &Cluster, member: usize, outgoing: OutgoingId, offset: u64) -> bool {
+fn should_corrupt(cluster: &Cluster, member: usize, outgoing: OutgoingId, offset: u64) -> bool {
     let one_in = cluster.plan.settings.corrupt_chunk_every;
     let fate = cluster.fate("spoils").of(member as u64).of(cluster.hosts[member].boots);
     one_in > 0
@@ -298,14 +300,14 @@ fn spoils(cluster: &Cluster, member: usize, outgoing: OutgoingId, offset: u64) -
 }
 
 /// Schedules the completion of the next file operation, or a turn for the next order.
-fn go_on_with_snapshots(cluster: &mut Cluster, member: usize) {
-    let service = cluster.plan.settings.scheduling_delay;
+fn schedule_next(cluster: &mut Cluster, member: usize) {
+    let scheduling_delay = cluster.plan.settings.scheduling_delay;
     let Some(running) = cluster.hosts[member].running() else { return };
     let span = match running.snapshots.ops.front().cloned() {
         Some(op) => {
             wal_writer::latency(cluster, member, &cluster.hosts[member].data.snapshots, &op)
         }
-        None => service,
+        None => scheduling_delay,
     };
     cluster.wake_after(member, Actor::Snapshotter, span);
 }
@@ -322,7 +324,7 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
         history.read_snapshot(host.data.snapshot_file(snapshot), ready.revision());
     }
     let Some(running) = host.running() else { return Ok(()) };
-    let (_, told) = quorate_core::member::install(&mut running.store, ready);
+    let (_, input) = quorate_core::member::install(&mut running.store, ready);
     std::mem::replace(&mut running.history, history).clear();
     running.readers.on_install();
     running.hub.was_store_replaced = true;
@@ -332,18 +334,18 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     let state = State::from(&running.store);
     running.image.clear();
     running.batches.clear();
-    running.v2_ends.look_again();
-    running.inbox.push(told);
+    running.v2_expiry.recheck();
+    running.inbox.push(input);
     let steps = host
         .data
         .refill_steps(CLUSTER, snapshot)
-        .unwrap_or_else(|damage| panic!("{}: {damage}", Name(member)));
+        .unwrap_or_else(|error| panic!("{}: {error}", Name(member)));
     if let Some(running) = host.running() {
         running.snapshots.refill = Some((snapshot, running.store.revision(), steps.into()));
     }
     cluster.log(format_args!("{} installs {snapshot}", Name(member)));
     cluster.out.count(Counter::SnapshotsInstalled);
-    lost_backend::store_is_replaced(cluster, member);
+    lost_backend::mark_recovered(cluster, member);
     hooks.checker.on_apply_wakeup(cluster, member)?;
     // It cannot tell which writes the snapshot contains (KV-38).
     hooks.checker.on_calls_excused(cluster, member)?;
@@ -356,12 +358,12 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     cluster.wake_after(member, Actor::Storage, cluster.plan.settings.disk_write_latency);
     membership::members_changed(cluster, hooks, member);
     hooks.moment(cluster, member, Moment::Installs);
-    releases::end_if_too_early(cluster, hooks, member);
+    releases::exit_if_too_old(cluster, hooks, member);
     Ok(())
 }
 
 /// Takes one step of replacing the backend.
-pub fn refill(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub fn replace_backend_step(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let span = cluster.plan.settings.disk_write_latency;
     let host = &mut cluster.hosts[member];
     let Some(boot) = host.boot() else { return };
@@ -391,7 +393,7 @@ pub fn refill(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 }
 
 /// Flips one bit of a captured chunk.
-fn spoiled(captured: Input) -> Input {
+fn corrupt_chunk(captured: Input) -> Input {
     let Input::Captured { outgoing, mut chunk } = captured else { return captured };
     let mut bytes = chunk.bytes.to_vec();
     let middle = bytes.len() / 2;

@@ -27,7 +27,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if running.store.has_to_archive() {
         let visited = cache::evict(cluster, hooks, member, budget);
         cluster.out.add(Counter::ChangesArchived, visited as u64);
-        allow_for_pause(cluster, visited);
+        extend_deadline(cluster, visited);
         wake_sweeper(cluster, member);
     }
     let Some(running) = cluster.hosts[member].running() else { return };
@@ -36,19 +36,19 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
         return;
     }
     if cluster.plan.settings.compaction_hashes && running.store.hash_compaction(budget) {
-        allow_for_pause(cluster, budget);
+        extend_deadline(cluster, budget);
         return wake_sweeper(cluster, member);
     }
     let swept = running.store.sweep(budget);
-    let gone = swept.rows.len();
+    let removed = swept.rows.len();
     running.image.push(swept.rows);
     running.held.note_blocked(swept.left == Left::Pinned, Duration::from_micros(cluster.now));
     let unblocked = running.held.release();
-    router::answer(cluster, hooks, member, unblocked);
-    cluster.log(format_args!("{} removes {gone} rows", Name(member)));
+    router::deliver_responses(cluster, hooks, member, unblocked);
+    cluster.log(format_args!("{} removes {removed} rows", Name(member)));
     cluster.out.count(Counter::SweepSteps);
-    cluster.out.add(Counter::RowsRemoved, gone as u64);
-    allow_for_pause(cluster, gone);
+    cluster.out.add(Counter::RowsRemoved, removed as u64);
+    extend_deadline(cluster, removed);
     match swept.left {
         Left::Nothing => {}
         Left::More => wake_sweeper(cluster, member),
@@ -63,7 +63,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 
 /// Extends the settling deadline by the pause after a step that made progress. With the tiny steps
 /// of some plans, a long history takes half a minute to remove.
-fn allow_for_pause(cluster: &mut Cluster, done: usize) {
+fn extend_deadline(cluster: &mut Cluster, done: usize) {
     if let Phase::Settling(deadline) = &mut cluster.timeline.phase
         && done > 0
     {

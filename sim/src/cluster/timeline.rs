@@ -14,9 +14,9 @@ use crate::base::violation::Invariant;
 
 /// The length of each stage of a disturbance, in election timeouts. A failed leadership transfer
 /// takes one.
-pub const STAGE: u64 = 3;
+pub const STAGE_TIMEOUTS: u64 = 3;
 /// The time during which earlier messages may still arrive.
-pub const SETTLED: Micros = 2 * SECOND;
+pub const SETTLE_TIME: Micros = 2 * SECOND;
 
 /// The progress of a run.
 #[derive(Debug, Default)]
@@ -25,9 +25,9 @@ pub struct Timeline {
     /// When the cluster first became healthy after the faults.
     pub healthy_since: Option<Micros>,
     /// The revision at that time.
-    pub revision_then: Option<i64>,
+    pub revision_when_healthy: Option<i64>,
     /// When a compaction that began before that time last failed.
-    pub compacts_again_since: Option<Micros>,
+    pub compaction_failed_at: Option<Micros>,
     /// The follower that must catch up.
     pub lagging: Option<usize>,
     /// When that follower was reconnected.
@@ -153,23 +153,26 @@ impl fmt::Display for Phase {
 }
 
 /// Records the duration of a WAL operation, if the member is the target of a leadership transfer.
-pub fn note_disk_of_candidate(cluster: &mut Cluster, member: usize, span: Micros) {
-    let is_asked =
+pub fn note_transferee_disk_time(cluster: &mut Cluster, member: usize, span: Micros) {
+    let is_transferring =
         |it: &&mut Disturbance| it.follower == member && matches!(it.stage, Stage::Leading(_));
-    let Some(asked) = cluster.timeline.disturbance.as_mut().filter(is_asked) else { return };
-    let given_up = asked.until - (STAGE - 1) * cluster.plan.settings.election_timeout;
-    if cluster.now < given_up {
-        asked.disk += span;
+    let Some(transfer) = cluster.timeline.disturbance.as_mut().filter(is_transferring) else {
+        return;
+    };
+    let deadline = transfer.until - (STAGE_TIMEOUTS - 1) * cluster.plan.settings.election_timeout;
+    if cluster.now < deadline {
+        transfer.disk += span;
     }
 }
 
 /// Whether a member is the leader, and by time `at` had begun a leadership transfer to a
 /// partitioned follower.
-pub fn transfers_in_vain(cluster: &Cluster, member: usize, at: Micros) -> bool {
-    let began = |it: Disturbance| it.until - STAGE * cluster.plan.settings.election_timeout;
-    let is_asked =
+pub fn is_transferring_to_unreachable(cluster: &Cluster, member: usize, at: Micros) -> bool {
+    let began =
+        |it: Disturbance| it.until - STAGE_TIMEOUTS * cluster.plan.settings.election_timeout;
+    let is_transferring =
         cluster.timeline.disturbance.is_some_and(|it| it.stage == Stage::Chosen && began(it) <= at);
-    is_asked && cluster.leader() == Some(member)
+    is_transferring && cluster.leader() == Some(member)
 }
 
 /// Whether clients write at this member because another one is disturbed.
@@ -195,7 +198,7 @@ pub fn update_stability(cluster: &mut Cluster) {
     if !is_over || cluster.now < cluster.timeline.slow_disk_until || !cluster.agrees_on_leader() {
         cluster.timeline.unstable_at = cluster.now;
     } else if cluster.now
-        >= cluster.timeline.unstable_at.max(cluster.plan.settings.duration) + SETTLED
+        >= cluster.timeline.unstable_at.max(cluster.plan.settings.duration) + SETTLE_TIME
     {
         let leader = cluster.leader().and_then(|leader| cluster.hosts[leader].view());
         cluster.timeline.stable_term = leader.map(|view| view.term);

@@ -14,19 +14,19 @@ use crate::plan::types::{Fault, FaultKind};
 
 /// The state of v2 key expiry in one process.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct V2Ends {
+pub struct V2ExpiryState {
     /// Whether an expiry command is in flight.
-    is_asked: bool,
+    is_pending: bool,
     /// Whether the last expiry command failed.
     is_lost: bool,
     /// The ticks until the next check.
-    rest: u64,
+    ticks_until_check: u64,
 }
 
-impl V2Ends {
+impl V2ExpiryState {
     /// Forces a check on the next tick, because the earliest expiry time has changed.
-    pub const fn look_again(&mut self) {
-        self.rest = 0;
+    pub const fn recheck(&mut self) {
+        self.ticks_until_check = 0;
     }
 }
 
@@ -51,31 +51,31 @@ pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
     }
     let now = v2_clock(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return };
-    let ends = &mut running.v2_ends;
-    ends.rest = ends.rest.saturating_sub(ticks);
-    if ends.is_asked || ends.rest > 0 {
+    let state = &mut running.v2_expiry;
+    state.ticks_until_check = state.ticks_until_check.saturating_sub(ticks);
+    if state.is_pending || state.ticks_until_check > 0 {
         return;
     }
     let leads = running.view.role == RoleKind::Leader;
-    let lost = std::mem::take(&mut ends.is_lost);
+    let lost = std::mem::take(&mut state.is_lost);
     match V2Expiry::at(now, running.store.v2_next_end(), leads, lost) {
         V2Expiry::Propose(until) => {
-            ends.is_asked = true;
+            state.is_pending = true;
             let change = V2Change { path: "/".to_owned(), change: Some(Change::Expire(until)) };
             let call = Call { caller: Caller::System, request: Request::V2Change(change) };
-            cluster.submit(member, CallOrigin::V2End, call);
+            cluster.submit(member, CallOrigin::V2Expiry, call);
         }
-        V2Expiry::Wait(time) => ends.rest = time.0,
-        V2Expiry::Sleep => ends.rest = u64::MAX,
+        V2Expiry::Wait(time) => state.ticks_until_check = time.0,
+        V2Expiry::Sleep => state.ticks_until_check = u64::MAX,
     }
 }
 
 /// Whether a member is the leader and still has expired keys. Plans with clock jumps are exempt,
 /// because a jump can delay expiry.
-pub fn keeps_ended_v2_keys(cluster: &mut Cluster, member: usize) -> bool {
-    let is_set = |fault: &Fault| matches!(fault.what, FaultKind::Jump(..));
+pub fn has_overdue_v2_keys(cluster: &mut Cluster, member: usize) -> bool {
+    let is_clock_jump = |fault: &Fault| matches!(fault.what, FaultKind::Jump(..));
     let now = v2_clock(cluster, member);
-    let leads = cluster.leader() == Some(member) && !cluster.plan.faults.iter().any(is_set);
+    let leads = cluster.leader() == Some(member) && !cluster.plan.faults.iter().any(is_clock_jump);
     let next = cluster.hosts[member].store().and_then(Store::v2_next_end);
     leads && next.is_some_and(|end| end <= now)
 }
@@ -83,6 +83,6 @@ pub fn keeps_ended_v2_keys(cluster: &mut Cluster, member: usize) -> bool {
 /// Handles the result of an expiry command.
 pub fn on_response(cluster: &mut Cluster, member: usize, is_lost: bool) {
     if let Some(running) = cluster.hosts[member].running() {
-        running.v2_ends = V2Ends { is_asked: false, is_lost, rest: 0 };
+        running.v2_expiry = V2ExpiryState { is_pending: false, is_lost, ticks_until_check: 0 };
     }
 }

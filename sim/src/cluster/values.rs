@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use quorate_core::api::Refusal;
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::router::{Response, Route};
 use quorate_core::store::{
     AppliedStep, Applier, InParts, OmittedPairs, Recent, Revision, Store, Values,
@@ -99,8 +99,8 @@ pub fn inline_bytes(cluster: &Cluster, member: usize) -> Option<usize> {
 /// Completes the responses that omit key-values, for clients that read them at once.
 pub fn complete_responses(store: &Store, step: &mut AppliedStep) {
     for (id, omitted) in step.omitted_pairs.drain(..) {
-        let answer = step.effects.answers.iter_mut().find(|(other, _)| *other == id);
-        let Some((_, Answer::Applied(Ok(response)))) = answer else {
+        let found = step.effects.answers.iter_mut().find(|(other, _)| *other == id);
+        let Some((_, RequestOutcome::Applied(Ok(response)))) = found else {
             panic!("{id} omits key-values, but has no response")
         };
         let message = omitted.into_message(response).read_all(store).expect("it is pinned");

@@ -18,14 +18,14 @@ use crate::env::disk::Disk;
 use crate::plan::types::{Actor, Moment};
 
 /// The number of fsyncs per million that are slow.
-const SLOW_SYNC: u32 = 20_000;
+const SLOW_SYNC_PPM: u32 = 20_000;
 /// The slowdown of a slow fsync.
 const SLOW_FACTOR: u64 = 10;
 
 /// Displays a file operation without its data.
-struct Shown<'a>(&'a FileOp);
+struct OpSummary<'a>(&'a FileOp);
 
-impl std::fmt::Display for Shown<'_> {
+impl std::fmt::Display for OpSummary<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.0 {
             FileOp::Create { name, size, .. } => write!(f, "create {name} {size}"),
@@ -55,13 +55,13 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
         let Some(process) = &mut host.process else { return Ok(()) };
         host.data.log.execute(&op);
         if let FileOp::Write { offset, .. } = op {
-            process.wrote = offset;
+            process.last_write_offset = offset;
         }
-        let line = format_args!("{} {}", Name(member), Shown(&op));
+        let line = format_args!("{} {}", Name(member), OpSummary(&op));
         match &op {
             FileOp::Write { name, offset, bytes } => {
-                let place = [member as u64, fold(name.as_bytes()), *offset, bytes.len() as u64];
-                cluster.out.trace.numbers(cluster.now, &place, line);
+                let numbers = [member as u64, fold(name.as_bytes()), *offset, bytes.len() as u64];
+                cluster.out.trace.numbers(cluster.now, &numbers, line);
             }
             FileOp::Sync { name } => {
                 cluster.out.trace.numbers(
@@ -102,7 +102,7 @@ pub fn schedule_next(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let host = &cluster.hosts[member];
     let Some(Process { ops, .. }) = &host.process else { return };
     if let Some(span) = ops.front().map(|op| latency(cluster, member, &host.data.log, op)) {
-        timeline::note_disk_of_candidate(cluster, member, span);
+        timeline::note_transferee_disk_time(cluster, member, span);
         timeline::note_disk_busy(cluster, member, span);
         cluster.wake_after(member, Actor::Log, span);
     }
@@ -110,7 +110,7 @@ pub fn schedule_next(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 
 /// Reschedules the current operation after a slow-disk fault ends, with the latency that now
 /// applies.
-pub fn hurry_log(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub fn reschedule(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(process) =
         cluster.hosts[member].process.as_mut().filter(|process| !process.ops.is_empty())
     else {
@@ -124,8 +124,8 @@ pub fn hurry_log(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 
 fn finish_plan(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let host = &mut cluster.hosts[member];
-    let draft = host.process.as_ref().and_then(Process::draft);
-    let durable = host.data.log.is_durable_but_for(draft);
+    let preallocating = host.process.as_ref().and_then(Process::preallocating_file);
+    let durable = host.data.log.is_durable_but_for(preallocating);
     let Some(process) = &mut host.process else { return Ok(()) };
     match &mut process.stage {
         Stage::Running(running) => {
@@ -142,7 +142,7 @@ fn finish_plan(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
             Ok(())
         }
         Stage::Starting(startup) if !startup.is_searching => {
-            host.founded = true;
+            host.wal_initialized = true;
             planner::continue_startup(cluster, hooks, member)
         }
         Stage::Starting(_) | Stage::Waiting(_) => Ok(()),
@@ -159,7 +159,7 @@ fn begin_plan(cluster: &mut Cluster, member: usize) {
         return;
     }
     if running.wal.must_wait(&running.writes) {
-        return cluster.out.count(Counter::PlansHeldUp);
+        return cluster.out.count(Counter::PreallocationWaits);
     }
     let writes = std::mem::take(&mut running.writes);
     let mut ops = Vec::new();
@@ -168,8 +168,8 @@ fn begin_plan(cluster: &mut Cluster, member: usize) {
     running.removals = ops.split_off(unsynced.operations());
     running.unsynced = Some(unsynced);
     // WAL segments are named by their number.
-    let is_old = |name: &str| name.starts_with(|first: char| first.is_ascii_digit());
-    let removes = |op: &&FileOp| matches!(op, FileOp::Remove { name } if is_old(name));
+    let is_segment = |name: &str| name.starts_with(|first: char| first.is_ascii_digit());
+    let removes = |op: &&FileOp| matches!(op, FileOp::Remove { name } if is_segment(name));
     let removal = ops.iter().find(removes).cloned();
     process.ops = ops.into();
     if let Some(op) = removal {
@@ -183,7 +183,7 @@ fn begin_plan(cluster: &mut Cluster, member: usize) {
 pub fn latency(cluster: &Cluster, member: usize, disk: &Disk, op: &FileOp) -> Micros {
     let (host, settings) = (&cluster.hosts[member], &cluster.plan.settings);
     let fate = cluster.fate("latency").of(member as u64).of(host.boots);
-    let wrote = host.process.as_ref().map_or(0, |process| process.wrote);
+    let last_offset = host.process.as_ref().map_or(0, |process| process.last_write_offset);
     let slow = host.slow.iter().map(|(_, times)| *times).max().unwrap_or(1);
     let span = match op {
         FileOp::Create { name, .. } | FileOp::Remove { name } => {
@@ -194,14 +194,14 @@ pub fn latency(cluster: &Cluster, member: usize, disk: &Disk, op: &FileOp) -> Mi
             spread(settings.disk_write_latency, fate.named(name).of(*offset))
         }
         FileOp::Sync { name } => {
-            let fate = fate.named("sync").named(name).of(wrote);
-            sync(settings.fsync_latency, fate, fate)
+            let fate = fate.named("sync").named(name).of(last_offset);
+            sync_latency(settings.fsync_latency, fate, fate)
         }
         FileOp::SyncDir => {
             // Many directory syncs follow a write at the same offset, and they must not all be
             // slow.
-            let fate = fate.named("sync-dir").of(wrote);
-            sync(settings.fsync_latency, fate, fate.named(disk.changed()))
+            let fate = fate.named("sync-dir").of(last_offset);
+            sync_latency(settings.fsync_latency, fate, fate.named(disk.changed()))
         }
     };
     (span * slow).max(1)
@@ -234,12 +234,12 @@ fn operation_moments(
 }
 
 /// Returns a random duration between the minimum and twice the minimum.
-fn spread(shortest: Micros, fate: Fate) -> Micros {
-    shortest + fate.below(shortest + 1)
+fn spread(min: Micros, fate: Fate) -> Micros {
+    min + fate.below(min + 1)
 }
 
 /// Like `spread`, but occasionally much longer.
-fn sync(shortest: Micros, fate: Fate, slow: Fate) -> Micros {
-    let span = spread(shortest, fate);
-    if slow.named("slow").happens(SLOW_SYNC) { span * SLOW_FACTOR } else { span }
+fn sync_latency(min: Micros, fate: Fate, slow: Fate) -> Micros {
+    let span = spread(min, fate);
+    if slow.named("slow").happens(SLOW_SYNC_PPM) { span * SLOW_FACTOR } else { span }
 }

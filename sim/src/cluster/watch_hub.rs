@@ -12,8 +12,8 @@ use quorate_core::limits::Load;
 use quorate_core::store::{OmittedPrevious, Store, Values, ValuesRemoved, Written};
 use quorate_core::types::{Term, Ticks};
 use quorate_core::watch::{
-    Audience, Backlog, Dispatch, Ending, Fetch, Fetched, Hub, Message, Settings, StoreAccess,
-    StreamId, WatchInput, Watching,
+    Audience, Backlog, CloseReason, Dispatch, Fetch, Fetched, Hub, Message, Settings, StoreAccess,
+    StreamId, WatchActor, WatchInput,
 };
 
 use super::checker::Check;
@@ -32,7 +32,7 @@ const UNREAD_REQUESTS: usize = 1000;
 /// The hub actor's state.
 #[derive(Debug)]
 pub struct HubActor {
-    watching: Watching,
+    watching: WatchActor,
     inbox: VecDeque<WatchInput>,
     /// Taken out of the inbox, and not handled yet.
     inputs: VecDeque<WatchInput>,
@@ -53,7 +53,7 @@ pub struct HubActor {
 }
 
 /// A store wrapper that detects reading too much history in one step.
-struct Weighed<'a> {
+struct MeteredStore<'a> {
     store: &'a Store,
     /// The bytes of previous values that a read holds, if it defers its loads.
     inline_bytes: Option<usize>,
@@ -61,7 +61,7 @@ struct Weighed<'a> {
     excess: Cell<Option<(usize, usize)>>,
 }
 
-impl StoreAccess for Weighed<'_> {
+impl StoreAccess for MeteredStore<'_> {
     fn now(&self) -> [WatchInput; 2] {
         self.store.now()
     }
@@ -101,8 +101,8 @@ impl HubActor {
         revision: i64,
         compacted: i64,
     ) -> Self {
-        let watching = Watching::new(Hub::new(settings, revision, compacted));
-        let watching = watching.with_enough(turn as usize);
+        let watching = WatchActor::new(Hub::new(settings, revision, compacted));
+        let watching = watching.with_max_messages(turn as usize);
         Self {
             watching,
             inbox: VecDeque::new(),
@@ -188,13 +188,13 @@ pub fn publish(
 ) -> Check {
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let was_open = running.hub.backlog.is_open();
-    let input = running.hub.backlog.hand_over(changes, &running.store);
+    let input = running.hub.backlog.forward(changes, &running.store);
     let omitted = std::mem::take(&mut running.hub.omitted);
     if input.is_some() {
         running.hub.watching.add_omitted(omitted);
     }
-    let shut = was_open && !running.hub.backlog.is_open();
-    cluster.out.add(Counter::BacklogsFull, u64::from(shut));
+    let closed = was_open && !running.hub.backlog.is_open();
+    cluster.out.add(Counter::BacklogsFull, u64::from(closed));
     let Some(input) = input else { return Ok(()) };
     hooks.checker.before_publish(cluster, member)?;
     send(cluster, member, input);
@@ -231,7 +231,7 @@ pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
         hub.leader = leader;
         hub.inbox.push_back(WatchInput::Leader { term: leader.0, known: leader.1 });
     }
-    let due = hub.watching.hub().rest().is_some_and(|rest| rest.0 <= hub.ticks);
+    let due = hub.watching.hub().next_timeout().is_some_and(|rest| rest.0 <= hub.ticks);
     if changed || due {
         cluster.wake(member, Actor::Hub);
     }
@@ -267,7 +267,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let inline_bytes = values::inline_bytes(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let hub = &mut running.hub;
-    let store = Weighed { store: &running.store, inline_bytes, excess: Cell::default() };
+    let store = MeteredStore { store: &running.store, inline_bytes, excess: Cell::default() };
     let dispatch = match backend_reads::step(|| hub.watching.drain(&mut inputs, &store)) {
         Ok(dispatch) => dispatch,
         Err(error) => {
@@ -279,9 +279,9 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let left_work =
         !dispatch.more && hub.watching.drain(&mut inputs, &store) != Dispatch::default();
     hub.inputs = inputs;
-    if let Some((bytes, most)) = store.excess.get() {
+    if let Some((bytes, max)) = store.excess.get() {
         let what = format!(
-            "{} read {bytes} bytes of history at once; expected at most {most}",
+            "{} read {bytes} bytes of history at once; expected at most {max}",
             Name(member)
         );
         return Violation::of(Invariant::BoundedMemory, what);
@@ -297,12 +297,12 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let is_slow = inline_bytes.is_some() && values::is_slow(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let hub = &mut running.hub;
-    let behind = hub.has_unsynced();
-    if behind {
+    let is_lagging = hub.has_unsynced();
+    if is_lagging {
         hub.behind_at = Some(cluster.now);
     }
     let opened = hub.update_backlog(dispatch.taken, &running.store);
-    let mut goes_on = dispatch.more || opened || !hub.inbox.is_empty();
+    let mut has_more = dispatch.more || opened || !hub.inbox.is_empty();
     match hub.watching.take_load() {
         Some(values) if is_slow => running.loads.hub = Some(values),
         Some(values) => {
@@ -310,21 +310,21 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
                 backend_reads::exit(cluster, hooks, member, error);
                 return Ok(());
             }
-            goes_on = true;
+            has_more = true;
         }
         None => {}
     }
     if dispatch.more {
         cluster.out.count(Counter::CatchUps);
     }
-    if goes_on {
+    if has_more {
         wake_hub(cluster, member);
     }
     send_messages(cluster, hooks, member, dispatch.messages)?;
-    for (stream, why) in dispatch.endings {
-        hooks.callers.on_watch_end(cluster, stream, why);
+    for (stream, reason) in dispatch.endings {
+        hooks.callers.on_watch_end(cluster, stream, reason);
     }
-    if behind {
+    if is_lagging {
         hooks.moment(cluster, member, Moment::CatchesUp);
     }
     Ok(())
@@ -371,7 +371,7 @@ fn fail_stream(
     hooks: &mut Hooks,
     member: usize,
     stream: StreamId,
-    why: ValuesRemoved,
+    reason: ValuesRemoved,
 ) -> Check {
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     if !running.hub.was_store_replaced {
@@ -383,8 +383,8 @@ fn fail_stream(
         return Violation::of(Invariant::WatchPrevKv, what);
     }
     running.hub.failed.push(stream);
-    cluster.log(format_args!("{} fails {stream}: {why}", Name(member)));
+    cluster.log(format_args!("{} fails {stream}: {reason}", Name(member)));
     send(cluster, member, WatchInput::Close(stream));
-    hooks.callers.on_watch_end(cluster, stream, Ending::Stopped);
+    hooks.callers.on_watch_end(cluster, stream, CloseReason::Stopped);
     Ok(())
 }

@@ -11,8 +11,8 @@ use super::plan::{Actor, Plan, Stream};
 use super::verdict::Outcome;
 use crate::base::time::Micros;
 use crate::base::trace::Reader;
-use crate::cluster::admission::{JoinAnswer, JoinQuestion};
-use crate::cluster::corruption_check::SentQuestion;
+use crate::cluster::admission::{JoinRequest, JoinResponse};
+use crate::cluster::corruption_check::SentHashRequest;
 use crate::env::network::MessageId;
 use crate::env::network::connections::End;
 use crate::run::world;
@@ -28,10 +28,10 @@ mirror! {
         Deliver(a: MessageId),
         Signal(a: End),
         JoinTick { host: usize, boot: u64 },
-        JoinQuestion(a: JoinQuestion),
-        JoinAnswer(a: JoinQuestion, b: JoinAnswer),
-        HashQuestion(a: SentQuestion),
-        HashAnswer(a: SentQuestion, b: Option<Box<KvHash>>),
+        JoinQuestion(a: JoinRequest),
+        JoinAnswer(a: JoinRequest, b: JoinResponse),
+        HashQuestion(a: SentHashRequest),
+        HashAnswer(a: SentHashRequest, b: Option<Box<KvHash>>),
         Ask { client: usize },
         CallArrives { client: usize, number: u32 },
         Reply { client: usize, number: u32 },
@@ -61,7 +61,7 @@ mirror! {
     }
 }
 
-unchanged!(MessageId, End, JoinQuestion, JoinAnswer, SentQuestion, Box<KvHash>, Attempt);
+unchanged!(MessageId, End, JoinRequest, JoinResponse, SentHashRequest, Box<KvHash>, Attempt);
 
 impl Event {
     pub fn location(&self) -> Location {

@@ -66,10 +66,10 @@ impl History {
     }
 
     /// Copies the rows of a backend that is complete up to `revision`.
-    pub fn fill(&self, copy: &DurableStore, revision: i64) {
+    pub fn fill(&self, backend: &DurableStore, revision: i64) {
         if self.is_read {
             let mut rows = self.rows();
-            rows.clone_from(copy);
+            rows.clone_from(backend);
             *self.snapshot() = None;
             rows.sync();
             self.written.store(revision, Ordering::Relaxed);
@@ -106,9 +106,9 @@ impl History {
             return file.read(from, max).expect("the snapshot was validated");
         }
         let rows = self.rows();
-        let pairs = rows.synced_from(pair_key(from));
-        let pairs = pairs.filter_map(|(key, row)| Some((pair_at(key)?, row)));
-        pairs.take(max).map(|(at, row)| (at, row.clone())).collect()
+        let kvs = rows.synced_from(pair_key(from));
+        let kvs = kvs.filter_map(|(key, row)| Some((pair_at(key)?, row)));
+        kvs.take(max).map(|(at, row)| (at, row.clone())).collect()
     }
 
     fn snapshot(&self) -> MutexGuard<'_, Option<SnapshotFile<Bytes>>> {

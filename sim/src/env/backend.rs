@@ -24,9 +24,9 @@ use quorate_core::store::Row;
 use crate::base::fate::{Fate, fold};
 
 /// The maximum number of batches that a killed process may lose from its own buffers.
-const BUFFERED: u64 = 2;
+const MAX_BUFFERED_BATCHES: u64 = 2;
 /// The number of rows per million that are in the journal but not yet in table files.
-const IN_THE_JOURNAL: u32 = 500_000;
+const IN_JOURNAL_PPM: u32 = 500_000;
 
 /// A simulated backend.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -62,16 +62,17 @@ impl DurableStore {
     }
 
     /// Simulates a process kill or a power loss. Returns the number of lost batches.
-    pub fn crash(&mut self, fate: Fate, power: bool) -> usize {
-        let most = if power { self.unsynced.len() as u64 } else { BUFFERED };
-        let gone = fate.named("batches").below(most + 1).min(self.unsynced.len() as u64) as usize;
-        let lost = self.unsynced.split_off(self.unsynced.len() - gone);
+    pub fn crash(&mut self, fate: Fate, power_loss: bool) -> usize {
+        let max_lost = if power_loss { self.unsynced.len() as u64 } else { MAX_BUFFERED_BATCHES };
+        let lost_count =
+            fate.named("batches").below(max_lost + 1).min(self.unsynced.len() as u64) as usize;
+        let lost = self.unsynced.split_off(self.unsynced.len() - lost_count);
         if lost.iter().any(|change| matches!(change, Change::Clear)) {
             let fate = fate.named("cleared");
             Arc::make_mut(&mut self.base)
-                .retain(|key, _| fate.of(fold(key)).happens(IN_THE_JOURNAL));
+                .retain(|key, _| fate.of(fold(key)).happens(IN_JOURNAL_PPM));
         }
-        gone
+        lost_count
     }
 
     /// Returns the synced rows, in key order.
@@ -104,14 +105,14 @@ impl DurableStore {
     #[must_use]
     pub fn rows(&self) -> BTreeMap<&Bytes, &Bytes> {
         let mut rows = self.base.iter().collect();
-        self.unsynced.iter().for_each(|change| change.show(&mut rows));
+        self.unsynced.iter().for_each(|change| change.overlay(&mut rows));
         rows
     }
 }
 
 impl Change {
     /// Like `apply`, but borrows the rows.
-    fn show<'a>(&'a self, on: &mut BTreeMap<&'a Bytes, &'a Bytes>) {
+    fn overlay<'a>(&'a self, on: &mut BTreeMap<&'a Bytes, &'a Bytes>) {
         match self {
             Self::Clear => on.clear(),
             Self::Rows(rows) => rows.iter().for_each(|row| {
@@ -145,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_of_all_rows_that_is_lost_leaves_some() {
+    fn lost_clear_restores_only_some_rows() {
         let left = |seed| {
             let mut store = DurableStore::default();
             (1..=20).for_each(|n| store.write(batch(n)));
@@ -161,16 +162,16 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_takes_the_newest_batches_and_nothing_synced() {
+    fn crash_loses_only_the_newest_unsynced_batches() {
         for seed in 0..50 {
             let mut store = DurableStore::default();
             store.write(batch(1));
             store.sync();
             (2..=5).for_each(|n| store.write(batch(n)));
-            let gone = store.crash(Fate::new(seed, "vault"), seed % 2 == 0);
+            let lost_count = store.crash(Fate::new(seed, "vault"), seed % 2 == 0);
             let keys: Vec<u8> = store.rows().keys().map(|key| key[0]).collect();
-            assert_eq!(keys, (1..=5 - gone as u8).collect::<Vec<_>>(), "seed {seed}");
-            assert!(seed % 2 == 0 || gone <= BUFFERED as usize);
+            assert_eq!(keys, (1..=5 - lost_count as u8).collect::<Vec<_>>(), "seed {seed}");
+            assert!(seed % 2 == 0 || lost_count <= MAX_BUFFERED_BATCHES as usize);
         }
     }
 }

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frozen_clock_never_shows_more() {
+    fn frozen_clock_never_advances() {
         let mut clock = SkewClock::default();
         clock.set_rate(100, FROZEN);
         assert_eq!(clock.local(100), clock.local(1_000_000));

@@ -27,7 +27,7 @@ pub struct DataDirectory {
 }
 
 /// A data directory, with the memory limits for loading its keyspace.
-pub struct Reading<'a> {
+pub struct DirectoryReader<'a> {
     pub data: &'a DataDirectory,
     pub recent: Option<Recent>,
     pub cache: Option<(Recent, u64)>,
@@ -100,7 +100,7 @@ impl DataDirectory {
     }
 }
 
-impl Reading<'_> {
+impl DirectoryReader<'_> {
     fn loader(&self) -> Loader {
         let loader = Loader::new();
         match self.cache {
@@ -110,7 +110,7 @@ impl Reading<'_> {
     }
 }
 
-impl Directory for Reading<'_> {
+impl Directory for DirectoryReader<'_> {
     type Disk = Disk;
 
     fn disk(&self, area: Area) -> &Disk {
@@ -174,6 +174,6 @@ impl Directory for Reading<'_> {
     }
 }
 
-fn corrupt(damage: impl std::fmt::Display) -> BackendError {
-    BackendError::Corrupt(damage.to_string())
+fn corrupt(error: impl std::fmt::Display) -> BackendError {
+    BackendError::Corrupt(error.to_string())
 }

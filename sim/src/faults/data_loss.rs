@@ -17,13 +17,13 @@ use crate::env::disk::Disk;
 use crate::plan::types::Files;
 
 /// The file in which a repaired WAL records what it had acknowledged.
-const PROMISED: &str = "promised.wal";
+const PROMISED_FILE: &str = "promised.wal";
 
 /// Kills a member, and flips a bit in one of its files or deletes its WAL, unless too many members
 /// have already lost data.
-pub fn rot(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, files: Files, fault: u32) {
+pub fn corrupt(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, files: Files, fault: u32) {
     let is_new = files == Files::WholeLog && !admission::has_joined(cluster, member);
-    if is_spared(cluster, member) || !cluster.hosts[member].founded || is_new {
+    if is_spared(cluster, member) || !cluster.hosts[member].wal_initialized || is_new {
         return cluster.log(format_args!("{} is spared", Name(member)));
     }
     process::crash(cluster, hooks, member, false);
@@ -31,21 +31,21 @@ pub fn rot(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, files: Files
     let base = cluster.raft_model.log(member).base.index;
     let host = &mut cluster.hosts[member];
     if files == Files::WholeLog {
-        (host.rotten, host.rot_unread, host.data.log) = (true, true, Disk::default());
-        cluster.out.count(Counter::LogsLost);
+        (host.corrupted, host.needs_repair, host.data.log) = (true, true, Disk::default());
+        cluster.out.count(Counter::WalsLost);
         return cluster.log(format_args!("{} has lost its log", Name(member)));
     }
     let disk = if files == Files::Snapshot { &mut host.data.snapshots } else { &mut host.data.log };
-    let among = |name: &str| files != Files::Entries || name != PROMISED;
-    let Some((name, place)) = disk.rot(among, fate) else { return };
+    let among = |name: &str| files != Files::Entries || name != PROMISED_FILE;
+    let Some((name, offset)) = disk.rot(among, fate) else { return };
     if files != Files::Snapshot {
-        (host.rotten, host.rot_unread) = (true, true);
+        (host.corrupted, host.needs_repair) = (true, true);
     }
     // Until a snapshot is in the backend, the keyspace consists of its file and the WAL record that
     // names it. If either is corrupted, only a peer can supply the keyspace.
-    host.store_lost |= host.data.synced_position().index < base;
-    cluster.out.count(Counter::BitsRotten);
-    cluster.log(format_args!("{} has rot in {name} at {place}", Name(member)));
+    host.backend_lost |= host.data.synced_position().index < base;
+    cluster.out.count(Counter::BitsFlipped);
+    cluster.log(format_args!("{} has rot in {name} at {offset}", Name(member)));
 }
 
 /// Whether this member must not lose data, because too many already have. During bootstrap no
@@ -60,32 +60,33 @@ fn is_spared(cluster: &Cluster, member: usize) -> bool {
     {
         return true;
     }
-    let most = (cluster.hosts.len() - 1) / 2;
-    (0..cluster.hosts.len()).filter(|it| *it == member || lost(&cluster.hosts[*it])).count() > most
+    let max_lost = (cluster.hosts.len() - 1) / 2;
+    (0..cluster.hosts.len()).filter(|it| *it == member || lost(&cluster.hosts[*it])).count()
+        > max_lost
 }
 
 /// Kills a member and deletes its data directory. This is skipped until every initial member has
 /// voted or followed a leader. Otherwise such members could unknowingly bootstrap the cluster
 /// again, together with the wiped one.
 pub fn wipe(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
-    let founders = cluster.plan.settings.members as usize;
-    let all_promised = (0..founders).all(|member| cluster.raft_model.has_promised(member));
-    if is_spared(cluster, member) || !all_promised || would_found_again(cluster, member) {
+    let initial_count = cluster.plan.settings.members as usize;
+    let all_promised = (0..initial_count).all(|member| cluster.raft_model.has_promised(member));
+    if is_spared(cluster, member) || !all_promised || would_bootstrap_again(cluster, member) {
         return cluster.log(format_args!("{} is spared", Name(member)));
     }
     process::crash(cluster, hooks, member, false);
     replace_directory(cluster, member, DataDirectory::default());
-    cluster.hosts[member].founded = false;
+    cluster.hosts[member].wal_initialized = false;
     cluster.out.count(Counter::DirectoriesLost);
     cluster.log(format_args!("{} has lost its data directory", Name(member)));
 }
 
 /// Whether at least half of the initial members would have lost their directories. They could not
 /// distinguish that from a first bootstrap, however the cluster has changed since.
-fn would_found_again(cluster: &Cluster, member: usize) -> bool {
-    let founders = cluster.plan.settings.members as usize;
-    let lost = cluster.hosts[..founders].iter().filter(|host| host.data_lost).count();
-    member < founders && lost + 1 > (founders - 1) / 2
+fn would_bootstrap_again(cluster: &Cluster, member: usize) -> bool {
+    let initial_count = cluster.plan.settings.members as usize;
+    let lost = cluster.hosts[..initial_count].iter().filter(|host| host.data_lost).count();
+    member < initial_count && lost + 1 > (initial_count - 1) / 2
 }
 
 /// Kills a member, copies its data directory and restarts it. The sole voter of a cluster that may
@@ -95,37 +96,37 @@ pub fn copy_directory(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let alone = cluster.may_reconfigure && cluster.raft_model.has_one_voter();
     let host = &mut cluster.hosts[member];
     host.copy = (!alone).then(|| Box::new(host.data.clone()));
-    host.copy_is_rotten = host.rotten;
-    host.copy_has_log = host.founded;
-    host.copy_lacks_store = host.store_lost;
+    host.copy_is_corrupted = host.corrupted;
+    host.copy_has_wal = host.wal_initialized;
+    host.copy_lacks_backend = host.backend_lost;
     cluster.schedule_after(MILLI, Event::Start { host: member });
 }
 
 /// Kills a member and restores the copy of its data directory. This is skipped unless every peer
 /// has seen a later start of the member, because a peer that has not could mistake the copy for the
 /// current state.
-pub fn bring_copy_back(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub fn restore_stale_copy(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(copy) = cluster.hosts[member].copy.take() else { return };
     // A copy taken before the WAL was initialized is equivalent to an empty directory.
-    if !cluster.hosts[member].copy_has_log {
+    if !cluster.hosts[member].copy_has_wal {
         wipe(cluster, hooks, member);
         return cluster.schedule_after(MILLI, Event::Start { host: member });
     }
-    admission::introduce_to_all(cluster, hooks, member);
+    admission::handshake_with_all(cluster, hooks, member);
     let others = (0..cluster.hosts.len())
-        .filter(|other| *other != member && !cluster.hosts[*other].in_reserve);
+        .filter(|other| *other != member && !cluster.hosts[*other].is_spare);
     if cluster.hosts[member].retired
         || is_spared(cluster, member)
-        || !others.clone().all(|other| admission::knows_better(cluster, other, member, &copy))
+        || !others.clone().all(|other| admission::knows_later_start(cluster, other, member, &copy))
     {
         return cluster.log(format_args!("{} is spared", Name(member)));
     }
     process::crash(cluster, hooks, member, false);
     replace_directory(cluster, member, *copy);
-    cluster.hosts[member].rotten |= cluster.hosts[member].copy_is_rotten;
-    cluster.hosts[member].rot_unread = cluster.hosts[member].copy_is_rotten;
-    cluster.hosts[member].store_lost = cluster.hosts[member].copy_lacks_store;
-    cluster.out.count(Counter::CopiesBroughtBack);
+    cluster.hosts[member].corrupted |= cluster.hosts[member].copy_is_corrupted;
+    cluster.hosts[member].needs_repair = cluster.hosts[member].copy_is_corrupted;
+    cluster.hosts[member].backend_lost = cluster.hosts[member].copy_lacks_backend;
+    cluster.out.count(Counter::OldCopiesRestored);
     cluster.log(format_args!("{} has an older data directory", Name(member)));
     cluster.schedule_after(MILLI, Event::Start { host: member });
 }
@@ -142,17 +143,17 @@ pub fn replace_directory(cluster: &mut Cluster, member: usize, by: DataDirectory
 /// backends, there may be no leader to bring that voter up to date.
 fn can_replace_backends(cluster: &Cluster, member: usize) -> bool {
     let members = || (0..cluster.hosts.len()).filter(|it| !cluster.hosts[*it].retired);
-    let is_lost = |it: &usize| *it == member || cluster.hosts[*it].store_lost;
+    let is_lost = |it: &usize| *it == member || cluster.hosts[*it].backend_lost;
     let has_wal = |it: usize| {
         let host = &cluster.hosts[it];
-        !host.rotten && !host.data_lost && admission::has_joined(cluster, it)
+        !host.corrupted && !host.data_lost && admission::has_joined(cluster, it)
     };
     let is_replaceable = |lost: usize| {
         let base = cluster.raft_model.log(lost).base.index;
         let is_source = |peer: usize| {
             spec::is_voter(cluster.raft_model.configuration_of(lost), id(peer))
-                && !cluster.hosts[peer].dismissed
-                && !cluster.is_former(peer)
+                && !cluster.hosts[peer].removal_requested
+                && !cluster.runs_old_release(peer)
                 && cluster.hosts[peer].data.synced_position().index >= base
         };
         base.0 == 0 || members().filter(|it| !is_lost(it)).any(is_source)
@@ -161,17 +162,17 @@ fn can_replace_backends(cluster: &Cluster, member: usize) -> bool {
 }
 
 /// Kills a member and deletes its backend, unless the cluster could not recover from that.
-pub fn lose_store(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+pub fn lose_backend(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let can_recover = !is_spared(cluster, member)
         || (cluster.plan.settings.lose_any_backend && can_replace_backends(cluster, member));
-    if !can_recover || !cluster.hosts[member].founded {
+    if !can_recover || !cluster.hosts[member].wal_initialized {
         return cluster.log(format_args!("{} is spared", Name(member)));
     }
     process::crash(cluster, hooks, member, false);
     let host = &mut cluster.hosts[member];
     host.data.store.clear();
     host.data.store.sync();
-    host.store_lost = true;
+    host.backend_lost = true;
     cluster.out.count(Counter::StoresLost);
     cluster.log(format_args!("{} has lost its key space", Name(member)));
 }

@@ -31,7 +31,7 @@ impl Injector for Faults {
 #[derive(Debug)]
 pub struct Faults {
     /// The faults that wait for a moment, each with the number of occurrences so far.
-    aimed: Vec<(usize, u32)>,
+    waiting: Vec<(usize, u32)>,
     active: Vec<Active>,
 }
 
@@ -51,7 +51,7 @@ impl Faults {
             Trigger::At(_) => None,
         };
         Self {
-            aimed: plan.faults.iter().enumerate().filter_map(aimed).collect(),
+            waiting: plan.faults.iter().enumerate().filter_map(aimed).collect(),
             active: Vec::new(),
         }
     }
@@ -65,7 +65,7 @@ impl Faults {
         what: Moment,
     ) {
         let mut due = Vec::new();
-        for (index, count) in &mut self.aimed {
+        for (index, count) in &mut self.waiting {
             let Trigger::Nth { who, moment, nth, after } = cluster.plan.faults[*index].when else {
                 continue;
             };
@@ -83,7 +83,7 @@ impl Faults {
             }
         }
         for index in due {
-            cluster.out.count(Counter::AimedFaults);
+            cluster.out.count(Counter::TriggeredFaults);
             self.begin_fault(cluster, hooks, index, Some(member));
         }
     }
@@ -144,7 +144,8 @@ impl Faults {
                 });
             }
             FaultKind::OldCopy(_) => {
-                hit.iter().for_each(|member| data_loss::bring_copy_back(cluster, hooks, *member));
+                hit.iter()
+                    .for_each(|member| data_loss::restore_stale_copy(cluster, hooks, *member));
             }
             FaultKind::Stop(_) => {
                 survivors.iter().for_each(|member| process::crash(cluster, hooks, *member, false));
@@ -160,7 +161,7 @@ impl Faults {
             }
             FaultKind::SlowDisk(..) => hit.iter().for_each(|member| {
                 cluster.hosts[*member].slow.retain(|(id, _)| *id != fault.id);
-                wal_writer::hurry_log(cluster, hooks, *member);
+                wal_writer::reschedule(cluster, hooks, *member);
             }),
             FaultKind::Isolate { .. } | FaultKind::Cut(..) => {
                 cluster.network.cut(&active.links, false);
@@ -189,7 +190,7 @@ impl Faults {
         for index in self.active.iter().map(|active| active.index).collect::<Vec<_>>() {
             self.end_fault(cluster, hooks, index);
         }
-        self.aimed.clear();
+        self.waiting.clear();
         cluster.network.heal();
         for host in 0..cluster.hosts.len() {
             feature_levels::upgrade(cluster, hooks, host);
@@ -263,16 +264,18 @@ fn apply_fault(
             targets.iter().for_each(|member| data_loss::wipe(cluster, hooks, *member));
         }
         FaultKind::LoseStore(_) => {
-            targets.iter().for_each(|member| data_loss::lose_store(cluster, hooks, *member));
+            targets.iter().for_each(|member| data_loss::lose_backend(cluster, hooks, *member));
         }
         FaultKind::OldCopy(_) => {
             targets.iter().for_each(|member| data_loss::copy_directory(cluster, hooks, *member));
         }
         FaultKind::Rot(_, files) => {
-            targets.iter().for_each(|member| data_loss::rot(cluster, hooks, *member, *files, id));
+            targets
+                .iter()
+                .for_each(|member| data_loss::corrupt(cluster, hooks, *member, *files, id));
         }
         FaultKind::Isolate { in_flight, .. } | FaultKind::Cut(_, in_flight) => {
-            partitions::cut(cluster, links, *in_flight);
+            partitions::partition(cluster, links, *in_flight);
             if cluster.plan.settings.rejecting_firewalls
                 && matches!(what, FaultKind::Cut(_, InFlight::Drops))
             {
@@ -300,11 +303,11 @@ fn apply_fault(
             cluster.network.connections.mute_all(*member);
         }),
         FaultKind::OneWay(_) => targets.iter().for_each(|member| {
-            let met = cluster.network.connections.set_one_way(*member, true);
-            cluster.out.add(Counter::OneWayConnections, met);
+            let affected = cluster.network.connections.set_one_way(*member, true);
+            cluster.out.add(Counter::OneWayConnections, affected);
         }),
         FaultKind::Strangers(_) => {
-            targets.iter().for_each(|member| links::connect_strangers(cluster, *member));
+            targets.iter().for_each(|member| links::open_silent_connections(cluster, *member));
         }
         FaultKind::Drift(_, ppm) => drift(cluster, targets, *ppm),
         FaultKind::Jump(_, by) => jump(cluster, targets, *by),

@@ -9,8 +9,8 @@ pub fn links(cluster: &Cluster, what: &FaultKind, targets: &[usize]) -> Vec<(usi
     let members = cluster.hosts.len();
     match what {
         FaultKind::Cut(links, _) => {
-            let places = links.iter().map(|(from, to)| (usize::from(*from), usize::from(*to)));
-            let known = places
+            let numbers = links.iter().map(|(from, to)| (usize::from(*from), usize::from(*to)));
+            let known = numbers
                 .filter(|(from, to)| (1..=members).contains(from) && (1..=members).contains(to));
             known.map(|(from, to)| (from - 1, to - 1)).collect()
         }
@@ -47,19 +47,19 @@ pub fn links(cluster: &Cluster, what: &FaultKind, targets: &[usize]) -> Vec<(usi
     }
 }
 
-pub fn cut(cluster: &mut Cluster, links: &[(usize, usize)], in_flight: InFlight) {
+pub fn partition(cluster: &mut Cluster, links: &[(usize, usize)], in_flight: InFlight) {
     cluster.network.cut(links, true);
     if in_flight == InFlight::Drops {
         let dropped = cluster.network.drop_in_flight(links);
-        cluster.out.add(Counter::CutInFlight, dropped);
+        cluster.out.add(Counter::PartitionedInFlight, dropped);
     }
     if links.is_empty() {
         return;
     }
-    cluster.out.count(Counter::Cuts);
+    cluster.out.count(Counter::Partitions);
     let mutual = links.iter().all(|(from, to)| links.contains(&(*to, *from)));
-    cluster.out.add(Counter::OneWayCuts, u64::from(!mutual));
-    cluster.out.add(Counter::PartialCuts, u64::from(is_partial(cluster.hosts.len(), links)));
+    cluster.out.add(Counter::OneWayPartitions, u64::from(!mutual));
+    cluster.out.add(Counter::PartialPartitions, u64::from(is_partial(cluster.hosts.len(), links)));
 }
 
 /// The links between these members and all others.

@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, Name};
 /// Whether the cluster can still make progress if this member also loses its data.
 pub fn can_lose(cluster: &Cluster, member: usize) -> bool {
     let is_lost = |host: usize| host == member || cluster.hosts[host].has_lost_data();
-    goes_on(cluster, is_lost, |_| false)
+    keeps_quorum(cluster, is_lost, |_| false)
 }
 
 /// Returns whether removing a member could leave the cluster without a quorum of intact members. If
@@ -17,32 +17,32 @@ pub fn can_lose(cluster: &Cluster, member: usize) -> bool {
 pub fn must_keep(cluster: &mut Cluster, member: usize) -> bool {
     let is_lost = |host: usize| cluster.hosts[host].has_lost_data();
     let any = (0..cluster.hosts.len()).any(is_lost);
-    if any && !is_lost(member) && !goes_on(cluster, is_lost, |host| host == member) {
+    if any && !is_lost(member) && !keeps_quorum(cluster, is_lost, |host| host == member) {
         cluster.log(format_args!("{} is needed", Name(member)));
         return true;
     }
-    cluster.hosts[member].dismissed = true;
+    cluster.hosts[member].removal_requested = true;
     false
 }
 
-fn goes_on(
+fn keeps_quorum(
     cluster: &Cluster,
     is_lost: impl Fn(usize) -> bool,
     is_leaving: impl Fn(usize) -> bool,
 ) -> bool {
     let all = 0..cluster.hosts.len();
-    let lost = all.filter(|host| is_lost(*host) && !is_gone(cluster, *host)).count();
-    let is_sound =
-        |host: usize| !is_lost(host) && !is_leaving(host) && !cluster.hosts[host].dismissed;
+    let lost = all.filter(|host| is_lost(*host) && !is_removed(cluster, *host)).count();
+    let is_intact =
+        |host: usize| !is_lost(host) && !is_leaving(host) && !cluster.hosts[host].removal_requested;
     cluster
         .raft_model
         .voter_sets()
         .into_iter()
-        .all(|voters| voters.iter().filter(|voter| is_sound(index_of(**voter))).count() > lost)
+        .all(|voters| voters.iter().filter(|voter| is_intact(index_of(**voter))).count() > lost)
 }
 
 /// Whether any store has applied the member's removal, which is permanent.
-fn is_gone(cluster: &Cluster, member: usize) -> bool {
+fn is_removed(cluster: &Cluster, member: usize) -> bool {
     let stores = cluster.hosts.iter().filter_map(|host| host.store());
     stores.into_iter().any(|store| store.has_removed(id(member)))
 }

@@ -16,27 +16,27 @@ use crate::plan::types::MemberOp;
 use crate::workloads::operator;
 
 /// Sends a membership change to the leader, or to any running member if there is none.
-pub fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, whom: usize) {
+pub fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, target: usize) {
     match op {
-        MemberOp::Return => return start_removed(cluster, whom),
-        MemberOp::Add | MemberOp::AddLearner => empty_removed(cluster, whom),
-        MemberOp::Remove if quorum_guard::must_keep(cluster, whom) => return,
+        MemberOp::Return => return start_removed(cluster, target),
+        MemberOp::Add | MemberOp::AddLearner => wipe_removed(cluster, target),
+        MemberOp::Remove if quorum_guard::must_keep(cluster, target) => return,
         MemberOp::Remove | MemberOp::Promote | MemberOp::Readdress => {}
     }
-    let who = id(whom).0;
+    let target_id = id(target).0;
     let member = |is_learner| Member {
-        id: who,
-        peer_ur_ls: vec![format!("sim://{}", Name(whom))],
+        id: target_id,
+        peer_ur_ls: vec![format!("sim://{}", Name(target))],
         is_learner,
         ..Member::default()
     };
     let change = match op {
         MemberOp::Add => Change::Add(member(false)),
         MemberOp::AddLearner => Change::Add(member(true)),
-        MemberOp::Promote => Change::Promote(who),
-        MemberOp::Remove => Change::Remove(who),
+        MemberOp::Promote => Change::Promote(target_id),
+        MemberOp::Remove => Change::Remove(target_id),
         MemberOp::Return | MemberOp::Readdress => Change::Update(Member {
-            peer_ur_ls: vec![format!("sim://{}/{number}", Name(whom))],
+            peer_ur_ls: vec![format!("sim://{}/{number}", Name(target))],
             ..member(false)
         }),
     };
@@ -44,12 +44,12 @@ pub fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, whom: us
     let change =
         MemberChange { change: Some(change), strict, most_learners: 2, ..MemberChange::default() };
     let runs = |host: &usize| cluster.hosts[*host].store().is_some();
-    let Some(asked) = cluster.leader().or_else(|| (0..cluster.hosts.len()).find(runs)) else {
+    let Some(recipient) = cluster.leader().or_else(|| (0..cluster.hosts.len()).find(runs)) else {
         return;
     };
     let call = operator::root_call(cluster, Request::ChangeMembers(change));
-    cluster.submit(asked, CallOrigin::MemberChange, call);
-    if let Some(running) = cluster.hosts[asked].running() {
+    cluster.submit(recipient, CallOrigin::MemberChange, call);
+    if let Some(running) = cluster.hosts[recipient].running() {
         running.member_changes += 1;
     }
 }
@@ -65,10 +65,10 @@ fn start_removed(cluster: &mut Cluster, member: usize) {
 
 /// Wipes a removed machine before it is added again, as an operator would. The cluster remembers
 /// its ID, and must reject it.
-fn empty_removed(cluster: &mut Cluster, member: usize) {
+fn wipe_removed(cluster: &mut Cluster, member: usize) {
     let added = member >= cluster.plan.settings.members as usize;
     if added && std::mem::take(&mut cluster.hosts[member].removed) {
         data_loss::replace_directory(cluster, member, DataDirectory::default());
-        (cluster.hosts[member].founded, cluster.hosts[member].in_reserve) = (false, true);
+        (cluster.hosts[member].wal_initialized, cluster.hosts[member].is_spare) = (false, true);
     }
 }

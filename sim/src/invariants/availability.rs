@@ -9,7 +9,7 @@ use quorate_core::api::{Failure, Unavailable};
 use quorate_core::raft::RoleKind;
 use quorate_core::router::Request;
 
-use super::latency::{LEASES, Latency, kind, usual_time};
+use super::latency::{LEASES, Latency, expected_latency, kind};
 use crate::base::counters::Counter;
 use crate::base::spec;
 use crate::base::time::{Micros, Span};
@@ -18,12 +18,12 @@ use crate::cluster::checker::{Check, Checker};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::router::CallOrigin;
-use crate::cluster::timeline::{self, Phase, SETTLED};
+use crate::cluster::timeline::{self, Phase, SETTLE_TIME};
 use crate::cluster::{Cluster, Name};
 
 /// A snapshot with this many chunks takes seconds, at a tick or two each. Only the tiny chunks of
 /// some plans cause that.
-const MANY_PARTS: u64 = 200;
+const MANY_CHUNKS: u64 = 200;
 
 /// The calls that must succeed, and their latencies.
 #[derive(Debug, Default)]
@@ -33,20 +33,20 @@ pub struct Availability {
     has_agreed: bool,
     /// When a client last requested a leadership transfer.
     transfer_at: Option<Micros>,
-    calls: BTreeMap<u32, JudgedCall>,
+    calls: BTreeMap<u32, TrackedCall>,
 }
 
 /// A call that must succeed.
 #[derive(Clone, Debug)]
-struct JudgedCall {
+struct TrackedCall {
     member: usize,
     since: Micros,
     /// The time that each member's WAL had spent creating segments when the call arrived.
-    new_files: BTreeMap<usize, Micros>,
+    segment_time: BTreeMap<usize, Micros>,
     writes: bool,
     kind: Option<&'static str>,
     /// The number of chunks of one snapshot that its member has accepted since.
-    parts: u64,
+    chunks: u64,
 }
 
 impl Checker for Availability {
@@ -54,8 +54,8 @@ impl Checker for Availability {
     fn on_turn_end(&mut self, cluster: &Cluster, member: usize, turn: &Turn, _: bool) -> Check {
         let Some(term) = cluster.timeline.stable_term else { return Ok(()) };
         let Turn { before, after } = turn;
-        let gave_up = before.role == RoleKind::Leader && after.role != RoleKind::Leader;
-        if cluster.hosts[member].retired || (after.term <= term && !gave_up) {
+        let stepped_down = before.role == RoleKind::Leader && after.role != RoleKind::Leader;
+        if cluster.hosts[member].retired || (after.term <= term && !stepped_down) {
             return Ok(());
         }
         let what = format!(
@@ -75,19 +75,19 @@ impl Checker for Availability {
         number: u32,
         request: &Request,
     ) -> Check {
-        let is_calm =
+        let is_fault_free =
             cluster.plan.settings.require_success && cluster.timeline.phase == Phase::Safety;
         if matches!(request, Request::MoveLeader(_)) {
             self.transfer_at = Some(cluster.now);
-        } else if is_calm || timeline::writes_undisturbed(cluster, member) {
+        } else if is_fault_free || timeline::writes_undisturbed(cluster, member) {
             let (since, writes) = (cluster.now, writes(request));
             // Until the first election completes, a call's latency includes that election.
-            self.has_agreed |= !is_calm || cluster.agrees_on_leader();
+            self.has_agreed |= !is_fault_free || cluster.agrees_on_leader();
             let kind = kind(request).filter(|_| self.has_agreed);
-            let new_files = self.latency.new_files(since);
-            let call = JudgedCall { member, since, new_files, writes, kind, parts: 0 };
+            let segment_time = self.latency.segment_times(since);
+            let call = TrackedCall { member, since, segment_time, writes, kind, chunks: 0 };
             self.calls.insert(number, call);
-            cluster.out.tally(Counter::JudgedCalls, 1);
+            cluster.out.tally(Counter::RequiredCalls, 1);
         }
         Ok(())
     }
@@ -99,7 +99,7 @@ impl Checker for Availability {
 
     fn on_snapshot_chunk(&mut self, _: &Cluster, member: usize, offset: u64) -> Check {
         let calls = self.calls.values_mut().filter(|call| call.member == member);
-        calls.for_each(|call| call.parts = if offset == 0 { 1 } else { call.parts + 1 });
+        calls.for_each(|call| call.chunks = if offset == 0 { 1 } else { call.chunks + 1 });
         Ok(())
     }
 
@@ -109,47 +109,47 @@ impl Checker for Availability {
         cluster: &Cluster,
         member: usize,
         origin: CallOrigin,
-        told: &CallResult,
+        result: &CallResult,
     ) -> Check {
         let CallOrigin::Client(_, number) = origin else { return Ok(()) };
         let Some(call) = self.calls.remove(&number) else { return Ok(()) };
-        let Err(Failure::Unavailable(why)) = told else {
-            let new_files = self.latency.new_files_since(&call.new_files, cluster.now);
-            check_lease_question(cluster, &call, new_files)?;
+        let Err(Failure::Unavailable(reason)) = result else {
+            let segment_time = self.latency.max_segment_time_since(&call.segment_time, cluster.now);
+            check_lease_latency(cluster, &call, segment_time)?;
             let kind = call
                 .kind
                 .filter(|_| cluster.timeline.delayed_until.is_none_or(|to| to < call.since));
-            self.latency.note(kind, cluster.now - call.since, new_files);
+            self.latency.record(kind, cluster.now - call.since, segment_time);
             return Ok(());
         };
-        let handed_over = self
+        let near_transfer = self
             .transfer_at
             .max(cluster.timeline.transfer_at)
-            .is_some_and(|at| at + SETTLED >= call.since);
-        let excused = match why {
+            .is_some_and(|at| at + SETTLE_TIME >= call.since);
+        let excused = match reason {
             // The call was still in its read phase, which authentication has too, so nothing was
             // proposed.
-            Unavailable::LeaderChanged => handed_over,
+            Unavailable::LeaderChanged => near_transfer,
             // Writes that a snapshot has overtaken keep waiting (KV-38), and can fill a plan's
             // small queue.
             Unavailable::TooManyRequests => cluster.timeline.disturbance.is_some(),
             // The call waited for a long snapshot, whose install would excuse it anyway.
-            Unavailable::Timeout | Unavailable::TimeoutLeaderLost if call.parts >= MANY_PARTS => {
+            Unavailable::Timeout | Unavailable::TimeoutLeaderLost if call.chunks >= MANY_CHUNKS => {
                 true
             }
             // A peer has not connected yet, which `feature_levels` verifies.
             Unavailable::UnknownRelease => true,
-            _ if handed_over && call.writes => why.surely_without_effect(),
+            _ if near_transfer && call.writes => reason.surely_without_effect(),
             _ => false,
         };
         if !excused {
-            let invariant = match handed_over && call.writes {
+            let invariant = match near_transfer && call.writes {
                 true => Invariant::TransferKeepsWrites,
                 false => Invariant::Availability,
             };
             let since = cluster.now - call.since;
             let what = format!(
-                "{} fails operation {number} after {} with \"{why}\"; expected success, because \
+                "{} fails operation {number} after {} with \"{reason}\"; expected success, because \
                  no fault affects that member",
                 Name(member),
                 Span(since)
@@ -160,30 +160,30 @@ impl Checker for Availability {
     }
 
     fn on_wal_progress(&mut self, cluster: &Cluster, member: usize) -> Check {
-        self.latency.note_new_files(cluster, member);
+        self.latency.update_segment_time(cluster, member);
         Ok(())
     }
 
     fn on_settled(&mut self, cluster: &Cluster) -> Check {
-        self.latency.check_promptness(cluster)
+        self.latency.check_medians(cluster)
     }
 }
 
 /// Checks that a failing leadership transfer does not delay lease requests, because no new leader
 /// would extend the leases to compensate.
-fn check_lease_question(cluster: &Cluster, call: &JudgedCall, new_files: Micros) -> Check {
+fn check_lease_latency(cluster: &Cluster, call: &TrackedCall, segment_time: Micros) -> Check {
     let (settings, took) = (&cluster.plan.settings, cluster.now - call.since);
-    let most = settings.election_timeout / 2 + 2 * usual_time(settings, true) + new_files;
+    let max = settings.election_timeout / 2 + 2 * expected_latency(settings, true) + segment_time;
     if call.kind == Some(LEASES)
-        && took > most
-        && timeline::transfers_in_vain(cluster, call.member, call.since)
+        && took > max
+        && timeline::is_transferring_to_unreachable(cluster, call.member, call.since)
     {
         let what = format!(
             "{} takes {} to respond to a lease request during a leadership transfer; expected at \
              most {}",
             Name(call.member),
             Span(took),
-            Span(most)
+            Span(max)
         );
         return Violation::of(Invariant::Latency, what);
     }

@@ -12,12 +12,14 @@ use crate::cluster::{Cluster, Name};
 pub struct BoundedQueues;
 
 /// No run queues this many bytes, so a queue with such a limit is not measured.
-const UNREACHED: usize = 64 << 20;
+const UNREACHABLE_LIMIT: usize = 64 << 20;
 
 impl Checker for BoundedQueues {
     fn before_enqueue(&mut self, cluster: &Cluster, member: usize) -> Check {
         let limit = cluster.plan.settings.peer_inbox_bytes as usize;
-        let Some(running) = cluster.hosts[member].as_running().filter(|_| limit < UNREACHED) else {
+        let Some(running) =
+            cluster.hosts[member].as_running().filter(|_| limit < UNREACHABLE_LIMIT)
+        else {
             return Ok(());
         };
         let waiting = bytes(running.inbox.all());
@@ -33,7 +35,9 @@ impl Checker for BoundedQueues {
 
     fn before_publish(&mut self, cluster: &Cluster, member: usize) -> Check {
         let limit = cluster.plan.settings.watch_backlog_bytes as usize;
-        let Some(running) = cluster.hosts[member].as_running().filter(|_| limit < UNREACHED) else {
+        let Some(running) =
+            cluster.hosts[member].as_running().filter(|_| limit < UNREACHABLE_LIMIT)
+        else {
             return Ok(());
         };
         let changes = running.hub.queued().filter_map(|input| {

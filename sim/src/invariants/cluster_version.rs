@@ -22,7 +22,7 @@ use crate::cluster::{Cluster, Name};
 
 /// How long, in addition to some election timeouts, a leader may assume that a restarted member
 /// still runs its earlier release. A partition may delay the handshake.
-const BELIEF: Micros = 5 * SECOND;
+const STALE_RELEASE_GRACE: Micros = 5 * SECOND;
 
 /// The cluster version after each applied entry.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ pub struct VersionRules {
 impl Checker for VersionRules {
     /// A member that runs the previous release receives only commands that it understands.
     fn before_apply(&mut self, cluster: &Cluster, member: usize, entry: &Entry) -> Check {
-        if !cluster.is_former(member) {
+        if !cluster.runs_old_release(member) {
             return Ok(());
         }
         let command = Command::decode(entry.command.clone()).unwrap_or_default();
@@ -100,24 +100,24 @@ impl Checker for VersionRules {
         else {
             return Ok(());
         };
-        let mut right = *before;
+        let mut expected = *before;
         match before.target {
-            None => right.release = before.release.max(seen.earliest),
+            None => expected.release = before.release.max(seen.earliest),
             Some(target) if target != before.release => {
-                right.release =
+                expected.release =
                     if seen.earliest == before.release { target } else { before.release };
             }
             Some(target) => {
-                right.target =
+                expected.target =
                     before.target.filter(|_| [seen.earliest, seen.latest] != [target; 2]);
             }
         }
-        if *after == right {
+        if *after == expected {
             return Ok(());
         }
         let what = format!(
             "entry {at} changes the cluster version from {before} to {after}; expected \
-                     {right}"
+                     {expected}"
         );
         Violation::of(Invariant::ClusterVersion, what)
     }
@@ -132,12 +132,12 @@ impl Checker for VersionRules {
             let Some(Action::Running(seen)) = command.action else { continue };
             let Ok(Running { earliest, .. }) = Running::try_from(seen) else { continue };
             cluster.out.tally(Counter::VersionsChanged, 1);
-            let trusted = BELIEF + 4 * cluster.plan.settings.election_timeout;
+            let trusted = STALE_RELEASE_GRACE + 4 * cluster.plan.settings.election_timeout;
             let wrong = |other: &usize| {
-                let told = cluster.releases.met.get(&(member, *other)).copied();
+                let handshake = cluster.releases.met.get(&(member, *other)).copied();
                 let (own, present) = (cluster.hosts[member].boot(), cluster.hosts[*other].boot());
                 // Learners are included, because the new version could lock them out too.
-                let (is_silent, is_known) = match told {
+                let (is_silent, is_known) = match handshake {
                     Some((by, boot)) => (Some(by) != own, Some(boot) == present),
                     None => (true, false),
                 };
@@ -168,7 +168,7 @@ impl Checker for VersionRules {
     fn on_deliver(&mut self, cluster: &Cluster, _: usize, envelope: &Envelope) -> Check {
         let to = index_of(envelope.to);
         let is_new = matches!(envelope.message, Message::AskState { .. } | Message::State { .. });
-        if is_new && cluster.is_former(to) {
+        if is_new && cluster.runs_old_release(to) {
             let what = format!(
                 "{}, but {} runs the previous release, which cannot decode that",
                 wording::sends(envelope),

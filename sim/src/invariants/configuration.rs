@@ -37,11 +37,12 @@ impl Learners {
                 Change::Add(_) | Change::Update(_) => {}
             }
         }
-        let counts = store.configuration();
-        if let Some(learner) = self.0.iter().find(|id| spec::is_voter(counts, NodeId(**id))) {
+        let configuration = store.configuration();
+        if let Some(learner) = self.0.iter().find(|id| spec::is_voter(configuration, NodeId(**id)))
+        {
             let what = format!(
                 "learner n{learner} is among the {}; expected a promotion first",
-                wording::voters(counts)
+                wording::voters(configuration)
             );
             return Violation::of(Invariant::Membership, what);
         }
@@ -66,17 +67,17 @@ impl Checker for Learners {
             return Ok(());
         }
         let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
-        let (counts, right) =
+        let (configuration, expected) =
             (running.consensus.configuration(), cluster.raft_model.configuration_of(member));
         // A joining member has no configuration until it has a log.
-        if counts == right || *counts == Configuration::default() {
+        if configuration == expected || *configuration == Configuration::default() {
             return Ok(());
         }
         let what = format!(
             "{} uses {}; expected {}, the latest configuration in its Raft log",
             Name(member),
-            wording::voters(counts),
-            wording::voters(right)
+            wording::voters(configuration),
+            wording::voters(expected)
         );
         Violation::of(Invariant::Membership, what)
     }

@@ -23,7 +23,7 @@ use crate::base::ids::index_of;
 use crate::base::time::{MILLI, Micros, Span, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
-use crate::cluster::links::{self, CONNECTED};
+use crate::cluster::links::{self, RECONNECT_TIMEOUT};
 use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::timeline::Phase;
@@ -39,40 +39,40 @@ const REPEAT_EVERY: Micros = 300 * MILLI;
 const EARLY_REPEATS: u64 = 3;
 /// The maximum number of identical requests sent at once, after waiting for their term to become
 /// durable.
-const HELD: u64 = 16;
+const MAX_BURST: u64 = 16;
 /// The number of snapshots that may be started for a member, plus one per boot and per election
 /// timeout.
-const SNAPSHOTS: u64 = 8;
+const BASE_SNAPSHOT_BUDGET: u64 = 8;
 /// The number of unexplained messages that a stable cluster may send.
-const MESSAGES: u64 = 100;
+const MESSAGE_SLACK: u64 = 100;
 
 /// The work that members have done.
 #[derive(Debug, Default)]
 pub struct Efficiency {
     /// Peer requests, by the sender's boot number and the message digest.
-    asked: FastMap<(u64, u64), Asked>,
+    requests: FastMap<(u64, u64), Attempts>,
     /// Outgoing snapshots, by sender, its boot number, and receiver.
-    begun: BTreeMap<(usize, u64, NodeId), Begun>,
+    snapshots: BTreeMap<(usize, u64, NodeId), StartedSnapshots>,
     /// For each member, the size of the last command that it has written at each index.
     sizes: BTreeMap<usize, Vec<usize>>,
-    peace: Option<StablePeriod>,
+    stable_period: Option<StablePeriod>,
     /// The lowest commit index among the AppendEntries requests of the current turn.
     leader_commit: Option<Index>,
 }
 
 /// The transmissions of one request.
 #[derive(Debug, Default)]
-struct Asked {
+struct Attempts {
     first: MemberTime,
     last: Micros,
     times: u64,
     /// The number of copies sent at time `last`.
-    together: u64,
+    burst: u64,
 }
 
 /// The snapshots that a process has begun for one member.
 #[derive(Debug, Default)]
-struct Begun {
+struct StartedSnapshots {
     first: MemberTime,
     /// Their number, excluding those that were needed because the log outgrew its retention limit
     /// since the previous one.
@@ -95,7 +95,7 @@ struct StablePeriod {
     /// may equal an earlier one.
     calls: u64,
     /// The digests of snapshot chunks and their acknowledgments.
-    parts: BTreeSet<u64>,
+    chunks: BTreeSet<u64>,
 }
 
 impl Checker for Efficiency {
@@ -117,30 +117,33 @@ impl Checker for Efficiency {
         envelope: &Envelope,
         digest: u64,
     ) -> Check {
-        if self.peace.is_some() || cluster.timeline.phase != Phase::Safety {
+        if self.stable_period.is_some() || cluster.timeline.phase != Phase::Safety {
             self.count_message(cluster, member, envelope, digest)?;
         }
-        let Some((repeats, every)) = budget_of(cluster, &envelope.message) else { return Ok(()) };
+        let Some((repeats, every)) = retry_budget(cluster, &envelope.message) else {
+            return Ok(());
+        };
         let (now, time) = (cluster.now, cluster.time_of(member));
-        let new = || Asked { first: time, ..Asked::default() };
-        let asked = self.asked.entry((cluster.hosts[member].boots, digest)).or_insert_with(new);
-        if asked.times > 0 && asked.last == now {
-            asked.together += 1;
+        let new = || Attempts { first: time, ..Attempts::default() };
+        let attempts =
+            self.requests.entry((cluster.hosts[member].boots, digest)).or_insert_with(new);
+        if attempts.times > 0 && attempts.last == now {
+            attempts.burst += 1;
         } else {
-            (asked.last, asked.together) = (now, 1);
-            asked.times += 1;
+            (attempts.last, attempts.burst) = (now, 1);
+            attempts.times += 1;
         }
-        let span = time.elapsed_since(asked.first);
+        let span = time.elapsed_since(attempts.first);
         let limit = repeats + span / every;
-        if asked.times <= limit && asked.together <= HELD {
+        if attempts.times <= limit && attempts.burst <= MAX_BURST {
             return Ok(());
         }
         let what = format!(
-            "{}, {} times in {} and {} at once; expected at most {limit} and {HELD}",
+            "{}, {} times in {} and {} at once; expected at most {limit} and {MAX_BURST}",
             wording::sends(envelope),
-            asked.times,
+            attempts.times,
             Span(span),
-            asked.together
+            attempts.burst
         );
         Violation::of(Invariant::Efficiency, what)
     }
@@ -169,18 +172,20 @@ impl Checker for Efficiency {
                 return Violation::of(Invariant::Efficiency, what);
             }
             let key = (member, cluster.hosts[member].boots, to);
-            let new = || Begun { first: now, applied, ..Begun::default() };
-            let begun = self.begun.entry(key).or_insert_with(new);
-            let sent = std::mem::replace(&mut begun.sent, offset);
+            let new = || StartedSnapshots { first: now, applied, ..StartedSnapshots::default() };
+            let started = self.snapshots.entry(key).or_insert_with(new);
+            let sent = std::mem::replace(&mut started.sent, offset);
             if offset > 0 {
                 continue;
             }
-            let before = std::mem::replace(&mut begun.applied, applied);
+            let before = std::mem::replace(&mut started.applied, applied);
             let sizes = self.sizes.get(&member).into_iter().flatten();
             let grown: usize = sizes.take(applied + 1).skip(before + 1).sum();
-            begun.times += u64::from(grown <= retention.max(sent as usize));
-            let (times, span) = (begun.times, now.elapsed_since(begun.first));
-            let limit = SNAPSHOTS + receiver.boots + span / cluster.plan.settings.election_timeout;
+            started.times += u64::from(grown <= retention.max(sent as usize));
+            let (times, span) = (started.times, now.elapsed_since(started.first));
+            let limit = BASE_SNAPSHOT_BUDGET
+                + receiver.boots
+                + span / cluster.plan.settings.election_timeout;
             if times > limit {
                 let what = format!(
                     "{} starts {times} snapshots for n{to} in {}; expected at most {limit}",
@@ -196,9 +201,11 @@ impl Checker for Efficiency {
     /// Checks that a connected member does not dial again, once there has been time to replace the
     /// connections that faults broke. The partition of the catch-up check is such a fault too.
     fn on_redundant_dial(&mut self, cluster: &Cluster, member: usize, peer: usize) -> Check {
-        let is_mended =
-            cluster.timeline.reconnected_at.is_none_or(|then| cluster.now > then + CONNECTED);
-        let settled = links::must_be_connected(cluster) && is_mended && cluster.is_stable();
+        let has_reconnected = cluster
+            .timeline
+            .reconnected_at
+            .is_none_or(|then| cluster.now > then + RECONNECT_TIMEOUT);
+        let settled = links::must_be_connected(cluster) && has_reconnected && cluster.is_stable();
         let is_due = settled && !cluster.plan.settings.has_availability_check();
         if is_due {
             let (from, to) = (Name(member), Name(peer));
@@ -210,20 +217,20 @@ impl Checker for Efficiency {
 
     /// Checks that the cluster stayed within its message budget while it was stable.
     fn on_settled(&mut self, cluster: &Cluster) -> Check {
-        let Some(peace) = &self.peace else { return Ok(()) };
-        let span = cluster.now - peace.since;
+        let Some(stable) = &self.stable_period else { return Ok(()) };
+        let span = cluster.now - stable.since;
         let others = cluster.hosts.len() as u64 - 1;
         let heartbeat = (cluster.plan.settings.heartbeat_interval / TICK).max(1) * TICK;
         // Each heartbeat and each read round has a response. Entries also need a commit index
         // update.
         let beats = 2 * (span / heartbeat + 1);
-        let most = others * (beats + 6 * (work(cluster) - peace.work)) * 3 / 2 + MESSAGES;
-        if peace.sent <= most {
+        let max = others * (beats + 6 * (work(cluster) - stable.work)) * 3 / 2 + MESSAGE_SLACK;
+        if stable.sent <= max {
             return Ok(());
         }
         let what = format!(
-            "a stable cluster sends {} messages in {}; expected at most {most}",
-            peace.sent,
+            "a stable cluster sends {} messages in {}; expected at most {max}",
+            stable.sent,
             Span(span)
         );
         Violation::of(Invariant::Efficiency, what)
@@ -243,27 +250,27 @@ impl Efficiency {
             Phase::Lapsing(_) | Phase::Watching(..) | Phase::Settling(_)
         );
         if !is_quiet || !cluster.is_stable() {
-            self.peace = None;
+            self.stable_period = None;
             return Ok(());
         }
         let (since, work) = (cluster.now, work(cluster));
-        let peace = self.peace.get_or_insert_with(|| StablePeriod {
+        let stable = self.stable_period.get_or_insert_with(|| StablePeriod {
             since,
             sent: 0,
             work,
             own_entries: BTreeSet::new(),
             calls: 0,
-            parts: BTreeSet::new(),
+            chunks: BTreeSet::new(),
         });
         // The first transmission of each snapshot chunk is necessary, so it is not counted.
-        let is_part =
+        let is_chunk =
             matches!(envelope.message, Message::Snapshot { .. } | Message::SnapshotKept { .. });
-        peace.sent += u64::from(!is_part || !peace.parts.insert(digest));
+        stable.sent += u64::from(!is_chunk || !stable.chunks.insert(digest));
         let to = &cluster.hosts[index_of(envelope.to)];
         // A removed member still receives entries for two election timeouts, so that it learns of
         // its removal.
-        let farewell = 3 * cluster.plan.settings.election_timeout;
-        if to.removed && to.turned_away.is_none_or(|since| since + farewell < cluster.now) {
+        let grace = 3 * cluster.plan.settings.election_timeout;
+        if to.removed && to.removal_visible_at.is_none_or(|since| since + grace < cluster.now) {
             let what = format!(
                 "{}; expected {} to send nothing to a removed member",
                 wording::sends(envelope),
@@ -292,23 +299,23 @@ impl Efficiency {
         turn: &Turn,
     ) -> Check {
         let Turn { before, after } = turn;
-        let most = cluster.plan.settings.max_unapplied_bytes as usize;
-        let is_unreached = most as u64 >= Settings::DEFAULT.max_unapplied_bytes;
+        let max = cluster.plan.settings.max_unapplied_bytes as usize;
+        let is_unlimited = max as u64 >= Settings::DEFAULT.max_unapplied_bytes;
         let follows = [before.role, after.role] == [RoleKind::Follower; 2];
         // Such a leader cannot send a snapshot until it has committed more entries.
-        let is_needed = cluster.hosts[member].store_lost
+        let is_needed = cluster.hosts[member].backend_lost
             && self.leader_commit.is_some_and(|commit| commit < before.base.index);
-        if is_unreached || write.entries.is_empty() || !follows || is_needed {
+        if is_unlimited || write.entries.is_empty() || !follows || is_needed {
             return Ok(());
         }
         let sizes = self.sizes.get(&member).into_iter().flatten();
         let applied = after.applied.max(after.base.index).0 as usize;
         let waiting: usize = sizes.take(before.commit.0 as usize + 1).skip(applied + 1).sum();
-        if waiting <= most {
+        if waiting <= max {
             return Ok(());
         }
         let what = format!(
-            "{} accepts entries with {waiting} bytes unapplied; the limit is {most}",
+            "{} accepts entries with {waiting} bytes unapplied; the limit is {max}",
             Name(member)
         );
         Violation::of(Invariant::BoundedMemory, what)
@@ -324,10 +331,10 @@ impl Efficiency {
         turn: &Turn,
     ) -> Check {
         let calls = cluster.ledger.requests;
-        let Some(peace) = &mut self.peace else { return Ok(()) };
-        if peace.calls < calls {
-            peace.calls = calls;
-            peace.own_entries.clear();
+        let Some(stable) = &mut self.stable_period else { return Ok(()) };
+        if stable.calls < calls {
+            stable.calls = calls;
+            stable.own_entries.clear();
         }
         let own = write
             .entries
@@ -335,11 +342,11 @@ impl Efficiency {
             .filter(|entry| !entry.command.is_empty() && requester_of(&entry.command).is_none());
         for entry in own.filter(|_| turn.after.role == RoleKind::Leader) {
             let own = (entry.term, fold(&entry.command));
-            let is_new = peace.own_entries.insert(own);
-            if makes_checkpoints_void(&entry.command) {
+            let is_new = stable.own_entries.insert(own);
+            if clears_checkpoints(&entry.command) {
                 // An earlier renewal may have been delayed until now, so the next checkpoint may
                 // equal the last.
-                peace.own_entries = BTreeSet::from([own]);
+                stable.own_entries = BTreeSet::from([own]);
             }
             if !is_new {
                 let command = Command::decode(entry.command.clone()).map(|command| command.action);
@@ -358,7 +365,7 @@ impl Efficiency {
 
 /// Returns how often a request may be sent, and the interval that allows one more retry. Returns
 /// `None` for other messages.
-fn budget_of(cluster: &Cluster, message: &Message) -> Option<(u64, Micros)> {
+fn retry_budget(cluster: &Cluster, message: &Message) -> Option<(u64, Micros)> {
     match message {
         Message::Forward { .. } | Message::AskLeases { .. } => Some((REPEATS, REPEAT_EVERY)),
         Message::AskReadIndex { .. } => Some((REPEATS + EARLY_REPEATS, REPEAT_EVERY)),
@@ -391,7 +398,7 @@ fn work(cluster: &Cluster) -> u64 {
 }
 
 /// Whether the command clears lease checkpoints, as a leader does after renewals.
-fn makes_checkpoints_void(command: &[u8]) -> bool {
+fn clears_checkpoints(command: &[u8]) -> bool {
     let action = Command::decode(command).ok().and_then(|command| command.action);
     let Some(Action::LeaseCheckpoint(checkpoint)) = action else { return false };
     checkpoint.leases.iter().all(|lease| lease.remaining.is_none())

@@ -47,14 +47,14 @@ impl ElectionTimeout {
         cluster: &Cluster,
         member: usize,
         turn: &Turn,
-        spoke: bool,
+        heard: bool,
         ticked: bool,
     ) -> Check {
         let (now, limit) =
             (cluster.time_of(member), 2 * cluster.election_timeout().0 * TICK + SLACK);
         let named = turn.after.leader.filter(|leader| *leader != id(member));
         let silent = &mut self.timers[member].silent;
-        let Some((leader, since)) = silent.as_mut().filter(|(it, _)| !spoke && Some(*it) == named)
+        let Some((leader, since)) = silent.as_mut().filter(|(it, _)| !heard && Some(*it) == named)
         else {
             *silent = named.map(|leader| (leader, now));
             return Ok(());
@@ -95,7 +95,8 @@ impl Checker for ElectionTimeout {
     }
 
     fn on_inputs(&mut self, cluster: &Cluster, member: usize, inputs: &[Input]) -> Check {
-        self.heard = inputs.iter().filter_map(leading).max().zip(Some(cluster.time_of(member)));
+        self.heard =
+            inputs.iter().filter_map(sending_leader).max().zip(Some(cluster.time_of(member)));
         Ok(())
     }
 
@@ -106,24 +107,24 @@ impl Checker for ElectionTimeout {
         turn: &Turn,
         ticked: bool,
     ) -> Check {
-        let spoke = self.heard;
-        self.check_silence(cluster, member, turn, spoke.is_some(), ticked)?;
+        let heard = self.heard;
+        self.check_silence(cluster, member, turn, heard.is_some(), ticked)?;
         // Messages from a removed member are ignored.
-        let spoke = spoke.filter(|((_, by), _)| !cluster.hosts[index_of(*by)].dismissed);
-        let least = cluster.election_timeout().0 * TICK;
-        let patience = &mut self.timers[member];
-        if let Some(((term, _), at)) = spoke {
-            patience.heard = Some((term, at));
+        let heard = heard.filter(|((_, by), _)| !cluster.hosts[index_of(*by)].removal_requested);
+        let min = cluster.election_timeout().0 * TICK;
+        let timer = &mut self.timers[member];
+        if let Some(((term, _), at)) = heard {
+            timer.heard = Some((term, at));
         }
         let Turn { before, after } = turn;
-        let turns_away =
+        let abandons_leader =
             before.leader.is_some() && after.leader.is_none() && before.term == after.term;
-        let Some((_, at)) = patience.heard.filter(|(term, _)| turns_away && *term == after.term)
+        let Some((_, at)) = timer.heard.filter(|(term, _)| abandons_leader && *term == after.term)
         else {
             return Ok(());
         };
         let silence = cluster.time_of(member).usable_since(at);
-        if silence >= least {
+        if silence >= min {
             return Ok(());
         }
         let what = format!(
@@ -132,14 +133,14 @@ impl Checker for ElectionTimeout {
             Name(member),
             after.term,
             Span(silence),
-            Span(least)
+            Span(min)
         );
         Violation::of(Invariant::ElectionTiming, what)
     }
 }
 
 /// Returns the term and sender, if the input is a message that only a leader sends.
-pub fn leading(input: &Input) -> Option<(Term, NodeId)> {
+pub fn sending_leader(input: &Input) -> Option<(Term, NodeId)> {
     match input {
         Input::Receive(Envelope {
             from,

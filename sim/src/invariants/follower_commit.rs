@@ -15,12 +15,12 @@ use crate::cluster::{Cluster, Name};
 /// The limit that the inputs of the current turn set.
 #[derive(Debug, Default)]
 pub struct FollowerCommit {
-    limit: Option<Told>,
+    limit: Option<CommitLimit>,
 }
 
 /// How far an input lets a follower commit. The later variant allows more.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Told {
+enum CommitLimit {
     UpTo(Index),
     /// The input may complete a snapshot, which is checked when it is installed.
     Snapshot,
@@ -28,7 +28,7 @@ enum Told {
 
 impl Checker for FollowerCommit {
     fn on_inputs(&mut self, _: &Cluster, _: usize, inputs: &[Input]) -> Check {
-        self.limit = inputs.iter().filter_map(told).max();
+        self.limit = inputs.iter().filter_map(commit_limit).max();
         Ok(())
     }
 
@@ -38,35 +38,35 @@ impl Checker for FollowerCommit {
 }
 
 /// Returns the commit limit that an input sets, if any.
-fn told(input: &Input) -> Option<Told> {
+fn commit_limit(input: &Input) -> Option<CommitLimit> {
     if let Input::Kept { .. } = input {
-        return Some(Told::Snapshot);
+        return Some(CommitLimit::Snapshot);
     }
     let Input::Receive(envelope) = input else { return None };
     if let Message::Append { prev, entries, commit, .. } = &envelope.message {
-        return Some(Told::UpTo(Index(prev.index.0 + entries.len() as u64).min(*commit)));
+        return Some(CommitLimit::UpTo(Index(prev.index.0 + entries.len() as u64).min(*commit)));
     }
     if let Message::Heartbeat { commit, .. } = &envelope.message {
-        return Some(Told::UpTo(*commit));
+        return Some(CommitLimit::UpTo(*commit));
     }
     let Message::Snapshot { chunk, .. } = &envelope.message else { return None };
-    Some(Told::UpTo(chunk.snapshot.index))
+    Some(CommitLimit::UpTo(chunk.snapshot.index))
 }
 
 /// Checks that a follower's commit index stayed within the limit during a turn.
-fn check(member: usize, turn: &Turn, told: Option<Told>) -> Check {
+fn check(member: usize, turn: &Turn, limit: Option<CommitLimit>) -> Check {
     let Turn { before, after } = turn;
-    let most = match told {
-        Some(Told::Snapshot) => return Ok(()),
-        Some(Told::UpTo(index)) => index.max(before.commit),
+    let max = match limit {
+        Some(CommitLimit::Snapshot) => return Ok(()),
+        Some(CommitLimit::UpTo(index)) => index.max(before.commit),
         None => before.commit,
     };
-    if after.commit <= most || [before.role, after.role].contains(&RoleKind::Leader) {
+    if after.commit <= max || [before.role, after.role].contains(&RoleKind::Leader) {
         return Ok(());
     }
     let (name, commit) = (Name(member), after.commit);
     let what = format!(
-        "follower {name} advances its commit index to {commit}; expected at most {most}, the \
+        "follower {name} advances its commit index to {commit}; expected at most {max}, the \
          last entry that the leader confirmed"
     );
     Violation::of(Invariant::StateMachineSafety, what)

@@ -13,7 +13,7 @@ use crate::cluster::{Cluster, Name, admission};
 /// The members that recorded each data directory when it requested to join.
 #[derive(Debug, Default)]
 pub struct JoinQuorum {
-    remembered: BTreeMap<Incarnation, BTreeSet<usize>>,
+    recorded_by: BTreeMap<Incarnation, BTreeSet<usize>>,
 }
 
 impl Checker for JoinQuorum {
@@ -23,35 +23,34 @@ impl Checker for JoinQuorum {
         member: usize,
         directory: Incarnation,
     ) -> Check {
-        self.remembered.entry(directory).or_default().insert(member);
+        self.recorded_by.entry(directory).or_default().insert(member);
         Ok(())
     }
 
     fn on_join(&mut self, cluster: &Cluster, member: usize) -> Check {
         let Some(newcomer) = admission::newcomer(cluster, member) else { return Ok(()) };
-        let is_founder = member < cluster.plan.settings.members as usize;
-        let directory = admission::introduce(cluster, member).map(|said| said.start.directory);
+        let is_initial = member < cluster.plan.settings.members as usize;
+        let directory = admission::introduce(cluster, member).map(|intro| intro.start.directory);
         let Some(process) = &cluster.hosts[member].process else { return Ok(()) };
         let others: Vec<usize> = newcomer.answers().map(|(other, _)| index_of(other)).collect();
-        let remembered = directory.and_then(|directory| self.remembered.get(&directory));
+        let recorded_by = directory.and_then(|directory| self.recorded_by.get(&directory));
         // An initial member that arrives after a peer has voted or followed a leader may have lost
         // its own earlier state.
-        let is_late = |answer| matches!(answer, Some(JoinReply::Remembered { founder: false, .. }));
-        let is_in_time = !newcomer.answers().any(|(_, answer)| is_late(answer));
-        if !is_let_in(&others, remembered.unwrap_or(&BTreeSet::new()), is_founder, is_in_time) {
+        let is_late = |reply| matches!(reply, Some(JoinReply::Remembered { founder: false, .. }));
+        let is_in_time = !newcomer.answers().any(|(_, reply)| is_late(reply));
+        if !has_quorum(&others, recorded_by.unwrap_or(&BTreeSet::new()), is_initial, is_in_time) {
             let what = format!(
                 "{} joins after {} recorded its data directory; expected a quorum (its peers are \
                  {})",
                 Name(member),
-                wording::members(remembered.into_iter().flatten().copied().map(id)),
+                wording::members(recorded_by.into_iter().flatten().copied().map(id)),
                 wording::members(others.into_iter().map(id))
             );
             return Violation::of(Invariant::JoinsByQuorum, what);
         }
-        let has_joined =
-            |answer| matches!(answer, Some(JoinReply::Remembered { joined: true, .. }));
-        let founds = !newcomer.answers().any(|(_, answer)| has_joined(answer));
-        if let Some(other) = others.iter().find(|it| founds && !process.tried.contains(it)) {
+        let has_joined = |reply| matches!(reply, Some(JoinReply::Remembered { joined: true, .. }));
+        let bootstraps = !newcomer.answers().any(|(_, reply)| has_joined(reply));
+        if let Some(other) = others.iter().find(|it| bootstraps && !process.tried.contains(it)) {
             let what = format!(
                 "{} bootstraps the cluster before {} could respond",
                 Name(member),
@@ -66,14 +65,14 @@ impl Checker for JoinQuorum {
 /// Whether a quorum has recorded a joining directory. For an initial member, `others` are the other
 /// initial members, and it is part of the quorum itself if it arrived in time. For an added member,
 /// they are the cluster's voters.
-fn is_let_in(
+fn has_quorum(
     others: &[usize],
-    remembered: &BTreeSet<usize>,
-    is_founder: bool,
+    recorded_by: &BTreeSet<usize>,
+    is_initial: bool,
     is_in_time: bool,
 ) -> bool {
-    let by = others.iter().filter(|other| remembered.contains(other)).count();
-    by + usize::from(is_founder && is_in_time) > (others.len() + usize::from(is_founder)) / 2
+    let by = others.iter().filter(|other| recorded_by.contains(other)).count();
+    by + usize::from(is_initial && is_in_time) > (others.len() + usize::from(is_initial)) / 2
 }
 
 #[cfg(test)]
@@ -81,9 +80,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_that_too_few_remember() {
+    fn joining_requires_a_quorum() {
         let by = |members: &[usize]| members.iter().copied().collect::<BTreeSet<usize>>();
-        for (others, remembered, (is_founder, is_in_time), is_right) in [
+        for (others, recorded_by, (is_initial, is_in_time), expected) in [
             (&[1, 2][..], by(&[2]), (true, true), true),
             (&[1, 2], by(&[2]), (true, false), false),
             (&[1, 2, 3], by(&[1, 2]), (true, false), false), // Three of four are a quorum.
@@ -92,8 +91,8 @@ mod tests {
             (&[0, 1, 2], by(&[0, 2]), (false, false), true),
             (&[0, 1, 2], by(&[0, 4]), (false, true), false), // One is no longer a voter.
         ] {
-            let is_let_in = is_let_in(others, &remembered, is_founder, is_in_time);
-            assert_eq!(is_let_in, is_right, "{remembered:?}");
+            let admitted = has_quorum(others, &recorded_by, is_initial, is_in_time);
+            assert_eq!(admitted, expected, "{recorded_by:?}");
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::cluster::host::{Process, Stage};
 use crate::plan::types::Settings;
 
 /// The minimum number of calls for a meaningful median.
-const ENOUGH: usize = 12;
+const MIN_SAMPLES: usize = 12;
 /// Calls that also wait for disks.
 const PUTS: &str = "puts";
 /// Calls that need no log entry, and so can be served while the leader accepts no proposals.
@@ -26,20 +26,20 @@ pub const LEASES: &str = "lease requests";
 #[derive(Debug, Default)]
 pub struct Latency {
     /// The time that calls took, by kind.
-    took: BTreeMap<&'static str, Vec<Micros>>,
+    samples: BTreeMap<&'static str, Vec<Micros>>,
     /// The time that each member's WAL has spent creating segments.
-    new_files: BTreeMap<usize, Spent>,
+    segment_time: BTreeMap<usize, Stopwatch>,
 }
 
 /// Accumulates the time spent on an activity.
 #[derive(Clone, Copy, Debug, Default)]
-struct Spent {
+struct Stopwatch {
     before: Micros,
     /// The start of the current interval, if it is running.
     since: Option<Micros>,
 }
 
-impl Spent {
+impl Stopwatch {
     fn until(self, now: Micros) -> Micros {
         self.before + self.since.map_or(0, |since| now - since)
     }
@@ -47,47 +47,48 @@ impl Spent {
 
 impl Latency {
     /// Returns the time that each member's WAL has spent creating segments so far.
-    pub fn new_files(&self, now: Micros) -> BTreeMap<usize, Micros> {
-        self.new_files.iter().map(|(member, spent)| (*member, spent.until(now))).collect()
+    pub fn segment_times(&self, now: Micros) -> BTreeMap<usize, Micros> {
+        self.segment_time.iter().map(|(member, spent)| (*member, spent.until(now))).collect()
     }
 
     /// Returns the longest time that any member has spent creating segments since `then` was
     /// sampled.
-    pub fn new_files_since(&self, then: &BTreeMap<usize, Micros>, now: Micros) -> Micros {
-        let since = |(member, spent): (&usize, &Spent)| {
+    pub fn max_segment_time_since(&self, then: &BTreeMap<usize, Micros>, now: Micros) -> Micros {
+        let since = |(member, spent): (&usize, &Stopwatch)| {
             spent.until(now) - then.get(member).copied().unwrap_or(0)
         };
-        self.new_files.iter().map(since).max().unwrap_or(0)
+        self.segment_time.iter().map(since).max().unwrap_or(0)
     }
 
     /// Records the latency of a successful call. For a put, the time spent creating segments is
     /// subtracted.
-    pub fn note(&mut self, kind: Option<&'static str>, took: Micros, new_files: Micros) {
+    pub fn record(&mut self, kind: Option<&'static str>, took: Micros, segment_time: Micros) {
         if let Some(kind) = kind {
-            let took = if kind == PUTS { took.saturating_sub(new_files) } else { took };
-            self.took.entry(kind).or_default().push(took);
+            let took = if kind == PUTS { took.saturating_sub(segment_time) } else { took };
+            self.samples.entry(kind).or_default().push(took);
         }
     }
 
     /// Starts or stops a member's stopwatch when its WAL changes activity.
-    pub fn note_new_files(&mut self, cluster: &Cluster, member: usize) {
-        let is_busy = cluster.hosts[member].process.as_ref().is_some_and(is_busy_with_new_file);
-        let spent = self.new_files.entry(member).or_default();
-        *spent = Spent { before: spent.until(cluster.now), since: is_busy.then_some(cluster.now) };
+    pub fn update_segment_time(&mut self, cluster: &Cluster, member: usize) {
+        let is_busy = cluster.hosts[member].process.as_ref().is_some_and(is_creating_segment);
+        let spent = self.segment_time.entry(member).or_default();
+        *spent =
+            Stopwatch { before: spent.until(cluster.now), since: is_busy.then_some(cluster.now) };
     }
 
     /// Checks the median latency of each kind of call.
-    pub fn check_promptness(&mut self, cluster: &Cluster) -> Check {
+    pub fn check_medians(&mut self, cluster: &Cluster) -> Check {
         let settings = &cluster.plan.settings;
-        for (kind, took) in self.took.iter_mut().filter(|(_, took)| took.len() >= ENOUGH) {
-            let most = usual_time(settings, *kind == PUTS);
+        for (kind, took) in self.samples.iter_mut().filter(|(_, took)| took.len() >= MIN_SAMPLES) {
+            let max = expected_latency(settings, *kind == PUTS);
             let half = took.len() / 2;
             let (_, median, _) = took.select_nth_unstable(half);
-            if *median > most {
+            if *median > max {
                 let what = format!(
                     "the median latency of {kind} without faults is {}; expected at most {}",
                     Span(*median),
-                    Span(most)
+                    Span(max)
                 );
                 return Violation::of(Invariant::Latency, what);
             }
@@ -107,7 +108,7 @@ pub fn kind(request: &Request) -> Option<&'static str> {
 }
 
 /// Returns the latency bound for a call that nothing delays.
-pub fn usual_time(settings: &Settings, awaits_disks: bool) -> Micros {
+pub fn expected_latency(settings: &Settings, awaits_disks: bool) -> Micros {
     let step = settings.scheduling_delay.max(settings.range_step_delay);
     let message = settings.latency + settings.jitter / 2 + 2 * step;
     // The settings are minimums, and an operation can take twice as long.
@@ -119,7 +120,7 @@ pub fn usual_time(settings: &Settings, awaits_disks: bool) -> Micros {
 
 /// Whether the WAL is creating a segment or waiting for a preallocated one. Writes to that segment
 /// are not included.
-fn is_busy_with_new_file(process: &Process) -> bool {
+fn is_creating_segment(process: &Process) -> bool {
     let Stage::Running(running) = &process.stage else { return false };
     match process.ops.front() {
         None => !running.writes.is_empty() && running.wal.must_wait(&running.writes),

@@ -24,21 +24,21 @@ use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
 
 /// A member counts whole ticks, and one may have begun just before its election.
-const TICKS: Micros = 20 * MILLI;
+const TICK_SLACK: Micros = 20 * MILLI;
 
 /// The history of leases and leaders.
 #[derive(Debug, Default)]
 pub struct LeaseGrace {
     /// The leader of each term, and when it was elected.
     leaders: BTreeMap<Term, (usize, MemberTime)>,
-    leases: BTreeMap<LeaseId, Vec<Left>>,
+    leases: BTreeMap<LeaseId, Vec<RemainingTtl>>,
     /// The entry that most recently granted each lease.
     grants: BTreeMap<LeaseId, Index>,
 }
 
 /// The remaining TTL of a lease according to the log, from a term onward.
 #[derive(Clone, Copy, Debug)]
-struct Left {
+struct RemainingTtl {
     since: Term,
     left: Seconds,
     ttl: Seconds,
@@ -52,7 +52,7 @@ impl LeaseGrace {
             match *fact {
                 Fact::LeaseGranted(id, span) => drop(self.grants.insert(id, span.since)),
                 Fact::LeaseRemaining(id, _) => {
-                    let written = written_for(command, id);
+                    let written = checkpointed_grant(command, id);
                     if written != self.grants.get(&id).copied() {
                         let what = format!(
                             "a checkpoint for lease {id} as granted by entry {} changes the \
@@ -76,23 +76,27 @@ impl LeaseGrace {
 
     /// Checks the expiries in a newly applied entry of `term`. Returns whether it expired a lease
     /// from an earlier term.
-    pub fn applied(
+    pub fn check_expiries(
         &mut self,
         cluster: &Cluster,
         term: Term,
         facts: &[Fact],
     ) -> Result<bool, Violation> {
-        let mut judged = false;
+        let mut checked = false;
         for fact in facts {
             match *fact {
                 Fact::LeaseGranted(id, span) => {
-                    let left = Left { since: term, left: span.ttl, ttl: span.ttl };
+                    let left = RemainingTtl { since: term, left: span.ttl, ttl: span.ttl };
                     self.leases.insert(id, vec![left]);
                 }
                 Fact::LeaseRemaining(id, remaining) => {
                     let known = self.leases.entry(id).or_default();
-                    if let Some(Left { ttl, .. }) = known.last().copied() {
-                        known.push(Left { since: term, left: remaining.unwrap_or(ttl), ttl });
+                    if let Some(RemainingTtl { ttl, .. }) = known.last().copied() {
+                        known.push(RemainingTtl {
+                            since: term,
+                            left: remaining.unwrap_or(ttl),
+                            ttl,
+                        });
                     }
                 }
                 Fact::LeaseRevoked(id) => drop(self.leases.remove(&id)),
@@ -107,8 +111,8 @@ impl LeaseGrace {
                     let led = cluster.time_of(leader).elapsed_since(elected);
                     let due = cluster.plan.settings.election_timeout
                         + before.left.0.unsigned_abs() * SECOND;
-                    judged = true;
-                    if led + TICKS < due {
+                    checked = true;
+                    if led + TICK_SLACK < due {
                         let what = format!(
                             "{} expires lease {id} only {} after its election in term {term}; \
                              expected at least {}, the remaining TTL plus an election timeout",
@@ -125,7 +129,7 @@ impl LeaseGrace {
                 | Fact::Version(_) => {}
             }
         }
-        Ok(judged)
+        Ok(checked)
     }
 }
 
@@ -140,25 +144,25 @@ impl Checker for LeaseGrace {
     fn on_first_apply(&mut self, cluster: &Cluster, _: usize, applied: &AppliedEntry) -> Check {
         let AppliedEntry { entry, effects, .. } = *applied;
         self.check_checkpoints(&entry.command, &effects.facts)?;
-        check_shortest(cluster, &effects.facts)?;
-        let judged = self.applied(cluster, entry.term, &effects.facts)?;
-        cluster.out.tally(Counter::LeaseGraces, u64::from(judged));
+        check_min_ttl(cluster, &effects.facts)?;
+        let checked = self.check_expiries(cluster, entry.term, &effects.facts)?;
+        cluster.out.tally(Counter::LeaseGraces, u64::from(checked));
         Ok(())
     }
 }
 
 /// Checks that no TTL is so short that the lease could expire before a new leader can renew it
 /// (LE-2). Plans with the previous release are exempt, because it grants such leases.
-fn check_shortest(cluster: &Cluster, facts: &[Fact]) -> Check {
+fn check_min_ttl(cluster: &Cluster, facts: &[Fact]) -> Check {
     let settings = &cluster.plan.settings;
-    let shortest = (3 * settings.election_timeout).div_ceil(2 * SECOND).cast_signed();
+    let min_ttl = (3 * settings.election_timeout).div_ceil(2 * SECOND).cast_signed();
     let granted = facts.iter().find_map(|fact| match fact {
-        Fact::LeaseGranted(id, span) if span.ttl.0 < shortest => Some((id, span.ttl)),
+        Fact::LeaseGranted(id, span) if span.ttl.0 < min_ttl => Some((id, span.ttl)),
         _ => None,
     });
     match granted {
         Some((id, ttl)) if settings.old_release_member + settings.old_release_count == 0 => {
-            let what = format!("lease {id} is granted for {ttl}; the minimum is {shortest} s");
+            let what = format!("lease {id} is granted for {ttl}; the minimum is {min_ttl} s");
             Violation::of(Invariant::LeaseGrace, what)
         }
         Some(_) | None => Ok(()),
@@ -166,7 +170,7 @@ fn check_shortest(cluster: &Cluster, facts: &[Fact]) -> Check {
 }
 
 /// Returns the index of the grant that a command's checkpoint for this lease refers to.
-fn written_for(command: &Bytes, id: LeaseId) -> Option<Index> {
+fn checkpointed_grant(command: &Bytes, id: LeaseId) -> Option<Index> {
     let Some(Action::LeaseCheckpoint(checkpoint)) = Command::decode(command.clone()).ok()?.action
     else {
         return None;
@@ -183,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_checkpoint_that_counts_for_a_later_lease() {
+    fn detects_checkpoint_applied_to_a_regranted_lease() {
         let id = LeaseId(7);
         let grant = |since| {
             let span = Span { since: Index(since), ttl: Seconds(9), remaining: None };
@@ -192,12 +196,12 @@ mod tests {
         let lease = LeaseRemaining { id: id.0, since: 5, remaining: Some(3) };
         let action = Some(Action::LeaseCheckpoint(LeaseCheckpoint { leases: vec![lease] }));
         let command = Command { action, ..Command::default() }.encode_to_vec().into();
-        let counts = [Fact::LeaseRemaining(id, Some(Seconds(3)))];
-        let mut judge = LeaseGrace::default();
-        for (since, is_right) in [(5, true), (6, false)] {
-            assert_eq!(judge.check_checkpoints(&Bytes::new(), &[grant(since)]), Ok(()));
-            assert_eq!(judge.check_checkpoints(&command, &counts).is_ok(), is_right);
+        let facts = [Fact::LeaseRemaining(id, Some(Seconds(3)))];
+        let mut checker = LeaseGrace::default();
+        for (since, is_valid) in [(5, true), (6, false)] {
+            assert_eq!(checker.check_checkpoints(&Bytes::new(), &[grant(since)]), Ok(()));
+            assert_eq!(checker.check_checkpoints(&command, &facts).is_ok(), is_valid);
         }
-        assert_eq!(judge.check_checkpoints(&command, &[]), Ok(()), "it has no effect");
+        assert_eq!(checker.check_checkpoints(&command, &[]), Ok(()), "it has no effect");
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::member::{Input, Round};
-use quorate_core::request::{Answer, Request};
+use quorate_core::request::{Request, RequestOutcome};
 use quorate_core::types::RequestId;
 
 use crate::base::ids::id;
@@ -47,14 +47,16 @@ impl Checker for LeaseRequests {
         &mut self,
         cluster: &Cluster,
         member: usize,
-        answers: &[(RequestId, Answer)],
+        responses: &[(RequestId, RequestOutcome)],
     ) -> Check {
-        for (id, _) in answers {
+        for (id, _) in responses {
             self.received.remove(id);
         }
         let host = &cluster.hosts[member];
         let Some(leader) = self.leaders.get(&(member, host.boots)) else { return Ok(()) };
-        for (id, _) in answers.iter().filter(|(_, answer)| matches!(answer, Answer::Lease(_))) {
+        for (id, _) in
+            responses.iter().filter(|(_, response)| matches!(response, RequestOutcome::Lease(_)))
+        {
             let Some(&(arrived, committed)) = cluster.ledger.lease_requests.get(id) else {
                 continue;
             };

@@ -27,8 +27,8 @@ impl Checker for Maintenance {
     fn on_first_apply(&mut self, _: &Cluster, _: usize, applied: &AppliedEntry) -> Check {
         let state = &applied.state;
         let compacted = if state.compact_revision == 0 { -1 } else { state.compact_revision };
-        let place = (state.revision, compacted);
-        self.hashes.extend(state.kv.map(|hash| (place, hash)));
+        let revisions = (state.revision, compacted);
+        self.hashes.extend(state.kv.map(|hash| (revisions, hash)));
         Ok(())
     }
 
@@ -38,15 +38,15 @@ impl Checker for Maintenance {
         cluster: &Cluster,
         member: usize,
         origin: CallOrigin,
-        told: &CallResult,
+        response: &CallResult,
     ) -> Check {
         if !matches!(origin, CallOrigin::Observer | CallOrigin::MemberChange) {
             return Ok(());
         }
         cluster.out.tally(Counter::Observed, 1);
-        let wrong = match told {
-            Ok(Response::Status(status)) => wrong_status(status),
-            Ok(Response::HashKv(hash)) => self.wrong_hash(hash),
+        let violation = match response {
+            Ok(Response::Status(status)) => check_status(status),
+            Ok(Response::HashKv(hash)) => self.check_hash(hash),
             Ok(Response::Members(list)) => {
                 let named = list.members.iter().map(|member| member.id);
                 let changed = cluster.may_reconfigure;
@@ -89,7 +89,7 @@ impl Checker for Maintenance {
                 ),
             )),
         };
-        if let Some((invariant, what)) = wrong {
+        if let Some((invariant, what)) = violation {
             return Err(Violation::new(invariant, format!("{} {what}", Name(member))));
         }
         Ok(())
@@ -98,33 +98,33 @@ impl Checker for Maintenance {
 
 impl Maintenance {
     /// At equal revision and compact revision all members have the same hash (KV-32).
-    fn wrong_hash(&mut self, told: &HashKvResponse) -> Option<(Invariant, String)> {
-        let place = (told.hash_revision, told.compact_revision);
-        let known = *self.hashes.entry(place).or_insert(told.hash);
+    fn check_hash(&mut self, response: &HashKvResponse) -> Option<(Invariant, String)> {
+        let revisions = (response.hash_revision, response.compact_revision);
+        let known = *self.hashes.entry(revisions).or_insert(response.hash);
         let what = || {
             format!(
                 "returns HashKV {:08x} at revision {}, compacted to {}; expected {known:08x}, as \
                  on other members",
-                told.hash, place.0, place.1
+                response.hash, revisions.0, revisions.1
             )
         };
-        (known != told.hash).then(|| (Invariant::ReplicaEquality, what()))
+        (known != response.hash).then(|| (Invariant::ReplicaEquality, what()))
     }
 }
 
-fn wrong_status(status: &StatusResponse) -> Option<(Invariant, String)> {
+fn check_status(status: &StatusResponse) -> Option<(Invariant, String)> {
     let (applied, committed) = (status.raft_applied_index, status.raft_index);
     let what = || format!("reports applied index {applied} above commit index {committed}");
     if applied > committed {
         return Some((Invariant::AppliedIsCommitted, what()));
     }
-    let unled = Unavailable::NoLeader.to_string();
-    let led = (status.leader == 0) == status.errors.contains(&unled);
-    (!led).then(|| {
+    let no_leader = Unavailable::NoLeader.to_string();
+    let is_consistent = (status.leader == 0) == status.errors.contains(&no_leader);
+    (!is_consistent).then(|| {
         (
             Invariant::Assertion,
             format!(
-                "reports leader ID {} with errors {:?}; expected \"{unled}\" exactly if that ID \
+                "reports leader ID {} with errors {:?}; expected \"{no_leader}\" exactly if that ID \
                  is 0",
                 status.leader, status.errors
             ),

@@ -21,13 +21,13 @@ use crate::cluster::log_model::LogModel;
 use crate::cluster::raft_model::State;
 use crate::cluster::{Cluster, Name};
 use crate::env::backend::DurableStore;
-use crate::env::data_directory::{DataDirectory, Reading};
+use crate::env::data_directory::{DataDirectory, DirectoryReader};
 use crate::env::disk::Disk;
 
 /// The number of first occurrences of each kind of operation that are always checked.
-const NEW: u64 = 2;
+const FIRST_OCCURRENCES: u64 = 2;
 /// The number of subsequent operations that are checked after each of those.
-const BEHIND: u32 = 3;
+const FOLLOW_UPS: u32 = 3;
 /// The number of random power losses per check.
 const OUTAGES: u64 = 2;
 
@@ -37,22 +37,22 @@ pub struct PowerLoss {
     /// The number of occurrences, by kind of operation and stage of startup.
     seen: BTreeMap<(u64, u8), u64>,
     /// The number of each member's next operations that will be checked.
-    behind: BTreeMap<usize, u32>,
+    follow_ups: BTreeMap<usize, u32>,
     /// The store last loaded for each member. Most operations affect only the WAL, so it can be
     /// reused.
-    stores: BTreeMap<usize, ReadStore>,
+    stores: BTreeMap<usize, CheckedStore>,
 }
 
 /// A store that passed the checks, and the data that it was loaded from.
 #[derive(Debug)]
-struct ReadStore {
+struct CheckedStore {
     rows: DurableStore,
     snapshots: Disk,
     base: LogId,
     store: Store,
 }
 
-impl ReadStore {
+impl CheckedStore {
     fn is_in(&self, data: &DataDirectory, base: LogId) -> bool {
         self.base == base && self.rows == data.store && self.snapshots.reads_like(&data.snapshots)
     }
@@ -60,40 +60,42 @@ impl ReadStore {
 
 impl PowerLoss {
     /// Records an operation. Returns whether to check a power loss after it.
-    fn note(&mut self, member: usize, step: (u64, u8)) -> bool {
+    fn should_check(&mut self, member: usize, step: (u64, u8)) -> bool {
         let times = self.seen.entry(step).or_default();
         *times += 1;
-        let behind = self.behind.entry(member).or_default();
-        if *times <= NEW {
-            *behind = BEHIND;
+        let follow_ups = self.follow_ups.entry(member).or_default();
+        if *times <= FIRST_OCCURRENCES {
+            *follow_ups = FOLLOW_UPS;
             return true;
         }
-        let is_behind = *behind > 0;
-        *behind = behind.saturating_sub(1);
-        is_behind || times.is_power_of_two()
+        let is_follow_up = *follow_ups > 0;
+        *follow_ups = follow_ups.saturating_sub(1);
+        is_follow_up || times.is_power_of_two()
     }
 
     fn check_power_loss(&mut self, cluster: &Cluster, member: usize, kind: u64) -> Check {
         let host = &cluster.hosts[member];
-        let Some(process) = host.process.as_ref().filter(|_| host.founded) else { return Ok(()) };
+        let Some(process) = host.process.as_ref().filter(|_| host.wal_initialized) else {
+            return Ok(());
+        };
         let stage = match process.stage {
-            Stage::Starting(_) => u8::from(!host.mended),
+            Stage::Starting(_) => u8::from(!host.repaired),
             Stage::Waiting(_) => 2,
             Stage::Running(_) => 3,
         };
         // The Raft checker does not know the contents of a replaced directory until the member has
         // read it.
-        if (host.data_lost && stage < 3) || !self.note(member, (kind, stage)) {
+        if (host.data_lost && stage < 3) || !self.should_check(member, (kind, stage)) {
             return Ok(());
         }
-        cluster.out.tally(Counter::ImaginedOutages, 1);
+        cluster.out.tally(Counter::PowerLossChecks, 1);
         let fate = cluster.fate("imagined").of(member as u64).of(cluster.now);
         let mut before: Option<(Disk, Recovered)> = None;
         for nth in 0..OUTAGES {
             let host = &cluster.hosts[member];
             let mut data = host.data.clone();
             data.lose_power(host.process.as_ref(), fate.of(nth));
-            let checked = self.check_remains(cluster, member, data, before.take());
+            let checked = self.check_recovery(cluster, member, data, before.take());
             before = checked.map_err(|Violation { invariant, what, .. }| {
                 let what = format!("if {} lost power now: {what}", Name(member));
                 Violation::new(invariant, what)
@@ -104,7 +106,7 @@ impl PowerLoss {
 
     /// Recovers the surviving data as the next startup would. Returns the WAL, if it is readable. A
     /// WAL identical to `before`, from the previous trial, is not checked again.
-    fn check_remains(
+    fn check_recovery(
         &mut self,
         cluster: &Cluster,
         member: usize,
@@ -129,7 +131,7 @@ impl PowerLoss {
         recovered: &Recovered,
     ) -> Check {
         let host = &cluster.hosts[member];
-        if host.store_lost || host.mended {
+        if host.backend_lost || host.repaired {
             return Ok(());
         }
         let known = self.stores.remove(&member);
@@ -137,9 +139,9 @@ impl PowerLoss {
             Some(known) => known,
             None => read_store(cluster, member, data, recovered)?,
         };
-        let fits = quorate_core::startup::fit(recovered, &read.store);
+        let fits = quorate_core::startup::check_consistency(recovered, &read.store);
         self.stores.insert(member, read);
-        fits.or_else(|why| Violation::of(Invariant::MemberMustStart, why))
+        fits.or_else(|error| Violation::of(Invariant::MemberMustStart, error))
     }
 }
 
@@ -175,29 +177,31 @@ fn check_remaining_log(
     data: &DataDirectory,
 ) -> Result<Option<Recovered>, Violation> {
     let host = &cluster.hosts[member];
-    let cannot_start = |why: String| Violation::of(Invariant::MemberMustStart, why);
+    let cannot_start = |error: String| Violation::of(Invariant::MemberMustStart, error);
     let recovered = match wal::recover(&data.log, cluster.layout()) {
         Ok(Found::Log(recovered)) => recovered,
         Ok(Found::Nothing) => return cannot_start("its WAL would be missing".to_owned()),
         // The repair has not begun yet.
-        Err(_) if host.rot_unread && !host.mended => return Ok(None),
-        Err(damage) if host.rot_unread => {
-            let mending = wal::mend(&data.log, cluster.layout(), data.stored(), &damage);
-            let mending = match mending {
-                Ok(mending) => mending,
+        Err(_) if host.needs_repair && !host.repaired => return Ok(None),
+        Err(corruption) if host.needs_repair => {
+            let repair = wal::plan_repair(&data.log, cluster.layout(), data.stored(), &corruption);
+            let repair = match repair {
+                Ok(repair) => repair,
                 // The record of what it acknowledged was only in writes that a killed process left
                 // unsynced.
                 Err(_) if host.data.log.has_unsynced(".wal") => return Ok(None),
-                Err(why) => return cannot_start(format!("its WAL is partially repaired: {why}")),
+                Err(error) => {
+                    return cannot_start(format!("its WAL is partially repaired: {error}"));
+                }
             };
-            let (write, base) = (&mending.write, mending.write.discard.unwrap_or_default());
-            let back = LogModel::new(write.hard, base, &write.entries);
-            return cluster.raft_model.check_disk(member, &back, mending.lost, true).map(|()| None);
+            let (write, base) = (&repair.write, repair.write.discard.unwrap_or_default());
+            let log = LogModel::new(write.hard, base, &write.entries);
+            return cluster.raft_model.check_disk(member, &log, repair.lost, true).map(|()| None);
         }
-        Err(damage) => return cannot_start(damage.to_string()),
+        Err(corruption) => return cannot_start(corruption.to_string()),
     };
-    let back = LogModel::new(recovered.hard, recovered.base, &recovered.entries);
-    cluster.raft_model.check_disk(member, &back, recovered.promised, host.mended)?;
+    let log = LogModel::new(recovered.hard, recovered.base, &recovered.entries);
+    cluster.raft_model.check_disk(member, &log, recovered.promised, host.repaired)?;
     Ok(Some(recovered))
 }
 
@@ -206,13 +210,13 @@ fn read_store(
     member: usize,
     data: &DataDirectory,
     wal: &Recovered,
-) -> Result<ReadStore, Violation> {
+) -> Result<CheckedStore, Violation> {
     let (rows, snapshots) = (data.store.clone(), data.snapshots.clone());
-    let mut dir = Reading { data, recent: None, cache: None };
+    let mut dir = DirectoryReader { data, recent: None, cache: None };
     let Keyspace { store, .. } = Keyspace::read(&mut dir, wal)
         .or_else(|error| Violation::of(Invariant::MemberMustStart, error.cause))?;
     cluster.raft_model.check_load(member, store.applied().index, State::from(&store))?;
-    Ok(ReadStore { rows, snapshots, base: wal.base, store })
+    Ok(CheckedStore { rows, snapshots, base: wal.base, store })
 }
 
 /// Hashes the type of operation and the file name without its digits, so that all segments are

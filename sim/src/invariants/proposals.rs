@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_core::api::Unavailable;
 use quorate_core::member::Round;
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::types::RequestId;
 
 use crate::base::violation::{Invariant, Violation};
@@ -17,7 +17,7 @@ use crate::cluster::{Cluster, Name};
 #[derive(Debug, Default)]
 pub struct Proposals {
     applied: BTreeSet<RequestId>,
-    denied: BTreeSet<RequestId>,
+    never_proposed: BTreeSet<RequestId>,
 }
 
 impl Checker for Proposals {
@@ -26,17 +26,22 @@ impl Checker for Proposals {
             return Ok(());
         };
         self.applied.insert(id);
-        if self.denied.contains(&id) {
-            return Err(denied(id));
+        if self.never_proposed.contains(&id) {
+            return Err(violation(id));
         }
         Ok(())
     }
 
-    fn on_answers(&mut self, _: &Cluster, _: usize, answers: &[(RequestId, Answer)]) -> Check {
-        for (id, _) in answers.iter().filter(|(_, answer)| is_denial(answer)) {
-            self.denied.insert(*id);
+    fn on_answers(
+        &mut self,
+        _: &Cluster,
+        _: usize,
+        responses: &[(RequestId, RequestOutcome)],
+    ) -> Check {
+        for (id, _) in responses.iter().filter(|(_, response)| is_never_proposed(response)) {
+            self.never_proposed.insert(*id);
             if self.applied.contains(id) {
-                return Err(denied(*id));
+                return Err(violation(*id));
             }
         }
         Ok(())
@@ -56,7 +61,7 @@ impl Checker for Proposals {
         }
         let leaderless = cluster.hosts[member].as_running().filter(|it| it.view.leader.is_none());
         let Some(running) = leaderless else { return Ok(()) };
-        let commands = running.consensus.under_way().find(|(what, _)| *what == "proposals");
+        let commands = running.consensus.in_flight().find(|(what, _)| *what == "proposals");
         let (commands, requests) = (commands.map_or(0, |(_, count)| count), running.view.pending);
         if commands > requests {
             let what = format!(
@@ -71,12 +76,12 @@ impl Checker for Proposals {
 }
 
 /// Whether a response reports that the request was never proposed.
-fn is_denial(answer: &Answer) -> bool {
-    matches!(answer, Answer::Failed(Unavailable::NeverProposed))
+fn is_never_proposed(response: &RequestOutcome) -> bool {
+    matches!(response, RequestOutcome::Failed(Unavailable::NeverProposed))
 }
 
 /// Returns the violation for an applied request that was reported as never proposed.
-fn denied(id: RequestId) -> Violation {
+fn violation(id: RequestId) -> Violation {
     let what = format!(
         "request {id} was applied, but n{} reported to its client that it was never proposed",
         id.member

@@ -9,13 +9,13 @@ use quorate_core::api::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRe
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::member::SpaceState;
-use quorate_core::request::Request as Question;
+use quorate_core::request::Request as ConsensusRequest;
 use quorate_core::store::{Step, Store};
 
 use crate::base::ids::id;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
-use crate::cluster::disk_space::{self, PAIR};
+use crate::cluster::disk_space::{self, KV_OVERHEAD};
 use crate::cluster::{Cluster, Name};
 
 /// The bytes charged for a lease.
@@ -61,7 +61,7 @@ impl Checker for Quota {
         cluster: &Cluster,
         member: usize,
         weight: usize,
-        asked: &Result<Question, Refusal>,
+        routed: &Result<ConsensusRequest, Refusal>,
     ) -> Check {
         let Some((quota, store)) = disk_space::quota(cluster).zip(cluster.hosts[member].store())
         else {
@@ -75,11 +75,11 @@ impl Checker for Quota {
             SpaceState::QuorumFull => 0,
             _ => of_quota.min(spare),
         };
-        let action = proposed(asked);
-        let is_rejected = matches!(asked, Err(Refusal::NoSpace))
+        let action = proposed(routed);
+        let is_rejected = matches!(routed, Err(Refusal::NoSpace))
             || weight > 0 && matches!(action, Some(Action::RaisedAlarm(_)));
         let charge = action.map_or(0, |action| minimum_charge(&action, store));
-        let wrong = if is_rejected && PAIR + MAX_CHARGE_PER_BYTE * weight as u64 <= left {
+        let wrong = if is_rejected && KV_OVERHEAD + MAX_CHARGE_PER_BYTE * weight as u64 <= left {
             format!("rejects a write of {weight} bytes")
         } else if charge > left {
             format!("proposes a write of {charge} bytes")
@@ -96,8 +96,8 @@ impl Checker for Quota {
 }
 
 /// The command that was handed to consensus, if any.
-fn proposed(asked: &Result<Question, Refusal>) -> Option<Action> {
-    let Ok(Question::Propose(command)) = asked else { return None };
+fn proposed(routed: &Result<ConsensusRequest, Refusal>) -> Option<Action> {
+    let Ok(ConsensusRequest::Propose(command)) = routed else { return None };
     Command::decode(command.clone()).ok()?.action
 }
 
@@ -115,7 +115,7 @@ fn minimum_charge(action: &Action, store: &Store) -> u64 {
 }
 
 fn charge_of_put(put: &PutRequest) -> u64 {
-    PAIR + (put.key.len() + put.value.len()) as u64
+    KV_OVERHEAD + (put.key.len() + put.value.len()) as u64
 }
 
 /// Either branch may run, so the larger one must fit.

@@ -8,7 +8,7 @@ use std::fmt::Display;
 
 use quorate_core::member::Round;
 use quorate_core::raft::Envelope;
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::types::RequestId;
 use quorate_core::wal::Write;
 
@@ -24,15 +24,15 @@ use crate::cluster::{Cluster, Name};
 #[derive(Debug, Default)]
 pub struct ReadIndexes {
     /// The arrival time of each request, and the commit index at that time.
-    asked: FastMap<RequestId, (Micros, u64)>,
+    pending: FastMap<RequestId, (Micros, u64)>,
     quorum: ReadQuorum,
-    wrong: Option<Violation>,
+    first_violation: Option<Violation>,
 }
 
 impl Checker for ReadIndexes {
     fn on_read_index_request(&mut self, cluster: &Cluster, _: usize, id: RequestId) -> Check {
         let committed = cluster.raft_model.committed();
-        self.asked.insert(id, (cluster.now, committed));
+        self.pending.insert(id, (cluster.now, committed));
         Ok(())
     }
 
@@ -40,9 +40,11 @@ impl Checker for ReadIndexes {
         &mut self,
         cluster: &Cluster,
         member: usize,
-        answers: &[(RequestId, Answer)],
+        responses: &[(RequestId, RequestOutcome)],
     ) -> Check {
-        for (id, _) in answers.iter().filter(|(_, answer)| *answer == Answer::Readable) {
+        for (id, _) in
+            responses.iter().filter(|(_, response)| *response == RequestOutcome::Readable)
+        {
             self.check_readable(cluster, member, *id);
         }
         Ok(())
@@ -51,7 +53,7 @@ impl Checker for ReadIndexes {
     /// Checks a linearizable read that skips ReadIndex because its member appears to be the sole
     /// voter.
     fn on_local_read(&mut self, cluster: &Cluster, member: usize) -> Check {
-        self.check_permission(
+        self.check_read(
             cluster,
             member,
             &"without ReadIndex",
@@ -73,7 +75,7 @@ impl Checker for ReadIndexes {
     }
 
     fn on_send(&mut self, cluster: &Cluster, member: usize, envelope: &Envelope, _: u64) -> Check {
-        self.quorum.note_asker(cluster, member, envelope);
+        self.quorum.note_request(cluster, member, envelope);
         Ok(())
     }
 
@@ -83,19 +85,19 @@ impl Checker for ReadIndexes {
     }
 
     fn on_close(&mut self, _: &Cluster) -> Check {
-        self.wrong.take().map_or(Ok(()), Err)
+        self.first_violation.take().map_or(Ok(()), Err)
     }
 }
 
 impl ReadIndexes {
     /// Checks a read that consensus has just allowed to proceed.
     fn check_readable(&mut self, cluster: &Cluster, member: usize, id: RequestId) {
-        if let Some(asked) = self.asked.remove(&id) {
-            self.check_permission(cluster, member, &format_args!("request {id}"), asked);
+        if let Some(arrival) = self.pending.remove(&id) {
+            self.check_read(cluster, member, &format_args!("request {id}"), arrival);
         }
     }
 
-    fn check_permission(
+    fn check_read(
         &mut self,
         cluster: &Cluster,
         member: usize,
@@ -120,6 +122,6 @@ impl ReadIndexes {
             return;
         };
         let violation = Violation::new(Invariant::AccurateResponses, what);
-        self.wrong.get_or_insert(violation.at(cluster.now));
+        self.first_violation.get_or_insert(violation.at(cluster.now));
     }
 }

@@ -37,7 +37,7 @@ impl ReadQuorum {
     }
 
     /// Records an outgoing ReadIndex request, which shows that its sender follows the recipient.
-    pub fn note_asker(&mut self, cluster: &Cluster, member: usize, envelope: &Envelope) {
+    pub fn note_request(&mut self, cluster: &Cluster, member: usize, envelope: &Envelope) {
         if matches!(envelope.message, Message::AskReadIndex { .. }) {
             self.newest.insert((index_of(envelope.to), member), cluster.now);
         }
@@ -46,10 +46,10 @@ impl ReadQuorum {
     /// Saves a member's configuration before a write that may change it.
     pub fn note_former_voters(&mut self, cluster: &Cluster, member: usize, write: &Write) {
         if cluster.may_reconfigure && !write.entries.is_empty() {
-            let counts = cluster.raft_model.configuration_of(member);
-            match self.former.iter_mut().find(|it| it.0 == member && it.1 == *counts) {
+            let configuration = cluster.raft_model.configuration_of(member);
+            match self.former.iter_mut().find(|it| it.0 == member && it.1 == *configuration) {
                 Some((.., until)) => *until = cluster.now,
-                None => self.former.push((member, counts.clone(), cluster.now)),
+                None => self.former.push((member, configuration.clone(), cluster.now)),
             }
         }
     }
@@ -57,13 +57,15 @@ impl ReadQuorum {
     /// Whether a quorum, including the leader, has heard from some leader since this time. Any
     /// configuration that the leader has had since then is accepted.
     pub fn is_confirmed(&self, cluster: &Cluster, since: Micros) -> bool {
-        let confirms = |(leader, counts): (usize, &Configuration)| {
+        let confirms = |(leader, configuration): (usize, &Configuration)| {
             let heard = |to| self.newest.get(&(leader, to)).is_some_and(|at| *at >= since);
-            spec::is_quorum(counts, |node| node == id(leader) || heard(index_of(node)))
+            spec::is_quorum(configuration, |node| node == id(leader) || heard(index_of(node)))
         };
         let present =
             (0..cluster.hosts.len()).map(|it| (it, cluster.raft_model.configuration_of(it)));
         let former = self.former.iter().filter(|(.., until)| *until >= since);
-        present.chain(former.map(|(leader, counts, _)| (*leader, counts))).any(confirms)
+        present
+            .chain(former.map(|(leader, configuration, _)| (*leader, configuration)))
+            .any(confirms)
     }
 }

@@ -20,22 +20,22 @@ impl Checker for Rejections {
         cluster: &Cluster,
         member: usize,
         origin: CallOrigin,
-        told: &CallResult,
+        result: &CallResult,
     ) -> Check {
         let CallOrigin::InvalidRequest(number) = origin else { return Ok(()) };
         let has_quota = cluster.plan.has_alarms();
-        let (request, refusal) = invalid::invalid_request(cluster, number);
-        match told {
+        let (request, expected) = invalid::invalid_request(cluster, number);
+        match result {
             Err(Failure::Unavailable(_)) => {}
             Err(Failure::Refused(Refusal::NoSpace | Refusal::Corrupt)) if has_quota => {}
-            Err(Failure::Refused(why)) if why.to_string() == refusal => {
-                cluster.out.tally(Counter::NonsenseRefused, 1);
+            Err(Failure::Refused(error)) if error.to_string() == expected => {
+                cluster.out.tally(Counter::InvalidRequests, 1);
             }
-            told => {
+            result => {
                 let what = format!(
-                    "{} returns {} for {}; expected the error \"{refusal}\"",
+                    "{} returns {} for {}; expected the error \"{expected}\"",
                     Name(member),
-                    wording::brief(told),
+                    wording::brief(result),
                     wording::brief(&request)
                 );
                 return Violation::of(Invariant::Rejections, what);

@@ -34,12 +34,12 @@ const NEXT_CHECKPOINT: Micros = 700 * MILLI;
 /// The pending calls by number, each with the highest applied index of any member at its arrival.
 #[derive(Debug, Default)]
 pub struct Replies {
-    pending: BTreeMap<u32, (Index, Option<Question>)>,
+    pending: BTreeMap<u32, (Index, Option<Expectation>)>,
 }
 
 /// What a reply must satisfy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Question {
+pub enum Expectation {
     /// Its revision is at least this one.
     Reads(i64),
     /// If this member still leads this term, the renewed lease has no checkpoint there.
@@ -56,14 +56,16 @@ impl Checker for Replies {
         number: u32,
         request: &Request,
     ) -> Check {
-        let question = match request {
-            Request::TimeToLive(_) => Some(Question::Reads(cluster.newest_revision())),
+        let expectation = match request {
+            Request::TimeToLive(_) => Some(Expectation::Reads(cluster.newest_revision())),
             Request::KeepAlive(_) => leader_and_term(cluster)
-                .map(|(leader, term)| Question::Renews(leader, term, cluster.time_of(leader))),
-            Request::Compact(ask) if ask.physical => Some(Question::Removes(ask.revision)),
+                .map(|(leader, term)| Expectation::Renews(leader, term, cluster.time_of(leader))),
+            Request::Compact(compact) if compact.physical => {
+                Some(Expectation::Removes(compact.revision))
+            }
             _ => None,
         };
-        self.pending.insert(number, (newest_entry(cluster), question));
+        self.pending.insert(number, (newest_entry(cluster), expectation));
         Ok(())
     }
 
@@ -74,15 +76,15 @@ impl Checker for Replies {
         call: ClientCall,
         reply: &Reply,
     ) -> Check {
-        self.check_life(cluster, member, call, reply)?;
+        self.check_time_to_live(cluster, member, call, reply)?;
         check_header(member, reply)?;
         let number = call.number;
-        let Some((newest, question)) = self.pending.remove(&number) else { return Ok(()) };
-        check_refusal(cluster, member, number, newest, reply)?;
-        let Some(question) = question else { return Ok(()) };
-        let Some(fact) = fact(cluster, member, question, reply) else { return Ok(()) };
-        cluster.out.tally(Counter::AnswersJudged, 1);
-        if let Some(what) = contradiction(question, fact) {
+        let Some((newest, expectation)) = self.pending.remove(&number) else { return Ok(()) };
+        check_denial(cluster, member, number, newest, reply)?;
+        let Some(expectation) = expectation else { return Ok(()) };
+        let Some(observed) = observe(cluster, member, expectation, reply) else { return Ok(()) };
+        cluster.out.tally(Counter::ResponsesChecked, 1);
+        if let Some(what) = contradiction(expectation, observed) {
             let what = format!("{} responds to operation {number} and {what}", Name(member));
             return Violation::of(Invariant::AccurateResponses, what);
         }
@@ -93,37 +95,40 @@ impl Checker for Replies {
 impl Replies {
     /// Checks a TimeToLive response against the member's store: a removed lease has no TTL, and the
     /// keys are exactly those attached to the lease (LE-11, LE-13).
-    fn check_life(
+    fn check_time_to_live(
         &mut self,
         cluster: &Cluster,
         member: usize,
         call: ClientCall<'_>,
         reply: &Reply,
     ) -> Check {
-        let Reply::TimeToLive(told) = reply else { return Ok(()) };
-        let Some((Request::TimeToLive(asked), _)) = call.pending else { return Ok(()) };
+        let Reply::TimeToLive(response) = reply else { return Ok(()) };
+        let Some((Request::TimeToLive(request), _)) = call.pending else { return Ok(()) };
         let Some(store) = cluster.hosts[member].store() else { return Ok(()) };
-        let span = store.leases().find(|(lease, _)| lease.0 == asked.id).map(|(_, span)| span);
-        let keys =
-            if asked.keys && told.ttl >= 0 { keys_that_name(store, asked.id) } else { Vec::new() };
+        let span = store.leases().find(|(lease, _)| lease.0 == request.id).map(|(_, span)| span);
+        let keys = if request.keys && response.ttl >= 0 {
+            attached_keys(store, request.id)
+        } else {
+            Vec::new()
+        };
         // The leader's response may describe an earlier lease with this ID.
-        let asked_at = self.pending.get(&call.number).map(|(newest, _)| *newest);
-        if span.is_some_and(|span| Some(span.since) > asked_at) {
+        let applied_at_arrival = self.pending.get(&call.number).map(|(newest, _)| *newest);
+        if span.is_some_and(|span| Some(span.since) > applied_at_arrival) {
             return Ok(());
         }
-        let is_right = match span {
-            _ if told.ttl < 0 => (told.ttl, told.granted_ttl) == (-1, 0),
-            Some(span) => told.granted_ttl == span.ttl.0 && told.ttl <= span.ttl.0,
+        let is_valid = match span {
+            _ if response.ttl < 0 => (response.ttl, response.granted_ttl) == (-1, 0),
+            Some(span) => response.granted_ttl == span.ttl.0 && response.ttl <= span.ttl.0,
             None => false,
         };
-        if !is_right || told.keys != keys {
+        if !is_valid || response.keys != keys {
             let what = format!(
                 "{} returns TTL {} of {} and keys {} for lease {}; expected {} and keys {}",
                 Name(member),
-                told.ttl,
-                told.granted_ttl,
-                wording::brief(&told.keys),
-                LeaseId(asked.id),
+                response.ttl,
+                response.granted_ttl,
+                wording::brief(&response.keys),
+                LeaseId(request.id),
                 span.map_or_else(
                     || "TTL -1 of 0".to_owned(),
                     |it| format!("at most TTL {0} of {0}", it.ttl.0)
@@ -138,20 +143,20 @@ impl Replies {
 
 /// Checks that a member denies permission only after catching up, because an unapplied entry may
 /// grant it.
-fn check_refusal(
+fn check_denial(
     cluster: &Cluster,
     member: usize,
     number: u32,
     newest: Index,
     reply: &Reply,
 ) -> Check {
-    let Reply::Failed(Failure::Refused(why)) = reply else { return Ok(()) };
+    let Reply::Failed(Failure::Refused(error)) = reply else { return Ok(()) };
     let Some(applied) = cluster.hosts[member].store().map(|store| store.applied().index) else {
         return Ok(());
     };
-    if is_denial(*why) && applied < newest {
+    if is_denial(*error) && applied < newest {
         let what = format!(
-            "{} rejects operation {number} with \"{why}\" at applied index {applied}; expected \
+            "{} rejects operation {number} with \"{error}\" at applied index {applied}; expected \
              it to apply entry {newest} first, which may grant the permission",
             Name(member)
         );
@@ -171,14 +176,21 @@ fn newest_entry(cluster: &Cluster) -> Index {
 }
 
 /// Returns the value to compare with an expectation, or `None` if the reply guarantees nothing.
-fn fact(cluster: &Cluster, member: usize, question: Question, reply: &Reply) -> Option<i64> {
-    match (question, reply) {
-        (Question::Reads(_), Reply::TimeToLive(_)) => reply.revision(),
-        (Question::Renews(leader, term, asked), Reply::KeepAlive(renewed)) if renewed.ttl > 0 => {
+fn observe(
+    cluster: &Cluster,
+    member: usize,
+    expectation: Expectation,
+    reply: &Reply,
+) -> Option<i64> {
+    match (expectation, reply) {
+        (Expectation::Reads(_), Reply::TimeToLive(_)) => reply.revision(),
+        (Expectation::Renews(leader, term, arrived), Reply::KeepAlive(renewed))
+            if renewed.ttl > 0 =>
+        {
             // Later, the next checkpoint may have been written.
             let next =
                 NEXT_CHECKPOINT.min(cluster.plan.settings.lease_checkpoint_interval * 7 / 10);
-            let is_in_time = cluster.time_of(leader).elapsed_since(asked) < next;
+            let is_in_time = cluster.time_of(leader).elapsed_since(arrived) < next;
             let leads = leader_and_term(cluster) == Some((leader, term));
             let store = cluster.hosts[leader].store().filter(|_| leads && is_in_time)?;
             let id = LeaseId(renewed.id);
@@ -186,7 +198,7 @@ fn fact(cluster: &Cluster, member: usize, question: Question, reply: &Reply) -> 
             Some(span.ttl.0 - span.left().0)
         }
         (
-            Question::Removes(_),
+            Expectation::Removes(_),
             Reply::Compact(_) | Reply::Failed(Failure::Refused(Refusal::Compacted)),
         ) => {
             let has_readers =
@@ -227,28 +239,28 @@ fn check_header(member: usize, reply: &Reply) -> Check {
 }
 
 /// Returns the keys attached to a lease, by scanning the whole keyspace.
-fn keys_that_name(store: &Store, lease: i64) -> Vec<Bytes> {
+fn attached_keys(store: &Store, lease: i64) -> Vec<Bytes> {
     let everything = Bytes::from_static(&[0]);
     let all = RangeRequest { key: everything.clone(), range_end: everything, ..Default::default() };
     let Ok(Step::Done(all)) = store.range(&all, None, usize::MAX) else { return Vec::new() };
-    all.kvs.into_iter().filter(|pair| pair.lease == lease).map(|pair| pair.key).collect()
+    all.kvs.into_iter().filter(|kv| kv.lease == lease).map(|kv| kv.key).collect()
 }
 
 /// Describes how an observed value violates an expectation, if it does. The value is the reply's
 /// revision, the seconds that the next leader would deduct from the TTL, or the revision up to
 /// which history is removed.
-fn contradiction(question: Question, fact: i64) -> Option<String> {
-    match question {
-        Question::Reads(newest) if fact < newest => {
-            Some(format!("returns revision {fact}, although {newest} existed before the request"))
-        }
-        Question::Renews(..) if fact > 0 => Some(format!(
-            "renews a lease that a checkpoint still shortens by {fact} s; expected its full TTL"
+fn contradiction(expectation: Expectation, observed: i64) -> Option<String> {
+    match expectation {
+        Expectation::Reads(newest) if observed < newest => Some(format!(
+            "returns revision {observed}, although {newest} existed before the request"
         )),
-        Question::Removes(revision) if fact < revision => {
-            Some(format!("has compacted its backend only to {fact}, not to {revision}"))
+        Expectation::Renews(..) if observed > 0 => Some(format!(
+            "renews a lease that a checkpoint still shortens by {observed} s; expected its full TTL"
+        )),
+        Expectation::Removes(revision) if observed < revision => {
+            Some(format!("has compacted its backend only to {observed}, not to {revision}"))
         }
-        Question::Reads(_) | Question::Renews(..) | Question::Removes(_) => None,
+        Expectation::Reads(_) | Expectation::Renews(..) | Expectation::Removes(_) => None,
     }
 }
 
@@ -257,14 +269,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_that_do_not_hold() {
-        for (question, right, wrong) in [
-            (Question::Reads(7), 7, 6),
-            (Question::Renews(0, Term(2), MemberTime::default()), 0, 1),
-            (Question::Removes(7), 8, 6),
+    fn detects_each_violated_expectation() {
+        for (expectation, right, wrong) in [
+            (Expectation::Reads(7), 7, 6),
+            (Expectation::Renews(0, Term(2), MemberTime::default()), 0, 1),
+            (Expectation::Removes(7), 8, 6),
         ] {
-            assert_eq!(contradiction(question, right), None, "{question:?}");
-            assert!(contradiction(question, wrong).is_some(), "{question:?}");
+            assert_eq!(contradiction(expectation, right), None, "{expectation:?}");
+            assert!(contradiction(expectation, wrong).is_some(), "{expectation:?}");
         }
     }
 }

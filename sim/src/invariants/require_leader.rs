@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use quorate_core::watch::{Dispatch, Ending, StreamId, WatchInput};
+use quorate_core::watch::{CloseReason, Dispatch, StreamId, WatchInput};
 
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
@@ -13,21 +13,21 @@ use crate::cluster::{Cluster, Name, watch_hub};
 
 #[derive(Debug, Default)]
 pub struct RequireLeader {
-    hubs: BTreeMap<usize, LedStreams>,
+    hubs: BTreeMap<usize, HubModel>,
     /// The inputs of the current turn.
-    offered: Vec<Option<Note>>,
+    offered: Vec<Option<ModelInput>>,
 }
 
 impl Checker for RequireLeader {
     fn on_running(&mut self, cluster: &Cluster, member: usize) -> Check {
         let limit = watch_hub::hub_settings(cluster, member).leaderless.0;
-        self.hubs.insert(member, LedStreams::new(limit));
+        self.hubs.insert(member, HubModel::new(limit));
         Ok(())
     }
 
     fn on_hub_inputs(&mut self, _: &Cluster, _: usize, inputs: &VecDeque<WatchInput>) -> Check {
         self.offered.clear();
-        self.offered.extend(inputs.iter().map(Note::of));
+        self.offered.extend(inputs.iter().map(ModelInput::of));
         Ok(())
     }
 
@@ -39,7 +39,7 @@ impl Checker for RequireLeader {
         dispatch: &Dispatch,
     ) -> Check {
         let streams = self.hubs.get_mut(&member).expect("the member is running");
-        let Some(what) = streams.judge(&self.offered[..taken], &dispatch.endings) else {
+        let Some(what) = streams.check_turn(&self.offered[..taken], &dispatch.endings) else {
             return Ok(());
         };
         Violation::of(Invariant::RequireLeader, format!("{} {what}", Name(member)))
@@ -48,7 +48,7 @@ impl Checker for RequireLeader {
 
 /// An independent model of one hub's streams that require a leader.
 #[derive(Debug)]
-pub struct LedStreams {
+pub struct HubModel {
     /// The ticks without a leader after which the streams must be closed.
     limit: u64,
     open: BTreeSet<StreamId>,
@@ -58,14 +58,14 @@ pub struct LedStreams {
 
 /// An input that concerns these streams.
 #[derive(Clone, Copy, Debug)]
-pub enum Note {
+pub enum ModelInput {
     Open(StreamId),
     Close(StreamId),
     Leader(bool),
     Tick(u64),
 }
 
-impl Note {
+impl ModelInput {
     /// Converts a hub input, if it is relevant.
     pub fn of(input: &WatchInput) -> Option<Self> {
         match input {
@@ -89,7 +89,7 @@ impl Note {
     }
 }
 
-impl LedStreams {
+impl HubModel {
     /// Creates the model of a new hub, which has no streams and no leader.
     pub fn new(limit: u64) -> Self {
         Self { limit, open: BTreeSet::new(), leaderless: Some(0) }
@@ -97,33 +97,35 @@ impl LedStreams {
 
     /// Applies the inputs of a turn, and checks which streams the hub closed. Describes the
     /// violation, if any.
-    pub fn judge(
+    pub fn check_turn(
         &mut self,
-        taken: &[Option<Note>],
-        ended: &[(StreamId, Ending)],
+        taken: &[Option<ModelInput>],
+        ended: &[(StreamId, CloseReason)],
     ) -> Option<String> {
-        let (mut was_led, mut late) = (self.leaderless.is_none(), BTreeSet::new());
-        for note in taken.iter().flatten() {
-            match *note {
-                Note::Open(stream) => {
+        let (mut had_leader, mut late) = (self.leaderless.is_none(), BTreeSet::new());
+        for input in taken.iter().flatten() {
+            match *input {
+                ModelInput::Open(stream) => {
                     self.open.insert(stream);
                     late.extend(self.leaderless.map(|_| stream));
                 }
-                Note::Close(stream) => {
+                ModelInput::Close(stream) => {
                     self.open.remove(&stream);
                 }
-                Note::Leader(true) => self.leaderless = None,
-                Note::Leader(false) => self.leaderless = self.leaderless.or(Some(0)),
-                Note::Tick(ticks) => self.leaderless = self.leaderless.map(|since| since + ticks),
+                ModelInput::Leader(true) => self.leaderless = None,
+                ModelInput::Leader(false) => self.leaderless = self.leaderless.or(Some(0)),
+                ModelInput::Tick(ticks) => {
+                    self.leaderless = self.leaderless.map(|since| since + ticks);
+                }
             }
-            was_led &= self.leaderless.is_none();
+            had_leader &= self.leaderless.is_none();
             if self.leaderless.is_some_and(|since| since >= self.limit) {
                 late.extend(&self.open);
             }
         }
-        for (stream, why) in ended {
-            let needed_one = self.open.remove(stream);
-            if *why == Ending::NoLeader && (was_led || !needed_one) {
+        for (stream, reason) in ended {
+            let requires_leader = self.open.remove(stream);
+            if *reason == CloseReason::NoLeader && (had_leader || !requires_leader) {
                 return Some(format!(
                     "closes watch stream {stream} with \"no leader\", although it has a leader \
                      or the stream requires none"
@@ -145,23 +147,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_stays_too_long_or_ends_too_early() {
-        let (s, end) = (StreamId(1), [(StreamId(1), Ending::NoLeader)]);
-        let led = [Some(Note::Leader(true)), Some(Note::Open(s))];
-        let lost = [Some(Note::Leader(false)), Some(Note::Tick(9))];
-        let after = |more: &[Option<Note>], ended: &[(StreamId, Ending)]| {
-            let mut streams = LedStreams::new(10);
-            assert_eq!(streams.judge(&led, &[]), None);
-            assert_eq!(streams.judge(&lost, &[]), None, "it may stay for ten ticks");
-            streams.judge(more, ended).is_some()
+    fn detects_streams_closed_too_late_or_too_early() {
+        let (s, end) = (StreamId(1), [(StreamId(1), CloseReason::NoLeader)]);
+        let led = [Some(ModelInput::Leader(true)), Some(ModelInput::Open(s))];
+        let lost = [Some(ModelInput::Leader(false)), Some(ModelInput::Tick(9))];
+        let after = |more: &[Option<ModelInput>], ended: &[(StreamId, CloseReason)]| {
+            let mut streams = HubModel::new(10);
+            assert_eq!(streams.check_turn(&led, &[]), None);
+            assert_eq!(streams.check_turn(&lost, &[]), None, "it may stay for ten ticks");
+            streams.check_turn(more, ended).is_some()
         };
         assert!(!after(&[], &end));
-        assert!(!after(&[Some(Note::Tick(1))], &end));
-        assert!(after(&[Some(Note::Tick(1))], &[]), "it stays");
-        assert!(!after(&[Some(Note::Leader(true)), Some(Note::Tick(9))], &[]));
-        assert!(after(&[Some(Note::Open(StreamId(2)))], &[]), "a new one");
-        let mut streams = LedStreams::new(10);
-        assert_eq!(streams.judge(&led, &[]), None);
-        assert!(streams.judge(&[], &end).is_some(), "there is a leader");
+        assert!(!after(&[Some(ModelInput::Tick(1))], &end));
+        assert!(after(&[Some(ModelInput::Tick(1))], &[]), "it stays");
+        assert!(!after(&[Some(ModelInput::Leader(true)), Some(ModelInput::Tick(9))], &[]));
+        assert!(after(&[Some(ModelInput::Open(StreamId(2)))], &[]), "a new one");
+        let mut streams = HubModel::new(10);
+        assert_eq!(streams.check_turn(&led, &[]), None);
+        assert!(streams.check_turn(&[], &end).is_some(), "there is a leader");
     }
 }

@@ -43,22 +43,24 @@ impl Checker for Restart {
         if repaired.torn == 0 {
             return Ok(());
         }
-        let why = match wal::recover(&cluster.hosts[member].data.log, cluster.layout()) {
+        let reason = match wal::recover(&cluster.hosts[member].data.log, cluster.layout()) {
             Ok(Found::Log(again)) if again.torn == 0 => return Ok(()),
             Ok(Found::Log(again)) => format!("{} bytes of a torn batch", again.torn),
             Ok(Found::Nothing) => "no log".to_owned(),
-            Err(damage) => damage.to_string(),
+            Err(error) => error.to_string(),
         };
-        let what = format!("{} repaired its WAL, but a restart would find {why}", Name(member));
+        let what = format!("{} repaired its WAL, but a restart would find {reason}", Name(member));
         Violation::of(Invariant::MemberMustStart, what)
     }
 
     /// Checks that each member would recover its current state after a power loss.
     fn on_settled(&mut self, cluster: &Cluster) -> Check {
         for (member, host) in cluster.hosts.iter().enumerate().filter(|(_, host)| !host.retired) {
-            if let Err(why) = comes_back(cluster, member, host) {
-                let what =
-                    format!("{} is idle, but would not survive a power loss: {why}", Name(member));
+            if let Err(reason) = check_recovery(cluster, member, host) {
+                let what = format!(
+                    "{} is idle, but would not survive a power loss: {reason}",
+                    Name(member)
+                );
                 return Violation::of(Invariant::MemberMustStart, what);
             }
         }
@@ -66,30 +68,30 @@ impl Checker for Restart {
     }
 }
 
-fn comes_back(cluster: &Cluster, member: usize, host: &Host) -> Result<(), String> {
+fn check_recovery(cluster: &Cluster, member: usize, host: &Host) -> Result<(), String> {
     let Some(process) = host.process.as_ref().filter(|it| it.ops.is_empty()) else {
         return Ok(());
     };
     let Stage::Running(running) = &process.stage else { return Ok(()) };
-    if host.rotten || running.unsynced.is_some() || !running.writes.is_empty() {
+    if host.corrupted || running.unsynced.is_some() || !running.writes.is_empty() {
         return Ok(());
     }
     let mut data = host.data.clone();
     let fate = cluster.fate("rest").of(member as u64);
     data.log.lose_power(fate.named("log"));
     data.snapshots.lose_power(fate.named("snapshots"));
-    let found = wal::recover(&data.log, cluster.layout()).map_err(|damage| damage.to_string())?;
-    let Found::Log(back) = found else { return Err("its WAL is missing".to_owned()) };
-    let last = back.entries.last().map_or(back.base, quorate_core::raft::Entry::id);
+    let found = wal::recover(&data.log, cluster.layout()).map_err(|error| error.to_string())?;
+    let Found::Log(recovered) = found else { return Err("its WAL is missing".to_owned()) };
+    let last = recovered.entries.last().map_or(recovered.base, quorate_core::raft::Entry::id);
     let view = running.view;
     let now = (HardState { term: view.term, vote: view.vote }, view.base, view.last);
-    if (back.hard, back.base, last) != now {
-        let (hard, base) = (back.hard, back.base);
+    if (recovered.hard, recovered.base, last) != now {
+        let (hard, base) = (recovered.hard, recovered.base);
         return Err(format!(
             "its WAL has {hard} and entries {base} to {last}; expected {} and entries {} to {}",
             now.0, now.1, now.2
         ));
     }
     let files = SnapshotFiles::open(&data.snapshots)?;
-    files.decide(back.base, Some(host.data.synced_position())).map(|_| ())
+    files.decide(recovered.base, Some(host.data.synced_position())).map(|_| ())
 }

@@ -9,7 +9,7 @@ use quorate_core::member::Round;
 use crate::base::time::{Micros, SECOND, Span, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
-use crate::cluster::compactor::{self, KEPT};
+use crate::cluster::compactor::{self, RETAINED_REVISIONS};
 use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::timeline::Phase;
@@ -17,7 +17,7 @@ use crate::cluster::{Cluster, Name};
 
 /// The number of revision samples that span somewhat more than twice the retention. The core
 /// samples ten times per retention period.
-const LOOKS: usize = 25;
+const MAX_SAMPLES: usize = 25;
 
 #[derive(Debug, Default)]
 pub struct HistoryRetention {
@@ -35,9 +35,9 @@ struct Window {
     /// The store's revisions over the retention period, with their times.
     revisions: VecDeque<(MemberTime, i64)>,
     /// Whether the retention is a number of revisions rather than a duration.
-    counts: bool,
+    is_revision_mode: bool,
     /// The revisions that the compactor has sampled since its last compaction.
-    looks: VecDeque<i64>,
+    samples: VecDeque<i64>,
     /// The revision of its last compaction request.
     last: i64,
 }
@@ -52,8 +52,11 @@ impl Window {
 
     /// Whether compacting to this revision keeps all history within the retention.
     fn may_compact(&self, now: MemberTime, revision: i64) -> bool {
-        if self.counts {
-            return self.revisions.back().is_some_and(|(_, newest)| revision + KEPT <= *newest);
+        if self.is_revision_mode {
+            return self
+                .revisions
+                .back()
+                .is_some_and(|(_, newest)| revision + RETAINED_REVISIONS <= *newest);
         }
         let oldest = self.revisions.front();
         oldest.is_some_and(|(at, had)| now.clock_since(*at) >= self.retention && revision <= *had)
@@ -62,17 +65,17 @@ impl Window {
     /// Records a sample. Returns whether some history has been past the retention for so long that
     /// a leader must compact it, regardless of earlier leaders.
     fn must_compact(&mut self, revision: i64) -> bool {
-        self.looks.push_back(revision);
-        let oldest = if self.looks.len() > LOOKS { self.looks.pop_front() } else { None };
-        !self.counts && oldest.is_some_and(|oldest| oldest > self.last)
+        self.samples.push_back(revision);
+        let oldest = if self.samples.len() > MAX_SAMPLES { self.samples.pop_front() } else { None };
+        !self.is_revision_mode && oldest.is_some_and(|oldest| oldest > self.last)
     }
 }
 
 impl Checker for HistoryRetention {
     fn on_running(&mut self, cluster: &Cluster, member: usize) -> Check {
         let retention = cluster.plan.settings.auto_compaction_retention / TICK * TICK;
-        let counts = compactor::keeps_revisions(cluster);
-        self.windows.insert(member, Window { retention, counts, ..Window::default() });
+        let is_revision_mode = compactor::is_revision_mode(cluster);
+        self.windows.insert(member, Window { retention, is_revision_mode, ..Window::default() });
         Ok(())
     }
 
@@ -94,7 +97,7 @@ impl Checker for HistoryRetention {
                 window.note(now, revision);
                 window.is_overdue |= window.must_compact(revision) && leads;
             }
-            CompactionInput::Answered(true) => window.looks.clear(),
+            CompactionInput::Answered(true) => window.samples.clear(),
             CompactionInput::Answered(false) => {}
         }
         let what = match *step {
@@ -116,8 +119,8 @@ impl Checker for HistoryRetention {
                 format!(
                     "{} compacts to revision {revision}; expected it to retain the last {}",
                     Name(member),
-                    if window.counts {
-                        format!("{KEPT} revisions")
+                    if window.is_revision_mode {
+                        format!("{RETAINED_REVISIONS} revisions")
                     } else {
                         Span(window.retention).to_string()
                     }
@@ -138,10 +141,10 @@ impl Checker for HistoryRetention {
     /// compaction that a fault interrupted gets the time to fail, like any other call.
     fn on_settled(&mut self, cluster: &Cluster) -> Check {
         let by_time = Some(cluster.plan.settings.auto_compaction_retention)
-            .filter(|_| !compactor::keeps_revisions(cluster));
-        let (kept, healthy) = (by_time.unwrap_or(0), cluster.timeline.healthy_since);
+            .filter(|_| !compactor::is_revision_mode(cluster));
+        let (period, healthy) = (by_time.unwrap_or(0), cluster.timeline.healthy_since);
         let Some((since, revision)) =
-            healthy.zip(cluster.timeline.revision_then).filter(|_| kept > 0)
+            healthy.zip(cluster.timeline.revision_when_healthy).filter(|_| period > 0)
         else {
             return Ok(());
         };
@@ -150,14 +153,14 @@ impl Checker for HistoryRetention {
         let compacted = compacted.max().unwrap_or(revision);
         let since = since
             .max(self.late_election)
-            .max(cluster.timeline.compacts_again_since.unwrap_or(since));
-        if cluster.now < since + 6 * kept + SECOND || compacted >= revision {
+            .max(cluster.timeline.compaction_failed_at.unwrap_or(since));
+        if cluster.now < since + 6 * period + SECOND || compacted >= revision {
             return Ok(());
         }
         let what = format!(
             "the compact revision is {compacted}; expected at least {revision}, which is older \
              than the retention of {}",
-            Span(kept)
+            Span(period)
         );
         Violation::of(Invariant::Retention, what)
     }

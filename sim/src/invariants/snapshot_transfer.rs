@@ -16,43 +16,44 @@ use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
 
 /// The number of retransmissions of a chunk that may go unacknowledged.
-const SILENT: u32 = 2;
+const MAX_UNACKNOWLEDGED: u32 = 2;
 
 /// The last chunk that each member received.
 #[derive(Debug)]
 pub struct SnapshotTransfer {
-    last_parts: BTreeMap<usize, LastPart>,
+    last_chunks: BTreeMap<usize, LastChunk>,
     /// When each member last accepted a chunk.
     accepted: Vec<Option<MemberTime>>,
 }
 
 impl SnapshotTransfer {
     pub fn new(machines: usize) -> Self {
-        Self { last_parts: BTreeMap::new(), accepted: vec![None; machines] }
+        Self { last_chunks: BTreeMap::new(), accepted: vec![None; machines] }
     }
 
     /// Records that a member has dropped a snapshot because its log has overtaken it. It then
     /// acknowledges further chunks like entries, once those are durable.
-    fn note_dropped_parts(&mut self, member: usize, round: &Round) {
-        if let Some(last) = self.last_parts.get_mut(&member) {
-            last.is_kept &= !round.orders.iter().any(|order| matches!(order, Order::Forget(_)));
+    fn note_dropped_snapshot(&mut self, member: usize, round: &Round) {
+        if let Some(last) = self.last_chunks.get_mut(&member) {
+            last.is_acknowledged &=
+                !round.orders.iter().any(|order| matches!(order, Order::Forget(_)));
         }
     }
 }
 
 /// A received chunk, and the state of its acknowledgment.
 #[derive(Debug)]
-pub struct LastPart {
-    part: Part,
+pub struct LastChunk {
+    id: ChunkId,
     /// Whether the member has acknowledged the chunk, and has not dropped the snapshot since.
-    is_kept: bool,
+    is_acknowledged: bool,
     /// The number of retransmissions since the member's last response.
-    unanswered: u32,
+    ignored: u32,
 }
 
 /// Identifies a chunk by its recipient's boot, its sender, its snapshot and its end offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Part {
+struct ChunkId {
     boots: u64,
     from: NodeId,
     term: Term,
@@ -60,7 +61,7 @@ struct Part {
     end: u64,
 }
 
-impl Part {
+impl ChunkId {
     /// Whether the sender has abandoned the snapshot of `other` for this one, and so expects no
     /// response to it.
     fn replaces(self, other: Self) -> bool {
@@ -72,7 +73,9 @@ impl Part {
 impl Checker for SnapshotTransfer {
     /// Counts the retransmissions that a member should have acknowledged.
     fn on_inputs(&mut self, cluster: &Cluster, member: usize, inputs: &[Input]) -> Check {
-        let Some((envelope, outgoing, chunk)) = inputs.iter().filter_map(part).next_back() else {
+        let Some((envelope, outgoing, chunk)) =
+            inputs.iter().filter_map(received_chunk).next_back()
+        else {
             return Ok(());
         };
         let Envelope { from, term, .. } = *envelope;
@@ -81,49 +84,49 @@ impl Checker for SnapshotTransfer {
         // the log and the store. The last chunk is an exception, because it takes as long as all
         // others together.
         let snapshots = &running.snapshots;
-        let may_speak = snapshots.are_idle() || (chunk.last && snapshots.await_last_part());
-        let may_speak = may_speak && running.writes.is_empty() && running.unsynced.is_none();
+        let can_ack = snapshots.is_idle() || (chunk.last && snapshots.is_last_chunk_next());
+        let can_ack = can_ack && running.writes.is_empty() && running.unsynced.is_none();
         if term < running.view.term {
             return Ok(());
         }
         let boots = cluster.hosts[member].boots;
-        let part = Part { boots, from, term, outgoing, end: chunk.end() };
-        if self.last_parts.get(&member).is_some_and(|last| last.part.replaces(part)) {
+        let id = ChunkId { boots, from, term, outgoing, end: chunk.end() };
+        if self.last_chunks.get(&member).is_some_and(|last| last.id.replaces(id)) {
             return Ok(());
         }
-        let Some(last) = self.last_parts.get_mut(&member).filter(|last| last.part == part) else {
-            let last = LastPart { part, is_kept: false, unanswered: 0 };
-            self.last_parts.insert(member, last);
+        let Some(last) = self.last_chunks.get_mut(&member).filter(|last| last.id == id) else {
+            let last = LastChunk { id, is_acknowledged: false, ignored: 0 };
+            self.last_chunks.insert(member, last);
             return Ok(());
         };
-        if last.unanswered == SILENT {
+        if last.ignored == MAX_UNACKNOWLEDGED {
             let what = format!(
-                "{} has ignored {SILENT} retransmissions of a chunk from n{from} ({chunk}); \
+                "{} has ignored {MAX_UNACKNOWLEDGED} retransmissions of a chunk from n{from} ({chunk}); \
                  expected an acknowledgment",
                 Name(member)
             );
             return Violation::of(Invariant::Latency, what);
         }
-        last.unanswered += u32::from(last.is_kept || may_speak);
+        last.ignored += u32::from(last.is_acknowledged || can_ack);
         Ok(())
     }
 
     /// Checks that a member without a backend switches to another peer only after a timeout, or
     /// when it rejects a leader's snapshot.
     fn on_outputs(&mut self, cluster: &Cluster, member: usize, _: &Turn, round: &Round) -> Check {
-        self.note_dropped_parts(member, round);
-        let (now, least) = (cluster.time_of(member), cluster.election_timeout().0 * TICK);
+        self.note_dropped_snapshot(member, round);
+        let (now, min_wait) = (cluster.time_of(member), cluster.election_timeout().0 * TICK);
         if round.orders.iter().any(|order| matches!(order, Order::Keep(_))) {
             self.accepted[member] = Some(now);
             return Ok(());
         }
-        let asks = |envelope: &Envelope| matches!(envelope.message, Message::AskState { .. });
-        let refuses = |it: &Envelope| matches!(it.message, Message::SnapshotRefused { .. });
-        let gives_up = round.orders.iter().any(|order| matches!(order, Order::Forget(_)))
-            && round.sends.iter().any(asks)
-            && !round.sends.iter().any(refuses);
+        let is_request = |envelope: &Envelope| matches!(envelope.message, Message::AskState { .. });
+        let is_rejection = |it: &Envelope| matches!(it.message, Message::SnapshotRefused { .. });
+        let abandons = round.orders.iter().any(|order| matches!(order, Order::Forget(_)))
+            && round.sends.iter().any(is_request)
+            && !round.sends.iter().any(is_rejection);
         let idle = self.accepted[member].map(|at| now.usable_since(at));
-        match idle.filter(|idle| gives_up && *idle < least) {
+        match idle.filter(|idle| abandons && *idle < min_wait) {
             None => Ok(()),
             Some(idle) => {
                 let what = format!(
@@ -131,7 +134,7 @@ impl Checker for SnapshotTransfer {
                      least {}",
                     Name(member),
                     Span(idle),
-                    Span(least)
+                    Span(min_wait)
                 );
                 Violation::of(Invariant::Efficiency, what)
             }
@@ -145,15 +148,15 @@ impl Checker for SnapshotTransfer {
             Message::SnapshotRefused { .. } | Message::AppendAccepted { .. } => None,
             _ => return Ok(()),
         };
-        if let Some(last) = self.last_parts.get_mut(&member) {
-            last.unanswered = 0;
-            last.is_kept |= end == Some(last.part.end);
+        if let Some(last) = self.last_chunks.get_mut(&member) {
+            last.ignored = 0;
+            last.is_acknowledged |= end == Some(last.id.end);
         }
         Ok(())
     }
 }
 
-fn part(input: &Input) -> Option<(&Envelope, OutgoingId, &Chunk)> {
+fn received_chunk(input: &Input) -> Option<(&Envelope, OutgoingId, &Chunk)> {
     let Input::Receive(envelope) = input else { return None };
     match &envelope.message {
         Message::Snapshot { outgoing, chunk } => Some((envelope, *outgoing, chunk)),

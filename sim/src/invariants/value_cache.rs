@@ -17,7 +17,7 @@ const MAX_POINT_READ: usize = 16;
 /// The bytes that encode a key's tag and length, at most.
 const KEY_OVERHEAD: u64 = 3;
 /// The smallest key-value in a response.
-const MIN_PAIR_BYTES: usize = 10;
+const MIN_KV_BYTES: usize = 10;
 /// An admission has the budget to visit every record of a store up to this size.
 const SMALL_STORE: u64 = 12_000;
 
@@ -38,7 +38,7 @@ impl Checker for ValueCache {
     ) -> Check {
         let SlowRead { number, preloaded, largest_load: (loaded, piece), .. } = *read;
         let eager = values::eager_bytes(cluster, member).unwrap_or(u64::MAX);
-        let max = (piece / MIN_PAIR_BYTES).max(1);
+        let max = (piece / MIN_KV_BYTES).max(1);
         let what = if is_range_with_values(&read.request) && preloaded as u64 > eager {
             format!("{preloaded} bytes before it responded; expected at most {eager}")
         } else if loaded > max {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_core::member::{Input, Round};
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::types::RequestId;
 
 use crate::base::violation::{Invariant, Violation};
@@ -37,7 +37,9 @@ impl Checker for Wakeups {
         let woken = self.woken.remove(&member);
         // Lease responses are exempt: they may have waited for a leader change, which ends without
         // a wakeup.
-        let reads = |(_, answer): &&(RequestId, Answer)| matches!(answer, Answer::Readable);
+        let reads = |(_, response): &&(RequestId, RequestOutcome)| {
+            matches!(response, RequestOutcome::Readable)
+        };
         match round.answers.iter().find(reads).filter(|_| only_applied && !woken) {
             None => Ok(()),
             Some((id, _)) => {

@@ -82,13 +82,13 @@ pub fn problems(plan: &Plan) -> Vec<Problem> {
         let valid = unique.and_then(|()| check_fault(fault, settings));
         add(Line::Fault(index), [Ok(()), check_start(start, settings), valid]);
     }
-    let (mut numbers, mut thought) = (BTreeSet::new(), BTreeMap::<u8, Micros>::new());
+    let (mut numbers, mut earliest_starts) = (BTreeSet::new(), BTreeMap::<u8, Micros>::new());
     for (index, op) in plan.ops.iter().enumerate() {
         let last = settings.clients.saturating_sub(1);
         let exists = require!(u64::from(op.client) <= last, "the clients are 0 to {last}");
         let unique = require!(numbers.insert(op.number), "another operation has this number");
         // Each think time starts at the client's previous response.
-        let earliest = thought.entry(op.client).or_default();
+        let earliest = earliest_starts.entry(op.client).or_default();
         *earliest = earliest.saturating_add(op.think);
         let valid = unique.and_then(|()| check_op(op, settings));
         add(Line::Op(index), [exists, check_start(*earliest, settings), valid]);

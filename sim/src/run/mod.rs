@@ -127,7 +127,7 @@ pub fn simulate_cluster(
         // Staying on this thread reuses the memory of the previous run.
         Engine::Raw => panics::catch(body),
         // madsim has thread-local state, which must not leak into the next run.
-        Engine::Madsim => thread::spawn(watchdog::elsewhere(|| panics::catch(body)))
+        Engine::Madsim => thread::spawn(watchdog::share_step_counter(|| panics::catch(body)))
             .join()
             .expect("the thread catches its panics"),
     };

@@ -16,8 +16,8 @@ impl Outcome {
     /// Explains the violation, if what the clients saw shows it.
     #[must_use]
     pub fn explanation(&self, plan: &Plan) -> Option<Explanation<AnyFinding>> {
-        let broken = self.verdict.as_ref().err()?.invariant;
-        history::explain(self.history.as_ref()?, plan, broken)
+        let violated = self.verdict.as_ref().err()?.invariant;
+        history::explain(self.history.as_ref()?, plan, violated)
     }
 }
 

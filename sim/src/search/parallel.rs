@@ -44,7 +44,7 @@ mod tests {
     use super::in_order;
 
     #[test]
-    fn whoever_is_early_waits_for_those_before_it() {
+    fn results_arrive_in_item_order() {
         // Items 0 and 1 wait for each other, so they must run concurrently.
         let both = Barrier::new(2);
         let work = |item: &usize| {

@@ -35,8 +35,8 @@ impl fmt::Display for Bad {
             Self::Fails(violation) => write!(f, "fails: {violation}"),
             Self::Stale(missed) => {
                 f.write_str("is stale:")?;
-                missed.iter().try_for_each(|(what, least, count)| {
-                    write!(f, " {} is {count}, expected at least {least};", what.name())
+                missed.iter().try_for_each(|(what, min, count)| {
+                    write!(f, " {} is {count}, expected at least {min};", what.name())
                 })
             }
             Self::Blind(Broken { bug, invariant }, found) => {

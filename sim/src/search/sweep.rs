@@ -123,13 +123,13 @@ impl Sweep {
         }
     }
 
-    /// Runs the seeds, calling `each` after every run.
-    pub fn run(&self, each: impl Fn() + Sync) -> Tally {
+    /// Runs the seeds, calling `on_run` after every run.
+    pub fn run(&self, on_run: impl Fn() + Sync) -> Tally {
         let next = AtomicU64::new(self.seeds.start);
         let total = Mutex::new(Tally::default());
         thread::scope(|scope| {
             for _ in 0..self.threads.max(1) {
-                scope.spawn(|| self.work(&next, &total, &each));
+                scope.spawn(|| self.work(&next, &total, &on_run));
             }
         });
         let mut tally = total.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -138,7 +138,7 @@ impl Sweep {
     }
 
     /// Claims seeds in ascending order, so that no seed below a failing one is skipped.
-    fn work(&self, next: &AtomicU64, total: &Mutex<Tally>, each: &(impl Fn() + Sync)) {
+    fn work(&self, next: &AtomicU64, total: &Mutex<Tally>, on_run: &(impl Fn() + Sync)) {
         loop {
             let failed = total.lock().unwrap_or_else(PoisonError::into_inner).failures.len();
             let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -147,7 +147,7 @@ impl Sweep {
             }
             let one = self.run_one(seed);
             total.lock().unwrap_or_else(PoisonError::into_inner).merge(one);
-            each();
+            on_run();
         }
     }
 

@@ -9,13 +9,13 @@ use crate::cluster::Cluster;
 use crate::cluster::timeline::Phase;
 
 /// On average, one in this many client calls is accompanied by an alarm request.
-const EVERY: u64 = 300;
+const ALARM_ONE_IN: u64 = 300;
 
 /// Occasionally raises an alarm alongside client call `number`.
 pub fn raise_alarm_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     let fate = cluster.fate("alarm").of(u64::from(number));
     let is_due = cluster.plan.settings.manual_alarms && cluster.timeline.phase == Phase::Safety;
-    if !is_due || fate.below(EVERY) > 0 {
+    if !is_due || fate.below(ALARM_ONE_IN) > 0 {
         return;
     }
     let request = AlarmRequest {

@@ -11,22 +11,22 @@ use crate::cluster::router::CallOrigin;
 use crate::plan::types;
 
 /// On average, one in this many client calls is accompanied by a query.
-const EVERY: u64 = 8;
+const QUERY_ONE_IN: u64 = 8;
 /// The number of user and role names to query. Some may not exist.
 const NAMES: u64 = 5;
 pub const ROOT: &str = "root";
 
 /// Occasionally queries users or roles alongside client call `number`.
-pub fn look_at_roles_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
+pub fn query_auth_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     if !cluster.plan.settings.auth {
         return;
     }
     let fate = cluster.fate("roles").of(u64::from(number));
-    if fate.below(EVERY) > 0 {
+    if fate.below(QUERY_ONE_IN) > 0 {
         return;
     }
-    let (asker, request) = draw(fate);
-    let credentials = Credentials::Certificate(Arc::from(asker));
+    let (requester, request) = draw(fate);
+    let credentials = Credentials::Certificate(Arc::from(requester));
     let caller = Caller::Client { needs_leader: false, credentials };
     cluster.submit(member, CallOrigin::Roles(number), Call { caller, request });
 }
@@ -40,7 +40,7 @@ pub fn auth_query(cluster: &Cluster, number: u32) -> (String, Request) {
 fn draw(fate: Fate) -> (String, Request) {
     let name = |what: &str| types::Name::Number(fate.named(what).below(NAMES) as u8);
     let user = name("user").user();
-    let asker = if fate.named("asker").below(2) == 0 { ROOT.to_owned() } else { user.clone() };
+    let requester = if fate.named("asker").below(2) == 0 { ROOT.to_owned() } else { user.clone() };
     let role = if fate.named("root").below(8) == 0 { ROOT.to_owned() } else { name("role").role() };
     let request = match fate.named("what").below(9) {
         0 => Request::AuthStatus,
@@ -55,5 +55,5 @@ fn draw(fate: Fate) -> (String, Request) {
         6 => Request::Permit(Method::Defragment),
         _ => Request::Role(role),
     };
-    (asker, request)
+    (requester, request)
 }

@@ -16,10 +16,10 @@ pub mod tokens;
 pub mod v2;
 
 use quorate_core::api::etcdserverpb::WatchResponse;
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::router::{Call, Caller, Request, Route};
 use quorate_core::types::{NodeId, RequestId};
-use quorate_core::watch::{Ending, StreamId};
+use quorate_core::watch::{CloseReason, StreamId};
 
 use self::clients::{Clients, identity, range_streams};
 use self::locks::LockCalls;
@@ -45,9 +45,9 @@ impl Workloads {
     /// Creates the workloads and schedules their first requests.
     pub fn start(cluster: &mut Cluster) -> Self {
         let (mut clients, mut locks) = (Clients::new(&cluster.plan), LockCalls::default());
-        clients.open_clients(cluster);
-        locks.clients.open_lock_clients(cluster);
-        locks.observers.open_election_observers(cluster);
+        clients.start_clients(cluster);
+        locks.clients.start(cluster);
+        locks.observers.start(cluster);
         Self { clients, locks, slow_reads: SlowReads::default(), downgrades: 0 }
     }
 
@@ -61,40 +61,41 @@ impl Workloads {
     ) -> Option<usize> {
         let (member, request, credentials) = self.clients.call(client, number)?;
         // A client that wants to move leadership finds the leader first.
-        let moves = matches!(request, Request::MoveLeader(_));
-        let member = cluster.leader().filter(|_| moves).unwrap_or(member);
-        let asks = matches!(&request, Request::Range(range) if !range.serializable);
-        let request = range_streams::perhaps_streamed(cluster, number, request);
+        let is_transfer = matches!(request, Request::MoveLeader(_));
+        let member = cluster.leader().filter(|_| is_transfer).unwrap_or(member);
+        let is_linearizable_range =
+            matches!(&request, Request::Range(range) if !range.serializable);
+        let request = range_streams::vary_request(cluster, number, request);
         let boot = cluster.hosts[member].boot();
         let origin = CallOrigin::Client(client, number);
         let caller = Caller::Client { needs_leader: false, credentials };
         cluster.report(checker.on_client_request(cluster, member, number, &request));
-        tokens::log_in_meanwhile(cluster, number, &request);
+        tokens::race_password_change(cluster, number, &request);
         if cluster.submit(member, origin, Call { caller, request }) {
             self.clients.connected(client, member, boot.unwrap_or_default());
             if cluster.plan.settings.background_requests {
                 operator::observe_sometimes(cluster, member, number);
-                range_probes::read_fields_sometimes(cluster, checker, member, number);
+                range_probes::probe_sometimes(cluster, checker, member, number);
                 v2::use_v2_sometimes(cluster, member, number);
             }
             if cluster.plan.settings.invalid_requests {
                 invalid::send_sometimes(cluster, member, number);
-                auth_queries::look_at_roles_sometimes(cluster, member, number);
+                auth_queries::query_auth_sometimes(cluster, member, number);
                 alarms::raise_alarm_sometimes(cluster, member, number);
             }
         } else {
             self.clients.reply(cluster, origin, Reply::NoMember);
         }
         self.slow_reads.start_sometimes(cluster, number);
-        asks.then_some(member)
+        is_linearizable_range.then_some(member)
     }
 
     /// Sends a downgrade request if the next one is due.
     fn downgrade_if_due(&mut self, cluster: &mut Cluster, member: usize) {
-        let turn = cluster.now / cluster.plan.settings.downgrade_interval;
-        if cluster.timeline.phase == Phase::Safety && turn > self.downgrades {
-            self.downgrades = turn;
-            operator::ask_for_downgrade(cluster, member, turn);
+        let interval = cluster.now / cluster.plan.settings.downgrade_interval;
+        if cluster.timeline.phase == Phase::Safety && interval > self.downgrades {
+            self.downgrades = interval;
+            operator::request_downgrade(cluster, member, interval);
         }
     }
 }
@@ -115,7 +116,7 @@ impl Callers for Workloads {
         if let CallOrigin::Client(client, number) = origin {
             self.clients.respond_to_client(cluster, checker, member, (client, number), result);
         } else if let CallOrigin::Stream(client, stream) = origin {
-            self.clients.streams.stream_opened(
+            self.clients.streams.on_open_response(
                 cluster,
                 &mut self.clients.list,
                 member,
@@ -123,7 +124,7 @@ impl Callers for Workloads {
                 &result,
             );
         } else if let CallOrigin::Lock(call, _) = origin {
-            self.locks.lock_answered(cluster, call, result);
+            self.locks.on_call_result(cluster, call, result);
         } else if let CallOrigin::NewToken(number) = origin {
             tokens::report_rejected_token(
                 cluster,
@@ -151,7 +152,7 @@ impl Callers for Workloads {
     }
 
     fn admit_lock_call(&mut self, cluster: &mut Cluster, id: u64) -> bool {
-        self.locks.lock_admitted(cluster, id)
+        self.locks.on_admitted(cluster, id)
     }
 
     fn on_keep_alive(
@@ -159,9 +160,9 @@ impl Callers for Workloads {
         cluster: &mut Cluster,
         member: usize,
         id: RequestId,
-        answer: &Answer,
+        response: &RequestOutcome,
     ) -> bool {
-        self.clients.keepers.answer_keeper(cluster, &mut self.clients.record, member, id, answer)
+        self.clients.keepers.on_response(cluster, &mut self.clients.record, member, id, response)
     }
 
     fn on_watch_response(
@@ -172,28 +173,28 @@ impl Callers for Workloads {
         stream: StreamId,
         message: (WatchResponse, usize),
     ) {
-        if !self.locks.lock_watched(cluster, stream, &message.0, message.1) {
-            self.clients.streams.put_into_stream(cluster, checker, member, stream, message);
+        if !self.locks.on_watch_response(cluster, stream, &message.0, message.1) {
+            self.clients.streams.deliver(cluster, checker, member, stream, message);
         }
     }
 
-    fn on_watch_end(&mut self, cluster: &mut Cluster, stream: StreamId, ending: Ending) {
-        if !self.locks.lock_unwatched(cluster, stream, ending) {
+    fn on_watch_end(&mut self, cluster: &mut Cluster, stream: StreamId, ending: CloseReason) {
+        if !self.locks.on_watch_end(cluster, stream, ending) {
             self.clients.streams.end_stream(cluster, stream, ending.reason());
         }
     }
 
     fn on_crash(&mut self, cluster: &mut Cluster, member: usize, lost: &[CallOrigin]) {
-        self.clients.streams.break_streams(cluster, member);
-        self.clients.keepers.break_keepers(cluster, &mut self.clients.record, member);
-        self.locks.break_locks(cluster, member);
+        self.clients.streams.disconnect_member(cluster, member);
+        self.clients.keepers.disconnect_member(cluster, &mut self.clients.record, member);
+        self.locks.disconnect_member(cluster, member);
         for origin in lost {
             self.clients.reply(cluster, *origin, Reply::Lost);
         }
     }
 
     fn on_retired(&mut self, member: usize) {
-        self.clients.give_up_member(member);
+        self.clients.stop_probing_member(member);
     }
 
     fn on_learner_tick(&mut self, cluster: &mut Cluster, member: usize) {
@@ -205,7 +206,7 @@ impl Callers for Workloads {
     }
 
     fn on_timeout_now(&mut self, cluster: &mut Cluster, to: NodeId) {
-        operator::ask_next_leader(cluster, to);
+        operator::query_transfer_target(cluster, to);
     }
 }
 

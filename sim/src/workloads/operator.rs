@@ -15,11 +15,11 @@ use crate::cluster::host::Running;
 use crate::cluster::router::CallOrigin;
 
 /// On average, about one in this many client calls is accompanied by an operator request.
-const EVERY: u64 = 12;
+const REQUEST_ONE_IN: u64 = 12;
 
 /// Queries a lease on the target of a leadership transfer, so that the forwarded request reaches a
 /// leader that has already stepped down.
-pub fn ask_next_leader(cluster: &mut Cluster, to: NodeId) {
+pub fn query_transfer_target(cluster: &mut Cluster, to: NodeId) {
     let member = index_of(to);
     if cluster.ledger.oldest_lease_request(to, cluster.hosts[member].boots).is_some() {
         return;
@@ -33,13 +33,13 @@ pub fn observe_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     let fate = cluster.fate("observer").of(u64::from(number));
     let client = Caller::Client {
         needs_leader: fate.named("leader").below(2) == 0,
-        credentials: identity::credentials_of_root(cluster),
+        credentials: identity::root_credentials(cluster),
     };
     let health = |serializable| {
         let key = "health".into();
         Request::Range(RangeRequest { key, serializable, limit: 1, ..Default::default() })
     };
-    let (caller, request) = match fate.below(8 * EVERY) {
+    let (caller, request) = match fate.below(8 * REQUEST_ONE_IN) {
         0 => (client, Request::Status),
         1 => (client, Request::Hash),
         2 => (client, Request::HashKv(hashed_revision(cluster, member, fate))),
@@ -65,7 +65,7 @@ pub fn send(cluster: &mut Cluster, member: usize, request: Request) {
 
 /// Builds a call with root's credentials.
 pub fn root_call(cluster: &Cluster, request: Request) -> Call {
-    let credentials = identity::credentials_of_root(cluster);
+    let credentials = identity::root_credentials(cluster);
     Call { caller: Caller::Client { needs_leader: false, credentials }, request }
 }
 
@@ -88,32 +88,27 @@ fn hashed_revision(cluster: &Cluster, member: usize, fate: Fate) -> i64 {
     if back < 6 { 0 } else { (newest - back).max(0) }
 }
 
-pub fn ask_for_downgrade(cluster: &mut Cluster, member: usize, turn: u64) {
+pub fn request_downgrade(cluster: &mut Cluster, member: usize, interval: u64) {
     let Some(store) = cluster.hosts[member].store() else { return };
     let previous = store.version().release.previous();
     let previous = previous.map_or_else(String::new, |release| {
-        if turn.is_multiple_of(2) { release.whole() } else { release.to_string() }
+        if interval.is_multiple_of(2) { release.to_semver() } else { release.to_string() }
     });
-    let (action, version) = match cluster.fate("downgrade").of(turn).below(8) {
+    let (action, version) = match cluster.fate("downgrade").of(interval).below(8) {
         0..=3 => (DowngradeAction::Enable, previous),
         4 => (DowngradeAction::Validate, previous),
         5 => (DowngradeAction::Enable, "3.1".to_owned()),
         _ => (DowngradeAction::Cancel, String::new()),
     };
     if cluster.plan.settings.duplicate_downgrades
-        && cluster.fate("downgrade twice").of(turn).below(4) == 0
+        && cluster.fate("downgrade twice").of(interval).below(4) == 0
     {
-        call_about_downgrade(cluster, member, action, version.clone());
+        send_downgrade(cluster, member, action, version.clone());
     }
-    call_about_downgrade(cluster, member, action, version);
+    send_downgrade(cluster, member, action, version);
 }
 
-fn call_about_downgrade(
-    cluster: &mut Cluster,
-    member: usize,
-    action: DowngradeAction,
-    version: String,
-) {
+fn send_downgrade(cluster: &mut Cluster, member: usize, action: DowngradeAction, version: String) {
     let request = Request::Downgrade(DowngradeRequest { action: action.into(), version });
     send(cluster, member, request);
 }
@@ -122,6 +117,6 @@ fn call_about_downgrade(
 pub fn cancel_downgrade(cluster: &mut Cluster, member: usize) {
     let store = cluster.hosts[member].store();
     if store.is_some_and(|store| store.version().target.is_some()) {
-        call_about_downgrade(cluster, member, DowngradeAction::Cancel, String::new());
+        send_downgrade(cluster, member, DowngradeAction::Cancel, String::new());
     }
 }

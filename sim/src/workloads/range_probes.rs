@@ -19,7 +19,7 @@ use crate::cluster::router::CallOrigin;
 const KEYS: u64 = 12;
 
 /// Occasionally sends a range probe alongside client call `number`.
-pub fn read_fields_sometimes(
+pub fn probe_sometimes(
     cluster: &mut Cluster,
     checker: &mut dyn Checker,
     member: usize,

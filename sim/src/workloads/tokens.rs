@@ -18,7 +18,7 @@ use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
 
 /// The first token number for Authenticate calls that no planned client makes.
-const LOG_INS: u32 = 100_000_000;
+const EXTRA_TOKEN_BASE: u32 = 100_000_000;
 
 /// After a successful Authenticate, reads with the new token from all other members.
 pub fn use_new_token(cluster: &mut Cluster, member: usize, call: ClientCall<'_>, reply: &Reply) {
@@ -42,13 +42,13 @@ pub fn use_new_token(cluster: &mut Cluster, member: usize, call: ClientCall<'_>,
 
 /// Authenticates a user on each member while that user's password is being changed. In either log
 /// order, the old password must stop being valid (AU-18).
-pub fn log_in_meanwhile(cluster: &mut Cluster, number: u32, request: &Request) {
+pub fn race_password_change(cluster: &mut Cluster, number: u32, request: &Request) {
     let Request::Auth(AuthCommand { change: Some(Change::UserChangePassword(change)) }) = request
     else {
         return;
     };
     for member in 0..cluster.hosts.len() {
-        let token = Some(token(LOG_INS + number * 16 + member as u32));
+        let token = Some(token(EXTRA_TOKEN_BASE + number * 16 + member as u32));
         let request = Request::LogIn { user: change.name.clone(), token };
         let caller = Caller::Client { needs_leader: false, credentials: Credentials::None };
         cluster.submit(member, CallOrigin::NewToken(number), Call { caller, request });
@@ -66,15 +66,16 @@ pub fn report_rejected_token(
     result: &CallResult,
 ) {
     if matches!(result, Err(Failure::Refused(Refusal::InvalidToken)))
-        && let Some(login) = cluster.hosts[member].running().and_then(|it| it.tokens.find(token))
+        && let Some(login) =
+            cluster.hosts[member].running().and_then(|it| it.tokens.authenticate(token))
     {
         cluster.report(checker.on_token_rejected(cluster, member, number, &login));
     }
 }
 
 /// Reads with a JWT as soon as Authenticate has returned it.
-pub fn use_signed_token(cluster: &mut Cluster, member: usize, told: &CallResult) {
-    let Ok(Response::LoggedIn(_, login)) = told else { return };
+pub fn use_signed_token(cluster: &mut Cluster, member: usize, result: &CallResult) {
+    let Ok(Response::LoggedIn(_, login)) = result else { return };
     let number = login.user.strip_prefix('u').and_then(|number| number.parse().ok());
     let (Some(number), Some(revision)) = (number, login.revision) else {
         panic!("nobody has asked to be {login:?}")

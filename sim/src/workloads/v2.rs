@@ -11,14 +11,14 @@ use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, v2_expiry};
 
 /// On average, one in this many client calls is accompanied by a v2 request.
-const EVERY: u64 = 3;
+const REQUEST_ONE_IN: u64 = 3;
 /// Some keys expire at multiples of this interval.
-const COARSE: i64 = 500;
+const EXPIRY_GRID_MS: i64 = 500;
 
 /// Occasionally sends a v2 write, read or wait alongside client call `number`.
 pub fn use_v2_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     let fate = cluster.fate("v2").of(u64::from(number));
-    if !cluster.plan.settings.v2_requests || fate.below(EVERY) > 0 {
+    if !cluster.plan.settings.v2_requests || fate.below(REQUEST_ONE_IN) > 0 {
         return;
     }
     let (now, index) = (v2_expiry::v2_clock(cluster, member), cluster.ledger.v2_index);
@@ -60,7 +60,7 @@ pub fn draw_wait(fate: Fate, newest: u64) -> V2Wait {
 }
 
 fn draw_change(fate: Fate, now: i64, newest: u64) -> Change {
-    let one_in = |name: &str, many| fate.named(name).below(many) == 0;
+    let one_in = |name: &str, odds| fate.named(name).below(odds) == 0;
     let previous_index = if one_in("previous index", 8) {
         newest.saturating_sub(fate.named("back").below(4))
     } else {
@@ -75,9 +75,13 @@ fn draw_change(fate: Fate, now: i64, newest: u64) -> Change {
         let (dir, recursive) = (one_in("dir", 3), one_in("recursive", 2));
         return Change::Delete(V2Delete { dir, recursive, previous_value, previous_index });
     }
-    let lives = (fate.named("ttl").below(300) * TICK / MILLI).cast_signed();
+    let ttl_ms = (fate.named("ttl").below(300) * TICK / MILLI).cast_signed();
     // Rounding makes some keys expire together, and some get the same expiration again.
-    let end = if one_in("full", 2) { (now + lives) / COARSE * COARSE } else { now + lives };
+    let expires_at = if one_in("full", 2) {
+        (now + ttl_ms) / EXPIRY_GRID_MS * EXPIRY_GRID_MS
+    } else {
+        now + ttl_ms
+    };
     let dir = one_in("dir", 8);
     let put = V2Put {
         value: if dir { String::new() } else { fate.named("value").below(4).to_string() },
@@ -85,7 +89,7 @@ fn draw_change(fate: Fate, now: i64, newest: u64) -> Change {
         exists: one_in("exists", 3).then(|| one_in("must", 2)),
         previous_value,
         previous_index,
-        expiration: one_in("ends", 2).then_some(end),
+        expiration: one_in("ends", 2).then_some(expires_at),
         refresh: one_in("refresh", 8),
     };
     if one_in("append", 6) { Change::Append(put) } else { Change::Put(put) }

@@ -17,7 +17,7 @@ fn hash(engine: Engine, seeds: std::ops::Range<u64>, threads: usize) -> u64 {
 }
 
 #[test]
-fn a_run_repeats_itself_within_a_process() {
+fn runs_are_deterministic_within_a_process() {
     for engine in Engine::ALL {
         assert_eq!(hash(engine, 1..21, 1), hash(engine, 1..21, 3), "{engine}");
         assert_ne!(hash(engine, 1..2, 1), hash(engine, 2..3, 1), "{engine}: seeds differ");
@@ -25,7 +25,7 @@ fn a_run_repeats_itself_within_a_process() {
 }
 
 #[test]
-fn a_run_repeats_itself_in_another_process() {
+fn runs_are_deterministic_across_processes() {
     let binary = env!("CARGO_BIN_EXE_quorate-sim");
     let output = Command::new(binary).args(["hash", "--seeds", "1..21"]).output();
     let output = String::from_utf8(output.unwrap().stdout).unwrap();
@@ -36,7 +36,7 @@ fn a_run_repeats_itself_in_another_process() {
 }
 
 #[test]
-fn reading_along_changes_nothing() {
+fn recording_a_trace_does_not_change_the_run() {
     for engine in Engine::ALL {
         let silent = simulate(Plan::draw(3), engine, None, None);
         // The recorder that the HTML report uses.

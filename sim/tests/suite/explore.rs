@@ -16,7 +16,7 @@ fn budget(runs: u64) -> Budget {
 }
 
 /// Runs a batch of plans, and returns whether they added coverage.
-fn gets_further(search: &mut Search, runs: u64, threads: usize) -> bool {
+fn adds_coverage(search: &mut Search, runs: u64, threads: usize) -> bool {
     let (reached, before) = (search.corpus().reached(), search.runs());
     let found = search.run(budget(runs), threads, &|| {});
     assert!(found.is_none() && search.runs() == before + runs, "{found:?}");
@@ -28,13 +28,13 @@ fn next_plans(search: &mut Search) -> Vec<Plan> {
 }
 
 #[test]
-fn a_seed_decides_a_search_that_varies_plans_once_it_is_stuck() {
+fn search_is_deterministic_and_mutates_plans_once_coverage_stalls() {
     let is_varied = |plan: &Plan| *plan != Plan::busy(plan.settings.seed);
     let next = |seed, threads| {
         let mut search = Search::new(seed, None);
-        assert!(gets_further(&mut search, 8, threads));
+        assert!(adds_coverage(&mut search, 8, threads));
         assert!(!next_plans(&mut search).iter().any(is_varied));
-        while gets_further(&mut search, 1, threads) {}
+        while adds_coverage(&mut search, 1, threads) {}
         let plans = next_plans(&mut search);
         assert!(plans.iter().any(is_varied));
         (search.corpus().reached(), plans)
@@ -44,7 +44,7 @@ fn a_seed_decides_a_search_that_varies_plans_once_it_is_stuck() {
 }
 
 #[test]
-fn varied_plans_read_back_from_their_text() {
+fn mutated_plans_round_trip_through_text() {
     let mut random = Random::new(1);
     let mut plan = Plan::draw(1);
     for seed in 1000..1500 {
@@ -67,7 +67,7 @@ fn a_plan_that_was_run_is_not_chosen_before_a_new_one() {
 }
 
 #[test]
-fn plans_are_not_chosen_for_their_many_faults() {
+fn selection_does_not_favor_plans_with_many_faults() {
     let faults = |plan: Plan| plan.faults.len();
     let drawn = (0..1000).map(Plan::dense).map(faults).sum::<usize>() / 1000;
     let mut choice = Choice::default();
@@ -77,7 +77,7 @@ fn plans_are_not_chosen_for_their_many_faults() {
 }
 
 #[test]
-fn rare_things_come_together_in_dense_plans() {
+fn dense_plans_combine_rare_features() {
     let has_all = |Plan { settings, .. }: &Plan| {
         settings.auth && settings.spare_machines > 0 && settings.backups
     };
@@ -90,12 +90,12 @@ fn rare_things_come_together_in_dense_plans() {
 }
 
 #[test]
-fn fewer_calls_are_answered_among_the_faults_of_dense_plans_than_in_busy_ones() {
+fn busy_plans_complete_more_calls_than_dense_plans() {
     let percent_answered = |draw: fn(u64) -> Plan| {
         let each = (0..20).map(|seed| {
             let Outcome { verdict, counters, .. } = simulate(draw(seed), Engine::Raw, None, None);
             assert_eq!(verdict, Ok(()), "seed {seed}");
-            100 * counters.get(Counter::Answered) / counters.get(Counter::Calls)
+            100 * counters.get(Counter::Responses) / counters.get(Counter::Calls)
         });
         each.sum::<u64>() / 20
     };

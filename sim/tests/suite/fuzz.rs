@@ -48,7 +48,7 @@ fn fuzz_plans() {
     Fuzz::new("plans").seeds(seeds).words(WORDS).memory(1000).tried(5000).run(|text| {
         match String::from_utf8_lossy(text).parse::<Plan>() {
             Ok(plan) => assert_eq!(plan.text(Format::V2).parse(), Ok(plan)),
-            Err(refusal) => assert!(!refusal.to_string().is_empty()),
+            Err(error) => assert!(!error.to_string().is_empty()),
         }
     });
 }

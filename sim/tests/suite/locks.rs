@@ -9,7 +9,7 @@ use quorate_sim::run::{Engine, simulate};
 const PLAN: &str = include_str!("../../../traces/seen/a_lock_without_fencing.plan");
 
 #[test]
-fn a_paused_holder_writes_unless_he_is_fenced() {
+fn a_paused_holder_writes_unless_it_is_fenced() {
     let plan: Plan = PLAN.parse().expect("a plan");
     let outcome = simulate(plan.clone(), Engine::Raw, None, None);
     let violation = outcome.verdict.as_ref().expect_err("a lost lock was written under");
@@ -24,7 +24,7 @@ fn a_paused_holder_writes_unless_he_is_fenced() {
 }
 
 #[test]
-fn locks_have_one_holder_whatever_goes_wrong() {
+fn locks_have_one_holder_under_faults() {
     let mut counters = Counters::default();
     for seed in 1..151 {
         let plan = Plan::draw(seed).with_lock_clients();

@@ -11,7 +11,7 @@ fn two_hundred_seeds_hold_on_madsim() {
     assert!(Engine::Madsim.is_built(), "the madsim engine is missing: {NO_MADSIM}");
     let tally = Sweep::new(1..201, Engine::Madsim).run(|| {});
     assert_all_held(&tally);
-    for counter in [Counter::Elections, Counter::Truncations, Counter::Restarts, Counter::Answered]
+    for counter in [Counter::Elections, Counter::Truncations, Counter::Restarts, Counter::Responses]
     {
         assert!(tally.counters.get(counter) > 0, "no {} in 200 runs", counter.name());
     }

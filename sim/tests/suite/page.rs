@@ -16,9 +16,9 @@ fn page(seed: u64, engine: Engine) -> (String, Outcome) {
     let recorder = Recorder::default();
     let plan = Plan::draw(seed);
     let mut outcome = simulate(plan.clone(), engine, None, Some(recorder.reader(None)));
-    let what = "operation 2 was invoked after operation 1 (put \"</script>\") had returned";
-    let what = what.to_owned();
-    outcome.verdict = Err(Violation::new(Invariant::Linearizability, what));
+    let message = "operation 2 was invoked after operation 1 (put \"</script>\") had returned";
+    let message = message.to_owned();
+    outcome.verdict = Err(Violation::new(Invariant::Linearizability, message));
     (recorder.page(&plan, ORIGIN, &outcome), outcome)
 }
 
@@ -30,7 +30,7 @@ fn story(page: &str) -> Value {
 }
 
 #[test]
-fn it_holds_every_event_every_operation_and_the_verdict() {
+fn page_has_every_event_every_operation_and_the_verdict() {
     for engine in Engine::ALL {
         let (page, outcome) = page(3, engine);
         let story = story(&page);
@@ -45,7 +45,7 @@ fn it_holds_every_event_every_operation_and_the_verdict() {
 }
 
 #[test]
-fn its_roles_and_faults_are_those_of_the_run() {
+fn page_roles_and_faults_match_the_run() {
     let (page, outcome) = page(5, Engine::Raw);
     let story = story(&page);
     let spans = story["spans"].as_array().expect("a list");
@@ -62,7 +62,7 @@ fn its_roles_and_faults_are_those_of_the_run() {
 }
 
 #[test]
-fn it_needs_nothing_else_and_its_elements_end() {
+fn page_is_self_contained_and_well_formed() {
     let (page, _) = page(3, Engine::Raw);
     for foreign in ["http:", "https:", " src=", " href=", "@import", "url(", "import("] {
         assert!(!page.contains(foreign), "{foreign}");
@@ -80,7 +80,7 @@ fn it_needs_nothing_else_and_its_elements_end() {
 }
 
 #[test]
-fn the_stored_page_shows_the_plan_of_its_name() {
+fn stored_page_matches_its_regression_plan() {
     let traces = Path::new(env!("CARGO_MANIFEST_DIR")).join("../traces");
     let name = "a_cut_off_leader_serves_a_read";
     let read = |file: String| fs::read_to_string(traces.join(file)).expect("it is there");
@@ -90,8 +90,8 @@ fn the_stored_page_shows_the_plan_of_its_name() {
     let shown: Plan = story["plan"].as_str().expect("a text").parse().expect("a plan");
     let stored: Plan = read(format!("regressions/{name}.plan")).parse().expect("a plan");
     // Settings that were added since do not matter.
-    let tells = |plan: &Plan| (plan.settings.seed, plan.faults.clone(), plan.ops.clone());
-    assert_eq!(tells(&shown), tells(&stored));
+    let essentials = |plan: &Plan| (plan.settings.seed, plan.faults.clone(), plan.ops.clone());
+    assert_eq!(essentials(&shown), essentials(&stored));
     let broken = stored.expect.broken.expect("it names a bug").invariant;
     assert_eq!(story["verdict"]["invariant"], broken.name());
 }
@@ -101,8 +101,8 @@ fn tags(page: &str) -> Vec<String> {
     let mut tags = Vec::new();
     let mut rest = page;
     while let Some((_, inside)) = rest.split_once('<') {
-        if let Some(remark) = inside.strip_prefix("!--") {
-            rest = remark.split_once("-->").expect("the comment is closed").1;
+        if let Some(comment) = inside.strip_prefix("!--") {
+            rest = comment.split_once("-->").expect("the comment is closed").1;
             continue;
         }
         let (tag, after) = inside.split_once('>').expect("a tag ends");

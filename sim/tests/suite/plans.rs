@@ -36,10 +36,10 @@ fn five_lines_make_a_useful_plan() {
                  fault when leader commits nth 50 for 500ms power-loss it";
     let outcome = simulate(parse(3, lines).unwrap().plan, Engine::Raw, None, None);
     assert_eq!(outcome.verdict, Ok(()));
-    for (counter, least) in
-        [(Counter::Elections, 3), (Counter::Answered, 100), (Counter::WatchEvents, 20)]
+    for (counter, min) in
+        [(Counter::Elections, 3), (Counter::Responses, 100), (Counter::WatchEvents, 20)]
     {
-        assert!(outcome.counters.get(counter) >= least, "{}", outcome.counters);
+        assert!(outcome.counters.get(counter) >= min, "{}", outcome.counters);
     }
 }
 
@@ -55,7 +55,7 @@ fn omitted_settings_work_in_every_format() {
 }
 
 #[test]
-fn a_line_that_cannot_mean_what_it_says_is_an_error_in_format_3_and_a_warning_before() {
+fn an_invalid_line_is_an_error_in_format_3_and_a_warning_in_format_2() {
     for (lines, reason) in [
         ("fault at 1s for 1s crash 0", "member 0 does not exist"),
         ("fault at 1s for 1s cut drops 1>4", "member 4 does not exist"),
@@ -121,14 +121,14 @@ fn a_line_without_a_number_gets_one_that_is_free() {
 }
 
 #[test]
-fn remarks_and_empty_lines_are_free() {
+fn comments_and_blank_lines_are_ignored() {
     let plan = Plan::draw(1);
     let text = format!("\u{feff}{plan}").replace('\n', "\t # why\r\n\r\n");
     assert_eq!(text.parse::<Plan>(), Ok(plan));
 }
 
 #[test]
-fn without_its_last_fault_a_run_is_the_same_until_then() {
+fn removing_the_last_fault_leaves_earlier_events_unchanged() {
     for seed in 1..40 {
         let plan = Plan::draw(seed);
         let time = |when| if let Trigger::At(time) = when { Some(time) } else { None };
@@ -143,8 +143,8 @@ fn without_its_last_fault_a_run_is_the_same_until_then() {
 /// Returns the trace lines before the given time.
 fn lines(plan: Plan, before: u64) -> Vec<String> {
     let lines = Arc::new(Mutex::new(Vec::new()));
-    let kept = Arc::clone(&lines);
-    let reader = move |line: &str| kept.lock().expect("not poisoned").push(line.to_owned());
+    let sink = Arc::clone(&lines);
+    let reader = move |line: &str| sink.lock().expect("not poisoned").push(line.to_owned());
     let _ = simulate(plan, Engine::Raw, None, Some(Box::new(reader)));
     let lines = lines.lock().expect("not poisoned");
     let end = format!("{:>4}.{:06}", before / 1_000_000, before % 1_000_000);
@@ -187,7 +187,7 @@ fn every_form_of_every_request_reads_back() {
 fn simple_plans_pass_and_do_what_they_say() {
     for (lines, counter) in [
         ("fault at 3s for 1s members leader remove", Counter::MembersRemoved),
-        ("fault at 3s for 1s members 2 add", Counter::Answered),
+        ("fault at 3s for 1s members 2 add", Counter::Responses),
         ("fault when anyone compacts for 1s crash it", Counter::Crashes),
         ("op client 0 think 2s watch s2 k0..\nop client 0 pace s2 60s", Counter::WatchEvents),
         ("catchup-check on\nsnapshot-count 100\nsnapshot-catchup-entries 100", Counter::Races),

@@ -10,7 +10,7 @@ use quorate_sim::run::{Engine, simulate};
 use quorate_sim::search::sweep::Sweep;
 
 #[test]
-fn a_thousand_seeds_hold_and_leave_nothing_untried() {
+fn a_thousand_seeds_pass_and_cover_every_counter_and_field() {
     let tally = Sweep::new(1..1001, Engine::Raw).run(|| {});
     assert_all_held(&tally);
     let missing = tally.counters.missing();
@@ -22,26 +22,26 @@ fn a_thousand_seeds_hold_and_leave_nothing_untried() {
     assert!(unset.is_empty(), "no plan has set {}", unset.join(", "));
 }
 
-type Has = fn(&Plan) -> bool;
+type PlanFilter = fn(&Plan) -> bool;
 
 /// A nonzero counter proves little: a scenario could still be missed in nearly all runs that target
 /// it.
 #[test]
-fn plans_come_to_what_they_are_drawn_for() {
+fn plans_reach_their_target_scenarios() {
     let copies = |plan: &Plan| {
         let copy = plan.faults.iter().any(|fault| matches!(fault.what, FaultKind::OldCopy(_)));
         copy && plan.settings.spare_machines == 0
     };
-    let aims: [(Counter, Has, usize); 3] = [
-        (Counter::LogIns, |plan| plan.settings.auth, 10),
-        (Counter::CopiesBroughtBack, copies, 5),
-        (Counter::SnapshotsSpoilt, |plan| plan.settings.corrupt_chunk_every > 0, 5),
+    let targets: [(Counter, PlanFilter, usize); 3] = [
+        (Counter::Authentications, |plan| plan.settings.auth, 10),
+        (Counter::OldCopiesRestored, copies, 5),
+        (Counter::ChunksCorrupted, |plan| plan.settings.corrupt_chunk_every > 0, 5),
     ];
-    for (counter, has, least) in aims {
-        let plans = (1..).map(Plan::draw).filter(has).take(20);
+    for (counter, filter, min) in targets {
+        let plans = (1..).map(Plan::draw).filter(filter).take(20);
         let outcomes = plans.map(|plan| simulate(plan, Engine::Raw, None, None));
         let reached = outcomes.filter(|outcome| outcome.counters.get(counter) > 0).count();
-        assert!(reached >= least, "{}: in {reached} of 20 such runs", counter.name());
+        assert!(reached >= min, "{}: in {reached} of 20 such runs", counter.name());
     }
 }
 

@@ -38,7 +38,7 @@ fn a_plan_that_misses_its_counters_is_stale() {
 }
 
 #[test]
-fn what_a_plan_expects_is_part_of_its_text() {
+fn expectations_round_trip_through_text() {
     let expect = "expect at least 3 directory changes lost\n\
         expect bug read-without-quorum to break a member must start after any crash\n";
     let text = format!("{}{expect}", Plan::draw(1));

@@ -12,25 +12,25 @@ use quorate_sim::search::shrink::{Budget, Shrunk, Size, shrink, shrink_while};
 /// The time limit is generous, so that only the run count matters.
 const BUDGET: Budget = Budget { runs: 3_000, time: Duration::from_secs(600) };
 
-fn reaches(what: Counter) -> impl Fn(&Plan) -> Option<Outcome> {
+fn reaches(counter: Counter) -> impl Fn(&Plan) -> Option<Outcome> {
     move |plan| {
         let outcome = simulate(plan.clone(), Engine::Raw, None, None);
-        (outcome.verdict.is_ok() && outcome.counters.get(what) > 0).then_some(outcome)
+        (outcome.verdict.is_ok() && outcome.counters.get(counter) > 0).then_some(outcome)
     }
 }
 
 /// Shrinks a plan that reaches the counter. Asserts that few faults and operations remain, with
 /// their original numbers.
 #[track_caller]
-fn shrunk(what: Counter) -> Plan {
-    let mut keeps = reaches(what);
-    let before = smallest(&keeps);
-    let shrunk = shrink_while(before.clone(), Format::V3, BUDGET, &mut keeps, &mut |_, _| {});
+fn shrunk(counter: Counter) -> Plan {
+    let mut reproduces = reaches(counter);
+    let before = smallest(&reproduces);
+    let shrunk = shrink_while(before.clone(), Format::V3, BUDGET, &mut reproduces, &mut |_, _| {});
     let Shrunk { plan, complete, .. } = shrunk.expect("the plan reaches the counter").0;
     let size = Size::from(&plan);
-    assert!(complete, "{}: {size}", what.name());
-    assert!((1..=3).contains(&size.faults) && size.ops <= 20, "{}: {size}", what.name());
-    assert!(keeps(&plan).is_some(), "{}", what.name());
+    assert!(complete, "{}: {size}", counter.name());
+    assert!((1..=3).contains(&size.faults) && size.ops <= 20, "{}: {size}", counter.name());
+    assert!(reproduces(&plan).is_some(), "{}", counter.name());
     for fault in &plan.faults {
         assert!(before.faults.iter().any(|other| other.id == fault.id), "{fault}");
     }
@@ -43,12 +43,12 @@ fn shrunk(what: Counter) -> Plan {
 
 /// Among large plans, returns the matching one with the fewest operations. Plans with lock clients
 /// or v2 requests are excluded, because those run regardless of the remaining operations.
-fn smallest(keeps: &impl Fn(&Plan) -> Option<Outcome>) -> Plan {
+fn smallest(reproduces: &impl Fn(&Plan) -> Option<Outcome>) -> Plan {
     let mut plans: Vec<Plan> = (1..200).map(Plan::draw).collect();
     plans.retain(|plan| plan.settings.lock_clients == 0 && !plan.settings.v2_requests);
     plans.retain(|plan| plan.faults.len() > 6 && plan.ops.len() > 60);
     plans.sort_by_key(|plan| plan.ops.len());
-    plans.into_iter().find(|plan| keeps(plan).is_some()).expect("the sweep sees every counter")
+    plans.into_iter().find(|plan| reproduces(plan).is_some()).expect("the sweep sees every counter")
 }
 
 #[test]
@@ -58,18 +58,18 @@ fn a_rare_event_needs_few_faults_and_operations() {
 }
 
 #[test]
-fn shrinking_repeats_itself() {
+fn shrinking_is_deterministic() {
     assert_eq!(shrunk(Counter::Truncations), shrunk(Counter::Truncations));
 }
 
 #[test]
-fn shrinking_ends_with_its_budget_and_says_that_more_may_go() {
-    let keeps = |plan: &Plan| Some(simulate(plan.clone(), Engine::Raw, None, None));
+fn shrinking_stops_at_its_budget_and_reports_that_it_is_incomplete() {
+    let reproduces = |plan: &Plan| Some(simulate(plan.clone(), Engine::Raw, None, None));
     let few_runs = Budget { runs: 2, ..BUDGET };
     let no_time = Budget { time: Duration::ZERO, ..BUDGET };
     for (budget, runs) in [(few_runs, 2), (no_time, 0)] {
         let shrunk =
-            shrink_while(Plan::draw(1), Format::V3, budget, &mut { keeps }, &mut |_, _| {})
+            shrink_while(Plan::draw(1), Format::V3, budget, &mut { reproduces }, &mut |_, _| {})
                 .unwrap()
                 .0;
         assert_eq!((shrunk.runs, shrunk.complete), (runs, false));
@@ -88,12 +88,12 @@ fn every_candidate_is_a_plan_that_can_be_run() {
         plan.settings.members > 1 && plan.settings.undialable_member == plan.settings.members
     };
     let plan = (1..2000).map(Plan::draw).find(last_is_undialled).expect("seeds draw such plans");
-    let mut keeps = |candidate: &Plan| {
+    let mut reproduces = |candidate: &Plan| {
         let read = candidate.to_string().parse::<Plan>();
         assert_eq!(read.as_ref(), Ok(candidate));
         Some(simulate(candidate.clone(), Engine::Raw, None, None))
     };
-    let shrunk = shrink_while(plan, Format::V3, BUDGET, &mut keeps, &mut |_, _| {})
+    let shrunk = shrink_while(plan, Format::V3, BUDGET, &mut reproduces, &mut |_, _| {})
         .expect("every candidate matches")
         .0;
     assert_eq!(shrunk.plan.settings.members, 1);
@@ -103,9 +103,9 @@ fn every_candidate_is_a_plan_that_can_be_run() {
 fn only_the_settings_that_matter_remain() {
     let text = "quorate plan 3\nmembers 1\nclients 1\nduration 3s\nbackups on\nsmall-request-queues on\n\
                 range-step-keys 7\npeer-connections off\nfast-failover off\nvalue-cache-bytes 9";
-    let mut keeps = reaches(Counter::Backups);
+    let mut reproduces = reaches(Counter::Backups);
     let shrunk =
-        shrink_while(text.parse().unwrap(), Format::V3, BUDGET, &mut keeps, &mut |_, _| {});
+        shrink_while(text.parse().unwrap(), Format::V3, BUDGET, &mut reproduces, &mut |_, _| {});
     let text = shrunk.unwrap().0.plan.to_string();
     let keywords: Vec<_> = text.lines().skip(1).filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(keywords, ["members", "duration", "clients", "backups"]);

@@ -28,7 +28,7 @@ pub use self::report::DiskReport;
 use self::report::Flags;
 pub use self::space::SpaceState;
 use crate::raft::Raft;
-use crate::router::DiskRoom;
+use crate::router::DiskSpace;
 use crate::types::{NodeId, Ticks};
 
 /// The bytes beyond the reserve at which space has returned. Less would pause appends again at once.
@@ -158,7 +158,7 @@ impl DiskMonitor {
     pub fn decide(
         &mut self,
         raft: &mut Raft,
-        [data, wal]: [DiskRoom; 2],
+        [data, wal]: [DiskSpace; 2],
         in_use: u64,
     ) -> DiskOutput {
         let writable = data.left(in_use).min(wal.left(0));

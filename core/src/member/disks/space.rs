@@ -1,6 +1,6 @@
 //! How a member's disk space limits client writes and snapshots.
 
-use crate::router::{DiskRoom, Room};
+use crate::router::{DiskSpace, WriteCapacity};
 
 /// How a member's disk space affects it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -30,7 +30,7 @@ impl SpaceState {
     /// Returns the capacity for client writes, given the capacity under the quota alone and with
     /// the disks included.
     #[must_use]
-    pub fn capacity(self, of_quota: Room, with_disks: Room) -> Room {
+    pub fn capacity(self, of_quota: WriteCapacity, with_disks: WriteCapacity) -> WriteCapacity {
         match self {
             Self::Available | Self::Paused => of_quota,
             Self::Required => with_disks,
@@ -46,7 +46,7 @@ impl SpaceState {
     /// much smaller than the member's store, so it frees space. Later chunks are exempt, because
     /// the snapshot's own file may have caused the pause.
     #[must_use]
-    pub fn free_for_snapshot(self, data: DiskRoom, wal: DiskRoom, offset: u64) -> u64 {
+    pub fn free_for_snapshot(self, data: DiskSpace, wal: DiskSpace, offset: u64) -> u64 {
         if !self.pauses_appends() || offset > 0 {
             data.free
         } else if wal.usable() > 0 {

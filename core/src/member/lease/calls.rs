@@ -11,14 +11,14 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use crate::member::ASK_AGAIN;
+use crate::member::RETRY_INTERVAL;
 use crate::raft::LeaseQuestion;
 use crate::types::{Index, LeaseId, LeaseLife, Ticks};
 
 /// Pending requests, by request number.
 #[derive(Clone, Debug, Default)]
 pub struct Calls {
-    open: BTreeMap<u64, PendingCall>,
+    pending: BTreeMap<u64, PendingCall>,
     unsent: Vec<u64>,
     /// Responses that reflect an index which this member has not applied yet.
     awaiting_apply: BTreeMap<u64, (Index, Option<LeaseLife>)>,
@@ -36,8 +36,8 @@ struct PendingCall {
 }
 
 impl Calls {
-    pub fn arrived(&mut self, n: u64, lease: LeaseId, renew: bool) {
-        self.open.insert(n, PendingCall { lease, renew, sent_at: Ticks(0) });
+    pub fn enqueue(&mut self, n: u64, lease: LeaseId, renew: bool) {
+        self.pending.insert(n, PendingCall { lease, renew, sent_at: Ticks(0) });
         self.unsent.push(n);
     }
 
@@ -48,33 +48,33 @@ impl Calls {
     /// Returns the requests to send, and starts their retry timers.
     pub fn take_unsent(&mut self, now: Ticks) -> Vec<LeaseQuestion> {
         if self.next_retry <= now {
-            self.next_retry = Ticks(now.0 + ASK_AGAIN.0);
+            self.next_retry = Ticks(now.0 + RETRY_INTERVAL.0);
         }
-        let mut questions = Vec::with_capacity(self.unsent.len());
+        let mut requests = Vec::with_capacity(self.unsent.len());
         for n in self.unsent.drain(..) {
-            if let Some(open) = self.open.get_mut(&n) {
-                open.sent_at = now;
-                questions.push(LeaseQuestion { n, lease: open.lease, renew: open.renew });
+            if let Some(call) = self.pending.get_mut(&n) {
+                call.sent_at = now;
+                requests.push(LeaseQuestion { n, lease: call.lease, renew: call.renew });
             }
         }
-        questions
+        requests
     }
 
-    /// Requeues the requests that have had no response for `ASK_AGAIN`.
+    /// Requeues the requests that have had no response for `RETRY_INTERVAL`.
     pub fn retry_overdue(&mut self, now: Ticks) {
-        if self.open.is_empty() || now < self.next_retry {
+        if self.pending.is_empty() || now < self.next_retry {
             return;
         }
-        let retry_at = |open: &PendingCall| Ticks(open.sent_at.0 + ASK_AGAIN.0);
-        let late = self.open.iter().filter(|(_, open)| retry_at(open) <= now);
+        let retry_at = |call: &PendingCall| Ticks(call.sent_at.0 + RETRY_INTERVAL.0);
+        let late = self.pending.iter().filter(|(_, call)| retry_at(call) <= now);
         self.unsent = late.map(|(n, _)| *n).collect();
-        let others = self.open.values().map(retry_at).filter(|at| *at > now);
-        self.next_retry = others.min().unwrap_or(Ticks(now.0 + ASK_AGAIN.0));
+        let others = self.pending.values().map(retry_at).filter(|at| *at > now);
+        self.next_retry = others.min().unwrap_or(Ticks(now.0 + RETRY_INTERVAL.0));
     }
 
     /// Requeues every outstanding request for the new leader.
     pub fn leader_changed(&mut self) {
-        self.unsent = self.open.keys().copied().collect();
+        self.unsent = self.pending.keys().copied().collect();
     }
 
     /// Records a response and returns whether the client may have it now. A TimeToLive response
@@ -87,13 +87,13 @@ impl Calls {
         index: Index,
         applied: Index,
     ) -> bool {
-        let Some(open) = self.open.remove(&n) else { return false };
-        let out = open.renew || index <= applied;
-        if !out {
+        let Some(call) = self.pending.remove(&n) else { return false };
+        let is_ready = call.renew || index <= applied;
+        if !is_ready {
             self.awaiting_apply.insert(n, (index, life));
             self.awaited.insert((index, n));
         }
-        out
+        is_ready
     }
 
     /// Returns the deferred responses whose index is now applied.
@@ -107,8 +107,8 @@ impl Calls {
     }
 
     /// Returns the number of requests waiting for the leader or the store.
-    pub fn open(&self) -> usize {
-        self.open.len() + self.awaiting_apply.len()
+    pub fn pending_count(&self) -> usize {
+        self.pending.len() + self.awaiting_apply.len()
     }
 
     /// Whether a response is waiting for the store to catch up.
@@ -120,6 +120,6 @@ impl Calls {
     pub fn forget(&mut self, n: u64) -> bool {
         let awaiting_apply = self.awaiting_apply.remove(&n);
         awaiting_apply.is_some_and(|(index, _)| self.awaited.remove(&(index, n)))
-            || self.open.remove(&n).is_some()
+            || self.pending.remove(&n).is_some()
     }
 }

@@ -143,7 +143,7 @@ impl Rounds {
     }
 
     /// Returns the number of queued calls and expired leases.
-    pub fn open(&self) -> usize {
+    pub fn pending_count(&self) -> usize {
         let batches =
             self.ready.iter().map(|(_, batch)| batch).chain(&self.covered).chain(&self.in_flight);
         batches

@@ -22,7 +22,7 @@ fn granted(id: i64, ttl: i64, remaining: Option<i64>) -> Fact {
 /// Returns the timers of a leader promoted at tick 0 with no grace period.
 fn timers(facts: &[Fact]) -> Timers {
     let mut timers = Timers::new(FIVE_MINUTES);
-    facts.iter().for_each(|fact| timers.learn(fact, Ticks(0)));
+    facts.iter().for_each(|fact| timers.on_applied(fact, Ticks(0)));
     timers.promote(Term(2), Ticks(0), Ticks(0));
     timers
 }
@@ -41,7 +41,7 @@ fn checks(timers: &mut Timers, from: u64, to: u64) -> Vec<(u64, Due)> {
 }
 
 #[test]
-fn a_lease_is_found_to_be_over_within_half_a_second_and_never_before() {
+fn expiry_is_detected_within_half_a_second_and_never_early() {
     for ttl in 1..20 {
         let mut timers = timers(&[granted(7, ttl, None)]);
         let found = checks(&mut timers, 0, 30 * SECOND);
@@ -54,11 +54,11 @@ fn a_lease_is_found_to_be_over_within_half_a_second_and_never_before() {
 
 /// Two rounds can contain one ID if it is reused and expires again while the first is pending.
 #[test]
-fn the_end_of_a_lease_is_proposed_once_and_only_when_it_was_found_to_be_over() {
+fn revocation_is_proposed_once_and_only_after_expiry() {
     let mut timers = timers(&[granted(7, 2, None)]);
     assert_eq!(checks(&mut timers, 0, 3 * SECOND).len(), 1);
-    timers.learn(&Fact::LeaseRevoked(LeaseId(7)), Ticks(3 * SECOND));
-    timers.learn(&granted(7, 2, None), Ticks(3 * SECOND));
+    timers.on_applied(&Fact::LeaseRevoked(LeaseId(7)), Ticks(3 * SECOND));
+    timers.on_applied(&granted(7, 2, None), Ticks(3 * SECOND));
     assert_eq!(timers.take_revocation(LeaseId(7)), None);
     assert_eq!(checks(&mut timers, 3 * SECOND, 6 * SECOND).len(), 1);
     assert!(timers.take_revocation(LeaseId(7)).is_some());
@@ -66,7 +66,7 @@ fn the_end_of_a_lease_is_proposed_once_and_only_when_it_was_found_to_be_over() {
 }
 
 #[test]
-fn a_renewal_moves_the_deadline_and_what_is_over_stays_over() {
+fn renewal_extends_the_deadline_unless_it_has_passed() {
     let mut timers = timers(&[granted(7, 2, None)]);
     let whole = LeaseLife { granted: Seconds(2), left: Seconds(2) };
     assert_eq!(timers.renew(LeaseId(7), Ticks(200)), Renewal::Renewed(whole));
@@ -74,15 +74,15 @@ fn a_renewal_moves_the_deadline_and_what_is_over_stays_over() {
     assert_eq!(timers.life(LeaseId(7), Ticks(250)).unwrap().left, Seconds(1));
     assert_eq!(timers.renew(LeaseId(7), Ticks(401)), Renewal::Expired);
     assert_eq!(timers.renew(LeaseId(8), Ticks(401)), Renewal::NotFound);
-    timers.learn(&Fact::LeaseRevoked(LeaseId(7)), Ticks(402));
+    timers.on_applied(&Fact::LeaseRevoked(LeaseId(7)), Ticks(402));
     assert_eq!(timers.renew(LeaseId(7), Ticks(402)), Renewal::NotFound);
 }
 
 #[test]
-fn a_new_leader_counts_from_what_is_left_and_adds_an_election_timeout() {
+fn new_leader_uses_the_remaining_ttl_plus_an_election_timeout() {
     let mut timers = Timers::new(FIVE_MINUTES);
-    timers.learn(&granted(7, 600, Some(20)), Ticks(0));
-    timers.learn(&granted(8, 30, None), Ticks(0));
+    timers.on_applied(&granted(7, 600, Some(20)), Ticks(0));
+    timers.on_applied(&granted(8, 30, None), Ticks(0));
     timers.promote(Term(2), Ticks(1000), Ticks(100));
     let found = checks(&mut timers, 1000, 1000 + 33 * SECOND);
     let expired =
@@ -91,9 +91,9 @@ fn a_new_leader_counts_from_what_is_left_and_adds_an_election_timeout() {
 }
 
 #[test]
-fn a_renewal_takes_back_what_spreading_has_added_and_leaves_the_grace() {
+fn renewal_undoes_spreading_but_keeps_the_grace_period() {
     let mut timers = Timers::new(FIVE_MINUTES);
-    (1..=8000).for_each(|id| timers.learn(&granted(id, 2, None), Ticks(0)));
+    (1..=8000).for_each(|id| timers.on_applied(&granted(id, 2, None), Ticks(0)));
     timers.promote(Term(2), Ticks(0), Ticks(SECOND));
     timers.continue_promotion(8000);
     assert!(matches!(timers.renew(LeaseId(8000), Ticks(1)), Renewal::Renewed(_)));
@@ -105,7 +105,7 @@ fn a_renewal_takes_back_what_spreading_has_added_and_leaves_the_grace() {
 
 /// A checkpointed lease is renewed only after the reset is applied.
 #[test]
-fn a_renewal_waits_for_every_entry_about_what_is_left() {
+fn renewal_waits_for_checkpoints_and_resets_in_flight() {
     let mut timers = timers(&[granted(7, 1000, None)]);
     let due = checks(&mut timers, 0, FIVE_MINUTES.0);
     assert_eq!(due[0].1.checkpoints[0].remaining, Some(700));
@@ -119,39 +119,41 @@ fn a_renewal_waits_for_every_entry_about_what_is_left() {
         Renewal::Checkpointed(None),
         "the reset is already in flight"
     );
-    timers.learn(&Fact::LeaseRemaining(LeaseId(7), Some(Seconds(700))), now);
+    timers.on_applied(&Fact::LeaseRemaining(LeaseId(7), Some(Seconds(700))), now);
     assert_eq!(timers.renew(LeaseId(7), now), Renewal::Checkpointed(None), "the reset is pending");
-    timers.learn(&Fact::LeaseRemaining(LeaseId(7), None), now);
+    timers.on_applied(&Fact::LeaseRemaining(LeaseId(7), None), now);
     assert!(matches!(timers.renew(LeaseId(7), now), Renewal::Renewed(_)));
 }
 
 /// Checkpoints resume even if the renewal that caused the reset was abandoned.
 #[test]
-fn the_next_checkpoint_comes_an_interval_after_the_last_one_is_void() {
+fn checkpoints_resume_one_interval_after_a_reset() {
     let mut timers = timers(&[granted(7, 2000, Some(1900))]);
     assert!(matches!(timers.renew(LeaseId(7), Ticks(29_999)), Renewal::Checkpointed(Some(_))));
     assert_eq!(checks(&mut timers, 29_999, 70_000), []);
-    timers.learn(&Fact::LeaseRemaining(LeaseId(7), None), Ticks(70_000));
+    timers.on_applied(&Fact::LeaseRemaining(LeaseId(7), None), Ticks(70_000));
     let due = checks(&mut timers, 70_001, 100_049);
     assert_eq!(due.len(), 1);
     assert!(due[0].0 >= 100_000, "{due:?}");
 }
 
 #[test]
-fn checkpoints_come_again_and_tell_what_is_left_rounded_up() {
+fn checkpoints_repeat_with_the_remaining_ttl_rounded_up() {
     let mut timers = timers(&[granted(7, 1000, None), granted(8, 300, None)]);
     let found = checks(&mut timers, 0, 2000 * SECOND);
-    let told: Vec<(u64, i64, Option<i64>)> = found
+    let recorded: Vec<(u64, i64, Option<i64>)> = found
         .iter()
-        .flat_map(|(now, due)| due.checkpoints.iter().map(|told| (*now, told.id, told.remaining)))
+        .flat_map(|(now, due)| {
+            due.checkpoints.iter().map(|recorded| (*now, recorded.id, recorded.remaining))
+        })
         .collect();
     let expected = [(30_000, 7, Some(700)), (60_000, 7, Some(400)), (90_000, 7, Some(100))];
-    assert_eq!(told, expected);
+    assert_eq!(recorded, expected);
 }
 
 /// Spreading never expires a lease early (LE-7).
 #[test]
-fn many_leases_that_would_end_at_once_are_spread_out() {
+fn simultaneous_expiries_are_spread_out() {
     let facts: Vec<Fact> = (1..=10_000).map(|id| granted(id, 60, None)).collect();
     let mut timers = timers(&facts);
     let found = checks(&mut timers, 0, 100 * SECOND);
@@ -190,9 +192,9 @@ fn a_lease_can_be_used_before_the_promotion_reaches_it() {
     let (mut timers, now) = (timers(&facts), Ticks(2 * SECOND));
     assert!(matches!(timers.renew(LeaseId(1), now), Renewal::Renewed(_)));
     assert_eq!(timers.life(LeaseId(2), now).unwrap().left, Seconds(8));
-    timers.learn(&Fact::LeaseRevoked(LeaseId(3)), now);
-    timers.learn(&Fact::LeaseRevoked(LeaseId(4)), now);
-    timers.learn(&granted(4, 20, None), now);
+    timers.on_applied(&Fact::LeaseRevoked(LeaseId(3)), now);
+    timers.on_applied(&Fact::LeaseRevoked(LeaseId(4)), now);
+    timers.on_applied(&granted(4, 20, None), now);
     assert!(timers.needs_entry(LeaseId(5), now));
     let expiries: Vec<(u64, i64)> = checks(&mut timers, now.0, 30 * SECOND)
         .iter()
@@ -217,22 +219,26 @@ fn lagging(seconds: u64) -> (usize, Option<u64>) {
         let round = rounds.start(now).unwrap();
         rounds.confirmed(round, Index(tick));
     }
-    (rounds.open(), end)
+    (rounds.pending_count(), end)
 }
 
 #[test]
-fn while_the_store_lags_old_questions_go_and_leases_still_end() {
+fn calls_time_out_and_leases_expire_while_the_store_lags() {
     assert_eq!(lagging(3), (900, Some(301)));
     assert_eq!(lagging(20), (701, Some(2001)));
 }
 
 #[test]
-fn old_questions_go_while_a_round_is_not_confirmed() {
+fn calls_time_out_while_a_round_is_unconfirmed() {
     let (mut rounds, timeout) = (Rounds::default(), Ticks(7 * SECOND));
     for now in (0..60 * SECOND).map(Ticks) {
         rounds.drop_timed_out(now, timeout);
         rounds.call(Call::new(Caller::Local(now.0), LeaseId(7), true, now));
         rounds.start(now);
-        assert!(rounds.open() as u64 <= 2 * timeout.0 + 2, "{} at {now:?}", rounds.open());
+        assert!(
+            rounds.pending_count() as u64 <= 2 * timeout.0 + 2,
+            "{} at {now:?}",
+            rounds.pending_count()
+        );
     }
 }

@@ -115,7 +115,7 @@ impl Timers {
 
     /// Mirrors an applied lease change. A new lease's TTL starts when the leader applies the grant,
     /// which is always after the client's request.
-    pub fn learn(&mut self, fact: &Fact, now: Ticks) {
+    pub fn on_applied(&mut self, fact: &Fact, now: Ticks) {
         match *fact {
             Fact::Restored => {
                 self.spans.clear();

@@ -3,9 +3,9 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Limits;
-use super::join::Wish;
+use super::coalesce::WatchSpec;
 use crate::api::etcdserverpb::WatchCreateRequest;
-use crate::watch::{Ids, Refused, WatchId};
+use crate::watch::{Ids, WatchId, WatchRejection};
 
 /// One stream.
 #[derive(Debug, Default)]
@@ -13,7 +13,7 @@ pub struct Client {
     /// The watches, by client-side ID.
     pub watches: BTreeMap<WatchId, Watch>,
     /// Pending requests, starting with the first that awaits the member.
-    pub waiting: VecDeque<Waiting>,
+    pub waiting: VecDeque<PendingRequest>,
     /// Watches suspended until the client reads, ordered by the next revision that they need.
     lagging: BTreeSet<(i64, WatchId)>,
     /// Allocates client-side watch IDs.
@@ -28,14 +28,14 @@ pub struct Client {
 #[derive(Debug)]
 pub struct Watch {
     /// The watched range and options.
-    pub wish: Wish,
+    pub spec: WatchSpec,
     /// The watcher that feeds it, or `None` while it is suspended.
-    pub share: Option<WatchId>,
+    pub watcher: Option<WatchId>,
     /// The first revision that it needs, unless its watcher is already past that.
     pub from: i64,
     /// The revision of the last requested progress notification. The watch resumes from there only
     /// after a compaction, because etcd before 3.5.8 can send it ahead of events.
-    pub told: i64,
+    pub progress_revision: i64,
     /// Whether it gets progress messages.
     pub progress: bool,
     /// Whether its messages are split.
@@ -44,10 +44,10 @@ pub struct Watch {
 
 /// A pending client request.
 #[derive(Clone, Debug)]
-pub enum Waiting {
+pub enum PendingRequest {
     /// A create request, which awaits its upstream watcher.
     Create {
-        share: WatchId,
+        watcher: WatchId,
         /// The ID that the client requested, if any.
         name: Option<WatchId>,
         /// See [`Watch`].
@@ -59,44 +59,49 @@ pub enum Waiting {
     Progress,
 }
 
-impl Waiting {
+impl PendingRequest {
     /// Converts a create request that the given watcher will serve.
-    pub fn create(share: WatchId, request: &WatchCreateRequest) -> Self {
-        let name = Some(WatchId(request.watch_id)).filter(|name| name.0 != 0);
+    pub fn create(watcher: WatchId, request: &WatchCreateRequest) -> Self {
+        let watch_id = Some(WatchId(request.watch_id)).filter(|watch_id| watch_id.0 != 0);
         let WatchCreateRequest { progress_notify: progress, fragment, .. } = *request;
-        Self::Create { share, name, progress, fragment }
+        Self::Create { watcher, name: watch_id, progress, fragment }
     }
 }
 
 impl Client {
     /// Assigns the ID of a new watch, by the same rules as a member.
-    pub fn name(&mut self, wanted: Option<WatchId>) -> Result<WatchId, Refused> {
-        self.ids.name(wanted, |name| self.watches.contains_key(&name))
+    pub fn assign_id(&mut self, wanted: Option<WatchId>) -> Result<WatchId, WatchRejection> {
+        self.ids.allocate(wanted, |watch_id| self.watches.contains_key(&watch_id))
     }
 
     /// Removes a watch that the client canceled.
-    pub fn cancel(&mut self, name: WatchId) -> Option<Watch> {
-        self.watches.remove(&name).inspect(|watch| _ = self.lagging.remove(&(watch.from, name)))
+    pub fn cancel(&mut self, watch_id: WatchId) -> Option<Watch> {
+        self.watches
+            .remove(&watch_id)
+            .inspect(|watch| _ = self.lagging.remove(&(watch.from, watch_id)))
     }
 
     /// Suspends a watch at revision `from`. Returns its former watcher.
-    pub fn lag(&mut self, name: WatchId, from: i64) -> Option<WatchId> {
-        self.lagging.insert((from, name));
+    pub fn suspend(&mut self, watch_id: WatchId, from: i64) -> Option<WatchId> {
+        self.lagging.insert((from, watch_id));
         let watch =
-            self.watches.get_mut(&name).expect("a watcher knows only watches that are there");
+            self.watches.get_mut(&watch_id).expect("a watcher knows only watches that are there");
         watch.from = from;
-        watch.share.take()
+        watch.watcher.take()
     }
 
-    /// Takes the suspended watch that lags most, if at most `unread` bytes are queued.
-    pub fn next_lagging(&mut self, unread: usize) -> Option<WatchId> {
-        (self.queued <= unread).then(|| self.lagging.pop_first()).flatten().map(|(_, name)| name)
+    /// Takes the suspended watch that lags most, if at most `max_unread` bytes are queued.
+    pub fn next_lagging(&mut self, max_unread: usize) -> Option<WatchId> {
+        (self.queued <= max_unread)
+            .then(|| self.lagging.pop_first())
+            .flatten()
+            .map(|(_, watch_id)| watch_id)
     }
 
     /// Removes a watch that the member canceled.
-    pub fn end(&mut self, name: WatchId) {
-        self.watches.remove(&name);
-        self.ids.note_ended(name);
+    pub fn end(&mut self, watch_id: WatchId) {
+        self.watches.remove(&watch_id);
+        self.ids.record_canceled(watch_id);
     }
 
     /// Counts a request. Returns whether the client has too many unread or pending ones.
@@ -106,12 +111,12 @@ impl Client {
     }
 
     /// Records bytes sent to the client.
-    pub fn told(&mut self, bytes: usize) {
+    pub fn on_sent(&mut self, bytes: usize) {
         self.queued += bytes;
     }
 
     /// Records bytes that the client has read.
-    pub fn read(&mut self, bytes: usize) {
+    pub fn on_read(&mut self, bytes: usize) {
         let left = self.queued.checked_sub(bytes);
         self.queued = left.expect("a client reads no more than was sent");
     }

@@ -8,8 +8,8 @@
 //! ```
 //! A *watch* belongs to a client, and a *watcher* exists on the member. Each watch first gets its
 //! own watcher, so that the member accepts or rejects it and sets its start revision. It then moves
-//! to the watcher shared by identical watches (`join.rs`), and its own is canceled. All clients of
-//! one instance must have the same permissions.
+//! to the watcher shared by identical watches (`coalesce.rs`), and its own is canceled. All clients
+//! of one instance must have the same permissions.
 //!
 //! For a client that stops reading, the proxy keeps only the next revision of each watch. These
 //! watches later catch up on new watchers, one at a time: one per message that the client reads,
@@ -26,19 +26,19 @@
 //!   either of which resumes one.
 
 mod client;
-mod join;
-mod tell;
+mod coalesce;
+mod responses;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
-use self::client::{Client, Waiting};
-use self::join::{Alike, Share, Wish};
+use self::client::{Client, PendingRequest};
+use self::coalesce::{UpstreamWatcher, WatchSpec, WatcherGroup};
 use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::api::etcdserverpb::{
     ResponseHeader, WatchCancelRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use crate::watch::{Ending, StreamId, WatchId};
+use crate::watch::{CloseReason, StreamId, WatchId};
 
 /// The limits of the clients' streams.
 #[derive(Clone, Copy, Debug)]
@@ -87,7 +87,7 @@ pub enum WatchOutput {
     /// Send this response to a client.
     Tell(StreamId, WatchResponse),
     /// Close a client's stream.
-    End(StreamId, Ending),
+    End(StreamId, CloseReason),
 }
 
 /// Watch counts, for metrics.
@@ -107,20 +107,20 @@ pub struct Watches {
     /// The total number of client watches.
     watches: usize,
     /// The upstream watchers, by upstream ID.
-    shares: BTreeMap<WatchId, Share>,
+    watchers: BTreeMap<WatchId, UpstreamWatcher>,
     /// The watchers that the member has created, grouped by what they watch.
-    alike: BTreeMap<Wish, Alike>,
+    groups: BTreeMap<WatchSpec, WatcherGroup>,
     /// The last assigned upstream ID. 0 is not used, because it lets the member choose.
-    last: i64,
+    last_id: i64,
     is_connected: bool,
     /// Watchers that await their create response, in request order.
-    asked: VecDeque<WatchId>,
+    creating: VecDeque<WatchId>,
     /// The clients that await a progress notification, each with the minimum revision for it.
     progress: BTreeMap<StreamId, i64>,
     /// The header with the highest revision seen.
     header: ResponseHeader,
     /// Whether a progress request is in flight to detect watchers that have caught up.
-    is_progress_asked: bool,
+    is_probing: bool,
     out: Vec<WatchOutput>,
 }
 
@@ -140,14 +140,14 @@ impl Watches {
             }
             WatchInput::Close(stream) => self.close(stream),
             WatchInput::Request(stream, request) => self.request(stream, request),
-            WatchInput::Read(stream, bytes) => self.read(stream, bytes),
+            WatchInput::Read(stream, bytes) => self.on_read(stream, bytes),
             WatchInput::Connected => self.connect(),
             WatchInput::Lost => {
                 self.is_connected = false;
-                self.is_progress_asked = false;
-                self.asked.clear();
+                self.is_probing = false;
+                self.creating.clear();
             }
-            WatchInput::Told(response) => self.told(&response),
+            WatchInput::Told(response) => self.on_response(&response),
         }
         out.append(&mut self.out);
     }
@@ -166,20 +166,20 @@ impl Watches {
     /// Returns the numbers of watches and watchers.
     #[must_use]
     pub fn counts(&self) -> Counts {
-        Counts { watches: self.watches, watchers: self.shares.len() }
+        Counts { watches: self.watches, watchers: self.watchers.len() }
     }
 
     fn close(&mut self, stream: StreamId) {
         self.progress.remove(&stream);
         let Some(client) = self.clients.remove(&stream) else { return };
         for waiting in client.waiting {
-            if let Waiting::Create { share, .. } = waiting {
-                self.cancel_share(share);
+            if let PendingRequest::Create { watcher, .. } = waiting {
+                self.cancel_watcher(watcher);
             }
         }
         self.watches -= client.watches.len();
-        for (name, watch) in client.watches {
-            self.leave(watch.share, (stream, name));
+        for (watch_id, watch) in client.watches {
+            self.detach(watch.watcher, (stream, watch_id));
         }
     }
 
@@ -188,77 +188,80 @@ impl Watches {
         let Some(client) = self.clients.get_mut(&stream) else { return };
         if client.has_too_many_requests(limits) {
             self.close(stream);
-            return self.out.push(WatchOutput::End(stream, Ending::TooManyRequests));
+            return self.out.push(WatchOutput::End(stream, CloseReason::TooManyRequests));
         }
         match request {
             RequestUnion::CreateRequest(create) => {
-                let mut share = Share::new(Wish::of(&create), create.start_revision);
-                share.creator = Some(stream);
-                client.waiting.push_back(Waiting::create(WatchId(self.last + 1), &create));
-                self.add_share(share);
+                let mut watcher =
+                    UpstreamWatcher::new(WatchSpec::of(&create), create.start_revision);
+                watcher.creator = Some(stream);
+                client
+                    .waiting
+                    .push_back(PendingRequest::create(WatchId(self.last_id + 1), &create));
+                self.add_watcher(watcher);
             }
             RequestUnion::CancelRequest(cancel) => {
-                client.waiting.push_back(Waiting::Cancel(WatchId(cancel.watch_id)));
+                client.waiting.push_back(PendingRequest::Cancel(WatchId(cancel.watch_id)));
             }
-            RequestUnion::ProgressRequest(_) => client.waiting.push_back(Waiting::Progress),
+            RequestUnion::ProgressRequest(_) => client.waiting.push_back(PendingRequest::Progress),
         }
-        self.go_on(stream);
+        self.process_requests(stream);
     }
 
     /// Handles a client's requests in order, up to the first that awaits the member's response.
-    fn go_on(&mut self, stream: StreamId) {
+    fn process_requests(&mut self, stream: StreamId) {
         while let Some(client) = self.clients.get_mut(&stream)
             && let Some(waiting) = client.waiting.front()
         {
             match *waiting {
-                Waiting::Create { .. } => return,
-                Waiting::Cancel(name) => {
+                PendingRequest::Create { .. } => return,
+                PendingRequest::Cancel(watch_id) => {
                     client.waiting.pop_front();
-                    self.cancel(stream, name);
+                    self.cancel(stream, watch_id);
                 }
-                Waiting::Progress => {
+                PendingRequest::Progress => {
                     client.waiting.pop_front();
                     self.progress.insert(stream, self.header.revision);
-                    self.ask_progress();
+                    self.request_progress();
                 }
             }
         }
     }
 
-    fn cancel(&mut self, stream: StreamId, name: WatchId) {
+    fn cancel(&mut self, stream: StreamId, watch_id: WatchId) {
         let client = self.clients.get_mut(&stream).expect("it is open");
-        let Some(watch) = client.cancel(name) else { return };
+        let Some(watch) = client.cancel(watch_id) else { return };
         self.watches -= 1;
-        self.leave(watch.share, (stream, name));
-        let response = WatchResponse { canceled: true, ..self.response(name) };
-        self.tell(stream, response);
-        self.ask_progress_again(stream);
+        self.detach(watch.watcher, (stream, watch_id));
+        let response = WatchResponse { canceled: true, ..self.response(watch_id) };
+        self.respond(stream, response);
+        self.retry_progress(stream);
     }
 
     fn connect(&mut self) {
         self.is_connected = true;
-        self.alike.clear();
+        self.groups.clear();
         // ID order preserves the order of each client's requests.
-        let all: Vec<WatchId> = self.shares.keys().copied().collect();
-        all.into_iter().for_each(|share| self.ask(share));
+        let all: Vec<WatchId> = self.watchers.keys().copied().collect();
+        all.into_iter().for_each(|watcher| self.create_upstream(watcher));
         if !self.progress.is_empty() {
-            self.ask_progress();
+            self.request_progress();
         }
     }
 
     /// Sends the create request for a watcher, if connected.
-    fn ask(&mut self, id: WatchId) {
-        let share = self.shares.get_mut(&id).expect("it was added");
-        share.is_answered = false;
-        share.is_synced = false;
+    fn create_upstream(&mut self, id: WatchId) {
+        let watcher = self.watchers.get_mut(&id).expect("it was added");
+        watcher.is_created = false;
+        watcher.is_synced = false;
         if self.is_connected {
-            let request = share.request(id);
-            self.asked.push_back(id);
+            let request = watcher.request(id);
+            self.creating.push_back(id);
             self.send(RequestUnion::CreateRequest(request));
         }
     }
 
-    fn ask_progress(&mut self) {
+    fn request_progress(&mut self) {
         if self.is_connected {
             self.send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
         }
@@ -266,15 +269,15 @@ impl Watches {
 
     /// Repeats a client's pending progress request, which a change of its watches may have
     /// unblocked.
-    fn ask_progress_again(&mut self, stream: StreamId) {
+    fn retry_progress(&mut self, stream: StreamId) {
         if self.progress.contains_key(&stream) {
-            self.ask_progress();
+            self.request_progress();
         }
     }
 
-    fn cancel_at_member(&mut self, share: WatchId) {
+    fn cancel_upstream(&mut self, watcher: WatchId) {
         if self.is_connected {
-            self.send(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: share.0 }));
+            self.send(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: watcher.0 }));
         }
     }
 
@@ -284,9 +287,9 @@ impl Watches {
 
     /// Requests progress to detect watchers that have caught up, unless such a request is in
     /// flight.
-    fn ask_progress_once(&mut self) {
-        if !core::mem::replace(&mut self.is_progress_asked, true) {
-            self.ask_progress();
+    fn probe_progress(&mut self) {
+        if !core::mem::replace(&mut self.is_probing, true) {
+            self.request_progress();
         }
     }
 }

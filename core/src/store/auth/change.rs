@@ -22,13 +22,13 @@ use crate::types::Index;
 
 /// The maximum length of a user or role name. Names are keys in backups, and bbolt allows no longer
 /// ones.
-const NAME_BYTES: usize = 32 << 10;
+const MAX_NAME_BYTES: usize = 32 << 10;
 /// The maximum sizes of a role's permissions and of a user's roles. Each is stored in one row (for
 /// a user, with the password hash), which must fit in a snapshot chunk.
-const PERMISSIONS_BYTES: usize = 8 << 20;
-const ROLES_BYTES: usize = 1 << 20;
+const MAX_PERMISSIONS_BYTES: usize = 8 << 20;
+const MAX_ROLES_BYTES: usize = 1 << 20;
 /// The maximum encoding overhead of one item in those lists.
-const ITEM_BYTES: usize = 20;
+const ITEM_OVERHEAD: usize = 20;
 
 /// A row before and after a change.
 type Replaced = (Option<Row>, Option<Row>);
@@ -41,13 +41,13 @@ impl Auth {
     pub(in crate::store) fn change_auth(
         self: &mut Arc<Self>,
         command: &AuthCommand,
-        at: Index,
+        index: Index,
         out: &mut Recorder<'_>,
     ) -> Outcome {
         let Some(change) = &command.change else { panic!("an empty change is not proposed") };
         if let Change::LogIn(log_in) = change {
             out.effects.log_ins.push(self.log_in(log_in)?);
-            return Ok(Response::LoggedIn { header: out.header(), index: at });
+            return Ok(Response::LoggedIn { header: out.header(), index });
         }
         let before = self.state_row();
         let mut replaced = Arc::make_mut(self).change(change)?;
@@ -117,7 +117,7 @@ impl Auth {
         if add.name.is_empty() {
             return Err(Refusal::UserEmpty);
         }
-        check_size(add.name.len(), NAME_BYTES)?;
+        check_size(add.name.len(), MAX_NAME_BYTES)?;
         if self.users.contains_key(add.name.as_str()) {
             return Err(Refusal::UserExists);
         }
@@ -158,7 +158,7 @@ impl Auth {
         if !roles.insert(role) {
             return Ok(Vec::new());
         }
-        check_size(roles.iter().map(|role| ITEM_BYTES + role.len()).sum(), ROLES_BYTES)?;
+        check_size(roles.iter().map(|role| ITEM_OVERHEAD + role.len()).sum(), MAX_ROLES_BYTES)?;
         self.revision += 1;
         Ok(vec![self.put_user(name, user.password.clone(), roles, user.since)])
     }
@@ -172,14 +172,14 @@ impl Auth {
             return Err(Refusal::RoleNotGranted);
         }
         self.revision += 1;
-        Ok(vec![self.take_role(name, role)])
+        Ok(vec![self.remove_user_role(name, role)])
     }
 
     fn add_role(&mut self, name: &str) -> Changed {
         if name.is_empty() {
             return Err(Refusal::RoleEmpty);
         }
-        check_size(name.len(), NAME_BYTES)?;
+        check_size(name.len(), MAX_NAME_BYTES)?;
         if self.roles.contains_key(name) {
             return Err(Refusal::RoleExists);
         }
@@ -198,7 +198,7 @@ impl Auth {
         self.revision += 1;
         let mut replaced = vec![self.put_role(name, None)];
         for user in self.users_with(name) {
-            replaced.push(self.take_role(&user, name));
+            replaced.push(self.remove_user_role(&user, name));
         }
         Ok(replaced)
     }
@@ -212,8 +212,8 @@ impl Auth {
         let mut role = self.roles.get(name).ok_or(Refusal::RoleNotFound)?.as_ref().clone();
         // Copied: a decoded message refers to the whole entry.
         role.insert(range_key(&permission.key, &permission.range_end), permission.perm_type);
-        let bytes = role.keys().map(|(key, end)| ITEM_BYTES + key.len() + end.len());
-        check_size(bytes.sum(), PERMISSIONS_BYTES)?;
+        let bytes = role.keys().map(|(key, end)| ITEM_OVERHEAD + key.len() + end.len());
+        check_size(bytes.sum(), MAX_PERMISSIONS_BYTES)?;
         Ok(self.change_role(name, role))
     }
 
@@ -229,7 +229,7 @@ impl Auth {
     fn change_role(&mut self, name: &str, role: Permissions) -> Vec<Replaced> {
         self.revision += 1;
         let replaced = self.put_role(name, Some(role));
-        self.renew_rights(name);
+        self.refresh_permissions(name);
         vec![replaced]
     }
 
@@ -238,7 +238,7 @@ impl Auth {
         with.map(|(name, _)| Arc::clone(name)).collect()
     }
 
-    fn take_role(&mut self, name: &str, role: &str) -> Replaced {
+    fn remove_user_role(&mut self, name: &str, role: &str) -> Replaced {
         let user = &self.users[name];
         let roles = user.roles.iter().filter(|other| ***other != *role).cloned().collect();
         self.put_user(name, user.password.clone(), roles, user.since)
@@ -267,8 +267,8 @@ impl Auth {
 }
 
 /// Enforces a size limit (AU-22).
-fn check_size(bytes: usize, most: usize) -> Result<(), Refusal> {
-    if bytes > most { Err(Refusal::TooLarge) } else { Ok(()) }
+fn check_size(bytes: usize, max: usize) -> Result<(), Refusal> {
+    if bytes > max { Err(Refusal::TooLarge) } else { Ok(()) }
 }
 
 fn range_key(key: &[u8], end: &[u8]) -> (Bytes, Bytes) {

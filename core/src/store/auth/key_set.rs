@@ -74,8 +74,8 @@ impl KeySet {
 
     /// Returns the end of the interval that contains `key`, if any.
     fn end_around(&self, key: &[u8]) -> Option<&End> {
-        let behind = self.intervals.partition_point(|(first, _)| first.as_slice() <= key);
-        let (_, end) = &self.intervals[behind.checked_sub(1)?];
+        let next = self.intervals.partition_point(|(first, _)| first.as_slice() <= key);
+        let (_, end) = &self.intervals[next.checked_sub(1)?];
         end.as_deref().is_none_or(|end| key < end).then_some(end)
     }
 }

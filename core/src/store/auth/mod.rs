@@ -33,7 +33,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use self::rights::{Rights, Roles, SharedRights};
+use self::rights::{EffectivePermissions, Roles, SharedPermissions};
 use crate::api::Refusal;
 use crate::api::authpb::Permission;
 use crate::api::authpb::permission::Type;
@@ -52,7 +52,7 @@ pub struct Auth {
     since: u64,
     users: BTreeMap<Arc<str>, Arc<User>>,
     roles: BTreeMap<Arc<str>, Arc<Permissions>>,
-    rights: SharedRights,
+    rights: SharedPermissions,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -62,7 +62,7 @@ struct User {
     roles: Arc<Roles>,
     /// Logins before this auth revision, at which the user or its password was set, are invalid.
     since: u64,
-    rights: Arc<Rights>,
+    rights: Arc<EffectivePermissions>,
 }
 
 /// A role's permission types, by key and range end.

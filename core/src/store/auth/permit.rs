@@ -14,7 +14,7 @@
 use alloc::sync::Arc;
 
 use super::key_set::KeySet;
-use super::{Auth, ROOT, Rights, User};
+use super::{Auth, EffectivePermissions, ROOT, User};
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
@@ -120,12 +120,12 @@ impl Authorizer<'_> {
         }
         if method.right() == Right::Keys
             && self.auth.is_outdated(subject)
-            && !self.renews_freely(subject, method, target)
+            && !self.is_unchecked_keep_alive(subject, method, target)
         {
             return Err(Refusal::OldToken);
         }
-        let (login, user) = self.auth.find(subject)?;
-        let is_root = user.is_some_and(|user| user.rights.all);
+        let (login, user) = self.auth.resolve_user(subject)?;
+        let is_root = user.is_some_and(|user| user.rights.is_root);
         let permitted = match method.right() {
             Right::Nothing | Right::Name => true,
             Right::Root if user.is_none() => return Err(Refusal::UserNotFound),
@@ -138,16 +138,22 @@ impl Authorizer<'_> {
 
     /// Whether this is a keep-alive that needs no key permission: the user is root, or the lease
     /// has no keys (AU-14).
-    fn renews_freely(&self, subject: &Subject, method: Method, target: Target<'_>) -> bool {
+    fn is_unchecked_keep_alive(
+        &self,
+        subject: &Subject,
+        method: Method,
+        target: Target<'_>,
+    ) -> bool {
         let (Method::LeaseKeepAlive, Target::Lease(lease)) = (method, target) else { return false };
-        let user = self.auth.find(subject).ok().and_then(|(_, user)| user);
-        user.is_some_and(|user| user.rights.all) || self.leases.first_key_from(lease, &[]).is_none()
+        let user = self.auth.resolve_user(subject).ok().and_then(|(_, user)| user);
+        user.is_some_and(|user| user.rights.is_root)
+            || self.leases.first_key_from(lease, &[]).is_none()
     }
 
     /// Whether `rights` cover the keys of `target`.
-    fn permits(&self, rights: &Rights, target: Target<'_>) -> bool {
+    fn permits(&self, rights: &EffectivePermissions, target: Target<'_>) -> bool {
         match target {
-            Target::Range(range) => rights.read(&range.key, &range.range_end),
+            Target::Range(range) => rights.can_read(&range.key, &range.range_end),
             Target::Put(put) => self.permits_put(rights, put),
             Target::Delete(delete) => Self::permits_delete(rights, delete),
             Target::Txn(txn) => self.permits_txn(rights, txn),
@@ -166,25 +172,25 @@ impl Authorizer<'_> {
         keys.covers_all(|from| self.leases.first_key_from(lease, from))
     }
 
-    fn permits_put(&self, rights: &Rights, put: &PutRequest) -> bool {
+    fn permits_put(&self, rights: &EffectivePermissions, put: &PutRequest) -> bool {
         rights.write.covers(KeyRange::One(&put.key))
             && (!put.prev_kv || rights.read.covers(KeyRange::One(&put.key)))
             && (put.lease == 0 || self.permits(rights, Target::Lease(LeaseId(put.lease))))
     }
 
-    fn permits_delete(rights: &Rights, delete: &DeleteRangeRequest) -> bool {
+    fn permits_delete(rights: &EffectivePermissions, delete: &DeleteRangeRequest) -> bool {
         let keys = KeyRange::new(&delete.key, &delete.range_end);
         rights.write.covers(keys) && (!delete.prev_kv || rights.read.covers(keys))
     }
 
-    fn permits_txn(&self, rights: &Rights, txn: &TxnRequest) -> bool {
-        txn.compare.iter().all(|compare| rights.read(&compare.key, &compare.range_end))
+    fn permits_txn(&self, rights: &EffectivePermissions, txn: &TxnRequest) -> bool {
+        txn.compare.iter().all(|compare| rights.can_read(&compare.key, &compare.range_end))
             && txn.success.iter().chain(&txn.failure).all(|it| self.permits_operation(rights, it))
     }
 
-    fn permits_operation(&self, rights: &Rights, operation: &RequestOp) -> bool {
+    fn permits_operation(&self, rights: &EffectivePermissions, operation: &RequestOp) -> bool {
         match &operation.request {
-            Some(Op::RequestRange(range)) => rights.read(&range.key, &range.range_end),
+            Some(Op::RequestRange(range)) => rights.can_read(&range.key, &range.range_end),
             Some(Op::RequestPut(put)) => self.permits_put(rights, put),
             Some(Op::RequestDeleteRange(delete)) => Self::permits_delete(rights, delete),
             Some(Op::RequestTxn(nested)) => self.permits_txn(rights, nested),
@@ -196,7 +202,10 @@ impl Authorizer<'_> {
 impl Auth {
     /// Resolves a subject to its user, and fails if its credentials are no longer valid. A
     /// certificate may name a user that does not exist.
-    fn find<'a>(&self, subject: &'a Subject) -> Result<(&'a Login, Option<&User>), Refusal> {
+    fn resolve_user<'a>(
+        &self,
+        subject: &'a Subject,
+    ) -> Result<(&'a Login, Option<&User>), Refusal> {
         let login = match subject {
             Subject::User(login) | Subject::Signed(login) => login,
             Subject::Anonymous | Subject::System => return Err(Refusal::UserEmpty),
@@ -224,7 +233,7 @@ impl Auth {
         if self.is_outdated(subject) {
             return Err(Refusal::OldToken);
         }
-        self.find(subject)?;
+        self.resolve_user(subject)?;
         self.permit_watcher(subject, keys)
     }
 
@@ -246,13 +255,17 @@ impl Auth {
         }
         let login = subject.login().ok_or(Refusal::UserEmpty)?;
         let user = self.users.get(&login.user);
-        let sees = |user: &User| user.rights.all || user.rights.read.covers(keys);
-        if user.is_some_and(|user| sees(user)) { Ok(()) } else { Err(Refusal::PermissionDenied) }
+        let can_read = |user: &User| user.rights.is_root || user.rights.read.covers(keys);
+        if user.is_some_and(|user| can_read(user)) {
+            Ok(())
+        } else {
+            Err(Refusal::PermissionDenied)
+        }
     }
 }
 
-impl Rights {
-    fn read(&self, key: &[u8], range_end: &[u8]) -> bool {
+impl EffectivePermissions {
+    fn can_read(&self, key: &[u8], range_end: &[u8]) -> bool {
         self.read.covers(KeyRange::new(key, range_end))
     }
 }

@@ -20,13 +20,13 @@ use crate::api::authpb::permission::Type;
 pub type Roles = BTreeSet<Arc<str>>;
 
 /// The permissions of each set of roles in use, and its number of users.
-pub type SharedRights = BTreeMap<Arc<Roles>, (Arc<Rights>, usize)>;
+pub type SharedPermissions = BTreeMap<Arc<Roles>, (Arc<EffectivePermissions>, usize)>;
 
 /// The keys that a user may read and write.
 #[derive(PartialEq, Eq, Debug)]
-pub struct Rights {
+pub struct EffectivePermissions {
     /// Whether the user has the role `root`.
-    pub all: bool,
+    pub is_root: bool,
     pub read: KeySet,
     pub write: KeySet,
 }
@@ -59,7 +59,7 @@ impl Auth {
     }
 
     /// Recomputes the permissions of all users that have `role`.
-    pub(super) fn renew_rights(&mut self, role: &str) {
+    pub(super) fn refresh_permissions(&mut self, role: &str) {
         let mut shared = core::mem::take(&mut self.rights);
         for (roles, (rights, _)) in shared.iter_mut().filter(|(roles, _)| roles.contains(role)) {
             *rights = self.merge(roles);
@@ -70,7 +70,7 @@ impl Auth {
         self.rights = shared;
     }
 
-    fn merge(&self, roles: &Roles) -> Arc<Rights> {
+    fn merge(&self, roles: &Roles) -> Arc<EffectivePermissions> {
         let permissions =
             || roles.iter().filter_map(|role| self.roles.get(role)).flat_map(|it| &**it);
         let of = |kinds: [Type; 2]| {
@@ -78,8 +78,8 @@ impl Auth {
                 .filter(|(_, kind)| Type::try_from(**kind).is_ok_and(|kind| kinds.contains(&kind)));
             KeySet::new(given.map(|((key, end), _)| KeyRange::new(key, end)))
         };
-        Arc::new(Rights {
-            all: roles.contains(ROOT),
+        Arc::new(EffectivePermissions {
+            is_root: roles.contains(ROOT),
             read: of([Type::Read, Type::Readwrite]),
             write: of([Type::Write, Type::Readwrite]),
         })
@@ -93,14 +93,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_with_the_same_roles_share_their_rights_until_the_last_one_goes() {
+    fn users_with_the_same_roles_share_permissions_until_all_are_removed() {
         let mut auth = Auth::new();
         for (user, role) in [("ann", "dev"), ("bob", "ops"), ("bob", "dev"), ("eve", "qa")] {
             auth.insert_user(user, None, Arc::new([role.into()].into()), 1);
         }
         let permission = ((Bytes::from("a"), Bytes::new()), Type::Read.into());
         auth.roles.insert("dev".into(), Arc::new([permission].into()));
-        auth.renew_rights("dev");
+        auth.refresh_permissions("dev");
         let [ann, bob, eve] = ["ann", "bob", "eve"].map(|user| &auth.users[user].rights);
         assert!(Arc::ptr_eq(ann, bob));
         assert_eq!([ann, eve].map(|rights| rights.read.covers(KeyRange::One(b"a"))), [true, false]);

@@ -43,17 +43,17 @@ impl Auth {
         key: &[u8],
         value: &[u8],
     ) -> Result<(), Damage> {
-        let damage = |what: &str| Damage::row(key, what);
-        let written = match row {
+        let corrupt = |what: &str| Damage::row(key, what);
+        let reencoded = match row {
             RowKey::Auth => {
                 let state = wire::AuthState::decode(value)
-                    .map_err(|_| damage("is not a valid authentication state"))?;
+                    .map_err(|_| corrupt("is not a valid authentication state"))?;
                 (self.enabled, self.revision, self.since) =
                     (state.enabled, state.revision, state.since);
                 self.state_row()
             }
             RowKey::Role(name) => {
-                let role = wire::Role::decode(value).map_err(|_| damage("is not a role"))?;
+                let role = wire::Role::decode(value).map_err(|_| corrupt("is not a role"))?;
                 let role = role.permissions.into_iter().map(|it| {
                     // Copied: the value may be a part of something much larger.
                     let (key, end) = (copy(&it.key), copy(&it.range_end));
@@ -63,10 +63,10 @@ impl Auth {
                 self.role_row(name)
             }
             RowKey::User(name) => {
-                let user = wire::User::decode(value).map_err(|_| damage("is not a user"))?;
+                let user = wire::User::decode(value).map_err(|_| corrupt("is not a user"))?;
                 let roles: Roles = user.roles.iter().map(|role| Arc::from(role.as_str())).collect();
                 if !roles.iter().all(|role| **role == *ROOT || self.roles.contains_key(role)) {
-                    return Err(damage("has a role that does not exist"));
+                    return Err(corrupt("has a role that does not exist"));
                 }
                 let password = (!user.no_password).then(|| PasswordHash(copy(&user.password)));
                 self.insert_user(name, password, Arc::new(roles), user.since);
@@ -80,11 +80,11 @@ impl Auth {
             | RowKey::V2Node(_)
             | RowKey::V2Event(_)
             | RowKey::Alarm(_) => {
-                return Err(damage("is not an authentication record"));
+                return Err(corrupt("is not an authentication record"));
             }
         };
-        if written.is_none_or(|row| row.value.as_deref() != Some(value)) {
-            return Err(damage("is not canonically encoded"));
+        if reencoded.is_none_or(|row| row.value.as_deref() != Some(value)) {
+            return Err(corrupt("is not canonically encoded"));
         }
         Ok(())
     }

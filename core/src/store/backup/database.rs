@@ -17,7 +17,10 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::pages::{BRANCH, BUCKET, ELEMENT, HEAD, IS_BUCKET, LEAF, MAGIC, META, VERSION, fnv1a};
+use super::pages::{
+    BRANCH, BUCKET_HEADER_LEN, ELEMENT_LEN, HEADER_LEN, IS_BUCKET, LEAF, MAGIC, META, VERSION,
+    fnv1a,
+};
 use crate::store::Damage;
 
 /// The size of a meta page's body, which is followed by its checksum.
@@ -25,7 +28,7 @@ const META_BODY: usize = 56;
 /// Page sizes that a system may have.
 const PAGE_SIZES: [u64; 8] = [4096, 16_384, 65_536, 8192, 32_768, 512, 1024, 2048];
 /// No valid tree is this deep.
-const HEIGHT: usize = 32;
+const MAX_DEPTH: usize = 32;
 
 /// A file that supports random access.
 pub trait ReadAt {
@@ -52,8 +55,8 @@ impl ReadAt for Bytes {
 #[derive(Debug)]
 pub struct Database<F> {
     file: F,
-    page: u64,
-    pages: u64,
+    page_size: u64,
+    page_count: u64,
     root: u64,
 }
 
@@ -74,15 +77,15 @@ pub struct Pairs<'a, F> {
     /// The pages from the root to the current leaf, each with the index of its next element.
     path: Vec<(Page, usize)>,
     last: Option<Bytes>,
-    read: u64,
+    pages_read: u64,
 }
 
 /// A meta page.
 struct Meta {
-    page: u64,
+    page_size: u64,
     root: u64,
-    pages: u64,
-    number: u64,
+    page_count: u64,
+    txid: u64,
 }
 
 #[derive(Debug)]
@@ -104,29 +107,29 @@ impl<F: ReadAt> Database<F> {
     pub fn open(file: F) -> Result<Self, Damage> {
         let first = Meta::read(&file, 0)?;
         let second = match &first {
-            Some(first) => Meta::read(&file, first.page)?,
+            Some(first) => Meta::read(&file, first.page_size)?,
             None => {
                 let metas =
                     PAGE_SIZES.iter().filter_map(|size| Meta::read(&file, *size).transpose());
                 metas.take(1).collect::<Result<Vec<_>, _>>()?.pop()
             }
         };
-        let newest = first.into_iter().chain(second).max_by_key(|meta| meta.number);
-        let Some(Meta { page, root, pages, .. }) = newest else {
-            return Err(damage("not an etcd database, or its header is corrupted".into()));
+        let newest = first.into_iter().chain(second).max_by_key(|meta| meta.txid);
+        let Some(Meta { page_size, root, page_count, .. }) = newest else {
+            return Err(corruption("not an etcd database, or its header is corrupted".into()));
         };
-        let (size, whole) = (file.size(), pages.saturating_mul(page));
-        if size < whole {
-            return Err(damage(format!(
-                "the database is truncated: found {size} of {whole} bytes"
+        let (size, expected) = (file.size(), page_count.saturating_mul(page_size));
+        if size < expected {
+            return Err(corruption(format!(
+                "the database is truncated: found {size} of {expected} bytes"
             )));
         }
-        Ok(Self { file, page, pages, root })
+        Ok(Self { file, page_size, page_count, root })
     }
 
     /// Returns the size of all pages. A checksum may follow them in the file.
     pub fn size(&self) -> u64 {
-        self.pages * self.page
+        self.page_count * self.page_size
     }
 
     /// Returns the buckets, ordered by name.
@@ -134,7 +137,7 @@ impl<F: ReadAt> Database<F> {
         let (mut all, mut pairs) = (Vec::new(), self.walk(self.read(self.root)?));
         while let Some(pair) = pairs.next_pair()? {
             if !pair.is_bucket {
-                return Err(damage(format!("\"{}\" is not a bucket", pair.key.escape_ascii())));
+                return Err(corruption(format!("\"{}\" is not a bucket", pair.key.escape_ascii())));
             }
             all.push(pair);
         }
@@ -150,39 +153,43 @@ impl<F: ReadAt> Database<F> {
     /// Returns a cursor over `bucket`.
     pub fn pairs(&self, bucket: &Pair) -> Result<Pairs<'_, F>, Damage> {
         let name = bucket.key.escape_ascii();
-        let Some(root) = bucket.value.first_chunk().filter(|_| bucket.value.len() >= BUCKET) else {
-            return Err(damage(format!("bucket \"{name}\" has no root")));
+        let Some(root) =
+            bucket.value.first_chunk().filter(|_| bucket.value.len() >= BUCKET_HEADER_LEN)
+        else {
+            return Err(corruption(format!("bucket \"{name}\" has no root")));
         };
         match u64::from_le_bytes(*root) {
             // A small bucket is stored inline, after its header.
-            0 => Ok(self.walk(Page::parse(bucket.value.slice(BUCKET..), 0)?)),
+            0 => Ok(self.walk(Page::parse(bucket.value.slice(BUCKET_HEADER_LEN..), 0)?)),
             id => Ok(self.walk(self.read(id)?)),
         }
     }
 
     fn walk(&self, top: Page) -> Pairs<'_, F> {
-        Pairs { database: self, path: alloc::vec![(top, 0)], last: None, read: 0 }
+        Pairs { database: self, path: alloc::vec![(top, 0)], last: None, pages_read: 0 }
     }
 
     fn read(&self, id: u64) -> Result<Page, Damage> {
-        let wrong = |what: &str| damage(format!("page {id} of the database {what}"));
-        if id < 2 || id >= self.pages {
-            return Err(wrong("is referenced but does not exist"));
+        let invalid = |what: &str| corruption(format!("page {id} of the database {what}"));
+        if id < 2 || id >= self.page_count {
+            return Err(invalid("is referenced but does not exist"));
         }
-        let length =
-            |pages: u64| usize::try_from(pages * self.page).map_err(|_| wrong("is too large"));
-        let bytes = self.file.read_at(id * self.page, length(1)?).map_err(damage)?;
-        let (own, overflow) = (number(&bytes, 0), u64::from(short(&bytes, 12)));
-        if own != Some(id) {
-            return Err(wrong("is corrupted: wrong page ID"));
+        let length = |pages: u64| {
+            usize::try_from(pages * self.page_size).map_err(|_| invalid("is too large"))
+        };
+        let bytes = self.file.read_at(id * self.page_size, length(1)?).map_err(corruption)?;
+        let (stored_id, overflow) = (read_u64(&bytes, 0), u64::from(read_u32(&bytes, 12)));
+        if stored_id != Some(id) {
+            return Err(invalid("is corrupted: wrong page ID"));
         }
         if overflow == 0 {
             return Page::parse(bytes, id);
         }
-        if overflow >= self.pages - id {
-            return Err(wrong("is corrupted: it extends past the end of the file"));
+        if overflow >= self.page_count - id {
+            return Err(invalid("is corrupted: it extends past the end of the file"));
         }
-        let bytes = self.file.read_at(id * self.page, length(overflow + 1)?).map_err(damage)?;
+        let bytes =
+            self.file.read_at(id * self.page_size, length(overflow + 1)?).map_err(corruption)?;
         Page::parse(bytes, id)
     }
 }
@@ -201,7 +208,9 @@ impl<F: ReadAt> Pairs<'_, F> {
                 Element::Child(child) => self.descend(id, child)?,
                 Element::Pair(pair) => {
                     if self.last.as_ref().is_some_and(|last| *last >= pair.key) {
-                        return Err(damage(format!("page {id} of the database is not in order")));
+                        return Err(corruption(format!(
+                            "page {id} of the database is not in order"
+                        )));
                     }
                     self.last = Some(pair.key.clone());
                     return Ok(Some(pair));
@@ -226,19 +235,19 @@ impl<F: ReadAt> Pairs<'_, F> {
     /// Skips the leaves before the one that would contain `key`. Call it before the first pair.
     pub(super) fn seek(&mut self, key: &[u8]) -> Result<(), Damage> {
         while let Some((page, next)) = self.path.last_mut().filter(|(page, _)| page.count > 0) {
-            let is_before = |place: &usize| page.separator(*place).is_some_and(|it| it <= key);
-            let place = (1..page.count).take_while(is_before).count();
-            let (id, Element::Child(child)) = (page.id, page.element(place)?) else { break };
-            *next = place + 1;
+            let is_before = |index: &usize| page.separator(*index).is_some_and(|it| it <= key);
+            let index = (1..page.count).take_while(is_before).count();
+            let (id, Element::Child(child)) = (page.id, page.element(index)?) else { break };
+            *next = index + 1;
             self.descend(id, child)?;
         }
         Ok(())
     }
 
     fn descend(&mut self, from: u64, child: u64) -> Result<(), Damage> {
-        self.read += 1;
-        if self.path.len() == HEIGHT || self.read > self.database.pages {
-            return Err(damage(format!("page {from} of the database is a child of itself")));
+        self.pages_read += 1;
+        if self.path.len() == MAX_DEPTH || self.pages_read > self.database.page_count {
+            return Err(corruption(format!("page {from} of the database is a child of itself")));
         }
         self.path.push((self.database.read(child)?, 0));
         Ok(())
@@ -248,76 +257,77 @@ impl<F: ReadAt> Pairs<'_, F> {
 impl Meta {
     /// Reads the meta page at `offset`, if there is a valid one.
     fn read(file: &impl ReadAt, offset: u64) -> Result<Option<Self>, Damage> {
-        let length = HEAD + META_BODY + 8;
+        let length = HEADER_LEN + META_BODY + 8;
         if file.size() < offset.saturating_add(length as u64) {
             return Ok(None);
         }
-        let bytes = file.read_at(offset, length).map_err(damage)?;
-        let (head, body) = bytes.split_at(HEAD);
-        let word = |at| short(body, at);
-        let long = |at| number(body, at).unwrap_or(0);
-        let page = u64::from(word(8));
-        let is_valid = short(head, 8) & 0xffff == u32::from(META)
+        let bytes = file.read_at(offset, length).map_err(corruption)?;
+        let (head, body) = bytes.split_at(HEADER_LEN);
+        let word = |at| read_u32(body, at);
+        let long = |at| read_u64(body, at).unwrap_or(0);
+        let page_size = u64::from(word(8));
+        let is_valid = read_u32(head, 8) & 0xffff == u32::from(META)
             && (word(0), word(4)) == (MAGIC, VERSION)
             && long(META_BODY) == fnv1a(&body[..META_BODY])
-            && page.is_power_of_two()
-            && page >= 512;
-        let meta = Self { page, root: long(16), pages: long(40), number: long(48) };
+            && page_size.is_power_of_two()
+            && page_size >= 512;
+        let meta = Self { page_size, root: long(16), page_count: long(40), txid: long(48) };
         Ok(is_valid.then_some(meta))
     }
 }
 
 impl Page {
     fn parse(bytes: Bytes, id: u64) -> Result<Self, Damage> {
-        let kind = short(&bytes, 8);
+        let kind = read_u32(&bytes, 8);
         let (flags, count) = (kind & 0xffff, kind >> 16);
         let is_leaf = flags == u32::from(LEAF);
         let count = usize::try_from(count).unwrap_or(usize::MAX);
-        let fits = HEAD + count * ELEMENT <= bytes.len();
+        let fits = HEADER_LEN + count * ELEMENT_LEN <= bytes.len();
         if !fits || !(is_leaf || flags == u32::from(BRANCH)) {
-            return Err(damage(format!("page {id} of the database has an invalid header")));
+            return Err(corruption(format!("page {id} of the database has an invalid header")));
         }
         Ok(Self { bytes, is_leaf, count, id })
     }
 
     /// Returns the first key of a branch's child.
-    fn separator(&self, place: usize) -> Option<&[u8]> {
-        let at = HEAD + place * ELEMENT;
-        let (offset, len) = (short(&self.bytes, at) as usize, short(&self.bytes, at + 4) as usize);
+    fn separator(&self, index: usize) -> Option<&[u8]> {
+        let at = HEADER_LEN + index * ELEMENT_LEN;
+        let (offset, len) =
+            (read_u32(&self.bytes, at) as usize, read_u32(&self.bytes, at + 4) as usize);
         self.bytes.get(at..)?.get(offset..)?.get(..len).filter(|_| !self.is_leaf)
     }
 
-    fn element(&self, place: usize) -> Result<Element, Damage> {
-        let at = HEAD + place * ELEMENT;
-        let word = |offset| short(&self.bytes, at + offset) as usize;
+    fn element(&self, index: usize) -> Result<Element, Damage> {
+        let at = HEADER_LEN + index * ELEMENT_LEN;
+        let word = |offset| read_u32(&self.bytes, at + offset) as usize;
         let slice = |from: usize, length: usize| {
             let end = from.checked_add(length).filter(|end| *end <= self.bytes.len());
-            let what = || damage(format!("page {} of the database is corrupted", self.id));
+            let what = || corruption(format!("page {} of the database is corrupted", self.id));
             end.map(|end| self.bytes.slice(from..end)).ok_or_else(what)
         };
         if !self.is_leaf {
-            return Ok(Element::Child(number(&self.bytes, at + 8).unwrap_or(0)));
+            return Ok(Element::Child(read_u64(&self.bytes, at + 8).unwrap_or(0)));
         }
         // Offsets are relative to the element.
         let (from, length) = (at + word(4), word(8));
         let key = slice(from, length)?;
         let value = slice(from + length, word(12))?;
-        let is_bucket = short(&self.bytes, at) & IS_BUCKET != 0;
+        let is_bucket = read_u32(&self.bytes, at) & IS_BUCKET != 0;
         Ok(Element::Pair(Pair { key, value, is_bucket }))
     }
 }
 
 /// Reads a little-endian `u32`, or 0 if it is out of bounds.
-fn short(bytes: &[u8], at: usize) -> u32 {
+fn read_u32(bytes: &[u8], at: usize) -> u32 {
     let word = bytes.get(at..).and_then(|rest| rest.first_chunk());
     word.map_or(0, |word| u32::from_le_bytes(*word))
 }
 
-fn number(bytes: &[u8], at: usize) -> Option<u64> {
+fn read_u64(bytes: &[u8], at: usize) -> Option<u64> {
     let word = bytes.get(at..).and_then(|rest| rest.first_chunk());
     word.map(|word| u64::from_le_bytes(*word))
 }
 
-fn damage(what: String) -> Damage {
+fn corruption(what: String) -> Damage {
     Damage::table(what)
 }

@@ -33,11 +33,11 @@ use super::mvcc::{Stored, blocking};
 use super::{Freeze, Kind, Revision, Store, Values};
 
 /// The bucket with all revisions of all keys.
-const KEYS: &str = "key";
+const KEY_BUCKET: &str = "key";
 /// The length of a record's key. A tombstone's key is one byte longer.
-const KEY: usize = 17;
+const KEY_LEN: usize = 17;
 /// The fixed cost of a record against a step's budget.
-const RECORD: usize = 256;
+const RECORD_OVERHEAD: usize = 256;
 
 /// A backup in progress.
 #[derive(Debug)]
@@ -54,9 +54,9 @@ pub struct Backup {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    Counts,
+    Counting,
     /// Holds the total size of the file.
-    Writes(u64),
+    Writing(u64),
     Done,
 }
 
@@ -81,7 +81,7 @@ impl Backup {
             pages: Pages::counting(),
             records: Tree::new(),
             next: Revision { main: 0, sub: 0 },
-            stage: Stage::Counts,
+            stage: Stage::Counting,
             freeze: store.freeze(),
         }
     }
@@ -89,7 +89,7 @@ impl Backup {
     /// Whether the backup is in its counting pass, which is much faster than writing.
     #[must_use]
     pub fn is_counting(&self) -> bool {
-        self.stage == Stage::Counts
+        self.stage == Stage::Counting
     }
 
     /// Processes about `budget` bytes of records. `store` is the current state of the store being
@@ -108,26 +108,26 @@ impl Backup {
         if self.stage == Stage::Done {
             return Poll::Ready(BackupStep::Done);
         }
-        if !store.space.is_kept_by(&self.freeze) {
+        if !store.keyspace.is_kept_by(&self.freeze) {
             return Poll::Ready(BackupStep::Replaced);
         }
         if !self.is_counting() {
-            ready!(store.space.fetch_from(self.next, budget, cost, values));
+            ready!(store.keyspace.fetch_from(self.next, budget, cost, values));
         }
         let is_read = self.read(store, budget, values);
         if is_read {
             self.add_tables();
         }
         Poll::Ready(match self.stage {
-            Stage::Counts if is_read => {
+            Stage::Counting if is_read => {
                 let total = self.pages.count();
-                self.stage = Stage::Writes(total * pages::PAGE as u64);
+                self.stage = Stage::Writing(total * pages::PAGE_SIZE as u64);
                 self.pages = Pages::writing(total);
                 self.next = Revision { main: 0, sub: 0 };
                 BackupStep::Counting
             }
-            Stage::Counts => BackupStep::Counting,
-            Stage::Writes(size) => {
+            Stage::Counting => BackupStep::Counting,
+            Stage::Writing(size) => {
                 if is_read {
                     self.stage = Stage::Done;
                 }
@@ -141,7 +141,7 @@ impl Backup {
     /// done.
     fn read(&mut self, store: &Store, budget: usize, values: &Values) -> bool {
         let (mut read, mut blank) = (0, Vec::new());
-        for (at, stored) in store.space.records_from(self.next) {
+        for (at, stored) in store.keyspace.records_from(self.next) {
             if at.main > self.revision {
                 break;
             }
@@ -156,7 +156,7 @@ impl Backup {
                 values.record(at, stored).as_ref()
             };
             let key = record_key(at.main, at.sub);
-            let key = &key[..KEY + usize::from(stored.kind() == Kind::Tombstone)];
+            let key = &key[..KEY_LEN + usize::from(stored.kind() == Kind::Tombstone)];
             self.records.add(&mut self.pages, key, bytes);
             read += cost(stored);
         }
@@ -166,7 +166,7 @@ impl Backup {
     /// Finishes the records' tree, and adds the other buckets and the root.
     fn add_tables(&mut self) {
         let records = core::mem::replace(&mut self.records, Tree::new());
-        let mut roots = alloc::vec![(KEYS, records.finish(&mut self.pages))];
+        let mut roots = alloc::vec![(KEY_BUCKET, records.finish(&mut self.pages))];
         for (name, pairs) in &self.tables {
             let mut tree = Tree::new();
             for (key, value) in pairs {
@@ -184,15 +184,15 @@ impl Backup {
 }
 
 fn cost(stored: &Stored) -> usize {
-    stored.len() + RECORD
+    stored.len() + RECORD_OVERHEAD
 }
 
 /// Returns a record's key in etcd's database. The last byte marks a tombstone, and must be dropped
 /// for a put.
-fn record_key(main: i64, sub: u32) -> [u8; KEY + 1] {
-    let mut key = [b't'; KEY + 1];
+fn record_key(main: i64, sub: u32) -> [u8; KEY_LEN + 1] {
+    let mut key = [b't'; KEY_LEN + 1];
     key[..8].copy_from_slice(&main.to_be_bytes());
     key[8] = b'_';
-    key[9..KEY].copy_from_slice(&u64::from(sub).to_be_bytes());
+    key[9..KEY_LEN].copy_from_slice(&u64::from(sub).to_be_bytes());
     key
 }

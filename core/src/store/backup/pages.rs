@@ -20,11 +20,11 @@ use alloc::vec::Vec;
 use core::mem::{replace, take};
 
 /// The size of a page.
-pub const PAGE: usize = 4096;
-pub const HEAD: usize = 16;
-pub const ELEMENT: usize = 16;
+pub const PAGE_SIZE: usize = 4096;
+pub const HEADER_LEN: usize = 16;
+pub const ELEMENT_LEN: usize = 16;
 /// The size of a bucket's header: its root page, and a sequence number that etcd does not use.
-pub const BUCKET: usize = 16;
+pub const BUCKET_HEADER_LEN: usize = 16;
 
 pub const BRANCH: u16 = 0x01;
 pub const LEAF: u16 = 0x02;
@@ -53,7 +53,7 @@ pub struct Tree(Vec<Node>);
 /// A page under construction. Its buffers are reused for all pages of its level.
 #[derive(Debug, Default)]
 struct Node {
-    first: Vec<u8>,
+    first_key: Vec<u8>,
     items: Vec<Item>,
     /// Keys and values; empty if pages are only counted.
     data: Vec<u8>,
@@ -64,8 +64,8 @@ struct Node {
 /// The header of an element.
 #[derive(Debug)]
 struct Item {
-    key: u32,
-    value: u32,
+    key_len: u32,
+    value_len: u32,
     kind: Kind,
 }
 
@@ -87,15 +87,15 @@ impl Pages {
     /// Creates a sink for a file of `total` pages, of which the last is the root.
     pub fn writing(total: u64) -> Self {
         let mut out = Vec::new();
-        meta(&mut out, 0, total);
-        meta(&mut out, 1, total);
-        head(&mut out, FREE_LIST, FREE, 0, 0);
-        out.resize(3 * PAGE, 0);
+        write_meta(&mut out, 0, total);
+        write_meta(&mut out, 1, total);
+        write_header(&mut out, FREE_LIST, FREE, 0, 0);
+        out.resize(3 * PAGE_SIZE, 0);
         Self { next: FREE_LIST + 1, out: Some(out) }
     }
 
     /// Whether pages are only counted.
-    pub fn are_counted(&self) -> bool {
+    pub fn is_counting(&self) -> bool {
         self.out.is_none()
     }
 
@@ -113,11 +113,17 @@ impl Pages {
 
     /// Adds a page; returns its id.
     fn add(&mut self, level: usize, node: &Node) -> u64 {
-        let (id, size) = (self.next, (HEAD + node.size).div_ceil(PAGE));
+        let (id, size) = (self.next, (HEADER_LEN + node.size).div_ceil(PAGE_SIZE));
         self.next += size as u64;
         if let Some(out) = &mut self.out {
-            let end = out.len() + size * PAGE;
-            head(out, id, if level == 0 { LEAF } else { BRANCH }, node.items.len(), size - 1);
+            let end = out.len() + size * PAGE_SIZE;
+            write_header(
+                out,
+                id,
+                if level == 0 { LEAF } else { BRANCH },
+                node.items.len(),
+                size - 1,
+            );
             node.encode(out);
             out.resize(end, 0);
         }
@@ -151,7 +157,7 @@ impl Tree {
             let node = take(&mut self.0[level]);
             let child = Kind::Child(pages.add(level, &node));
             level += 1;
-            self.0[level].push(pages, &node.first, &[], child);
+            self.0[level].push(pages, &node.first_key, &[], child);
         }
         pages.add(level, &self.0[level])
     }
@@ -160,8 +166,8 @@ impl Tree {
         if level == self.0.len() {
             self.0.push(Node::default());
         }
-        let size = ELEMENT + key.len() + value.len();
-        if !self.0[level].has_room(level, size) {
+        let size = ELEMENT_LEN + key.len() + value.len();
+        if !self.0[level].fits(level, size) {
             self.end_page(pages, level);
         }
         self.0[level].push(pages, key, value, kind);
@@ -171,7 +177,7 @@ impl Tree {
     fn end_page(&mut self, pages: &mut Pages, level: usize) {
         let mut node = take(&mut self.0[level]);
         let id = pages.add(level, &node);
-        self.push(pages, level + 1, &node.first, &[], Kind::Child(id));
+        self.push(pages, level + 1, &node.first_key, &[], Kind::Child(id));
         node.clear();
         self.0[level] = node;
     }
@@ -180,25 +186,25 @@ impl Tree {
 impl Node {
     /// Whether an element of `size` bytes fits. A branch always takes two children, or the tree
     /// would never converge to a root.
-    fn has_room(&self, level: usize, size: usize) -> bool {
-        let least = if level == 0 { 1 } else { 2 };
-        self.items.len() < least || HEAD + self.size + size <= PAGE
+    fn fits(&self, level: usize, size: usize) -> bool {
+        let min_items = if level == 0 { 1 } else { 2 };
+        self.items.len() < min_items || HEADER_LEN + self.size + size <= PAGE_SIZE
     }
 
     fn push(&mut self, pages: &Pages, key: &[u8], value: &[u8], kind: Kind) {
         if self.items.is_empty() {
-            self.first.extend_from_slice(key);
+            self.first_key.extend_from_slice(key);
         }
-        if !pages.are_counted() {
+        if !pages.is_counting() {
             self.data.extend_from_slice(key);
             self.data.extend_from_slice(value);
         }
-        self.items.push(Item { key: short(key.len()), value: short(value.len()), kind });
-        self.size += ELEMENT + key.len() + value.len();
+        self.items.push(Item { key_len: to_u32(key.len()), value_len: to_u32(value.len()), kind });
+        self.size += ELEMENT_LEN + key.len() + value.len();
     }
 
     fn clear(&mut self) {
-        self.first.clear();
+        self.first_key.clear();
         self.items.clear();
         self.data.clear();
         self.size = 0;
@@ -207,39 +213,39 @@ impl Node {
     /// Appends the elements, keys and values that follow the page header.
     fn encode(&self, out: &mut Vec<u8>) {
         assert_eq!(
-            ELEMENT * self.items.len() + self.data.len(),
+            ELEMENT_LEN * self.items.len() + self.data.len(),
             self.size,
             "a page is written of which only the size is known"
         );
         // Offsets are relative to each element.
-        let mut position = short(ELEMENT * self.items.len());
-        for Item { key, value, kind } in &self.items {
+        let mut position = to_u32(ELEMENT_LEN * self.items.len());
+        for Item { key_len, value_len, kind } in &self.items {
             let words = match kind {
-                Kind::Pair => [0, position, *key, *value],
-                Kind::Bucket => [IS_BUCKET, position, *key, *value],
+                Kind::Pair => [0, position, *key_len, *value_len],
+                Kind::Bucket => [IS_BUCKET, position, *key_len, *value_len],
                 // The lower half of the number comes first.
-                Kind::Child(id) => [position, *key, *id as u32, (*id >> 32) as u32],
+                Kind::Child(id) => [position, *key_len, *id as u32, (*id >> 32) as u32],
             };
             out.extend_from_slice(words.map(u32::to_le_bytes).as_flattened());
-            position = position + key + value - ELEMENT as u32;
+            position = position + key_len + value_len - ELEMENT_LEN as u32;
         }
         out.extend_from_slice(&self.data);
     }
 }
 
-fn head(out: &mut Vec<u8>, id: u64, kind: u16, count: usize, overflow: usize) {
+fn write_header(out: &mut Vec<u8>, id: u64, kind: u16, count: usize, overflow: usize) {
     let count = u16::try_from(count).expect("a page has few elements");
     out.extend(id.to_le_bytes());
     out.extend_from_slice([kind, count].map(u16::to_le_bytes).as_flattened());
-    out.extend(short(overflow).to_le_bytes());
+    out.extend(to_u32(overflow).to_le_bytes());
 }
 
 /// Appends a meta page. etcd uses the one with the higher number.
-fn meta(out: &mut Vec<u8>, number: u64, total: u64) {
-    let end = out.len() + PAGE;
-    head(out, number, META, 0, 0);
+fn write_meta(out: &mut Vec<u8>, number: u64, total: u64) {
+    let end = out.len() + PAGE_SIZE;
+    write_header(out, number, META, 0, 0);
     let body = out.len();
-    out.extend([MAGIC, VERSION, short(PAGE), 0].map(u32::to_le_bytes).as_flattened());
+    out.extend([MAGIC, VERSION, to_u32(PAGE_SIZE), 0].map(u32::to_le_bytes).as_flattened());
     out.extend([total - 1, 0, FREE_LIST, total, number].map(u64::to_le_bytes).as_flattened());
     let sum = fnv1a(&out[body..]);
     out.extend(sum.to_le_bytes());
@@ -252,6 +258,6 @@ pub fn fnv1a(bytes: &[u8]) -> u64 {
     })
 }
 
-fn short(number: usize) -> u32 {
+fn to_u32(number: usize) -> u32 {
     u32::try_from(number).expect("a page is smaller than 4 GiB")
 }

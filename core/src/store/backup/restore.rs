@@ -19,7 +19,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use prost::Message;
 
-use super::KEYS;
+use super::KEY_BUCKET;
 use super::database::{Database, Pair, Pairs, ReadAt};
 use super::tables::{Lease, Role, User};
 use super::values::BackupValues;
@@ -29,7 +29,7 @@ use crate::api::wire;
 use crate::digest::Digest;
 use crate::entry::Entry;
 use crate::feature::FeatureLevel;
-use crate::request::{LARGEST_REQUEST_BYTES, found};
+use crate::request::{LARGEST_REQUEST_BYTES, bootstrap_command};
 use crate::store::alarms::Alarm;
 use crate::store::cluster::Cluster;
 use crate::store::rows::{Position, Row, RowKey};
@@ -37,12 +37,12 @@ use crate::store::{Damage, Loader, Recent, Span, Store};
 use crate::types::{Index, LeaseId, LogId, NodeId, Seconds, Term};
 
 /// The highest revision that can be restored. The remaining revisions last for thousands of years.
-const HIGHEST: i64 = 9_100_000_000_000_000_000;
+const MAX_REVISION: i64 = 9_100_000_000_000_000_000;
 /// The highest revision after a bump. The margin keeps the new cluster's own backups restorable.
-const HIGHEST_RAISED: i64 = 9_000_000_000_000_000_000;
+const MAX_BUMPED_REVISION: i64 = 9_000_000_000_000_000_000;
 
 /// The largest key-value that fits in a snapshot chunk. etcd has no such limit.
-const LARGEST_RECORD: usize = LARGEST_REQUEST_BYTES + (512 << 10);
+const MAX_RECORD_BYTES: usize = LARGEST_REQUEST_BYTES + (512 << 10);
 
 /// What [`Store::open_backup`] keeps in memory.
 pub(super) const RECENT: Recent = Recent { changes: 1000, bytes: 1 << 20 };
@@ -96,12 +96,12 @@ impl Store {
         database: &Database<F>,
         restoration: Restoration,
     ) -> Result<Self, Damage> {
-        let mut loader = loader.behind(position(database, restoration.bump)?);
-        let mut records = required(database, KEYS)?;
+        let mut loader = loader.with_position(position(database, restoration.bump)?);
+        let mut records = required_bucket(database, KEY_BUCKET)?;
         while let Some(pair) = records.next_pair()? {
-            if pair.value.len() > LARGEST_RECORD {
-                let (at, size) = (main_of(&pair.key).unwrap_or(0), pair.value.len() >> 20);
-                return Err(damage(format!(
+            if pair.value.len() > MAX_RECORD_BYTES {
+                let (at, size) = (main_revision(&pair.key).unwrap_or(0), pair.value.len() >> 20);
+                return Err(corruption(format!(
                     "a key-value pair at revision {at} is {size} MiB, above the replication \
                      limit of 32 MiB: delete it, compact, and save again"
                 )));
@@ -124,7 +124,11 @@ impl Store {
     pub fn continue_at(&mut self, base: LogId, members: Vec<Member>) {
         assert!(base.index > self.applied.index, "{base} is not after {}", self.applied);
         self.applied.index = Index(base.index.0 - 1);
-        self.replay(&Entry { index: base.index, term: base.term, command: found(members) });
+        self.replay(&Entry {
+            index: base.index,
+            term: base.term,
+            command: bootstrap_command(members),
+        });
     }
 }
 
@@ -135,17 +139,18 @@ fn lineage(position: Position) -> u64 {
     digest.finish()
 }
 
-pub(super) fn required<'a, F: ReadAt>(
+pub(super) fn required_bucket<'a, F: ReadAt>(
     database: &'a Database<F>,
     name: &str,
 ) -> Result<Pairs<'a, F>, Damage> {
-    let missing =
-        || damage(format!("the database has no bucket \"{name}\": it is not an etcd v3 database"));
+    let missing = || {
+        corruption(format!("the database has no bucket \"{name}\": it is not an etcd v3 database"))
+    };
     database.bucket(name)?.ok_or_else(missing)
 }
 
 /// Reads all key-values of a small bucket. A missing bucket is treated as empty.
-fn pairs<F: ReadAt>(database: &Database<F>, name: &str) -> Result<Vec<Pair>, Damage> {
+fn read_bucket<F: ReadAt>(database: &Database<F>, name: &str) -> Result<Vec<Pair>, Damage> {
     let (mut all, bucket) = (Vec::new(), database.bucket(name)?);
     if let Some(mut bucket) = bucket {
         while let Some(pair) = bucket.next_pair()? {
@@ -156,25 +161,28 @@ fn pairs<F: ReadAt>(database: &Database<F>, name: &str) -> Result<Vec<Pair>, Dam
 }
 
 fn position<F: ReadAt>(database: &Database<F>, bump: Option<i64>) -> Result<Position, Damage> {
-    let newest = required(database, KEYS)?.last()?.and_then(|pair| main_of(&pair.key)).unwrap_or(1);
-    let meta = pairs(database, "meta")?;
+    let newest = required_bucket(database, KEY_BUCKET)?
+        .last()?
+        .and_then(|pair| main_revision(&pair.key))
+        .unwrap_or(1);
+    let meta = read_bucket(database, "meta")?;
     let scheduled = meta.iter().find(|pair| pair.key == "scheduledCompactRev");
     let compacted =
-        scheduled.and_then(|pair| main_of(&pair.value)).filter(|revision| *revision >= 0);
+        scheduled.and_then(|pair| main_revision(&pair.value)).filter(|revision| *revision >= 0);
     // If everything was deleted and compacted, no record is left of the newest revision.
     let revision = newest.max(compacted.unwrap_or(1));
-    let raised = bump.map(|bump| revision.saturating_add(bump));
-    let highest = if bump.is_some() { HIGHEST_RAISED } else { HIGHEST };
-    if !(1..=highest).contains(&raised.unwrap_or(revision)) {
-        let what = format!("a revision above {highest} is too high to allow further writes");
-        return Err(damage(what));
+    let bumped = bump.map(|bump| revision.saturating_add(bump));
+    let max = if bump.is_some() { MAX_BUMPED_REVISION } else { MAX_REVISION };
+    if !(1..=max).contains(&bumped.unwrap_or(revision)) {
+        let what = format!("a revision above {max} is too high to allow further writes");
+        return Err(corruption(what));
     }
     // Physical removal starts over, regardless of its progress in the source.
     Ok(Position {
         feature_level: FeatureLevel::BASE, // The loader raises it if the records need more.
         applied: RESTORED,
-        revision: raised.unwrap_or(revision),
-        compacted: raised.or(compacted),
+        revision: bumped.unwrap_or(revision),
+        compacted: bumped.or(compacted),
         removed: None,
         state_hash: 0,
         sum: 0,
@@ -183,7 +191,7 @@ fn position<F: ReadAt>(database: &Database<F>, bump: Option<i64>) -> Result<Posi
 }
 
 /// Parses the main revision at the start of a record's key or a compaction marker.
-fn main_of(revision: &[u8]) -> Option<i64> {
+fn main_revision(revision: &[u8]) -> Option<i64> {
     revision.first_chunk().copied().map(i64::from_be_bytes)
 }
 
@@ -197,20 +205,20 @@ pub(super) fn record_key(key: &[u8]) -> Vec<u8> {
 /// Returns the rows that follow the records, in key order.
 fn other_rows<F: ReadAt>(database: &Database<F>, members: Vec<Member>) -> Result<Vec<Row>, Damage> {
     let mut rows = Vec::new();
-    for pair in pairs(database, "lease")? {
+    for pair in read_bucket(database, "lease")? {
         rows.push(lease(&decoded(&pair.value, "a lease")?));
     }
-    for pair in pairs(database, "alarm")? {
+    for pair in read_bucket(database, "alarm")? {
         let AlarmMember { member_id, alarm } = decoded(&pair.key, "an alarm")?;
         rows.push(Alarm { member: NodeId(member_id), kind: alarm }.row());
     }
-    for pair in pairs(database, "authRoles")? {
+    for pair in read_bucket(database, "authRoles")? {
         rows.push(role(decoded(&pair.value, "a role")?)?);
     }
-    for pair in pairs(database, "authUsers")? {
+    for pair in read_bucket(database, "authUsers")? {
         rows.push(user(decoded(&pair.value, "a user")?)?);
     }
-    rows.extend(auth(&pairs(database, "auth")?));
+    rows.extend(auth(&read_bucket(database, "auth")?));
     if !members.is_empty() {
         let mut cluster = Cluster::default();
         cluster.configure(members);
@@ -240,7 +248,7 @@ fn role(Role { name, mut permissions }: Role) -> Result<Row, Damage> {
         }
         is_same
     });
-    Ok(row(RowKey::Role(text(&name)?), &wire::Role { permissions }))
+    Ok(row(RowKey::Role(parse_name(&name)?), &wire::Role { permissions }))
 }
 
 fn user(User { name, password, mut roles, options }: User) -> Result<Row, Damage> {
@@ -248,7 +256,10 @@ fn user(User { name, password, mut roles, options }: User) -> Result<Row, Damage
     roles.dedup();
     let no_password = options.is_some_and(|options| options.no_password);
     let password = if no_password { Bytes::new() } else { password };
-    Ok(row(RowKey::User(text(&name)?), &wire::User { password, no_password, roles, since: 0 }))
+    Ok(row(
+        RowKey::User(parse_name(&name)?),
+        &wire::User { password, no_password, roles, since: 0 },
+    ))
 }
 
 /// Converts the auth state. Logins from earlier auth revisions become invalid.
@@ -265,16 +276,17 @@ fn row(key: RowKey<'_>, value: &impl Message) -> Row {
     Row { key: key.encode(), value: Some(value.encode_to_vec().into()) }
 }
 
-fn text(name: &[u8]) -> Result<&str, Damage> {
-    let wrong = || damage(format!("\"{}\" is not a valid user or role name", name.escape_ascii()));
-    str::from_utf8(name).map_err(|_| wrong())
+fn parse_name(name: &[u8]) -> Result<&str, Damage> {
+    let invalid =
+        || corruption(format!("\"{}\" is not a valid user or role name", name.escape_ascii()));
+    str::from_utf8(name).map_err(|_| invalid())
 }
 
 fn decoded<M: Message + Default>(bytes: &Bytes, what: &str) -> Result<M, Damage> {
     M::decode(bytes.clone())
-        .map_err(|_| damage(format!("the database contains {what} that is corrupted")))
+        .map_err(|_| corruption(format!("the database contains {what} that is corrupted")))
 }
 
-fn damage(what: String) -> Damage {
+fn corruption(what: String) -> Damage {
     Damage::table(what)
 }

@@ -7,7 +7,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 
-use super::KEYS;
+use super::KEY_BUCKET;
 use super::database::{Database, ReadAt};
 use crate::store::Damage;
 use crate::store::mvcc::View;
@@ -39,9 +39,9 @@ impl Summary {
             let mut pairs = database.pairs(&bucket)?;
             while let Some(pair) = pairs.next_pair()? {
                 hash = crc32c::crc32c_append(crc32c::crc32c_append(hash, &pair.key), &pair.value);
-                if bucket.key == KEYS {
+                if bucket.key == KEY_BUCKET {
                     revision = pair.key.first_chunk().map_or(0, |main| i64::from_be_bytes(*main));
-                    note(&pair.key, &pair.value, &mut keys)?;
+                    track_key(&pair.key, &pair.value, &mut keys)?;
                 } else if bucket.key == "meta" && pair.key == "storageVersion" {
                     version = String::from_utf8_lossy(&pair.value).into_owned();
                 } else if bucket.key == "meta" && pair.key == "term" && version.is_empty() {
@@ -55,14 +55,14 @@ impl Summary {
 }
 
 /// Updates the set of live keys with a record.
-fn note(at: &[u8], record: &[u8], keys: &mut BTreeSet<Box<[u8]>>) -> Result<(), Damage> {
+fn track_key(revision: &[u8], record: &[u8], keys: &mut BTreeSet<Box<[u8]>>) -> Result<(), Damage> {
     if record.is_empty() {
         return Ok(()); // It only raises the revision.
     }
-    let what =
-        || Damage::table(format!("revision \"{}\" is not a valid record", at.escape_ascii()));
-    let view = View::parse(record).ok_or_else(what)?;
-    if at.ends_with(b"t") && at.len() == super::KEY + 1 {
+    let invalid =
+        || Damage::table(format!("revision \"{}\" is not a valid record", revision.escape_ascii()));
+    let view = View::parse(record).ok_or_else(invalid)?;
+    if revision.ends_with(b"t") && revision.len() == super::KEY_LEN + 1 {
         keys.remove(view.key);
     } else if !keys.contains(view.key) {
         keys.insert(view.key.into());

@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use prost::Message;
 
-use super::KEY;
+use super::KEY_LEN;
 use crate::api::authpb::{Permission, UserAddOptions};
 use crate::api::etcdserverpb::Member;
 use crate::api::wire;
@@ -153,12 +153,12 @@ fn member(member: &Member) -> (Bytes, Bytes) {
 /// Returns the `meta` bucket: the applied entry and the compact revisions. An unfinished compaction
 /// resumes when the file is opened.
 fn meta(store: &Store) -> Pairs {
-    let (applied, compacted) = (store.applied(), store.space.removal().compacted());
+    let (applied, compacted) = (store.applied(), store.keyspace.removal().compacted());
     let mut meta = vec![
         (name("consistent_index"), number(applied.index.0)),
         (name("term"), number(applied.term.0)),
     ];
-    let revision = |main| Bytes::copy_from_slice(&super::record_key(main, 0)[..KEY]);
+    let revision = |main| Bytes::copy_from_slice(&super::record_key(main, 0)[..KEY_LEN]);
     if let Some(compacted) = compacted {
         meta.push((name("scheduledCompactRev"), revision(compacted)));
     }

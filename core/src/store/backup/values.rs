@@ -6,7 +6,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use super::{Database, KEY, KEYS, ReadAt, record_key, restore};
+use super::{Database, KEY_BUCKET, KEY_LEN, ReadAt, record_key, restore};
 use crate::store::{Archive, Damage, Revision, pair_at};
 
 /// A read returns no further record after this many bytes.
@@ -21,8 +21,8 @@ pub struct BackupValues<F> {
 
 impl<F: ReadAt> BackupValues<F> {
     fn records(&self, from: Revision, max: usize) -> Result<Vec<(Revision, Bytes)>, Damage> {
-        let mut pairs = restore::required(&self.database, KEYS)?;
-        pairs.seek(&record_key(from.main, from.sub)[..KEY])?;
+        let mut pairs = restore::required_bucket(&self.database, KEY_BUCKET)?;
+        pairs.seek(&record_key(from.main, from.sub)[..KEY_LEN])?;
         let (mut found, mut bytes) = (Vec::new(), 0);
         while found.len() < max
             && bytes < MAX_BYTES
@@ -43,8 +43,8 @@ impl<F: ReadAt + Send + Sync> Archive for BackupValues<F> {
     }
 
     fn read(&self, from: Revision, max: usize) -> Vec<(Revision, Bytes)> {
-        self.records(from, max).unwrap_or_else(|why| {
-            (self.abort)(Damage::table(format!("the backup became unreadable: {why}")))
+        self.records(from, max).unwrap_or_else(|error| {
+            (self.abort)(Damage::table(format!("the backup became unreadable: {error}")))
         })
     }
 

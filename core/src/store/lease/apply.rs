@@ -21,7 +21,7 @@ use crate::api::wire::{LeaseCheckpoint, LeaseEnd, LeaseRemaining};
 use crate::api::{Refusal, Response};
 use crate::store::effects::{Fact, Outcome, Recorder};
 use crate::store::rows::Row;
-use crate::store::write::{Context, Victims, Writer};
+use crate::store::write::{Context, DeleteBatch, Writer};
 use crate::types::{Index, LeaseId, Seconds};
 
 impl Leases {
@@ -78,28 +78,32 @@ impl Writer<'_> {
         let Some(span) = self.leases.span(id) else {
             return Poll::Ready(Err(Refusal::LeaseNotFound));
         };
-        ready!(self.end(id, span, cx));
+        ready!(self.remove_lease(id, span, cx));
         cx.effects.facts.push(Fact::LeaseRevoked(id));
         Poll::Ready(Ok(Response::LeaseRevoke(LeaseRevokeResponse { header: self.write_header() })))
     }
 
     /// Applies an expiry. Does nothing if that lease is already gone, even if its ID was reused.
-    pub(in crate::store) fn lease_end(&mut self, end: LeaseEnd, cx: &mut Context<'_>) -> Poll<()> {
+    pub(in crate::store) fn lease_expire(
+        &mut self,
+        end: LeaseEnd,
+        cx: &mut Context<'_>,
+    ) -> Poll<()> {
         let id = LeaseId(end.id);
         let target = self.leases.span(id).filter(|span| span.since == Index(end.since));
         if let Some(span) = target {
-            ready!(self.end(id, span, cx));
+            ready!(self.remove_lease(id, span, cx));
             cx.effects.facts.push(Fact::LeaseExpired(id));
         }
         Poll::Ready(())
     }
 
-    fn end(&mut self, id: LeaseId, span: Span, cx: &mut Context<'_>) -> Poll<()> {
+    fn remove_lease(&mut self, id: LeaseId, span: Span, cx: &mut Context<'_>) -> Poll<()> {
         cx.effects.reserve(self.leases.remaining_count(id));
         while self.leases.remaining_count(id) > 0 {
             ready!(cx.has_budget());
             let live = |key| self.space.get(key).expect("an attached key exists");
-            let victims = Victims::of(self.leases.remaining_keys(id).map(live), false, cx);
+            let victims = DeleteBatch::of(self.leases.remaining_keys(id).map(live), false, cx);
             ready!(self.delete_all(&victims, None, cx));
         }
         self.leases.revoke(id);

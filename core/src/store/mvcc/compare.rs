@@ -45,7 +45,7 @@ impl KeySpace {
     ) -> Option<bool> {
         let keys = KeyRange::new(&compare.key, &compare.range_end);
         let next = cursor.next.take();
-        let keys = next.as_deref().map_or(keys, |next| keys.going_on_at(next));
+        let keys = next.as_deref().map_or(keys, |next| keys.resume_at(next));
         let mut walk = self.index.walk(keys, at);
         while let Some(history) = walk.next() {
             let found = history.at(at).map(|at| (at, self.records.get(at)));

@@ -36,7 +36,7 @@ impl KeySpace {
         if *budget == 0 && at < self.head() {
             return Counted { keys: 0, next: Some(first.to_vec()) };
         }
-        let range = range.going_on_at(first);
+        let range = range.resume_at(first);
         let mut keys = self.index.count(range);
         if at >= self.head() {
             return Counted { keys, next: None };
@@ -48,7 +48,7 @@ impl KeySpace {
             *budget -= 1;
         }
         let next = changed.next().map(|history| self.key_of(history));
-        keys -= next.map_or(0, |next| self.index.count(range.going_on_at(next)));
+        keys -= next.map_or(0, |next| self.index.count(range.resume_at(next)));
         Counted { keys, next: next.map(<[u8]>::to_vec) }
     }
 }

@@ -158,7 +158,7 @@ impl LazyMessage {
         }
         let store = (!references.is_empty()).then(lock);
         let mut records = Vec::with_capacity(references.len());
-        if let Some(space) = store.as_ref().map(|store| &store.space) {
+        if let Some(space) = store.as_ref().map(|store| &store.keyspace) {
             for reference in references {
                 let stored = space.referenced(reference).map_err(|_| ValuesRemoved)?;
                 records.push((reference.at(), stored));

@@ -138,7 +138,7 @@ impl KeySpace {
         cursor.next = match mem::replace(&mut cursor.next, NextKey::Done) {
             NextKey::First => self.walk(&plan, plan.keys, &mut cursor, budget, values),
             NextKey::At(key) => {
-                self.walk(&plan, plan.keys.going_on_at(&key), &mut cursor, budget, values)
+                self.walk(&plan, plan.keys.resume_at(&key), &mut cursor, budget, values)
             }
             NextKey::Done => NextKey::Done,
         };

@@ -185,7 +185,7 @@ impl InParts for Found {
     }
 
     fn fill(&mut self, store: &Store, max: usize, values: &mut Values) -> Result<bool, Refusal> {
-        self.pairs.fill(&store.space, (max, |it: &Stored| field_len(it.len())), values)?;
+        self.pairs.fill(&store.keyspace, (max, |it: &Stored| field_len(it.len())), values)?;
         Ok(self.pairs.has_deferred())
     }
 

@@ -97,7 +97,7 @@ impl KeySpace {
     ) -> Pairs {
         let start = cursor.next.take();
         let all = KeyRange::new(&request.key, &request.range_end);
-        let keys = start.as_deref().map_or(all, |next| all.going_on_at(next));
+        let keys = start.as_deref().map_or(all, |next| all.resume_at(next));
         let mut walk = self.index.walk(keys, cursor.at);
         let (mut pairs, mut left) = (Pairs::default(), budget);
         while left > 0 && pairs.bytes() < PAGE && cursor.sent < limit_of(request) {

@@ -22,7 +22,7 @@ use super::record::{Record, View};
 use super::stored::Archived;
 use super::stored::Stored;
 use crate::api::field_len;
-use crate::store::archive::hash_of_pair;
+use crate::store::archive::hash_put_row;
 
 const PAGE: usize = 256;
 
@@ -119,7 +119,7 @@ impl Records {
         };
         let stub = match stored {
             Stored::Held(record) => {
-                let hash = hash_of_pair(at, record.as_ref());
+                let hash = hash_put_row(at, record.as_ref());
                 Archived::new(record.clone(), record.as_ref(), hash).sharing(head)
             }
             Stored::Archived(archived) => archived.sharing(head),
@@ -131,7 +131,7 @@ impl Records {
     pub fn evict(&mut self, at: Revision) -> usize {
         let cached = self.find(at).filter(|stored| self.cached_len(stored) > 0);
         let Some(Stored::Held(record)) = cached else { return 0 };
-        let (len, hash) = (record.as_ref().len(), hash_of_pair(at, record.as_ref()));
+        let (len, hash) = (record.as_ref().len(), hash_put_row(at, record.as_ref()));
         self.replace(at, Stored::stub(record.without_value(), record.as_ref(), hash));
         self.has_evicted = true;
         len

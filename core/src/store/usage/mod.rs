@@ -168,7 +168,7 @@ impl UsageScan {
     /// Visits about `budget` keys and records. Returns the report once it is complete. The scan
     /// starts over if a snapshot has replaced the store since the last step.
     pub fn step(&mut self, store: &Store, budget: usize) -> Option<UsageReport> {
-        let progress = self.progress.take().filter(|it| store.space.is_kept_by(&it.freeze));
+        let progress = self.progress.take().filter(|it| store.keyspace.is_kept_by(&it.freeze));
         let mut progress = progress.unwrap_or_else(|| Progress::new(&self.query, store));
         if progress.advance(&self.query.prefix, store, budget) {
             return Some(progress.into_report());
@@ -197,7 +197,7 @@ impl Progress {
     fn advance(&mut self, prefix: &[u8], store: &Store, budget: usize) -> bool {
         let (first, mut from) = (core::mem::take(&mut self.next.0), self.next.1);
         let mut spent = 0;
-        for versions in store.space.versions_from(&first) {
+        for versions in store.keyspace.versions_from(&first) {
             let key = versions.key();
             if !key.starts_with(prefix) {
                 break;

@@ -24,7 +24,7 @@ use crate::api::{V2Reason, V2Refusal};
 const CHECKED: &str = "a change was checked before it was proposed";
 
 /// The leader proposes another entry if more keys are due.
-const ENDED_AT_ONCE: usize = 100;
+const EXPIRIES_PER_ENTRY: usize = 100;
 
 /// Returns the v2 action that a change requests.
 pub fn action(change: &V2Change) -> V2Action {
@@ -53,7 +53,7 @@ impl V2Keys {
         replaced: &mut Replaced,
     ) -> Result<Option<V2Event>, V2Refusal> {
         // Trim first, because this change's events have no rows yet that could be deleted.
-        self.history.forget(replaced);
+        self.history.trim(replaced);
         let (path, action) = (change.path.as_str(), action(change));
         let event = match change.change.as_ref().expect(CHECKED) {
             Change::Put(put) => match action {
@@ -61,7 +61,7 @@ impl V2Keys {
                 _ => self.write(path, put, action, replaced)?,
             },
             Change::Append(put) => {
-                let path = format!("{}{:020}", prefix(path), self.next());
+                let path = format!("{}{:020}", prefix(path), self.next_index());
                 self.create(&path, put, action, replaced)?
             }
             Change::Delete(delete) => self.delete(path, delete, action, replaced)?,
@@ -74,7 +74,7 @@ impl V2Keys {
         Ok(Some(event))
     }
 
-    fn next(&self) -> u64 {
+    fn next_index(&self) -> u64 {
         self.history.index() + 1
     }
 
@@ -88,13 +88,13 @@ impl V2Keys {
     ) -> Result<V2Event, V2Refusal> {
         check_root(path)?;
         let before = match self.tree.get(path) {
-            Ok(_) if action != V2Action::V2Set => return Err(V2Reason::KeyExists.about(path)),
-            Ok(node) if node.is_dir() => return Err(V2Reason::NotFile.about(path)),
+            Ok(_) if action != V2Action::V2Set => return Err(V2Reason::KeyExists.with_cause(path)),
+            Ok(node) if node.is_dir() => return Err(V2Reason::NotFile.with_cause(path)),
             Ok(node) => Some(node.clone()),
-            Err(why) if why.reason == V2Reason::KeyNotFound && !put.refresh => None,
-            Err(why) => return Err(why),
+            Err(error) if error.reason == V2Reason::KeyNotFound && !put.refresh => None,
+            Err(error) => return Err(error),
         };
-        let index = self.next();
+        let index = self.next_index();
         let kept = before.as_ref().filter(|_| put.refresh).and_then(|node| node.value.clone());
         let value = (!put.dir).then(|| kept.unwrap_or_else(|| put.value.clone()));
         let node = Node { value, expiration: put.expiration, modified: index, created: index };
@@ -127,19 +127,19 @@ impl V2Keys {
         check_root(path)?;
         let before = self.tree.get(path)?;
         if before.is_dir() && (action != V2Action::V2Update || !put.value.is_empty()) {
-            return Err(V2Reason::NotFile.about(path));
+            return Err(V2Reason::NotFile.with_cause(path));
         }
         check_previous(before, &put.previous_value, put.previous_index)?;
         let previous = Some(before.message(path));
-        let (index, mut node) = (self.next(), before.clone());
+        let (index, mut node) = (self.next_index(), before.clone());
         node.expiration = put.expiration;
         if !node.is_dir() {
             node.modified = index;
             node.value = node.value.filter(|_| put.refresh).or_else(|| Some(put.value.clone()));
         }
-        let shown = V2Node { modified: index, ..node.message(path) };
+        let message = V2Node { modified: index, ..node.message(path) };
         self.tree.insert(path, node, replaced);
-        Ok(event(action, shown, previous, put.refresh))
+        Ok(event(action, message, previous, put.refresh))
     }
 
     fn delete(
@@ -156,10 +156,10 @@ impl V2Keys {
         let takes_dir = action == V2Action::V2Delete && (delete.dir || delete.recursive);
         if node.is_dir() && !takes_dir {
             // etcd reports the root with an empty name.
-            return Err(V2Reason::NotFile.about(path.trim_end_matches('/')));
+            return Err(V2Reason::NotFile.with_cause(path.trim_end_matches('/')));
         }
         if node.is_dir() && !delete.recursive && !self.tree.is_empty(path) {
-            return Err(V2Reason::DirectoryNotEmpty.about(path));
+            return Err(V2Reason::DirectoryNotEmpty.with_cause(path));
         }
         check_previous(node, &delete.previous_value, delete.previous_index)?;
         Ok(self.remove(path, action, replaced))
@@ -167,8 +167,8 @@ impl V2Keys {
 
     /// Removes the nodes that have expired by `now`, earliest first.
     fn expire(&mut self, now: i64, replaced: &mut Replaced) {
-        for _ in 0..ENDED_AT_ONCE {
-            let due = self.tree.next_end().filter(|(end, _)| *end <= now);
+        for _ in 0..EXPIRIES_PER_ENTRY {
+            let due = self.tree.next_expiration().filter(|(expiry, _)| *expiry <= now);
             let Some(path) = due.map(|(_, path)| String::from(path)) else { return };
             let event = self.remove(&path, V2Action::V2Expire, replaced);
             self.history.push(event, replaced);
@@ -179,7 +179,7 @@ impl V2Keys {
     fn remove(&mut self, path: &str, action: V2Action, replaced: &mut Replaced) -> V2Event {
         let node = self.tree.get(path).expect("it was found just now");
         let previous = node.message(path);
-        let (value, expiration, modified) = (None, None, self.next());
+        let (value, expiration, modified) = (None, None, self.next_index());
         let gone = V2Node { value, expiration, modified, ..previous.clone() };
         self.tree.remove(path, replaced);
         event(action, gone, Some(previous), false)
@@ -191,20 +191,23 @@ fn event(action: V2Action, node: V2Node, previous: Option<V2Node>, silent: bool)
 }
 
 fn check_root(path: &str) -> Result<(), V2Refusal> {
-    if path == "/" { Err(V2Reason::RootReadOnly.about(path)) } else { Ok(()) }
+    if path == "/" { Err(V2Reason::RootReadOnly.with_cause(path)) } else { Ok(()) }
 }
 
 /// Checks `prevValue` and `prevIndex`. The error's cause shows both sides of each failed
 /// comparison.
 fn check_previous(node: &Node, value: &str, index: u64) -> Result<(), V2Refusal> {
-    let present = node.value.as_deref().unwrap_or_default();
-    let of_value =
-        (!value.is_empty() && value != present).then(|| format!("[{value} != {present}]"));
+    let current = node.value.as_deref().unwrap_or_default();
+    let value_mismatch =
+        (!value.is_empty() && value != current).then(|| format!("[{value} != {current}]"));
     let modified = node.modified;
-    let of_index = (index > 0 && index != modified).then(|| format!("[{index} != {modified}]"));
-    match (of_value, of_index) {
+    let index_mismatch =
+        (index > 0 && index != modified).then(|| format!("[{index} != {modified}]"));
+    match (value_mismatch, index_mismatch) {
         (None, None) => Ok(()),
-        (Some(one), None) | (None, Some(one)) => Err(V2Reason::CompareFailed.about(one)),
-        (Some(one), Some(other)) => Err(V2Reason::CompareFailed.about(format!("{one} {other}"))),
+        (Some(one), None) | (None, Some(one)) => Err(V2Reason::CompareFailed.with_cause(one)),
+        (Some(one), Some(other)) => {
+            Err(V2Reason::CompareFailed.with_cause(format!("{one} {other}")))
+        }
     }
 }

@@ -67,7 +67,7 @@ impl History {
     }
 
     /// Drops the oldest events if there are too many. The last one stays: it holds the index.
-    pub fn forget(&mut self, replaced: &mut Replaced) {
+    pub fn trim(&mut self, replaced: &mut Replaced) {
         let V2Limits { events, bytes } = self.limits;
         while (self.events.len() > events || self.bytes > bytes) && self.events.len() > 1 {
             let Some(event) = self.events.pop_front() else { return };
@@ -86,11 +86,15 @@ impl History {
         let first = self.events.front().map_or(0, index);
         let Some(skipped) = since.checked_sub(first) else {
             let cause = format!("the requested history has been cleared [{first}/{since}]");
-            return Err(V2Reason::HistoryCleared.about(cause));
+            return Err(V2Reason::HistoryCleared.with_cause(cause));
         };
         let skipped = usize::try_from(skipped).unwrap_or(usize::MAX);
         let dir = prefix(path);
-        Ok(self.events.iter().skip(skipped).find(|event| is_heard(event, path, &dir, recursive)))
+        Ok(self
+            .events
+            .iter()
+            .skip(skipped)
+            .find(|event| matches_watch(event, path, &dir, recursive)))
     }
 
     /// Returns the rows of all events.
@@ -100,7 +104,7 @@ impl History {
 }
 
 /// Whether a watch on `path` receives `event`. That includes the removal of an ancestor directory.
-fn is_heard(event: &V2Event, path: &str, dir: &str, recursive: bool) -> bool {
+fn matches_watch(event: &V2Event, path: &str, dir: &str, recursive: bool) -> bool {
     let Some(node) = event.node.as_ref().filter(|_| !event.silent) else { return false };
     let is_gone = matches!(event.action(), V2Action::V2Delete | V2Action::V2Expire);
     let inside = node.path.strip_prefix(dir).filter(|_| recursive);

@@ -19,8 +19,8 @@ impl V2Keys {
 
     /// Loads a node's row. Its parent directory must already be loaded.
     pub fn load_node(&mut self, key: &[u8], path: &str, value: &[u8]) -> Result<(), Damage> {
-        let damage = |what: &str| Damage::row(key, what);
-        let malformed = || damage("is not a valid v2 key");
+        let corrupt = |what: &str| Damage::row(key, what);
+        let malformed = || corrupt("is not a valid v2 key");
         let message = V2Node::decode(value).map_err(|_| malformed())?;
         let V2Node { value: content, expiration, modified, created, .. } = message;
         let node = Node { value: content, expiration, modified, created };
@@ -29,7 +29,7 @@ impl V2Keys {
         }
         let dir = parent(path).ok_or_else(malformed)?;
         if !self.tree.get(dir).is_ok_and(Node::is_dir) {
-            return Err(damage("has no parent directory"));
+            return Err(corrupt("has no parent directory"));
         }
         self.tree.insert(path, node, &mut Vec::new());
         Ok(())
@@ -37,14 +37,14 @@ impl V2Keys {
 
     /// Loads an event's row. Indexes must be consecutive.
     pub fn load_event(&mut self, key: &[u8], at: u64, value: &[u8]) -> Result<(), Damage> {
-        let damage = |what: &str| Damage::row(key, what);
-        let event = V2Event::decode(value).map_err(|_| damage("is not a valid v2 event"))?;
+        let corrupt = |what: &str| Damage::row(key, what);
+        let event = V2Event::decode(value).map_err(|_| corrupt("is not a valid v2 event"))?;
         let last = self.history.index();
         if index(&event) != at || at == 0 || (last > 0 && at != last + 1) {
-            return Err(damage("is not the next event"));
+            return Err(corrupt("is not the next event"));
         }
         if row(&event).value.as_deref() != Some(value) {
-            return Err(damage("is not a canonically encoded v2 event"));
+            return Err(corrupt("is not a canonically encoded v2 event"));
         }
         self.history.load(event);
         Ok(())

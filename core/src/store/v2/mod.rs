@@ -53,15 +53,15 @@ type Replaced = Vec<(Option<Row>, Option<Row>)>;
 impl V2Keys {
     pub fn get(&self, path: &str, recursive: bool) -> V2Answer {
         let found = self.tree.get(path).map(|node| {
-            let node = Some(self.tree.show(path, node, recursive));
+            let node = Some(self.tree.list(path, node, recursive));
             Some(V2Event { action: V2Action::V2Get.into(), node, ..V2Event::default() })
         });
-        self.v2_answer(found)
+        self.v2_response(found)
     }
 
     pub fn event(&self, path: &str, recursive: bool, since: u64) -> V2Answer {
         let since = if since == 0 { self.index() + 1 } else { since };
-        self.v2_answer(self.history.find(path, recursive, since).map(Option::<&_>::cloned))
+        self.v2_response(self.history.find(path, recursive, since).map(Option::<&_>::cloned))
     }
 
     pub fn index(&self) -> u64 {
@@ -77,7 +77,7 @@ impl V2Keys {
     }
 
     pub fn next_expiry(&self) -> Option<i64> {
-        self.tree.next_end().map(|(end, _)| end)
+        self.tree.next_expiration().map(|(expiry, _)| expiry)
     }
 
     /// Applies a v2 change. The first one locks out members whose release does not support such
@@ -96,15 +96,15 @@ impl V2Keys {
         }
         match change::action(change) {
             V2Action::V2Expire => {
-                let ended = (before..self.index()).map(|_| (V2Action::V2Expire, true));
-                out.effects.v2.extend(ended);
+                let expired = (before..self.index()).map(|_| (V2Action::V2Expire, true));
+                out.effects.v2.extend(expired);
             }
             action => out.effects.v2.push((action, outcome.is_ok())),
         }
-        Response::V2(Box::new(self.v2_answer(outcome)))
+        Response::V2(Box::new(self.v2_response(outcome)))
     }
 
-    fn v2_answer(&self, outcome: Result<Option<V2Event>, V2Refusal>) -> V2Answer {
+    fn v2_response(&self, outcome: Result<Option<V2Event>, V2Refusal>) -> V2Answer {
         V2Answer { index: self.index(), outcome }
     }
 }

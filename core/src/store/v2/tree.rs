@@ -39,7 +39,7 @@ pub struct Node {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Tree {
     nodes: BTreeMap<String, Node>,
-    ends: BTreeSet<(i64, String)>,
+    expirations: BTreeSet<(i64, String)>,
 }
 
 impl Node {
@@ -85,16 +85,17 @@ impl Tree {
         let mut before = "/";
         for end in ends {
             if !found.is_dir() {
-                return Err(V2Reason::NotDirectory.about(before));
+                return Err(V2Reason::NotDirectory.with_cause(before));
             }
             before = &path[..end];
-            found = self.nodes.get(before).ok_or_else(|| V2Reason::KeyNotFound.about(before))?;
+            found =
+                self.nodes.get(before).ok_or_else(|| V2Reason::KeyNotFound.with_cause(before))?;
         }
         Ok(found)
     }
 
     /// Converts a node to a message with its children, except hidden ones.
-    pub fn show(&self, path: &str, node: &Node, recursive: bool) -> V2Node {
+    pub fn list(&self, path: &str, node: &Node, recursive: bool) -> V2Node {
         let mut message = node.message(path);
         let dir = prefix(path);
         let mut from = dir.clone();
@@ -108,7 +109,7 @@ impl Tree {
             };
             if !name.contains('/') && !name.starts_with('_') {
                 let shown =
-                    if recursive { self.show(path, child, true) } else { child.message(path) };
+                    if recursive { self.list(path, child, true) } else { child.message(path) };
                 message.nodes.push(shown);
             }
         }
@@ -125,13 +126,13 @@ impl Tree {
     pub fn insert(&mut self, path: &str, node: Node, replaced: &mut Replaced) {
         let row = node.row(path);
         if let Some(end) = node.expiration {
-            self.ends.insert((end, path.into()));
+            self.expirations.insert((end, path.into()));
         }
         let before = self.nodes.insert(path.into(), node);
         if let Some(end) = before.as_ref().and_then(|before| before.expiration)
             && self.nodes[path].expiration != Some(end)
         {
-            self.ends.remove(&(end, path.into()));
+            self.expirations.remove(&(end, path.into()));
         }
         replaced.push((before.map(|before| before.row(path)), Some(row)));
     }
@@ -146,14 +147,14 @@ impl Tree {
             let node = self.nodes.remove(&path).expect("the node exists");
             replaced.push((Some(node.row(&path)), None));
             if let Some(end) = node.expiration {
-                self.ends.remove(&(end, path));
+                self.expirations.remove(&(end, path));
             }
         }
     }
 
     /// Returns the earliest expiration time, and its node's path.
-    pub fn next_end(&self) -> Option<(i64, &str)> {
-        self.ends.first().map(|(end, path)| (*end, path.as_str()))
+    pub fn next_expiration(&self) -> Option<(i64, &str)> {
+        self.expirations.first().map(|(end, path)| (*end, path.as_str()))
     }
 
     /// Returns the rows of all nodes.
@@ -176,17 +177,17 @@ mod tests {
         tree
     }
 
-    fn shown(node: &V2Node) -> String {
-        let inside: Vec<String> = node.nodes.iter().map(shown).collect();
+    fn render(node: &V2Node) -> String {
+        let inside: Vec<String> = node.nodes.iter().map(render).collect();
         if node.dir { format!("{}[{}]", node.path, inside.join(" ")) } else { node.path.clone() }
     }
 
     #[test]
-    fn a_directory_shows_what_is_in_it() {
+    fn listing_includes_children_except_hidden_ones() {
         let paths =
             ["/a/", "/a-b", "/a/!", "/a/x/", "/a/x-y", "/a/x/1", "/a/_h/", "/a/_h/1", "/a0"];
         let tree = tree(&paths);
-        let show = |path, recursive| shown(&tree.show(path, tree.get(path).unwrap(), recursive));
+        let show = |path, recursive| render(&tree.list(path, tree.get(path).unwrap(), recursive));
         assert_eq!(show("/", false), "/[/a[] /a-b /a0]");
         assert_eq!(show("/", true), "/[/a[/a/! /a/x[/a/x/1] /a/x-y] /a-b /a0]");
         assert_eq!(show("/a", false), "/a[/a/! /a/x[] /a/x-y]");
@@ -196,11 +197,11 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_key_is_named_by_what_is_missing() {
+    fn lookup_error_names_the_first_invalid_prefix() {
         let tree = tree(&["/a/", "/a/x"]);
-        let why = |path| tree.get(path).unwrap_err();
-        assert_eq!(why("/b/c"), V2Reason::KeyNotFound.about("/b"));
-        assert_eq!(why("/a/y"), V2Reason::KeyNotFound.about("/a/y"));
-        assert_eq!(why("/a/x/y/z"), V2Reason::NotDirectory.about("/a/x"));
+        let error = |path| tree.get(path).unwrap_err();
+        assert_eq!(error("/b/c"), V2Reason::KeyNotFound.with_cause("/b"));
+        assert_eq!(error("/a/y"), V2Reason::KeyNotFound.with_cause("/a/y"));
+        assert_eq!(error("/a/x/y/z"), V2Reason::NotDirectory.with_cause("/a/x"));
     }
 }

@@ -16,7 +16,7 @@ fn random_interval(random: &mut Random) -> Interval {
 }
 
 #[test]
-fn a_look_up_finds_what_a_look_at_everything_finds() {
+fn lookup_matches_linear_scan() {
     let mut random = Random::new(5);
     let (mut tree, mut list) = (Intervals::default(), Vec::<(Interval, InterestId)>::new());
     for number in 0..20_000 {
@@ -34,22 +34,22 @@ fn a_look_up_finds_what_a_look_at_everything_finds() {
             }
             None => {}
         }
-        let asked = key(random.below(400));
+        let probe = key(random.below(400));
         let mut found = Vec::new();
-        tree.containing(&asked, &mut |interest| found.push(interest));
-        let holds = |(interval, _): &&(Interval, InterestId)| {
-            interval.start <= asked && interval.end.is_beyond(&asked)
+        tree.containing(&probe, &mut |interest| found.push(interest));
+        let contains = |(interval, _): &&(Interval, InterestId)| {
+            interval.start <= probe && interval.end.is_beyond(&probe)
         };
-        let mut due: Vec<&(Interval, InterestId)> = list.iter().filter(holds).collect();
-        due.sort();
-        assert_eq!(tree.has(&asked), !due.is_empty());
-        assert_eq!(found, due.into_iter().map(|(_, interest)| *interest).collect::<Vec<_>>());
+        let mut expected: Vec<&(Interval, InterestId)> = list.iter().filter(contains).collect();
+        expected.sort();
+        assert_eq!(tree.covers(&probe), !expected.is_empty());
+        assert_eq!(found, expected.into_iter().map(|(_, interest)| *interest).collect::<Vec<_>>());
     }
     assert!(list.len() > 150, "too few intervals for a meaningful test");
 }
 
 #[test]
-fn intervals_in_order_make_no_deep_tree() {
+fn sorted_inserts_keep_tree_balanced() {
     let mut tree = Intervals::default();
     for number in 0..20_000_u64 {
         let start = Arc::from(number.to_be_bytes());

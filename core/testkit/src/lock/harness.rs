@@ -12,16 +12,17 @@ use quorate_core::api::v3electionpb::{CampaignRequest, LeaderKey};
 use quorate_core::api::v3lockpb::LockRequest;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Failure, Refusal, Response as Applied};
-use quorate_core::lock::{Next, Place, Request, Response, Work};
+use quorate_core::lock::{LockTask, Next, QueuePosition, Request, Response};
 use quorate_core::router;
 
+pub use crate::compat::lock_harness::*;
 use crate::narration::brief;
 use crate::store::harness::{Node, outcome, span};
 
 /// A store, and the Lock and Election calls in progress, by client name.
-pub struct Room {
+pub struct LockHarness {
     pub node: Node,
-    pub calls: BTreeMap<&'static str, Work>,
+    pub calls: BTreeMap<&'static str, LockTask>,
     /// Every key change so far, with its revision.
     changes: Vec<(i64, Event)>,
     /// The watches of each call, and its position in `changes`.
@@ -32,10 +33,10 @@ pub struct Room {
     pub lines: Vec<String>,
 }
 
-impl Room {
+impl LockHarness {
     /// Creates a store with the leases 10 to 12.
     pub fn new() -> Self {
-        let mut room = Self {
+        let mut harness = Self {
             node: Node::new(),
             calls: BTreeMap::new(),
             changes: Vec::new(),
@@ -45,24 +46,24 @@ impl Room {
             lines: Vec::new(),
         };
         for id in 10..13 {
-            room.apply(Action::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
+            harness.apply(Action::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
         }
-        room
+        harness
     }
 
-    pub fn begin(&mut self, who: &'static str, request: Request) {
-        narrate!("{who} calls {}", brief(&request));
-        self.watches.remove(who);
-        self.calls.insert(who, Work::new(request, None));
+    pub fn begin(&mut self, client: &'static str, request: Request) {
+        narrate!("{client} calls {}", brief(&request));
+        self.watches.remove(client);
+        self.calls.insert(client, LockTask::new(request, None));
     }
 
-    pub fn lock(&mut self, who: &'static str, lease: i64) {
-        self.begin(who, Request::Lock(LockRequest { name: "l".into(), lease }));
+    pub fn lock(&mut self, client: &'static str, lease: i64) {
+        self.begin(client, Request::Lock(LockRequest { name: "l".into(), lease }));
     }
 
-    pub fn campaign(&mut self, who: &'static str, lease: i64, value: &'static str) {
+    pub fn campaign(&mut self, client: &'static str, lease: i64, value: &'static str) {
         let (name, value) = ("e".into(), value.into());
-        self.begin(who, Request::Campaign(CampaignRequest { name, lease, value }));
+        self.begin(client, Request::Campaign(CampaignRequest { name, lease, value }));
     }
 
     pub fn apply(&mut self, action: Action) -> Result<Applied, Refusal> {
@@ -83,50 +84,50 @@ impl Room {
         let mut before = None;
         while before != Some(self.lines.len()) {
             before = Some(self.lines.len());
-            for who in self.calls.keys().copied().collect::<Vec<_>>() {
-                while self.step(who) {}
+            for client in self.calls.keys().copied().collect::<Vec<_>>() {
+                while self.step(client) {}
             }
         }
         std::mem::take(&mut self.lines).join("\n")
     }
 
     /// Advances a call, and returns whether it made progress. A finished call is removed.
-    pub fn step(&mut self, who: &'static str) -> bool {
-        let mut call = self.calls.remove(who).unwrap();
-        let goes_on = self.go_on(who, &mut call);
-        if goes_on || call.next() != Next::Done {
-            self.calls.insert(who, call);
+    pub fn step(&mut self, client: &'static str) -> bool {
+        let mut call = self.calls.remove(client).unwrap();
+        let progressed = self.advance(client, &mut call);
+        if progressed || call.next() != Next::Done {
+            self.calls.insert(client, call);
         }
-        goes_on
+        progressed
     }
 
-    pub fn go_on(&mut self, who: &'static str, call: &mut Work) -> bool {
+    pub fn advance(&mut self, client: &'static str, call: &mut LockTask) -> bool {
         match call.next() {
             Next::Admit(_) => call.admitted(Ok(())),
             Next::Call(request) => {
-                let (line, action) = asked(request);
-                narrate!("{who}: {line}");
-                self.lines.push(format!("{who}: {line}"));
-                let answer = self.apply(action).map(router::Response::Applied);
-                call.answered(answer.map_err(Failure::Refused));
+                let (line, action) = to_action(request);
+                narrate!("{client}: {line}");
+                self.lines.push(format!("{client}: {line}"));
+                let response = self.apply(action).map(router::Response::Applied);
+                call.on_response(response.map_err(Failure::Refused));
             }
             Next::Watch(requests) => {
-                let Some(message) = self.change(who, requests) else { return false };
-                narrate!("{who} receives {}", brief(&message.events));
-                call.watched(&message);
+                let Some(message) = self.next_event(client, requests) else { return false };
+                narrate!("{client} receives {}", brief(&message.events));
+                call.on_watch_response(&message);
             }
-            Next::Tell(told) => {
-                narrate!("{who} returns {}", brief(&told));
-                if let Some(place @ Place { granted: Some(at), .. }) = call.place() {
+            Next::Tell(result) => {
+                narrate!("{client} returns {}", brief(&result));
+                if let Some(lock_key @ QueuePosition { granted: Some(at), .. }) = call.position() {
                     expect_eq!(
-                        self.queue(&place.key, at).first(),
-                        Some(&place.created),
-                        "LO-2: {place:?}"
+                        self.queue(&lock_key.key, at).first(),
+                        Some(&lock_key.created),
+                        "LO-2: {lock_key:?}"
                     );
                 }
-                let line = self.told(who, told);
-                self.lines.push(format!("{who} is told: {line}"));
-                call.told(true);
+                let line = self.record_result(client, result);
+                self.lines.push(format!("{client} is told: {line}"));
+                call.on_sent(true);
             }
             Next::Done => return false,
         }
@@ -145,49 +146,49 @@ impl Room {
     }
 
     /// Returns the next event that matches one of the watches.
-    fn change(
+    fn next_event(
         &mut self,
-        who: &'static str,
+        client: &'static str,
         requests: Vec<WatchCreateRequest>,
     ) -> Option<WatchResponse> {
-        let (open, through) = self.watches.entry(who).or_default();
+        let (open, cursor) = self.watches.entry(client).or_default();
         if *open != requests {
-            (*open, *through) = (requests, 0);
+            (*open, *cursor) = (requests, 0);
         }
-        while let Some((revision, event)) = self.changes.get(*through) {
-            *through += 1;
+        while let Some((revision, event)) = self.changes.get(*cursor) {
+            *cursor += 1;
             let key = &event.kv.as_ref().unwrap().key;
-            let is_meant = |it: &WatchCreateRequest| {
+            let matches = |it: &WatchCreateRequest| {
                 let in_range = it.key == *key || (it.key < *key && *key < it.range_end);
                 let filtered = it.filters.contains(&i32::from(event.r#type == 1));
                 in_range && !filtered && *revision >= it.start_revision
             };
-            if open.iter().any(is_meant) {
+            if open.iter().any(matches) {
                 return Some(WatchResponse { events: vec![event.clone()], ..Default::default() });
             }
         }
         None
     }
 
-    fn told(
+    fn record_result(
         &mut self,
-        who: &'static str,
-        told: Result<Response, quorate_core::lock::Failure>,
+        client: &'static str,
+        result: Result<Response, quorate_core::lock::Failure>,
     ) -> String {
-        match told {
+        match result {
             Ok(Response::Lock(granted)) => format!("{} is yours", text(&granted.key)),
             Ok(Response::Campaign(elected)) => {
                 let leader = elected.leader.unwrap();
                 let line = format!("you lead with {} since {}", text(&leader.key), leader.rev);
-                self.leaders.insert(who, leader);
+                self.leaders.insert(client, leader);
                 line
             }
-            Ok(Response::Leader(news)) => {
-                let kv = self.observed.insert(news.kv.unwrap());
+            Ok(Response::Leader(response)) => {
+                let kv = self.observed.insert(response.kv.unwrap());
                 format!("{} leads and says {}", text(&kv.key), text(&kv.value))
             }
             Ok(Response::Unlock(_) | Response::Proclaim(_) | Response::Resign(_)) => "done".into(),
-            Err(why) => why.status().1.to_owned(),
+            Err(error) => error.status().1.to_owned(),
         }
     }
 }
@@ -197,9 +198,9 @@ pub fn text(bytes: &[u8]) -> &str {
 }
 
 /// Converts a request into a transcript line and a store action.
-fn asked(request: router::Request) -> (String, Action) {
+fn to_action(request: router::Request) -> (String, Action) {
     match request {
-        router::Request::Txn(txn) => (steps(&txn), Action::Txn(txn)),
+        router::Request::Txn(txn) => (describe_txn(&txn), Action::Txn(txn)),
         router::Request::DeleteRange(delete) => {
             (format!("delete {}", text(&delete.key)), Action::DeleteRange(delete))
         }
@@ -214,7 +215,7 @@ fn asked(request: router::Request) -> (String, Action) {
     }
 }
 
-fn steps(txn: &TxnRequest) -> String {
+fn describe_txn(txn: &TxnRequest) -> String {
     let step = |op: &Op| match op {
         Op::RequestRange(range) if range.range_end.is_empty() => {
             format!("read {}", text(&range.key))

@@ -118,9 +118,9 @@ impl Process {
 
     /// Returns whether it dials its peers at once.
     pub fn on_request(&mut self, theirs: &Status) -> bool {
-        let is_news = theirs.cluster == self.own.cluster && self.record_request(theirs);
+        let is_new = theirs.cluster == self.own.cluster && self.record_request(theirs);
         let (dials, id) = (self.real.on_request(theirs), self.own.log.owner);
-        expect_eq!(dials, is_news, "member {id} receives a request from {}", theirs.log.owner);
+        expect_eq!(dials, is_new, "member {id} receives a request from {}", theirs.log.owner);
         dials
     }
 

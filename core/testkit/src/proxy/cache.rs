@@ -61,7 +61,7 @@ fn any_request(random: &mut Random, newest: i64) -> RangeRequest {
 /// non-empty.
 pub fn world(seed: u64, steps: u64) -> (usize, usize) {
     let limits = Limits { age: Ticks(20), answers: 8, ..Limits::default() };
-    let (mut hits, mut kept_over_a_write) = (0, 0);
+    let (mut hits, mut survived_writes) = (0, 0);
     let (mut random, mut member) = (Random::new(seed), Member::default());
     let (mut cache, mut newest) = (Cache::new(limits), 0);
     // Proxied writes whose responses are still in flight, and may arrive in any order.
@@ -95,7 +95,7 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
                 );
                 cache.wrote(Member::header(revision), &[touched]);
                 newest = newest.max(revision);
-                kept_over_a_write += usize::from(before > 0 && !cache.is_empty());
+                survived_writes += usize::from(before > 0 && !cache.is_empty());
             }
             2 => {
                 newest = newest.max(member.revision());
@@ -105,10 +105,10 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
             _ => {
                 let request = any_request(&mut random, member.revision());
                 narrate!("tick {}: {}", now.0, brief(&request));
-                if let Some(answer) = cache.answer(&request, now) {
+                if let Some(response) = cache.get(&request, now) {
                     narrate!("  cache hit");
-                    let answer = RangeResponse::decode(&answer[..]).unwrap();
-                    expect_eq!(answer, member.range(&request, newest));
+                    let response = RangeResponse::decode(&response[..]).unwrap();
+                    expect_eq!(response, member.range(&request, newest));
                     hits += 1;
                     continue;
                 }
@@ -116,7 +116,7 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
                 let applied = (member.revision() - random.below(2) as i64).max(1);
                 let applied = applied.max(request.revision);
                 narrate!("  cache miss; a member responds at revision {applied}");
-                cache.keep(&request, &member.range(&request, applied), now);
+                cache.insert(&request, &member.range(&request, applied), now);
                 newest = newest.max(applied);
             }
         }
@@ -124,7 +124,7 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
         assert!(cached <= max, "{cached} responses are cached; expected at most {max}");
         expect_eq!(cache.newest(), newest);
     }
-    (hits, kept_over_a_write)
+    (hits, survived_writes)
 }
 
 /// Compares the ranges that the proxy invalidates for a transaction with the keys that it changed.
@@ -139,8 +139,8 @@ pub fn transactions(seed: u64) -> usize {
             continue;
         }
         let effects = node.run(Action::Txn(txn.clone()));
-        let Ok(Response::Txn(answer)) = outcome(&effects) else { continue };
-        let ranges = touched(&txn, &answer);
+        let Ok(Response::Txn(response)) = outcome(&effects) else { continue };
+        let ranges = touched(&txn, &response);
         expect_eq!(ranges.is_empty(), effects.events.is_empty(), "{ranges:?} of {txn:?}");
         for key in effects.events.iter().map(|event| event.record.key_value().key) {
             assert!(ranges.iter().any(|range| range.contains(&key)), "{key:?} of {txn:?}");

@@ -33,11 +33,12 @@ pub fn world(seed: u64) {
                 endpoints.worked(&address);
             }
         }
-        let (mut tried, stays) = (Vec::new(), random.below(2) == 0);
+        let (mut tried, is_sticky) = (Vec::new(), random.below(2) == 0);
         let found = loop {
-            let next = if stays { endpoints.stay(&tried) } else { endpoints.next(&tried) };
+            let next =
+                if is_sticky { endpoints.next_sticky(&tried) } else { endpoints.next(&tried) };
             let Some(next) = next else { break None };
-            narrate!("tick {}: connect to {next} (sticky: {stays})", now.0);
+            narrate!("tick {}: connect to {next} (sticky: {is_sticky})", now.0);
             assert!(!tried.contains(&next), "an endpoint is tried twice");
             if works[&*next] {
                 endpoints.worked(&next);
@@ -47,8 +48,8 @@ pub fn world(seed: u64) {
             tried.push(next);
         };
         expect_eq!(found.is_some(), works.values().any(|works| *works));
-        if let Some(found) = found.filter(|_| stays) {
-            expect_eq!(endpoints.stay(&[]), Some(found), "calls stay where it works");
+        if let Some(found) = found.filter(|_| is_sticky) {
+            expect_eq!(endpoints.next_sticky(&[]), Some(found), "calls stay where it works");
         }
     }
 }

@@ -39,8 +39,8 @@ impl Member {
     pub fn put(&mut self, keys: &[u8]) {
         let mod_revision = self.revision() + 1;
         let event = |key: &u8| {
-            let pair = KeyValue { key: vec![*key].into(), mod_revision, ..KeyValue::default() };
-            Event { kv: Some(pair), ..Event::default() }
+            let kv = KeyValue { key: vec![*key].into(), mod_revision, ..KeyValue::default() };
+            Event { kv: Some(kv), ..Event::default() }
         };
         self.history.push(keys.iter().map(event).collect());
     }
@@ -53,12 +53,12 @@ impl Member {
         revisions.flatten().filter(is_in).cloned().collect()
     }
 
-    pub fn ask(&mut self, request: RequestUnion) {
+    pub fn handle(&mut self, request: RequestUnion) {
         match request {
             RequestUnion::CreateRequest(create) => self.create(create),
             RequestUnion::CancelRequest(cancel) => {
                 if self.watchers.remove(&cancel.watch_id).is_some() {
-                    self.tell(WatchResponse {
+                    self.send(WatchResponse {
                         watch_id: cancel.watch_id,
                         canceled: true,
                         ..WatchResponse::default()
@@ -72,7 +72,7 @@ impl Member {
     fn create(&mut self, create: WatchCreateRequest) {
         let (watch_id, start) = (create.watch_id, create.start_revision);
         assert!(!self.watchers.contains_key(&watch_id), "the proxy reused a watch ID");
-        self.tell(WatchResponse { watch_id, created: true, ..WatchResponse::default() });
+        self.send(WatchResponse { watch_id, created: true, ..WatchResponse::default() });
         if start != 0 && start < self.compacted {
             return self.end_compacted(watch_id);
         }
@@ -82,7 +82,7 @@ impl Member {
 
     fn end_compacted(&mut self, watch_id: i64) {
         let compact_revision = self.compacted;
-        self.tell(WatchResponse {
+        self.send(WatchResponse {
             watch_id,
             canceled: true,
             compact_revision,
@@ -90,7 +90,7 @@ impl Member {
         });
     }
 
-    fn tell(&mut self, response: WatchResponse) {
+    fn send(&mut self, response: WatchResponse) {
         self.out.push_back(WatchResponse { header: self.header(), ..response });
     }
 
@@ -101,10 +101,10 @@ impl Member {
             self.serve(all[random.below(all.len() as u64) as usize], random);
         }
         let revision = self.revision();
-        let is_in_step = |it: &Watcher| it.next > revision && it.create.start_revision <= revision;
-        if self.owes_progress && self.watchers.values().all(is_in_step) {
+        let is_synced = |it: &Watcher| it.next > revision && it.create.start_revision <= revision;
+        if self.owes_progress && self.watchers.values().all(is_synced) {
             self.owes_progress = false;
-            self.tell(WatchResponse { watch_id: -1, ..WatchResponse::default() });
+            self.send(WatchResponse { watch_id: -1, ..WatchResponse::default() });
         }
     }
 
@@ -117,7 +117,7 @@ impl Member {
         }
         if next > revision {
             if !self.is_quiet && random.below(8) == 0 && next == revision + 1 {
-                self.tell(WatchResponse { watch_id: id, ..WatchResponse::default() });
+                self.send(WatchResponse { watch_id: id, ..WatchResponse::default() });
             }
             return;
         }
@@ -125,16 +125,16 @@ impl Member {
         let events = self.events(&watcher.create, next, to);
         self.watchers.get_mut(&id).unwrap().next = to + 1;
         if !events.is_empty() {
-            self.tell(WatchResponse { watch_id: id, events, ..WatchResponse::default() });
+            self.send(WatchResponse { watch_id: id, events, ..WatchResponse::default() });
         }
     }
 
     /// Returns whether all events have been delivered.
-    pub fn is_at_rest(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         self.out.is_empty() && self.watchers.values().all(|it| it.next > self.revision())
     }
 
-    pub fn say(&mut self) -> Option<WatchResponse> {
+    pub fn next_response(&mut self) -> Option<WatchResponse> {
         self.out.pop_front()
     }
 

@@ -27,11 +27,12 @@ pub fn world(seed: u64) {
     for _ in 0..30 {
         let txn = draw.txn(own.store.revision(), 2);
         if check_txn(&txn, MAX_TXN_OPS).is_ok() {
-            let told = shared.txn(space.inside(txn.clone())).map(|told| space.outside(told));
-            expect_eq!(told, own.txn(txn.clone()), "{txn:?}");
+            let response =
+                shared.txn(space.inside(txn.clone())).map(|response| space.outside(response));
+            expect_eq!(response, own.txn(txn.clone()), "{txn:?}");
         }
     }
-    let mut around = shared.range(&all()).kvs;
-    around.retain(|pair| !pair.key.starts_with(b"app/"));
-    expect_eq!(around, foreign);
+    let mut outside = shared.range(&all()).kvs;
+    outside.retain(|kv| !kv.key.starts_with(b"app/"));
+    expect_eq!(outside, foreign);
 }

@@ -6,53 +6,53 @@ use quorate_core::types::LeaseId;
 
 /// Runs one seed. Returns the number of client keep-alives, and of completed renewals.
 pub fn world(seed: u64) -> (u32, u32) {
-    let (mut asked, mut sent) = (0, 0);
+    let (mut requested, mut sent) = (0, 0);
     let mut random = Random::new(seed);
     // A client is identified by its arrival time.
     let mut renewals: Renewals<u64> = Renewals::default();
-    let mut under_way: Vec<(LeaseId, u64)> = Vec::new();
+    let mut in_flight: Vec<(LeaseId, u64)> = Vec::new();
     let mut waiting = 0;
     for time in 0..300 {
         match random.below(10) {
             0..8 => {
                 let lease = LeaseId(random.below(3) as i64);
                 waiting += 1;
-                asked += 1;
+                requested += 1;
                 narrate!("{time}: a client sends a keep-alive for lease {lease}");
-                if renewals.ask(lease, time) {
-                    under_way.push((lease, time));
+                if renewals.enqueue(lease, time) {
+                    in_flight.push((lease, time));
                 }
             }
             8 if random.below(10) == 0 => {
                 narrate!("{time}: the proxy reconnects");
-                under_way = renewals.restart().into_iter().map(|lease| (lease, time)).collect();
+                in_flight = renewals.restart().into_iter().map(|lease| (lease, time)).collect();
             }
-            _ if under_way.is_empty() => {}
+            _ if in_flight.is_empty() => {}
             _ => {
-                let (lease, since) = under_way.remove(0);
+                let (lease, since) = in_flight.remove(0);
                 narrate!(
                     "{time}: the member responds to the renewal of lease {lease} sent at {since}"
                 );
-                let renewed = renewals.answered(lease);
+                let renewed = renewals.on_response(lease);
                 assert!(!renewed.clients.is_empty(), "a renewal has no client; expected one");
                 assert!(
-                    renewed.clients.iter().all(|came| *came <= since),
+                    renewed.clients.iter().all(|arrived| *arrived <= since),
                     "a renewal from {since} serves requests from {:?}; expected no later one",
                     renewed.clients
                 );
                 waiting -= renewed.clients.len();
                 sent += 1;
                 if renewed.again {
-                    under_way.push((lease, time));
+                    in_flight.push((lease, time));
                 }
             }
         }
-        let mut leases: Vec<LeaseId> = under_way.iter().map(|(lease, _)| *lease).collect();
+        let mut leases: Vec<LeaseId> = in_flight.iter().map(|(lease, _)| *lease).collect();
         leases.sort_unstable();
         leases.dedup();
-        expect_eq!(leases.len(), under_way.len(), "one request for a lease at a time");
+        expect_eq!(leases.len(), in_flight.len(), "one request for a lease at a time");
         expect_eq!(renewals.is_idle(), waiting == 0);
     }
     expect_eq!(renewals.give_up().len(), waiting);
-    (asked, sent)
+    (requested, sent)
 }

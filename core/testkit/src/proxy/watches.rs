@@ -12,7 +12,7 @@ use quorate_core::proxy::{WatchInput, WatchLimits, WatchOutput, Watches};
 use quorate_core::random::Random;
 use quorate_core::watch::StreamId;
 
-use crate::footprint::assert_holds_no_more;
+use crate::footprint::assert_no_leaks;
 use crate::narration::brief;
 use crate::proxy::member::Member;
 
@@ -82,7 +82,7 @@ impl World {
                 WatchOutput::Tell(client, response) => {
                     self.clients.get_mut(&client).unwrap().unread.push_back(response);
                 }
-                WatchOutput::End(client, why) => panic!("{client} ended: {why:?}"),
+                WatchOutput::End(client, reason) => panic!("{client} ended: {reason:?}"),
             }
         }
     }
@@ -100,7 +100,7 @@ impl World {
             6 => self.close(),
             7..10 => self.create(),
             10 => self.cancel(),
-            11 => self.ask_progress(),
+            11 => self.request_progress(),
             12 if self.random.below(6) == 0 => self.change_connection(),
             _ => self.work(),
         }
@@ -119,10 +119,10 @@ impl World {
 
     pub fn work(&mut self) {
         if let Some(request) = self.asking.pop_front() {
-            self.member.ask(request);
+            self.member.handle(request);
         }
         self.member.work(&mut self.random);
-        if let Some(response) = self.member.say() {
+        if let Some(response) = self.member.next_response() {
             self.step(WatchInput::Told(response));
         }
         if let Some(client) = self.any_client() {
@@ -176,11 +176,11 @@ impl World {
         self.step(WatchInput::Request(id, RequestUnion::CancelRequest(cancel)));
     }
 
-    pub fn ask_progress(&mut self) {
+    pub fn request_progress(&mut self) {
         let Some(id) = self.any_client() else { return };
         self.clients.get_mut(&id).unwrap().wants_progress = true;
-        let ask = RequestUnion::ProgressRequest(WatchProgressRequest {});
-        self.step(WatchInput::Request(id, ask));
+        let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
+        self.step(WatchInput::Request(id, request));
     }
 
     pub fn change_connection(&mut self) {
@@ -221,12 +221,12 @@ impl World {
             );
         } else if response.events.is_empty() {
             // A progress notification must follow all events up to its revision.
-            let about: Vec<i64> = match response.watch_id {
+            let watch_ids: Vec<i64> = match response.watch_id {
                 -1 => client.watches.keys().copied().collect(),
                 one => vec![one],
             };
             client.wants_progress &= response.watch_id != -1;
-            for watch in about.iter().map(|one| &client.watches[one]) {
+            for watch in watch_ids.iter().map(|one| &client.watches[one]) {
                 let all = self.member.events(&watch.create, watch.from, revision);
                 assert!(watch.heard.len() >= all.len(), "progress came too early");
                 assert!(watch.from <= revision + 1, "progress to before the start");
@@ -243,14 +243,14 @@ impl World {
             self.step(WatchInput::Close(client));
         }
         (0..200).for_each(|_| self.work());
-        assert_holds_no_more(&self.proxy, &new.proxy);
+        assert_no_leaks(&self.proxy, &new.proxy);
     }
 
-    fn come_to_rest(&mut self) {
+    fn settle(&mut self) {
         for _ in 0..20_000 {
             self.work();
             let have_read = || self.clients.values().all(|client| client.unread.is_empty());
-            if self.asking.is_empty() && self.member.is_at_rest() && have_read() {
+            if self.asking.is_empty() && self.member.is_idle() && have_read() {
                 return;
             }
         }
@@ -265,14 +265,14 @@ impl World {
             self.change_connection();
         }
         self.member.is_quiet = true;
-        self.come_to_rest();
-        let wishes = self.clients.values().flat_map(|client| client.watches.values());
-        let mut wishes: Vec<_> =
-            wishes.map(|watch| (&watch.create.key, &watch.create.range_end)).collect();
-        wishes.sort();
-        wishes.dedup();
-        expect_eq!(self.member.watchers(), wishes.len(), "watches on one range are coalesced");
-        expect_eq!(self.proxy.counts().watchers, wishes.len());
+        self.settle();
+        let ranges = self.clients.values().flat_map(|client| client.watches.values());
+        let mut ranges: Vec<_> =
+            ranges.map(|watch| (&watch.create.key, &watch.create.range_end)).collect();
+        ranges.sort();
+        ranges.dedup();
+        expect_eq!(self.member.watchers(), ranges.len(), "watches on one range are coalesced");
+        expect_eq!(self.proxy.counts().watchers, ranges.len());
         let watches: usize = self.clients.values().map(|client| client.watches.len()).sum();
         expect_eq!(self.proxy.counts().watches, watches);
         for client in self.clients.values() {

@@ -11,7 +11,7 @@ use crate::raft::node::Node;
 use crate::wal::model::Model;
 
 /// The global history of commits, leaders and reads.
-pub struct Judge {
+pub struct Checker {
     /// The committed configurations, each with its log index.
     voters: Vec<(Index, Configuration)>,
     /// The committed entries, each with the term in which it was first seen committed.
@@ -26,10 +26,10 @@ pub struct Judge {
     reads: Vec<usize>,
 }
 
-impl Judge {
-    pub fn new(founders: Configuration) -> Self {
+impl Checker {
+    pub fn new(initial: Configuration) -> Self {
         let (committed, leaders, candidates, rounds, reads) = Default::default();
-        Self { voters: vec![(Index(0), founders)], committed, leaders, candidates, rounds, reads }
+        Self { voters: vec![(Index(0), initial)], committed, leaders, candidates, rounds, reads }
     }
 
     /// Returns the configuration in effect after a committed entry.
@@ -42,10 +42,10 @@ impl Judge {
         let log = &node.written;
         let newest = log.entries.iter().rev().find_map(|it| Configuration::in_command(&it.command));
         let newest = newest.or_else(|| (!node.raft.is_recovering()).then(|| self.voters(log.base)));
-        let counts = node.raft.membership();
+        let active = node.raft.membership();
         assert!(
-            newest.as_ref().is_none_or(|it| it == counts),
-            "the configuration is {counts}, not {newest:?}"
+            newest.as_ref().is_none_or(|it| it == active),
+            "the configuration is {active}, not {newest:?}"
         );
     }
 
@@ -72,13 +72,13 @@ impl Judge {
     }
 
     fn check_read(&self, round: u64, index: Index) {
-        let least = self.reads[round as usize];
-        assert!(index.0 >= least as u64, "a read at {index}, after {least} was committed");
+        let min_index = self.reads[round as usize];
+        assert!(index.0 >= min_index as u64, "a read at {index}, after {min_index} was committed");
     }
 
     /// Checks and records a node's state after a flush. `node.written` must include that flush's
     /// writes.
-    pub fn look(&mut self, node: &Node) {
+    pub fn observe(&mut self, node: &Node) {
         let (id, view, log) = (node.raft.id(), node.raft.view(), &node.written);
         expect_eq!(view.last, log.last(), "{id} has other entries than it writes");
         let durable = log.at(view.durable);
@@ -125,7 +125,7 @@ impl Judge {
     pub fn sent(&mut self, node: &Node, envelope: &Envelope) {
         let (Envelope { from, to, term, message }, disk) = (envelope, &node.disk);
         // A later term may have overwritten the state that the message depends on.
-        let is_of_its_term = disk.log.hard.term == *term;
+        let is_same_term = disk.log.hard.term == *term;
         if let Message::RequestVote { last } = message {
             self.candidates.insert((*term, *from), *last);
         } else if let Message::Heartbeat { round, .. } = message {
@@ -140,7 +140,7 @@ impl Judge {
             let is_recent = disk.promised.is_none_or(|promised| last.is_as_recent_as(promised));
             assert!(is_durable && is_recent, "{envelope} with {disk:?}");
         } else if let Message::AppendAccepted { matched } = message
-            && is_of_its_term
+            && is_same_term
             && let Some(at) = matched.0.checked_sub(1)
         {
             let entry = self.leaders[term].1.get(at as usize);
@@ -152,8 +152,8 @@ impl Judge {
 /// Checks that a leader can be elected after the permanent loss of any one node. A node that has
 /// lost data is treated as that node.
 pub fn check_electable(nodes: &[Node]) {
-    let damaged = nodes.iter().position(|node| !node.disk.is_whole());
-    for down in damaged.map_or(0..nodes.len(), |at| at..at + 1) {
+    let corrupt = nodes.iter().position(|node| !node.disk.is_intact());
+    for down in corrupt.map_or(0..nodes.len(), |at| at..at + 1) {
         let up = |id: NodeId| nodes.get(id.0 as usize - 1).filter(|_| id.0 as usize - 1 != down);
         let can_win = |node: &Node| {
             let (id, log) = (node.raft.id(), node.raft.node().log());
@@ -166,14 +166,14 @@ pub fn check_electable(nodes: &[Node]) {
             nodes.iter().any(can_win),
             "nobody can lead without n{}: {}",
             down + 1,
-            shown(nodes)
+            describe_nodes(nodes)
         );
     }
 }
 
 /// Checks that a node that has lost entries would not vote for a candidate with the same truncated
 /// log. Random elections rarely exercise this.
-pub fn check_refuses_own_log(node: &Node, from: NodeId) {
+pub fn check_rejects_own_log(node: &Node, from: NodeId) {
     let (to, term, last) =
         (node.raft.id(), node.raft.current_term().next(), node.raft.node().log().last());
     if node.disk.promised.is_some_and(|promised| !last.is_as_recent_as(promised)) {
@@ -190,7 +190,7 @@ pub fn tick_and_check(node: &mut Node, election: Ticks) {
     let is_unsynced = node.written.hard.term > node.disk.log.hard.term;
     let waits = is_unsynced && node.raft.view().role == RoleKind::Candidate;
     node.raft.tick(Ticks(1));
-    node.unanswered.values_mut().for_each(|ticks| *ticks += 1);
+    node.unacked_chunks.values_mut().for_each(|ticks| *ticks += 1);
     assert!(
         !waits || node.raft.view().role == RoleKind::Candidate,
         "{node} times out before requesting votes"
@@ -208,9 +208,9 @@ fn check_stall(node: &mut Node, election: Ticks) {
     node.ticks.push((view.term, view.commit));
     let then = node.ticks.iter().nth_back(2 * election.0 as usize - 1);
     let log_is_late = then.is_some_and(|(_, committed)| view.durable < *committed);
-    let store_may_be = node.ticks.len() as u64 >= 2 * election.0 + Ticks::from_millis(3000).0;
+    let store_may_be_late = node.ticks.len() as u64 >= 2 * election.0 + Ticks::from_millis(3000).0;
     assert!(
-        !view.is_stalled || log_is_late || store_may_be,
+        !view.is_stalled || log_is_late || store_may_be_late,
         "{node} reports a stall, but its WAL keeps up"
     );
 }
@@ -219,7 +219,7 @@ fn check_stall(node: &mut Node, election: Ticks) {
 /// it, until its backlog exceeds `max_unapplied` and the leader has committed enough to send a snapshot.
 pub fn receive_and_check(node: &mut Node, envelope: Envelope, max_unapplied: u64) {
     if let Message::SnapshotKept { outgoing, .. } = envelope.message {
-        node.unanswered.remove(&(envelope.from, outgoing));
+        node.unacked_chunks.remove(&(envelope.from, outgoing));
     }
     let raft = &mut node.raft;
     let before = raft.view();
@@ -246,18 +246,18 @@ pub fn receive_and_check(node: &mut Node, envelope: Envelope, max_unapplied: u64
 
 /// Checks that an unacknowledged snapshot chunk is resent within two election timeouts, unless the
 /// transfer is aborted. Otherwise each lost chunk would cost a whole snapshot.
-pub fn check_repetitions(node: &mut Node, outputs: &[Output], election: Ticks) {
+pub fn check_retransmissions(node: &mut Node, outputs: &[Output], election: Ticks) {
     for output in outputs {
         if let Output::Send(Envelope { to, message: Message::Snapshot { outgoing, .. }, .. }) =
             output
         {
-            node.unanswered.insert((*to, *outgoing), 0);
+            node.unacked_chunks.insert((*to, *outgoing), 0);
         } else if let Output::Snapshot(Order::Release { to, outgoing, .. }) = output {
-            node.unanswered.remove(&(*to, *outgoing));
+            node.unacked_chunks.remove(&(*to, *outgoing));
         }
     }
     let is_late = |(_, ticks): &(_, &u64)| **ticks > 2 * election.0;
-    let late = node.unanswered.iter().find(is_late).filter(|_| node.raft.is_leader());
+    let late = node.unacked_chunks.iter().find(is_late).filter(|_| node.raft.is_leader());
     expect_eq!(late, None, "{node} does not resend a chunk");
 }
 
@@ -267,12 +267,16 @@ pub fn check_retention(node: &Node, config: &Config, snapshot: u64) {
     let (view, log) = (node.raft.view(), node.raft.node().log());
     let tail = Index(node.applied.index.0.saturating_sub(config.kept_tail));
     let dispensable = tail.min(node.stored).min(view.durable);
-    let behind = Index(view.base.index.0 + config.discard_batch);
-    let kept = if behind < dispensable { log.bytes_between(behind, dispensable) } else { 0 };
-    assert!(kept <= snapshot.max(config.retention as u64), "{node} keeps {kept} bytes for others");
+    let batch_end = Index(view.base.index.0 + config.discard_batch);
+    let retained =
+        if batch_end < dispensable { log.bytes_between(batch_end, dispensable) } else { 0 };
+    assert!(
+        retained <= snapshot.max(config.retention as u64),
+        "{node} keeps {retained} bytes for others"
+    );
 }
 
 /// Formats all nodes on one line.
-pub fn shown(nodes: &[Node]) -> String {
+pub fn describe_nodes(nodes: &[Node]) -> String {
     nodes.iter().map(Node::to_string).collect::<Vec<_>>().join("; ")
 }

@@ -24,29 +24,29 @@ use quorate_core::types::{NodeId, Ticks};
 
 use crate::faults::{PARTS, Part, Stalls, Wire, one_in};
 use crate::raft::checker::{
-    Judge, check_electable, check_refuses_own_log, check_repetitions, check_retention,
-    receive_and_check, shown, tick_and_check,
+    Checker, check_electable, check_rejects_own_log, check_retention, check_retransmissions,
+    describe_nodes, receive_and_check, tick_and_check,
 };
 use crate::raft::node::{Disk, Node, Work};
 
 const PHASES: u64 = 24;
-const STEPS: u64 = 400;
+const MAX_PHASE_STEPS: u64 = 400;
 /// The time in which a cluster without faults must converge.
-const PATIENCE: u64 = 500;
+const SETTLE_TICKS: u64 = 500;
 
 struct Cluster {
     random: Random,
     config: Config,
     bounds: Bounds,
     /// The share of steps that are ticks.
-    ticks: u64,
-    parts: u64,
+    tick_percent: u64,
+    snapshot_chunks: u64,
     /// All nodes receive the log, and at least three of them are voters.
     all: Vec<NodeId>,
     nodes: Vec<Node>,
     wire: Wire,
     stalls: Stalls,
-    judge: Judge,
+    checker: Checker,
     installed: usize,
 }
 
@@ -55,15 +55,15 @@ pub fn world(seed: u64) -> [u64; 3] {
     let mut cluster = Cluster::new(seed);
     for _ in 0..PHASES {
         cluster.disturb();
-        (0..cluster.random.below(STEPS)).for_each(|_| cluster.step());
+        (0..cluster.random.below(MAX_PHASE_STEPS)).for_each(|_| cluster.step());
     }
-    let damaged = cluster.nodes.iter().position(|node| !node.disk.is_whole());
-    let down = damaged.unwrap_or_else(|| cluster.any());
-    cluster.come_to_rest(Some(down));
-    cluster.come_to_rest(None);
-    cluster.lose_store_at_rest();
+    let corrupt = cluster.nodes.iter().position(|node| !node.disk.is_intact());
+    let down = corrupt.unwrap_or_else(|| cluster.pick_node());
+    cluster.settle(Some(down));
+    cluster.settle(None);
+    cluster.lose_store_while_idle();
     [
-        cluster.judge.committed() as u64,
+        cluster.checker.committed() as u64,
         cluster.nodes[0].raft.current_term().0,
         cluster.installed as u64,
     ]
@@ -93,24 +93,25 @@ impl Cluster {
             repeats: pick(&[2, 5]),
             loaded: pick(&[0, 1000]),
         };
-        let (ticks, parts, count) = (pick(&[5, 10, 20]), pick(&[1, 1, 3]), pick(&[3, 3, 4, 5]));
-        let judge = Judge::new(Configuration::of((1..=pick(&[3, count])).map(NodeId)));
+        let (tick_percent, snapshot_chunks, count) =
+            (pick(&[5, 10, 20]), pick(&[1, 1, 3]), pick(&[3, 3, 4, 5]));
+        let checker = Checker::new(Configuration::of((1..=pick(&[3, count])).map(NodeId)));
         let (all, (nodes, wire, stalls)) = ((1..=count).map(NodeId).collect(), Default::default());
         let mut cluster = Self {
             random,
             config,
             bounds,
-            ticks,
-            parts,
+            tick_percent,
+            snapshot_chunks,
             all,
             nodes,
             wire,
             stalls,
-            judge,
+            checker,
             installed: 0,
         };
         for at in 0..cluster.all.len() {
-            let node = cluster.start(at, Disk::founded());
+            let node = cluster.start(at, Disk::bootstrapped());
             cluster.nodes.push(node);
         }
         cluster
@@ -127,7 +128,7 @@ impl Cluster {
             disk.log.last(),
             disk.stored
         );
-        Node::start((config, self.bounds), &self.all, disk, &self.judge)
+        Node::start((config, self.bounds), &self.all, disk, &self.checker)
     }
 
     fn one_in(&mut self, count: u64) -> bool {
@@ -135,7 +136,7 @@ impl Cluster {
     }
 
     /// Picks a random node, biased toward the leader.
-    fn any(&mut self) -> usize {
+    fn pick_node(&mut self) -> usize {
         let at = self.random.below(2 * self.nodes.len() as u64) as usize;
         let leader = self.nodes.iter().position(|node| node.raft.is_leader());
         leader.filter(|_| at > self.nodes.len()).unwrap_or(at % self.nodes.len())
@@ -144,7 +145,7 @@ impl Cluster {
     /// Starts a phase with new faults. About half of the previous faults persist.
     fn disturb(&mut self) {
         self.stalls.disturb(&mut self.random, self.nodes.len());
-        let one = self.any();
+        let one = self.pick_node();
         self.wire.disturb(&mut self.random, self.all[one], self.nodes.len());
         narrate!("new phase; stalled: [{}]; partitioned: [{}]", self.stalls, self.wire);
         if self.one_in(3) {
@@ -162,39 +163,39 @@ impl Cluster {
         let at = replaced.filter(|_| self.one_in(2)).unwrap_or(at);
         narrate!("n{} crashes", at + 1);
         let mut disk = self.nodes[at].disk.clone();
-        let all_are_whole = self.nodes.iter().all(|node| node.disk.is_whole());
+        let all_intact = self.nodes.iter().all(|node| node.disk.is_intact());
         match self.random.below(4) {
-            0 if all_are_whole && disk.former_log().is_some() && !self.one_in(3) => {
+            0 if all_intact && disk.former_log().is_some() && !self.one_in(3) => {
                 disk.lose_replacement();
             }
-            0 if all_are_whole => disk.lose_entries(1 + self.random.below(6)),
-            1 if all_are_whole => disk.lose_store(),
+            0 if all_intact => disk.lose_entries(1 + self.random.below(6)),
+            1 if all_intact => disk.lose_store(),
             _ => {}
         }
         self.nodes[at] = self.start(at, disk);
-        check_refuses_own_log(&self.nodes[at], self.all[(at + 1) % self.all.len()]);
+        check_rejects_own_log(&self.nodes[at], self.all[(at + 1) % self.all.len()]);
     }
 
     /// Processes one random input. The flush is sometimes skipped, so that inputs are batched.
     fn step(&mut self) {
         let mut at = self.random.below(self.nodes.len() as u64) as usize;
-        let most = 1 + self.random.below(3) as usize;
+        let limit = 1 + self.random.below(3) as usize;
         match self.random.below(100) {
-            roll if roll < self.ticks => self.turn(at, Part::Clock, most),
+            roll if roll < self.tick_percent => self.run_part(at, Part::Clock, limit),
             0..55 => at = self.deliver().unwrap_or(at),
-            55..72 => self.turn(at, Part::Log, most),
-            72..80 => self.turn(at, Part::Store, most),
-            80..85 => self.turn(at, Part::Storage, most),
-            85..92 => self.turn(at, Part::Snapshots, most),
+            55..72 => self.run_part(at, Part::Log, limit),
+            72..80 => self.run_part(at, Part::Store, limit),
+            80..85 => self.run_part(at, Part::Storage, limit),
+            85..92 => self.run_part(at, Part::Snapshots, limit),
             92..96 => {
-                at = self.any();
+                at = self.pick_node();
                 self.propose(at);
             }
             96..98 => self.read(at),
             98 => self.reconfigure(at),
             _ => {
                 let (raft, target) =
-                    (&mut self.nodes[at].raft, self.all[(at + most) % self.all.len()]);
+                    (&mut self.nodes[at].raft, self.all[(at + limit) % self.all.len()]);
                 if raft.is_voter(target) {
                     narrate!("n{}: request a leadership transfer to n{target}", at + 1);
                     raft.transfer_leadership(target);
@@ -211,7 +212,7 @@ impl Cluster {
         }
     }
 
-    fn turn(&mut self, at: usize, part: Part, most: usize) {
+    fn run_part(&mut self, at: usize, part: Part, limit: usize) {
         let node = &mut self.nodes[at];
         match part {
             _ if self.stalls.has(at, part) => {}
@@ -219,10 +220,13 @@ impl Cluster {
                 narrate!("n{} tick", at + 1);
                 tick_and_check(node, self.config.election);
             }
-            Part::Log => node.sync(most),
-            Part::Store => node.apply(most),
+            Part::Log => node.sync(limit),
+            Part::Store => node.apply(limit),
             Part::Storage => node.store(),
-            Part::Snapshots => (0..most).for_each(|_| node.obey(self.parts, &self.judge)),
+            Part::Snapshots => {
+                (0..limit)
+                    .for_each(|_| node.run_snapshot_task(self.snapshot_chunks, &self.checker));
+            }
         }
     }
 
@@ -243,7 +247,7 @@ impl Cluster {
     fn send_needless_snapshot(&mut self, at: usize) {
         let to = &self.nodes[at];
         let others = self.nodes.iter().filter(|it| it.raft.id() != to.raft.id());
-        let others = others.filter(|it| self.judge.has_seen_lead(&it.raft));
+        let others = others.filter(|it| self.checker.has_seen_lead(&it.raft));
         for leader in others.filter(|it| it.applied.index.0 > 0 && to.disk.log.covers(it.applied)) {
             let (snapshot, bytes) = (leader.applied, Bytes::from_static(b"s"));
             let chunk = Chunk { snapshot, offset: 0, bytes, last: true, total: 1 };
@@ -265,7 +269,7 @@ impl Cluster {
 
     fn read(&mut self, at: usize) {
         narrate!("n{}: request a read index", at + 1);
-        let (raft, round) = (&mut self.nodes[at].raft, self.judge.read());
+        let (raft, round) = (&mut self.nodes[at].raft, self.checker.read());
         match raft.leader_id().filter(|leader| *leader != raft.id()) {
             Some(leader) => raft.send_custom(leader, Message::AskReadIndex { boot: 0, round }),
             None => raft.read_index(Reader::Own { round }),
@@ -278,15 +282,15 @@ impl Cluster {
         let mut voters = self.all.clone();
         voters.retain(|_| !self.one_in(4));
         let raft = &mut self.nodes[at].raft;
-        let present = raft.membership().clone();
-        let next = match present.is_joint() {
-            true => Configuration::of(present.voters),
+        let current = raft.membership().clone();
+        let next = match current.is_joint() {
+            true => Configuration::of(current.voters),
             false => {
-                Configuration { voters: voters.into_iter().collect(), outgoing: present.voters }
+                Configuration { voters: voters.into_iter().collect(), outgoing: current.voters }
             }
         };
-        let is_sound = next.voters.len() >= 3 && next.voters != next.outgoing;
-        if is_sound && next.counts(raft.id()) && raft.can_change_membership() {
+        let is_valid = next.voters.len() >= 3 && next.voters != next.outgoing;
+        if is_valid && next.counts(raft.id()) && raft.can_change_membership() {
             narrate!("n{}: propose the configuration {next}", at + 1);
             let action = Some(Action::Voters(Voters::from(&next)));
             raft.propose(Command { action, ..Command::default() }.encode_to_vec().into());
@@ -294,7 +298,7 @@ impl Cluster {
     }
 
     fn flush(&mut self, at: usize) {
-        let (node, judge, mut out) = (&mut self.nodes[at], &mut self.judge, Vec::new());
+        let (node, checker, mut out) = (&mut self.nodes[at], &mut self.checker, Vec::new());
         node.raft.flush(&mut out);
         narrate_state!(at, "  {node}");
         for output in &out {
@@ -302,67 +306,67 @@ impl Cluster {
                 node.written.apply(write);
             }
         }
-        judge.look(node);
-        check_retention(node, &self.config, self.parts);
-        check_repetitions(node, &out, self.config.election);
+        checker.observe(node);
+        check_retention(node, &self.config, self.snapshot_chunks);
+        check_retransmissions(node, &out, self.config.election);
         for output in out {
             match output {
                 Output::Persist(write) => {
-                    judge.check_voters(node);
+                    checker.check_voters(node);
                     node.writes.push_back(write);
                 }
                 Output::Send(envelope) => {
                     narrate!("  send {envelope}");
-                    judge.sent(node, &envelope);
+                    checker.sent(node, &envelope);
                     self.wire.queue.push_back(envelope);
                 }
                 Output::Apply(group) => {
                     for id in group.entries.iter().map(|entry| entry.id()) {
-                        judge.check_committed(id);
+                        checker.check_committed(id);
                         expect_eq!(
                             id.index,
-                            node.handed.index.next(),
+                            node.queued.index.next(),
                             "entries are applied in order"
                         );
                         assert!(node.disk.log.covers(id), "{id} is applied before it is durable");
-                        node.handed = id;
+                        node.queued = id;
                         node.work.push_back(Work::Apply(id));
                     }
                 }
                 Output::Install(snapshot) => {
-                    judge.check_committed(snapshot);
+                    checker.check_committed(snapshot);
                     expect_eq!(
                         node.disk.log.base,
                         snapshot,
                         "the log is reset before the snapshot is installed"
                     );
-                    node.handed = snapshot;
+                    node.queued = snapshot;
                     node.work.push_back(Work::Install(snapshot));
                     self.installed += 1;
                 }
-                Output::Snapshot(order) => node.orders.push_back(order),
+                Output::Snapshot(task) => node.snapshot_tasks.push_back(task),
             }
         }
         node.raft
             .confirmed_reads()
             .into_iter()
-            .for_each(|(reader, at)| judge.confirmed(reader, at));
+            .for_each(|(reader, at)| checker.confirmed(reader, at));
     }
 
     /// Checks that a follower recovers a lost store in an idle cluster, even if its log starts
     /// where the leader's ends.
-    fn lose_store_at_rest(&mut self) {
+    fn lose_store_while_idle(&mut self) {
         let has_no_entries =
             |node: &Node| !node.raft.is_leader() && node.disk.log.entries.is_empty();
         let Some(at) = self.nodes.iter().position(has_no_entries) else { return };
         let mut disk = self.nodes[at].disk.clone();
         disk.lose_store();
         self.nodes[at] = self.start(at, disk);
-        self.come_to_rest(None);
+        self.settle(None);
     }
 
     /// Runs without faults or new requests until all nodes except `down` converge.
-    fn come_to_rest(&mut self, down: Option<usize>) {
+    fn settle(&mut self, down: Option<usize>) {
         self.stalls = Stalls::default();
         for node in &mut self.nodes {
             self.all.iter().for_each(|other| node.raft.allow_recovery_source(*other, true));
@@ -370,10 +374,10 @@ impl Cluster {
         let up: Vec<usize> = (0..self.nodes.len()).filter(|at| Some(*at) != down).collect();
         let down = down.map(|at| self.all[at]);
         narrate!("faults stop{}", down.map_or(String::new(), |id| format!(", but n{id} is down")));
-        for _ in 0..PATIENCE {
+        for _ in 0..SETTLE_TICKS {
             for part in PARTS.into_iter().chain(PARTS.into_iter().skip(1).cycle().take(8)) {
                 for at in up.iter().copied() {
-                    self.turn(at, part, 100);
+                    self.run_part(at, part, 100);
                     self.flush(at);
                 }
                 let wire = std::mem::take(&mut self.wire.queue).into_iter();
@@ -381,15 +385,15 @@ impl Cluster {
             }
             let nodes = || up.iter().map(|at| &self.nodes[*at]);
             let leader = nodes().find(|node| node.raft.is_leader()).map(|it| it.raft.view());
-            let rests = |node: &Node| {
+            let is_settled = |node: &Node| {
                 leader.is_some_and(|it| {
                     it.term == node.raft.current_term() && it.last == node.disk.stored
                 }) && node.raft.under_way().all(|(_, count)| count == 0)
             };
-            if nodes().all(rests) {
+            if nodes().all(is_settled) {
                 return;
             }
         }
-        panic!("the nodes do not converge without {down:?}: {}", shown(&self.nodes));
+        panic!("the nodes do not converge without {down:?}: {}", describe_nodes(&self.nodes));
     }
 }

@@ -14,11 +14,11 @@ use std::fmt;
 use bytes::Bytes;
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::{Bounds, Config, Raft, Start, View};
-use quorate_core::snap::{Chunk, Kept, Order, OutgoingId, Piece};
+use quorate_core::snap::{Chunk, ChunkResult, Order, OutgoingId, ReceivedChunk};
 use quorate_core::types::{HardState, Index, LogId, NodeId, Term};
 use quorate_core::wal::Write;
 
-use crate::raft::checker::Judge;
+use crate::raft::checker::Checker;
 use crate::wal::model::{Model, entry, receipt};
 
 /// The state that survives a restart.
@@ -51,9 +51,9 @@ pub struct Node {
     pub written: Model,
     pub writes: VecDeque<Write>,
     pub work: VecDeque<Work>,
-    pub orders: VecDeque<Order>,
+    pub snapshot_tasks: VecDeque<Order>,
     /// The last entry queued for the store, and the last one applied.
-    pub handed: LogId,
+    pub queued: LogId,
     pub applied: LogId,
     /// The backend's durable index, as reported to Raft by this process.
     pub stored: Index,
@@ -61,18 +61,18 @@ pub struct Node {
     pub ticks: Vec<(Term, Index)>,
     /// For each outgoing snapshot with an unacknowledged chunk, the ticks since that chunk was
     /// sent.
-    pub unanswered: BTreeMap<(NodeId, OutgoingId), u64>,
+    pub unacked_chunks: BTreeMap<(NodeId, OutgoingId), u64>,
     /// The snapshot that will replace the backend.
-    refill: Option<LogId>,
+    pending_install: Option<LogId>,
     /// The position of each outgoing snapshot, or `None` if the store was replaced since it began.
     captures: BTreeMap<OutgoingId, Option<LogId>>,
 }
 
 impl Disk {
     /// Returns the disk of an initial member.
-    pub fn founded() -> Self {
+    pub fn bootstrapped() -> Self {
         Self {
-            log: Model { entries: vec![entry(1, 1, b"")], ..Model::founded() },
+            log: Model { entries: vec![entry(1, 1, b"")], ..Model::bootstrapped() },
             stored: LogId::default(),
             snapshots: Vec::new(),
             promised: None,
@@ -86,18 +86,18 @@ impl Disk {
         let last = self.log.last();
         let end = Index(last.index.0.saturating_sub(count).max(1)).max(self.stored.index);
         self.log.entries.retain(|entry| entry.index <= end);
-        self.mend(last);
+        self.repair(last);
     }
 
     /// Simulates corruption that brings overwritten entries back.
     pub fn lose_replacement(&mut self) {
         let last = self.log.last();
         self.log.entries = self.former_log().unwrap().entries.clone();
-        self.mend(last);
+        self.repair(last);
     }
 
     /// Repairs a log whose last entry was `last` before the corruption.
-    fn mend(&mut self, last: LogId) {
+    fn repair(&mut self, last: LogId) {
         narrate!("  WAL corruption: the last entry was {last}, and is now {}", self.log.last());
         if self.log.last() != last {
             self.promised = self.promised.or(Some(last));
@@ -113,7 +113,7 @@ impl Disk {
         })
     }
 
-    pub fn is_whole(&self) -> bool {
+    pub fn is_intact(&self) -> bool {
         self.promised.is_none() && !self.lacks_store
     }
 
@@ -128,7 +128,7 @@ impl Node {
         (config, bounds): (Config, Bounds),
         all: &[NodeId],
         mut disk: Disk,
-        judge: &Judge,
+        checker: &Checker,
     ) -> Self {
         let Model { hard, base, entries } = disk.log.clone();
         if disk.stored.index < base.index && disk.snapshots.contains(&base) {
@@ -147,7 +147,7 @@ impl Node {
             configuration: if is_lost {
                 Configuration::default()
             } else {
-                judge.voters(disk.stored)
+                checker.voters(disk.stored)
             },
             promised: disk.promised,
             lost_store: is_lost.then(|| others.collect()),
@@ -160,22 +160,22 @@ impl Node {
             written: disk.log.clone(),
             writes: VecDeque::new(),
             work: VecDeque::new(),
-            orders: VecDeque::new(),
-            handed: disk.stored,
+            snapshot_tasks: VecDeque::new(),
+            queued: disk.stored,
             applied: disk.stored,
             stored: Index(0),
             ticks: Vec::new(),
-            unanswered: BTreeMap::new(),
-            refill: None,
+            unacked_chunks: BTreeMap::new(),
+            pending_install: None,
             captures: BTreeMap::new(),
             disk,
         }
     }
 
     /// Persists the oldest writes, with a single receipt.
-    pub fn sync(&mut self, most: usize) {
+    pub fn sync(&mut self, limit: usize) {
         let mut last = None;
-        for write in self.writes.drain(..most.min(self.writes.len())) {
+        for write in self.writes.drain(..limit.min(self.writes.len())) {
             narrate!("n{} persists {write}", self.raft.id());
             if write.entries.first().is_some_and(|it| it.index <= self.disk.log.last().index) {
                 self.disk.replaced = Some(self.disk.log.clone());
@@ -189,12 +189,12 @@ impl Node {
         self.raft.persisted(&receipt(number));
     }
 
-    pub fn apply(&mut self, most: usize) {
-        for work in self.work.drain(..most.min(self.work.len())) {
+    pub fn apply(&mut self, limit: usize) {
+        for work in self.work.drain(..limit.min(self.work.len())) {
             let (Work::Apply(id) | Work::Install(id)) = work;
             narrate!("n{} applies up to {id}", self.raft.id());
             if matches!(work, Work::Install(_)) {
-                (self.disk.stored, self.refill) = (LogId::default(), Some(id));
+                (self.disk.stored, self.pending_install) = (LogId::default(), Some(id));
                 self.captures.values_mut().for_each(|state| *state = None);
             }
             self.applied = id;
@@ -207,7 +207,7 @@ impl Node {
         if self.stored != self.applied.index {
             narrate!("n{} persists its store at {}", self.raft.id(), self.applied);
         }
-        if let Some(snapshot) = self.refill.take() {
+        if let Some(snapshot) = self.pending_install.take() {
             (self.disk.stored, self.disk.lacks_store) = (snapshot, false);
             self.raft.snapshot_installed(snapshot);
         } else if !self.disk.lacks_store {
@@ -217,26 +217,27 @@ impl Node {
         self.stored = self.disk.stored.index;
     }
 
-    /// Runs the next snapshot task. Each snapshot has `parts` chunks.
-    pub fn obey(&mut self, parts: u64, judge: &Judge) {
-        if let Some(order) = self.orders.front() {
-            narrate!("n{} snapshot: {order}", self.raft.id());
+    /// Runs the next snapshot task. Each snapshot has `chunks` chunks.
+    pub fn run_snapshot_task(&mut self, chunks: u64, checker: &Checker) {
+        if let Some(task) = self.snapshot_tasks.front() {
+            narrate!("n{} snapshot: {task}", self.raft.id());
         }
-        match self.orders.pop_front() {
+        match self.snapshot_tasks.pop_front() {
             Some(Order::Capture { outgoing, offset, .. }) => {
                 let state = self.captures.entry(outgoing).or_insert(Some(self.applied));
                 let Some(snapshot) = *state else { return };
-                let (bytes, last) = (Bytes::from_static(b"s"), offset + 1 == parts);
+                let (bytes, last) = (Bytes::from_static(b"s"), offset + 1 == chunks);
                 self.raft
-                    .chunk_read(outgoing, Chunk { snapshot, offset, bytes, last, total: parts });
+                    .chunk_read(outgoing, Chunk { snapshot, offset, bytes, last, total: chunks });
             }
             Some(Order::Release { outgoing, .. }) => _ = self.captures.remove(&outgoing),
-            Some(Order::Keep(Piece { incoming, chunk, .. })) if chunk.last => {
+            Some(Order::Keep(ReceivedChunk { incoming, chunk, .. })) if chunk.last => {
                 self.disk.snapshots.push(chunk.snapshot);
-                self.raft.chunk_written(incoming, Kept::Whole(judge.voters(chunk.snapshot)));
+                self.raft
+                    .chunk_written(incoming, ChunkResult::Whole(checker.voters(chunk.snapshot)));
             }
-            Some(Order::Keep(Piece { incoming, chunk, .. })) => {
-                self.raft.chunk_written(incoming, Kept::Part(chunk.end()));
+            Some(Order::Keep(ReceivedChunk { incoming, chunk, .. })) => {
+                self.raft.chunk_written(incoming, ChunkResult::Part(chunk.end()));
             }
             Some(Order::Forget(snapshot)) => self.disk.snapshots.retain(|kept| *kept != snapshot),
             None => {}

@@ -20,12 +20,13 @@ use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::Entry;
-use quorate_core::request::{Answer, Request, found, requester_of};
+use quorate_core::request::{Request, RequestOutcome, bootstrap_command, requester_of};
 use quorate_core::store::{Fact, Store};
 use quorate_core::types::{
     Index, LeaseId, LeaseLife, LogId, NodeId, RequestId, Seconds, Term, Ticks,
 };
 
+pub use crate::compat::requests_checker::*;
 use crate::narration::brief;
 use crate::requests::LEASES;
 
@@ -42,7 +43,7 @@ pub struct Counts {
     pub changes: u64,
 }
 
-pub struct Judge {
+pub struct Checker {
     pub now: Ticks,
     /// Whether faults stopped long enough ago that every call must succeed.
     pub is_calm: bool,
@@ -87,14 +88,15 @@ struct Lease {
     expired: Option<Ticks>,
 }
 
-impl Judge {
+impl Checker {
     /// Creates a checker for a new cluster of `members` members.
     pub fn new(members: usize) -> Self {
         let members = (1..=members as u64).map(|id| Member { id, ..Member::default() });
-        let founding = Entry { index: Index(1), term: Term(1), command: found(members.collect()) };
+        let bootstrap =
+            Entry { index: Index(1), term: Term(1), command: bootstrap_command(members.collect()) };
         let (counts, log, calls, decided, unanswered, leases, chosen, longest) = Default::default();
         let (now, store) = (Ticks(0), Store::new());
-        let mut judge = Self {
+        let mut checker = Self {
             now,
             is_calm: false,
             counts,
@@ -107,11 +109,11 @@ impl Judge {
             chosen,
             longest,
         };
-        judge.committed(&founding);
-        judge
+        checker.committed(&bootstrap);
+        checker
     }
 
-    pub fn founding(&self) -> Entry {
+    pub fn bootstrap_entry(&self) -> Entry {
         self.log[0].clone()
     }
 
@@ -171,7 +173,7 @@ impl Judge {
     }
 
     /// Records a new call. `led` is the receiving member, if it is the leader.
-    pub fn asked(&mut self, id: RequestId, request: &Request, led: Option<NodeId>) {
+    pub fn on_request(&mut self, id: RequestId, request: &Request, led: Option<NodeId>) {
         let (request, committed) = (request.clone(), self.store.applied().index);
         self.calls.insert(id, Call { request, at: self.now, committed, led, is_hidden: false });
     }
@@ -201,40 +203,43 @@ impl Judge {
 
     /// Checks a response from a member whose applied index is `applied`. Only the first response to
     /// a call is checked.
-    pub fn answered(&mut self, id: RequestId, answer: &Answer, applied: Index) {
-        narrate!("  response to {id}: {}", brief(answer));
+    pub fn on_response(&mut self, id: RequestId, response: &RequestOutcome, applied: Index) {
+        narrate!("  response to {id}: {}", brief(response));
         let Some(call) = self.calls.remove(&id) else { return };
-        match (&call.request, answer) {
-            (Request::Propose(_), Answer::Applied(_)) => {
+        match (&call.request, response) {
+            (Request::Propose(_), RequestOutcome::Applied(_)) => {
                 self.counts.written += 1;
                 let granted = self.leases.iter_mut().rfind(|lease| lease.since == applied);
                 granted.into_iter().for_each(|lease| lease.promise(call.at, lease.ttl));
             }
-            (Request::Read | Request::CatchUp, Answer::Readable) => {
+            (Request::Read | Request::CatchUp, RequestOutcome::Readable) => {
                 assert!(
                     applied >= call.committed,
                     "{id} reads at {applied}, not {}",
                     call.committed
                 );
             }
-            (Request::KeepAlive(lease) | Request::TimeToLive(lease), Answer::Lease(life)) => {
-                self.told_of_lease(id, &call, (*lease, *life), applied);
+            (
+                Request::KeepAlive(lease) | Request::TimeToLive(lease),
+                RequestOutcome::Lease(life),
+            ) => {
+                self.check_lease_response(id, &call, (*lease, *life), applied);
             }
-            (request, Answer::Failed(why)) => {
+            (request, RequestOutcome::Failed(error)) => {
                 let must_succeed = self.is_calm && self.is_member(id.member) && !call.is_hidden;
-                assert!(!must_succeed && *request != Request::CatchUp, "{id} fails: {why}");
+                assert!(!must_succeed && *request != Request::CatchUp, "{id} fails: {error}");
                 self.counts.failed += 1;
-                if matches!(why, Unavailable::NeverProposed | Unavailable::TooManyRequests) {
-                    assert!(self.decided.insert(id), "{id} is applied, but fails: {why}");
+                if matches!(error, Unavailable::NeverProposed | Unavailable::TooManyRequests) {
+                    assert!(self.decided.insert(id), "{id} is applied, but fails: {error}");
                 }
             }
-            (request, answer) => panic!("{id} sent {request:?}, and received {answer:?}"),
+            (request, response) => panic!("{id} sent {request:?}, and received {response:?}"),
         }
     }
 
     /// Checks the response to a leadership transfer, from a member that follows `leader`. The
     /// target must be the leader now, or have been at the time of the request.
-    pub fn moved(&mut self, id: RequestId, leader: Option<NodeId>) {
+    pub fn on_leader_moved(&mut self, id: RequestId, leader: Option<NodeId>) {
         let asked = self.calls.remove(&id).map(|call| (call.request, call.led));
         let Some((Request::MoveLeader(target), led)) = asked else {
             panic!("{id} asked {asked:?}")
@@ -242,7 +247,7 @@ impl Judge {
         assert!([leader, led].contains(&Some(target)), "{id}: {leader:?} leads");
     }
 
-    fn told_of_lease(
+    fn check_lease_response(
         &mut self,
         id: RequestId,
         call: &Call,
@@ -252,16 +257,16 @@ impl Judge {
         let renews = matches!(call.request, Request::KeepAlive(_));
         let reads_keys = !renews && life.is_some();
         assert!(!reads_keys || applied >= call.committed, "{id} reads keys at {applied}");
-        let is_meant =
+        let matches =
             |it: &&mut Lease| it.id == lease && it.until.is_none_or(|end| end > call.committed);
-        let mut lives: Vec<&mut Lease> = self.leases.iter_mut().filter(is_meant).collect();
+        let mut grants: Vec<&mut Lease> = self.leases.iter_mut().filter(matches).collect();
         let Some(life) = life else {
             let has_lasted = |it: &&mut Lease| it.since <= call.committed && it.until.is_none();
-            return assert!(!lives.iter().any(has_lasted), "{id} reports that {lease} is gone");
+            return assert!(!grants.iter().any(has_lasted), "{id} reports that {lease} is gone");
         };
-        lives.retain(|it| it.ttl == life.granted);
-        assert!(!lives.is_empty(), "{id} reports {life}, and there was no such lease {lease}");
-        if let [only] = &mut lives[..] {
+        grants.retain(|it| it.ttl == life.granted);
+        assert!(!grants.is_empty(), "{id} reports {life}, and there was no such lease {lease}");
+        if let [only] = &mut grants[..] {
             self.counts.renewed += u64::from(renews);
             only.promise(call.at, if renews { only.ttl } else { life.left });
         }
@@ -272,7 +277,7 @@ impl Judge {
     }
 
     /// Describes a call without a response, or a lease that still exists.
-    pub fn open(&self) -> Option<String> {
+    pub fn pending(&self) -> Option<String> {
         let calls = self.calls.iter().filter(|(id, _)| self.is_member(id.member));
         let call = calls.map(|(id, call)| format!("{id} waits since {}", call.at.0));
         let applied = self.unanswered.iter().map(|id| format!("{id} is applied without an answer"));
@@ -284,9 +289,9 @@ impl Judge {
 
 impl Lease {
     /// Records that a request sent at the given time was guaranteed `left` more seconds (LE-11).
-    fn promise(&mut self, asked: Ticks, left: Seconds) {
+    fn promise(&mut self, requested_at: Ticks, left: Seconds) {
         let span = Ticks::from_millis(1000 * left.0.unsigned_abs());
-        self.promised = self.promised.max(Ticks(asked.0 + span.0));
+        self.promised = self.promised.max(Ticks(requested_at.0 + span.0));
         self.check();
     }
 

@@ -15,11 +15,11 @@ use quorate_core::quorum::Configuration;
 use quorate_core::raft::{Entry, Envelope, Message};
 use quorate_core::types::{NodeId, Term, Ticks};
 
-use crate::requests::checker::Judge;
+use crate::requests::checker::Checker;
 
 /// A member that responded to a heartbeat this recently is reachable under every election timeout
 /// of this world.
-const LATELY: Ticks = Ticks(4);
+const RECENT: Ticks = Ticks(4);
 
 /// A record of the messages that one process has received.
 #[derive(Default)]
@@ -35,11 +35,11 @@ pub struct Contact {
     rounds: BTreeMap<(Term, u64), Ticks>,
     confirmed: BTreeMap<(NodeId, Term), Ticks>,
     /// When a lease's checkpoint was last invalidated, by term and index of the grant.
-    voided: BTreeMap<(Term, u64), Ticks>,
+    invalidated: BTreeMap<(Term, u64), Ticks>,
 }
 
 impl Contact {
-    pub fn note(&mut self, Envelope { from, term, message, .. }: &Envelope) {
+    pub fn received(&mut self, Envelope { from, term, message, .. }: &Envelope) {
         let known = self.terms.entry(*from).or_default();
         *known = (*known).max(*term);
         self.fresh
@@ -82,7 +82,7 @@ impl Contact {
         entry: &Entry,
         (leader, members): (NodeId, &[Member]),
         interval: Ticks,
-        judge: &Judge,
+        checker: &Checker,
     ) {
         let others = members.iter().map(|it| NodeId(it.id)).filter(|other| *other != leader);
         let action = Command::decode(entry.command.clone()).unwrap().action;
@@ -91,16 +91,16 @@ impl Contact {
                 assert!(self.terms.get(&other) >= Some(&entry.term), "{entry} without {other}");
             }
         } else if let Some(Action::LeaseCheckpoint(checkpoint)) = action {
-            self.check_checkpoint(entry, checkpoint, (judge.now, interval));
+            self.check_checkpoint(entry, checkpoint, (checker.now, interval));
         } else if let Some(Action::MemberChange(change)) = action {
             for other in others {
                 let echo = self.echoes.get(&(other, entry.term));
-                let is_heard = echo.is_some_and(|at| judge.now.0 - at.0 <= LATELY.0);
-                assert!(!is_heard || change.heard.contains(&other.0), "{entry} misses {other}");
+                let is_reachable = echo.is_some_and(|at| checker.now.0 - at.0 <= RECENT.0);
+                assert!(!is_reachable || change.heard.contains(&other.0), "{entry} misses {other}");
             }
             let last = entry.index.0 - 1;
             for other in change.in_step.into_iter().map(NodeId) {
-                let held = judge.longest_log(other).0;
+                let held = checker.longest_log(other).0;
                 assert!(held >= last - last / 10, "{entry}: {other} is in step with {held}");
             }
         }
@@ -116,9 +116,9 @@ impl Contact {
     ) {
         for lease in checkpoint.leases {
             if lease.remaining.is_none() {
-                self.voided.insert((entry.term, lease.since), now);
-            } else if let Some(voided) = self.voided.get(&(entry.term, lease.since)) {
-                assert!(now.0 >= voided.0 + interval.0, "{entry} overtakes a renewal");
+                self.invalidated.insert((entry.term, lease.since), now);
+            } else if let Some(invalidated) = self.invalidated.get(&(entry.term, lease.since)) {
+                assert!(now.0 >= invalidated.0 + interval.0, "{entry} overtakes a renewal");
             }
         }
     }

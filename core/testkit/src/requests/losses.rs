@@ -14,10 +14,10 @@ use crate::requests::{Cluster, Kind};
 
 const LOSSES: u64 = 2;
 /// The number of time steps, and the length of each.
-const LEAPS: (u64, Ticks) = (30, Ticks(20));
+const TIME_STEPS: (u64, Ticks) = (30, Ticks(20));
 
 /// Returns whether a message serves client requests rather than replication.
-pub fn is_about_requests(message: &Message) -> bool {
+pub fn is_request_message(message: &Message) -> bool {
     matches!(
         message,
         Message::Forward { .. }
@@ -31,22 +31,22 @@ pub fn is_about_requests(message: &Message) -> bool {
 
 impl Cluster {
     pub(super) fn call_through_losses(&mut self) {
-        let (leader, listed) = (self.leader(), self.listed());
-        let Some(at) = listed.into_iter().find(|at| *at != leader) else { return };
+        let (leader, members) = (self.leader(), self.members());
+        let Some(at) = members.into_iter().find(|at| *at != leader) else { return };
         let kind = [Kind::Put, Kind::LargePut, Kind::Read, Kind::Renew][self.below(4)];
         let writes = matches!(kind, Kind::Put | Kind::LargePut);
         let mut losses = LOSSES;
-        for leap in 0..LEAPS.0 {
+        for step in 0..TIME_STEPS.0 {
             // A leader with a lagging store may drop forwards too.
             self.stalls =
-                if leap < 2 { Stalls::of(leader, Part::Store) } else { Stalls::default() };
+                if step < 2 { Stalls::of(leader, Part::Store) } else { Stalls::default() };
             // The leader may remember as few as three forwards.
-            if leap < 3 || !writes {
+            if step < 3 || !writes {
                 self.call(at, kind);
             }
-            while self.move_all() {
+            while self.process_queues() {
                 self.wire.queue.retain(|envelope| {
-                    let may_be_lost = losses > 0 && is_about_requests(&envelope.message);
+                    let may_be_lost = losses > 0 && is_request_message(&envelope.message);
                     let is_lost = may_be_lost && one_in(&mut self.random, 3);
                     if is_lost {
                         narrate!("drop {envelope}");
@@ -55,7 +55,7 @@ impl Cluster {
                     !is_lost
                 });
             }
-            self.judge.now.0 += LEAPS.1.0;
+            self.checker.now.0 += TIME_STEPS.1.0;
         }
     }
 }

@@ -26,17 +26,17 @@ use quorate_core::types::{LeaseId, NodeId, RequestId, Seconds, Ticks};
 use quorate_core::version::{ClusterVersion, Release};
 
 use crate::faults::{PARTS, Part, Stalls, Wire, one_in};
-use crate::requests::checker::{Counts, Judge};
-use crate::requests::losses::is_about_requests;
+use crate::requests::checker::{Checker, Counts};
+use crate::requests::losses::is_request_message;
 use crate::requests::node::{Disk, Node};
 use crate::wal::model::IDENTITY;
 
 const PHASES: u64 = 16;
-const STEPS: u64 = 500;
+const MAX_PHASE_STEPS: u64 = 500;
 /// The number of lease IDs that clients choose from and reuse.
 const LEASES: u64 = 3;
 /// The number of time steps in which a cluster must converge, and the length of each.
-const PATIENCE: (u64, Ticks) = (400, Ticks(20));
+const SETTLE_LIMIT: (u64, Ticks) = (400, Ticks(20));
 
 /// The kind of a client request.
 #[derive(Clone, Copy)]
@@ -75,12 +75,12 @@ struct Cluster {
     /// The request kinds of this run, repeated by weight.
     kinds: Vec<Kind>,
     /// Whether partitions and crashes occur. Without them, one leader may last the whole run.
-    is_rough: bool,
+    has_outages: bool,
     /// The largest time jump in this phase.
-    pace: u64,
+    max_time_step: u64,
     /// The release that all members run.
     release: Release,
-    judge: Judge,
+    checker: Checker,
 }
 
 /// Runs one seed, and returns its statistics.
@@ -88,24 +88,24 @@ pub fn world(seed: u64) -> Counts {
     let mut cluster = Cluster::new(seed);
     for _ in 0..PHASES {
         cluster.disturb();
-        (0..cluster.random.below(STEPS)).for_each(|_| cluster.step());
+        (0..cluster.random.below(MAX_PHASE_STEPS)).for_each(|_| cluster.step());
     }
-    cluster.come_to_rest();
-    cluster.judge.is_calm = true;
+    cluster.settle();
+    cluster.checker.is_calm = true;
     cluster.change_leader();
-    cluster.come_to_rest();
+    cluster.settle();
     cluster.upgrade(0);
-    for at in cluster.listed() {
+    for at in cluster.members() {
         for kind in [Kind::Put, Kind::Read, Kind::Grant, Kind::Renew, Kind::TimeToLive] {
             cluster.call(at, kind);
         }
     }
-    cluster.come_to_rest();
+    cluster.settle();
     cluster.call_through_losses();
-    cluster.come_to_rest();
-    cluster.remove_deaf_follower();
-    cluster.come_to_rest();
-    cluster.judge.counts
+    cluster.settle();
+    cluster.remove_partitioned_follower();
+    cluster.settle();
+    cluster.checker.counts
 }
 
 fn command(id: RequestId, action: Action) -> Request {
@@ -142,12 +142,13 @@ impl Cluster {
             planted: None,
         };
         let bounds = Bounds { unapplied: pick(&[0, 1 << 20, 1 << 20]), ..Bounds::REAL };
-        let (founders, spare) = [(3, 0), (3, 0), (3, 2), (1, 2)][pick(&[0, 1, 2, 3]) as usize];
-        let is_rough = !one_in(&mut random, 4);
-        let some = |(kind, most): (Kind, u64)| vec![kind; random.below(most + 1) as usize];
+        let (initial_members, spare) =
+            [(3, 0), (3, 0), (3, 2), (1, 2)][pick(&[0, 1, 2, 3]) as usize];
+        let has_outages = !one_in(&mut random, 4);
+        let some = |(kind, limit): (Kind, u64)| vec![kind; random.below(limit + 1) as usize];
         let mut kinds: Vec<Kind> = KINDS.into_iter().flat_map(some).chain([Kind::Grant]).collect();
         kinds.extend(vec![Kind::ChangeMembers; 2 * spare]);
-        let (judge, release) = (Judge::new(founders), ClusterVersion::FIRST.release);
+        let (checker, release) = (Checker::new(initial_members), ClusterVersion::FIRST.release);
         let (nodes, wire, stalls) = Default::default();
         let mut cluster = Self {
             random,
@@ -157,13 +158,17 @@ impl Cluster {
             wire,
             stalls,
             kinds,
-            is_rough,
-            pace: 1,
+            has_outages,
+            max_time_step: 1,
             release,
-            judge,
+            checker,
         };
-        for at in 0..founders + spare {
-            let disk = if at < founders { Disk::founded(&cluster.judge) } else { Disk::empty() };
+        for at in 0..initial_members + spare {
+            let disk = if at < initial_members {
+                Disk::bootstrapped(&cluster.checker)
+            } else {
+                Disk::empty()
+            };
             let node = cluster.start(at, disk);
             cluster.nodes.push(node);
         }
@@ -171,13 +176,13 @@ impl Cluster {
     }
 
     /// Returns the machines that are members according to the committed log.
-    fn listed(&self) -> Vec<usize> {
-        self.judge.store().members().iter().map(|member| member.id as usize - 1).collect()
+    fn members(&self) -> Vec<usize> {
+        self.checker.store().members().iter().map(|member| member.id as usize - 1).collect()
     }
 
     /// Returns the leader of a converged cluster.
     fn leader(&self) -> usize {
-        self.listed().into_iter().find(|at| self.nodes[*at].leads().is_some()).unwrap()
+        self.members().into_iter().find(|at| self.nodes[*at].leads().is_some()).unwrap()
     }
 
     /// Starts a process. Boot numbers are random, not increasing.
@@ -185,7 +190,7 @@ impl Cluster {
         let (boot, seed) = (1 + self.random.below(1 << 40), self.random.below(u64::MAX));
         let config = Config { id: id_of(at), boot, seed, ..self.config };
         narrate!("n{} starts from its disk", config.id);
-        Node::start((config, self.bounds), disk, &mut self.judge)
+        Node::start((config, self.bounds), disk, &mut self.checker)
     }
 
     fn below(&mut self, count: usize) -> usize {
@@ -194,11 +199,11 @@ impl Cluster {
 
     fn disturb(&mut self) {
         let count = self.nodes.len();
-        self.end_removed();
+        self.stop_removed();
         self.stalls.disturb(&mut self.random, count);
         narrate!("new phase; stalled: [{}]", self.stalls);
-        self.pace = [1, 2, 6, 20, 60][self.below(5)];
-        if !self.is_rough {
+        self.max_time_step = [1, 2, 6, 20, 60][self.below(5)];
+        if !self.has_outages {
             return;
         }
         let leader =
@@ -215,17 +220,17 @@ impl Cluster {
     /// Processes one random input. The flush is sometimes skipped, so that inputs are batched. A
     /// member with a stalled clock is paused.
     fn step(&mut self) {
-        let (mut at, most) = (self.below(self.nodes.len()), 1 + self.below(3));
+        let (mut at, limit) = (self.below(self.nodes.len()), 1 + self.below(3));
         match self.random.below(100) {
             0..8 => {
-                self.judge.now.0 += 1 + self.random.below(self.pace);
+                self.checker.now.0 += 1 + self.random.below(self.max_time_step);
                 return (0..self.nodes.len()).for_each(|at| self.flush(at));
             }
             8..62 => at = self.deliver().unwrap_or(at),
-            62..76 => self.turn(at, Part::Log, most),
-            76..88 => self.turn(at, Part::Store, most),
-            88..90 => self.turn(at, Part::Storage, most),
-            90..93 => self.turn(at, Part::Snapshots, most),
+            62..76 => self.run_part(at, Part::Log, limit),
+            76..88 => self.run_part(at, Part::Store, limit),
+            88..90 => self.run_part(at, Part::Storage, limit),
+            90..93 => self.run_part(at, Part::Snapshots, limit),
             _ => {
                 let kind = self.below(self.kinds.len());
                 self.call(at, self.kinds[kind]);
@@ -236,15 +241,15 @@ impl Cluster {
         }
     }
 
-    fn turn(&mut self, at: usize, part: Part, most: usize) {
+    fn run_part(&mut self, at: usize, part: Part, limit: usize) {
         let node = &mut self.nodes[at];
         match part {
-            _ if self.stalls.has(at, part) || node.has_ended => {}
+            _ if self.stalls.has(at, part) || node.has_exited => {}
             Part::Clock => {}
-            Part::Log => node.sync(most, &mut self.judge),
-            Part::Store => node.apply(most, &mut self.judge),
+            Part::Log => node.sync(limit, &mut self.checker),
+            Part::Store => node.apply(limit, &mut self.checker),
             Part::Storage => node.store(),
-            Part::Snapshots => node.obey(&self.judge),
+            Part::Snapshots => node.run_snapshot_tasks(&self.checker),
         }
     }
 
@@ -252,7 +257,7 @@ impl Cluster {
     /// often than others.
     fn deliver(&mut self) -> Option<usize> {
         let envelope = self.wire.next(&mut self.random)?;
-        if is_about_requests(&envelope.message) && one_in(&mut self.random, 3) {
+        if is_request_message(&envelope.message) && one_in(&mut self.random, 3) {
             self.wire.hold(envelope.clone());
         }
         Some(self.receive(envelope))
@@ -285,47 +290,47 @@ impl Cluster {
             Kind::TimeToLive => Request::TimeToLive(lease),
             Kind::Move => Request::MoveLeader(id_of(self.below(self.nodes.len()))),
         };
-        self.nodes[at].ask(id, request, &mut self.judge);
+        self.nodes[at].submit(id, request, &mut self.checker);
     }
 
     fn flush(&mut self, at: usize) {
-        if !self.stalls.has(at, Part::Clock) && !self.nodes[at].has_ended {
-            self.nodes[at].flush(&mut self.wire, &mut self.judge);
+        if !self.stalls.has(at, Part::Clock) && !self.nodes[at].has_exited {
+            self.nodes[at].flush(&mut self.wire, &mut self.checker);
         }
     }
 
     /// Runs without faults or new requests until the cluster converges.
-    fn come_to_rest(&mut self) {
+    fn settle(&mut self) {
         narrate!("faults stop until all requests complete");
         self.stalls = Stalls::default();
-        (0..self.nodes.len()).for_each(|at| self.tell_releases(at));
-        for _ in 0..PATIENCE.0 {
-            while self.move_all() {}
-            self.end_removed();
-            let members = || self.listed().into_iter().map(|at| &self.nodes[at]);
+        (0..self.nodes.len()).for_each(|at| self.report_releases(at));
+        for _ in 0..SETTLE_LIMIT.0 {
+            while self.process_queues() {}
+            self.stop_removed();
+            let members = || self.members().into_iter().map(|at| &self.nodes[at]);
             let leader = members().find(|node| node.leads().is_some());
-            let is_at_rest = |node: &Node| leader.is_some_and(|it| node.rests_like(it));
-            if members().all(is_at_rest) && self.open().is_none() {
+            let is_settled = |node: &Node| leader.is_some_and(|it| node.is_settled_with(it));
+            if members().all(is_settled) && self.pending().is_none() {
                 return;
             }
-            self.judge.now.0 += PATIENCE.1.0;
+            self.checker.now.0 += SETTLE_LIMIT.1.0;
         }
         let nodes: Vec<String> = self.nodes.iter().map(Node::to_string).collect();
-        panic!("no convergence: {}; {}", self.open().unwrap_or_default(), nodes.join("; "));
+        panic!("no convergence: {}; {}", self.pending().unwrap_or_default(), nodes.join("; "));
     }
 
     /// Describes what a client or the operator is still waiting for.
-    fn open(&self) -> Option<String> {
-        self.judge.open().or_else(|| self.unsettled())
+    fn pending(&self) -> Option<String> {
+        self.checker.pending().or_else(|| self.unsettled())
     }
 
     /// Processes each queue once. Returns whether any work remains.
-    fn move_all(&mut self) -> bool {
+    fn process_queues(&mut self) -> bool {
         for envelope in std::mem::take(&mut self.wire.queue) {
             self.receive(envelope);
         }
         for at in 0..self.nodes.len() {
-            PARTS.into_iter().for_each(|part| self.turn(at, part, usize::MAX));
+            PARTS.into_iter().for_each(|part| self.run_part(at, part, usize::MAX));
             self.flush(at);
         }
         let has_work =

@@ -15,15 +15,15 @@ use prost::Message as _;
 use quorate_core::api::wire::Command;
 use quorate_core::member::{Config, Input, Member, Output};
 use quorate_core::raft::{self, Bounds, Entry, Envelope, Message, RoleKind, Start, View};
-use quorate_core::request::{Answer, Request, requester_of};
-use quorate_core::snap::{Chunk, Kept, Order, Piece};
+use quorate_core::request::{Request, RequestOutcome, requester_of};
+use quorate_core::snap::{Chunk, ChunkResult, Order, ReceivedChunk};
 use quorate_core::store::Store;
 use quorate_core::types::{HardState, LeaseLife, LogId, NodeId, RequestId, Term, Ticks};
 use quorate_core::wal::Write;
 
 use crate::faults::Wire;
 use crate::narration::brief;
-use crate::requests::checker::Judge;
+use crate::requests::checker::Checker;
 use crate::requests::contact::Contact;
 use crate::requests::put;
 use crate::wal::model::{Model, receipt};
@@ -47,9 +47,9 @@ pub struct Node {
     pub member: Member,
     pub disk: Disk,
     /// Whether the process has exited after its removal.
-    pub has_ended: bool,
-    last: RequestId,
-    seen: Ticks,
+    pub has_exited: bool,
+    last_request: RequestId,
+    last_tick: Ticks,
     /// The term that it leads, and the number of its last request before that term.
     led: Option<(Term, u64)>,
     election: Ticks,
@@ -58,47 +58,53 @@ pub struct Node {
     store: Store,
     writes: VecDeque<Write>,
     work: VecDeque<Work>,
-    orders: Vec<Order>,
+    snapshot_tasks: Vec<Order>,
     /// The snapshot that will replace the backend.
-    refill: Option<LogId>,
+    pending_install: Option<LogId>,
 }
 
 impl Disk {
     /// Returns the disk of an initial member.
-    pub fn founded(judge: &Judge) -> Self {
-        let log = Model { entries: vec![judge.founding()], ..Model::founded() };
+    pub fn bootstrapped(checker: &Checker) -> Self {
+        let log = Model { entries: vec![checker.bootstrap_entry()], ..Model::bootstrapped() };
         Self { log, stored: LogId::default() }
     }
 
     /// Returns the disk of a spare machine.
     pub fn empty() -> Self {
-        let log = Model { hard: HardState::default(), entries: Vec::new(), ..Model::founded() };
+        let log =
+            Model { hard: HardState::default(), entries: Vec::new(), ..Model::bootstrapped() };
         Self { log, stored: LogId::default() }
     }
 }
 
 impl Node {
     /// Starts the member, and submits the request that completes when it has caught up.
-    pub fn start((config, bounds): (Config, Bounds), mut disk: Disk, judge: &mut Judge) -> Self {
+    pub fn start(
+        (config, bounds): (Config, Bounds),
+        mut disk: Disk,
+        checker: &mut Checker,
+    ) -> Self {
         let Model { hard, base, entries } = disk.log.clone();
         if disk.stored.index < base.index {
             disk.stored = base;
         }
-        let (applied, store) = (disk.stored, judge.store_at(disk.stored));
+        let (applied, store) = (disk.stored, checker.store_at(disk.stored));
         let configuration = store.configuration().clone();
         let (promised, lost_store) = (None, None);
         let start = Start { hard, base, entries, applied, configuration, promised, lost_store };
         let mut member = Member::new(config, start).with_bounds(bounds);
         member.handle(Input::Applied { id: applied, facts: store.facts() });
-        judge.restarted(config.id);
-        let last = RequestId { member: config.id, boot: config.boot, n: 0 };
-        let (has_ended, contact, writes, work, orders, refill) = Default::default();
+        checker.restarted(config.id);
+        let last_request = RequestId { member: config.id, boot: config.boot, n: 0 };
+        let (has_exited, contact, writes, work, snapshot_tasks, pending_install) =
+            Default::default();
         let mut node = Self {
             member,
             disk,
-            has_ended,
-            last,
-            seen: judge.now,
+            has_exited,
+            last_request,
+            last_tick: checker.now,
             led: None,
             election: config.election,
             lease_checkpoint: config.lease_checkpoint,
@@ -106,20 +112,20 @@ impl Node {
             store,
             writes,
             work,
-            orders,
-            refill,
+            snapshot_tasks,
+            pending_install,
         };
         let id = node.next_id();
-        node.ask(id, Request::CatchUp, judge);
+        node.submit(id, Request::CatchUp, checker);
         node
     }
 
     pub fn next_id(&mut self) -> RequestId {
-        self.last.n += 1;
-        self.last
+        self.last_request.n += 1;
+        self.last_request
     }
 
-    pub fn ask(&mut self, id: RequestId, request: Request, judge: &mut Judge) {
+    pub fn submit(&mut self, id: RequestId, request: Request, checker: &mut Checker) {
         if let Request::Propose(command) = &request {
             narrate!(
                 "request {id}: {}",
@@ -128,98 +134,100 @@ impl Node {
         } else {
             narrate!("request {id}: {request:?}");
         }
-        judge.asked(id, &request, self.leads());
+        checker.on_request(id, &request, self.leads());
         self.member.handle(Input::Request(id, request));
     }
 
     pub fn receive(&mut self, envelope: Envelope) {
-        self.contact.note(&envelope);
+        self.contact.received(&envelope);
         self.member.handle(Input::Receive(envelope));
     }
 
     /// Returns whether its own store has applied its removal.
     pub fn knows_its_removal(&self) -> bool {
-        self.store.has_removed(self.last.member)
+        self.store.has_removed(self.last_request.member)
     }
 
     /// Returns its ID if it considers itself the leader.
     pub fn leads(&self) -> Option<NodeId> {
-        (self.member.view().role == RoleKind::Leader).then_some(self.last.member)
+        (self.member.view().role == RoleKind::Leader).then_some(self.last_request.member)
     }
 
     /// Delivers the elapsed time after all other inputs, as the server does, and handles the
     /// outputs.
-    pub fn flush(&mut self, wire: &mut Wire, judge: &mut Judge) {
-        let before = std::mem::replace(&mut self.seen, judge.now);
-        if before < judge.now {
-            narrate!("n{} advances to tick {}", self.last.member, judge.now.0);
-            self.member.handle(Input::Tick(Ticks(judge.now.0 - before.0)));
+    pub fn flush(&mut self, wire: &mut Wire, checker: &mut Checker) {
+        let before = std::mem::replace(&mut self.last_tick, checker.now);
+        if before < checker.now {
+            narrate!("n{} advances to tick {}", self.last_request.member, checker.now.0);
+            self.member.handle(Input::Tick(Ticks(checker.now.0 - before.0)));
         }
         let mut out = Vec::new();
         self.member.flush(&mut out);
-        narrate_state!(self.last.member.0 as usize, "  {self}");
+        narrate_state!(self.last_request.member.0 as usize, "  {self}");
         let (applied, term) = (self.store.applied().index, self.member.view().term);
-        let since = self.led.filter(|(led, _)| *led == term).unwrap_or((term, self.last.n));
+        let since = self.led.filter(|(led, _)| *led == term).unwrap_or((term, self.last_request.n));
         self.led = self.leads().map(|_| since);
         for output in out {
             match output {
-                Output::Raft(output) => self.pass_on(output, wire, judge),
-                Output::Readable(id) => judge.answered(id, &Answer::Readable, applied),
+                Output::Raft(output) => self.handle_raft_output(output, wire, checker),
+                Output::Readable(id) => checker.on_response(id, &RequestOutcome::Readable, applied),
                 Output::Lease(id, life) => {
                     if self.led.is_some_and(|(_, before)| id.n > before) {
-                        self.check_decision(id, life, judge);
+                        self.check_decision(id, life, checker);
                     }
-                    judge.answered(id, &Answer::Lease(life), applied);
+                    checker.on_response(id, &RequestOutcome::Lease(life), applied);
                 }
-                Output::Reply(id, why) => judge.answered(id, &Answer::Failed(why), applied),
-                Output::Moved(id) => judge.moved(id, self.member.view().leader),
+                Output::Reply(id, error) => {
+                    checker.on_response(id, &RequestOutcome::Failed(error), applied);
+                }
+                Output::Moved(id) => checker.on_leader_moved(id, self.member.view().leader),
             }
         }
         self.contact.flushed(before);
-        self.check_kept();
+        self.check_no_stale_requests();
     }
 
     /// Checks that timed-out requests are dropped immediately, not only once there is a leader
     /// again.
-    fn check_kept(&self) {
-        let is_of_request = |(what, _): &(&str, usize)| matches!(*what, "reads" | "proposals");
+    fn check_no_stale_requests(&self) {
+        let is_of_request = |(kind, _): &(&str, usize)| matches!(*kind, "reads" | "proposals");
         let kept: usize =
-            self.member.under_way().filter(is_of_request).map(|(_, count)| count).sum();
+            self.member.in_flight().filter(is_of_request).map(|(_, count)| count).sum();
         assert!(kept <= self.member.view().pending, "{self} keeps more than its requests");
     }
 
     /// Checks a leader's response to a lease request received during its term.
-    fn check_decision(&self, id: RequestId, life: Option<LeaseLife>, judge: &mut Judge) {
+    fn check_decision(&self, id: RequestId, life: Option<LeaseLife>, checker: &mut Checker) {
         let voters = self.member.configuration();
-        let have_stayed = judge.counts.changes == 0 && !voters.is_joint();
-        if judge.decided_now(id) && life.is_some() && have_stayed {
-            let since = Ticks(judge.now.0.saturating_sub(self.election.0));
+        let voters_unchanged = checker.counts.changes == 0 && !voters.is_joint();
+        if checker.decided_now(id) && life.is_some() && voters_unchanged {
+            let since = Ticks(checker.now.0.saturating_sub(self.election.0));
             self.contact.check_renewal((id.member, self.member.view().term), voters, since);
         }
     }
 
-    fn pass_on(&mut self, output: raft::Output, wire: &mut Wire, judge: &mut Judge) {
+    fn handle_raft_output(&mut self, output: raft::Output, wire: &mut Wire, checker: &mut Checker) {
         match output {
             raft::Output::Persist(write) => {
                 if let Some(leader) = self.leads() {
                     for entry in write.entries.iter().filter(|it| it.term == write.hard.term) {
                         let writer = (leader, self.store.members());
-                        self.contact.check(entry, writer, self.lease_checkpoint, judge);
+                        self.contact.check(entry, writer, self.lease_checkpoint, checker);
                     }
                 }
                 self.writes.push_back(write);
             }
             raft::Output::Send(envelope) => {
-                self.contact.sent(&envelope, judge.now);
+                self.contact.sent(&envelope, checker.now);
                 wire.queue.extend(self.returned_to_former_process(&envelope));
                 wire.queue.push_back(envelope);
             }
             raft::Output::Apply(group) => {
-                group.entries.iter().for_each(|entry| judge.committed(entry));
+                group.entries.iter().for_each(|entry| checker.committed(entry));
                 self.work.extend(group.entries.into_iter().map(Work::Apply));
             }
             raft::Output::Install(snapshot) => self.work.push_back(Work::Install(snapshot)),
-            raft::Output::Snapshot(order) => self.orders.push(order),
+            raft::Output::Snapshot(task) => self.snapshot_tasks.push(task),
         }
     }
 
@@ -230,7 +238,7 @@ impl Node {
             return None;
         };
         let id = requester_of(command).unwrap();
-        expect_eq!(id.boot, self.last.boot, "{id} is forwarded by another process");
+        expect_eq!(id.boot, self.last_request.boot, "{id} is forwarded by another process");
         let former = Some(RequestId { boot: id.boot + 1, ..id }).filter(|id| id.n % 4 == 0)?;
         let Request::Propose(command) = super::command(former, put(0)) else {
             panic!("a put is proposed")
@@ -244,83 +252,96 @@ impl Node {
     }
 
     /// Persists the oldest writes, with a single receipt.
-    pub fn sync(&mut self, most: usize, judge: &mut Judge) {
-        let writes = self.writes.drain(..most.min(self.writes.len()));
+    pub fn sync(&mut self, limit: usize, checker: &mut Checker) {
+        let writes = self.writes.drain(..limit.min(self.writes.len()));
         if let Some(last) = writes.inspect(|write| self.disk.log.apply(write)).last() {
-            narrate!("n{} persists its log up to {}", self.last.member, self.disk.log.last());
-            judge.written(self.last.member, self.disk.log.last().index);
+            narrate!(
+                "n{} persists its log up to {}",
+                self.last_request.member,
+                self.disk.log.last()
+            );
+            checker.written(self.last_request.member, self.disk.log.last().index);
             self.member.handle(Input::Persisted(receipt(last.number)));
         }
     }
 
-    pub fn apply(&mut self, most: usize, judge: &mut Judge) {
-        for work in self.work.drain(..most.min(self.work.len())) {
-            let told = match work {
+    pub fn apply(&mut self, limit: usize, checker: &mut Checker) {
+        for work in self.work.drain(..limit.min(self.work.len())) {
+            let input = match work {
                 Work::Apply(entry) => {
-                    narrate!("n{} applies {}", self.last.member, entry.id());
+                    narrate!("n{} applies {}", self.last_request.member, entry.id());
                     let effects = self.store.apply(std::slice::from_ref(&entry));
-                    let is_own = |id: &RequestId| RequestId { n: id.n, ..self.last } == *id;
-                    for (id, answer) in effects.answers.iter().filter(|(id, _)| is_own(id)) {
-                        judge.answered(*id, answer, entry.index);
+                    let is_own = |id: &RequestId| RequestId { n: id.n, ..self.last_request } == *id;
+                    for (id, response) in effects.answers.iter().filter(|(id, _)| is_own(id)) {
+                        checker.on_response(*id, response, entry.index);
                     }
                     Input::Applied { id: entry.id(), facts: effects.facts }
                 }
                 Work::Install(snapshot) => {
-                    narrate!("n{} installs the snapshot {snapshot}", self.last.member);
-                    self.refill = Some(snapshot);
-                    judge.installed(self.last.member);
-                    quorate_core::member::install(&mut self.store, judge.store_at(snapshot)).1
+                    narrate!("n{} installs the snapshot {snapshot}", self.last_request.member);
+                    self.pending_install = Some(snapshot);
+                    checker.installed(self.last_request.member);
+                    quorate_core::member::install(&mut self.store, checker.store_at(snapshot)).1
                 }
             };
-            self.member.handle(told);
+            self.member.handle(input);
         }
     }
 
     /// Syncs the backend.
     pub fn store(&mut self) {
-        let refill = self.refill.take();
-        self.disk.stored = refill.unwrap_or(self.store.applied());
-        self.member.handle(refill.map_or(Input::Stored(self.disk.stored.index), Input::Installed));
+        let pending_install = self.pending_install.take();
+        self.disk.stored = pending_install.unwrap_or(self.store.applied());
+        self.member.handle(
+            pending_install.map_or(Input::Stored(self.disk.stored.index), Input::Installed),
+        );
     }
 
     /// Runs all snapshot tasks. Each snapshot has one chunk.
-    pub fn obey(&mut self, judge: &Judge) {
-        for order in self.orders.drain(..) {
-            let told = match order {
+    pub fn run_snapshot_tasks(&mut self, checker: &Checker) {
+        for task in self.snapshot_tasks.drain(..) {
+            let input = match task {
                 Order::Capture { outgoing, offset, .. } => {
                     let (snapshot, bytes) = (self.store.applied(), Bytes::from_static(b"s"));
                     let chunk = Chunk { snapshot, offset, bytes, last: true, total: 1 };
                     Input::Captured { outgoing, chunk }
                 }
-                Order::Keep(Piece { incoming, chunk, .. }) => {
-                    let kept = Kept::Whole(judge.store_at(chunk.snapshot).configuration().clone());
+                Order::Keep(ReceivedChunk { incoming, chunk, .. }) => {
+                    let kept = ChunkResult::Whole(
+                        checker.store_at(chunk.snapshot).configuration().clone(),
+                    );
                     Input::Kept { incoming, kept }
                 }
                 Order::Release { .. } | Order::Forget(_) => continue,
             };
-            self.member.handle(told);
+            self.member.handle(input);
         }
     }
 
     /// Returns whether any queue has work. The apply queue is ignored unless `applies` is set.
     pub fn has_work(&self, applies: bool) -> bool {
-        let is_idle =
-            self.writes.is_empty() && self.orders.is_empty() && (self.work.is_empty() || !applies);
-        !is_idle && !self.has_ended
+        let is_idle = self.writes.is_empty()
+            && self.snapshot_tasks.is_empty()
+            && (self.work.is_empty() || !applies);
+        !is_idle && !self.has_exited
     }
 
     /// Returns whether it has applied the leader's whole log, and has nothing in progress.
-    pub fn rests_like(&self, leader: &Self) -> bool {
+    pub fn is_settled_with(&self, leader: &Self) -> bool {
         let (own, leader) = (self.member.view(), leader.member.view());
         (own.term, own.leader, self.store.applied()) == (leader.term, leader.leader, leader.last)
-            && self.member.under_way().next().is_none()
+            && self.member.in_flight().next().is_none()
     }
 }
 
 impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let View { role, term, applied, last, .. } = self.member.view();
-        write!(f, "n{} {role} term={term} last={last} applied={applied}", self.last.member)?;
-        self.member.under_way().try_for_each(|(what, count)| write!(f, ", {count} {what}"))
+        write!(
+            f,
+            "n{} {role} term={term} last={last} applied={applied}",
+            self.last_request.member
+        )?;
+        self.member.in_flight().try_for_each(|(kind, count)| write!(f, ", {count} {kind}"))
     }
 }

@@ -38,10 +38,10 @@ impl Cluster {
     pub(super) fn upgrade(&mut self, at: usize) {
         self.release.minor += 1;
         narrate!("all members are upgraded to {}", self.release);
-        self.tell_releases(at);
+        self.report_releases(at);
     }
 
-    pub(super) fn tell_releases(&mut self, at: usize) {
+    pub(super) fn report_releases(&mut self, at: usize) {
         for other in (0..self.nodes.len()).map(id_of) {
             self.nodes[at].member.handle(Input::Runs(other, Some(self.release)));
         }
@@ -50,31 +50,31 @@ impl Cluster {
     /// Transfers leadership to a random voter, which exposes any stale state from its earlier terms
     /// as leader.
     pub(super) fn change_leader(&mut self) {
-        let voters: Vec<NodeId> = self.judge.store().configuration().all().collect();
+        let voters: Vec<NodeId> = self.checker.store().configuration().all().collect();
         let request = Request::MoveLeader(voters[self.below(voters.len())]);
         let leader = self.leader();
         let leader = &mut self.nodes[leader];
         let id = leader.next_id();
-        leader.ask(id, request, &mut self.judge);
+        leader.submit(id, request, &mut self.checker);
     }
 
     /// Checks that a follower that was partitioned during its removal still receives that entry.
     /// Its clients may be waiting for the response.
-    pub(super) fn remove_deaf_follower(&mut self) {
-        let (leader, voters) = (self.leader(), self.judge.store().configuration().all().count());
-        let follower = self.listed().into_iter().find(|at| *at != leader);
+    pub(super) fn remove_partitioned_follower(&mut self) {
+        let (leader, voters) = (self.leader(), self.checker.store().configuration().all().count());
+        let follower = self.members().into_iter().find(|at| *at != leader);
         let Some(follower) = follower.filter(|_| voters >= 3) else { return };
         narrate!("n{} receives no messages until it is removed", follower + 1);
         let change = Some(Change::Remove(id_of(follower).0));
         let action = Action::MemberChange(MemberChange { change, ..MemberChange::default() });
         let id = self.nodes[leader].next_id();
-        self.nodes[leader].ask(id, command(id, action), &mut self.judge);
-        while self.move_all() {
+        self.nodes[leader].submit(id, command(id, action), &mut self.checker);
+        while self.process_queues() {
             self.wire.queue.retain(|envelope| envelope.to != id_of(follower));
         }
         for _ in 0..2 * self.config.election.0 {
-            self.judge.now.0 += 1;
-            while self.move_all() {}
+            self.checker.now.0 += 1;
+            while self.process_queues() {}
         }
         assert!(
             self.nodes[follower].knows_its_removal(),
@@ -84,15 +84,15 @@ impl Cluster {
     }
 
     /// Stops the members that were removed.
-    pub(super) fn end_removed(&mut self) {
+    pub(super) fn stop_removed(&mut self) {
         for (at, node) in self.nodes.iter_mut().enumerate() {
-            node.has_ended = self.judge.store().has_removed(id_of(at));
+            node.has_exited = self.checker.store().has_removed(id_of(at));
         }
     }
 
     /// Describes a membership change or upgrade that has not completed.
     pub(super) fn unsettled(&self) -> Option<String> {
-        let store = self.judge.store();
+        let store = self.checker.store();
         let voters = store.members().iter().filter(|member| !member.is_learner);
         let voters = Configuration::of(voters.map(|member| NodeId(member.id)));
         if *store.configuration() != voters {

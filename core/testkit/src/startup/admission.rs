@@ -134,8 +134,8 @@ impl<'a> World<'a> {
             _ => {
                 let input = model.joining.draw_input(random);
                 narrate!("{input:?}");
-                let asked = admission.step(input.clone());
-                expect_eq!(asked, model.step(&input), "the peers that get a join request");
+                let recipients = admission.step(input.clone());
+                expect_eq!(recipients, model.step(&input), "the peers that get a join request");
             }
         }
     }

@@ -90,7 +90,7 @@ impl<'a> Model<'a> {
 
     /// Returns the peers to send a join request to.
     pub fn step(&mut self, input: &Input) -> Vec<NodeId> {
-        let (asked, verdict) = match (&mut self.state, input) {
+        let (recipients, verdict) = match (&mut self.state, input) {
             (State::Joining, _) => (self.joining.step(input), self.joining.verdict()),
             (State::Listening(left), Input::Tick(ticks)) => {
                 *left = left.saturating_sub(ticks.0);
@@ -103,7 +103,7 @@ impl<'a> Model<'a> {
             Some(Verdict::Refuse(reason)) => self.state = State::Rejected(reason),
             None => {}
         }
-        asked
+        recipients
     }
 
     /// A stale directory is rejected at once, even beside a running process.

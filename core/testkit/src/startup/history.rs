@@ -9,7 +9,7 @@ use quorate_core::api::wire::member_change::Change;
 use quorate_core::api::wire::{Command, MemberChange, Voters};
 use quorate_core::raft::Entry;
 use quorate_core::random::Random;
-use quorate_core::request::found;
+use quorate_core::request::bootstrap_command;
 use quorate_core::store::{Image, Store};
 use quorate_core::types::{Index, NodeId, Term};
 
@@ -78,7 +78,7 @@ pub fn next_entry(store: &Store, random: &mut Random) -> Entry {
     if index == 1 {
         let initial =
             pick(random, &[1..=1, 1..=1, 1..=2, 1..=3, 1..=3, 1..=4, 1..=5, 2..=3]).clone();
-        let command = found(initial.map(member).collect());
+        let command = bootstrap_command(initial.map(member).collect());
         return Entry { index: Index(1), term: Term(1), command };
     }
     let request = |action| harness::entry(index, Some(action)).command;
@@ -96,7 +96,7 @@ pub fn next_entry(store: &Store, random: &mut Random) -> Entry {
         0..4 => change(Change::Add(Member { id, ..new })),
         4..6 => change(Change::Remove(listed.id)),
         6 => change(Change::Update(Member { id: listed.id, ..new })),
-        7 => found(vec![Member { is_learner: false, ..listed.clone() }]),
+        7 => bootstrap_command(vec![Member { is_learner: false, ..listed.clone() }]),
         8..11 => {
             let action = Some(Action::Voters(draw_voters(store, random)));
             Command { action, ..Command::default() }.encode_to_vec().into()

@@ -98,14 +98,14 @@ impl Joining {
 
     fn tick(&mut self, ticks: Ticks) -> Vec<NodeId> {
         self.now += ticks.0;
-        let mut asked = Vec::new();
+        let mut recipients = Vec::new();
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.deadline <= self.now) {
             peer.was_tried |= peer.is_pending;
             peer.is_pending = !peer.is_pending;
             peer.deadline = self.now + if peer.is_pending { TIMEOUT_TICKS } else { RETRY_TICKS };
-            asked.extend(peer.is_pending.then_some(*id));
+            recipients.extend(peer.is_pending.then_some(*id));
         }
-        asked
+        recipients
     }
 
     fn complete(&mut self, id: NodeId, reply: Option<JoinReply>) {

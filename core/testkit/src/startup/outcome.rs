@@ -93,8 +93,8 @@ impl Outcome {
                 self.has_joined |= wal.hard.vote.is_some() || wal.hard.term.0 > initial_term;
                 Ok(())
             }
-            Err(damage) => {
-                let repaired = repair(scenario, history, disk, &damage)?;
+            Err(corruption) => {
+                let repaired = repair(scenario, history, disk, &corruption)?;
                 self.events.push("RepairingWal");
                 self.read_wal(scenario, history, &repaired)
             }
@@ -209,7 +209,7 @@ fn repair(
     scenario: &Scenario,
     history: &History,
     disk: &Disk,
-    damage: &Damage,
+    corruption: &Damage,
 ) -> Result<Disk, &'static str> {
     if wal::owner(disk).is_some() {
         check_owner(scenario)?;
@@ -218,7 +218,8 @@ fn repair(
     fail_if(scenario.wal == WalState::StrayFile, "StrayFile")?;
     let applied = if scenario.backend == Health::Intact { scenario.applied } else { 0 };
     let store = &history.stores[applied];
-    let repair = wal::mend(disk, LAYOUT, store.applied(), damage).map_err(|_| "StateLost")?;
+    let repair =
+        wal::plan_repair(disk, LAYOUT, store.applied(), corruption).map_err(|_| "StateLost")?;
     let has_peers = scenario.options.names_peers || store.configuration().all().count() > 1;
     fail_if(repair.lost.is_some() && !has_peers, "StateLost")?;
     let mut repaired = disk.clone();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::random::Random;
-use quorate_core::startup::{Download, TurnedAway, TurningAway};
+use quorate_core::startup::{Download, NotReadyResponder, NotReadyResponse};
 use quorate_core::types::Ticks;
 
 use crate::faults::one_in;
@@ -22,7 +22,7 @@ pub fn world(seed: u64) {
 
 /// A request gets the reason only if it is the retry of one from the last second.
 fn clients(random: &mut Random) {
-    let (mut member, mut recent) = (TurningAway::default(), BTreeMap::new());
+    let (mut member, mut recent) = (NotReadyResponder::default(), BTreeMap::new());
     if one_in(random, 8) {
         narrate!("{MAX_REQUESTS} different requests arrive at once");
         for request in 2..2 + MAX_REQUESTS as u64 {
@@ -37,10 +37,10 @@ fn clients(random: &mut Random) {
         let request = random.below(3);
         narrate!("request {request} arrives at tick {now}");
         let expected = if recent.remove(&request).is_some() {
-            TurnedAway::Explained
+            NotReadyResponse::Explained
         } else {
             recent.extend((recent.len() < MAX_REQUESTS).then_some((request, now)));
-            TurnedAway::Unprocessed(Ticks(CONNECT_TICKS.saturating_sub(now)))
+            NotReadyResponse::Unprocessed(Ticks(CONNECT_TICKS.saturating_sub(now)))
         };
         let response = member.call(request, Ticks(now), Ticks(now));
         expect_eq!(response, expected, "request {request} at tick {now}");

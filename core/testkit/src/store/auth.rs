@@ -10,6 +10,7 @@ use quorate_core::api::wire::auth_command::Change;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{AuthCommand, Caller};
 
+pub use crate::compat::store_auth::*;
 use crate::store::harness::Node;
 
 pub fn change(change: Change) -> Action {
@@ -21,12 +22,12 @@ pub fn add_user(name: &str) -> Action {
     change(Change::UserAdd(AuthUserAddRequest { name, hashed_password, ..Default::default() }))
 }
 
-pub fn give(user: &str, role: &str) -> Action {
+pub fn grant_role(user: &str, role: &str) -> Action {
     let (user, role) = (user.to_owned(), role.to_owned());
     change(Change::UserGrantRole(AuthUserGrantRoleRequest { user, role }))
 }
 
-pub fn take(user: &str, role: &str) -> Action {
+pub fn revoke_role(user: &str, role: &str) -> Action {
     let (name, role) = (user.to_owned(), role.to_owned());
     change(Change::UserRevokeRole(AuthUserRevokeRoleRequest { name, role }))
 }
@@ -36,14 +37,14 @@ pub fn add_role(name: &str) -> Action {
 }
 
 /// Grants a permission. `kind` is 0 for read, 1 for write, and 2 for both.
-pub fn allow(role: &str, kind: i32, key: &str, end: &str) -> Action {
+pub fn grant_permission(role: &str, kind: i32, key: &str, end: &str) -> Action {
     let (key, range_end) = (key.to_owned().into(), end.to_owned().into());
     let perm = Some(Permission { perm_type: kind, key, range_end });
     let name = role.to_owned();
     change(Change::RoleGrantPermission(AuthRoleGrantPermissionRequest { name, perm }))
 }
 
-pub fn forbid(role: &str, key: &str, end: &str) -> Action {
+pub fn revoke_permission(role: &str, key: &str, end: &str) -> Action {
     let (key, range_end) = (key.to_owned().into(), end.to_owned().into());
     let role = role.to_owned();
     change(Change::RoleRevokePermission(AuthRoleRevokePermissionRequest { role, key, range_end }))
@@ -63,12 +64,12 @@ pub fn certificate(user: &str) -> Option<Caller> {
 }
 
 /// Returns a store with auth enabled, the user `root`, and the user `ann` with the role `dev`.
-pub fn checked() -> Node {
+pub fn with_auth_enabled() -> Node {
     let mut node = Node::new();
-    for action in [add_user("root"), give("root", "root"), add_user("ann"), add_role("dev")] {
-        node.answer(action).unwrap();
+    for action in [add_user("root"), grant_role("root", "root"), add_user("ann"), add_role("dev")] {
+        node.execute(action).unwrap();
     }
-    node.answer(give("ann", "dev")).unwrap();
-    node.answer(enable()).unwrap();
+    node.execute(grant_role("ann", "dev")).unwrap();
+    node.execute(enable()).unwrap();
     node
 }

@@ -41,12 +41,13 @@ impl Archive for DiskCopy {
         self.written.load(Ordering::Relaxed)
     }
 
-    fn read(&self, from: Revision, most: usize) -> Vec<(Revision, Bytes)> {
+    fn read(&self, from: Revision, limit: usize) -> Vec<(Revision, Bytes)> {
         self.reads.fetch_add(1, Ordering::Relaxed);
         let rows = self.rows.lock().unwrap();
-        let pairs = rows.range(pair_key(from).to_vec()..);
-        let pairs = pairs.filter_map(|(key, row)| Some((pair_at(key)?, row)));
-        let pairs = pairs.take(most).inspect(|_| _ = self.records.fetch_add(1, Ordering::Relaxed));
-        pairs.map(|(at, row)| (at, Bytes::copy_from_slice(row))).collect()
+        let records = rows.range(pair_key(from).to_vec()..);
+        let records = records.filter_map(|(key, row)| Some((pair_at(key)?, row)));
+        let records =
+            records.take(limit).inspect(|_| _ = self.records.fetch_add(1, Ordering::Relaxed));
+        records.map(|(at, row)| (at, Bytes::copy_from_slice(row))).collect()
     }
 }

@@ -15,13 +15,14 @@ use quorate_core::api::wire::{Caller, Command, Configuration, Publish};
 use quorate_core::api::{Refusal, Response};
 use quorate_core::raft::Entry;
 use quorate_core::random::Random;
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::store::{
     Batch, Damage, Detail, Effects, Image, InParts, Left, Loader, Revision, Row, Step, Store,
     TxnStep,
 };
 use quorate_core::types::{Index, NodeId, RequestId, Term};
 
+pub use crate::compat::store_harness::*;
 use crate::narration::brief;
 
 /// The rows of the backend.
@@ -74,12 +75,12 @@ impl Node {
         effects
     }
 
-    pub fn answer(&mut self, action: Action) -> Result<Response, Refusal> {
+    pub fn execute(&mut self, action: Action) -> Result<Response, Refusal> {
         outcome(&self.run(action))
     }
 
     pub fn try_put(&mut self, put: PutRequest) -> Result<PutResponse, Refusal> {
-        match self.answer(Action::Put(put))? {
+        match self.execute(Action::Put(put))? {
             Response::Put(response) => Ok(response),
             other => panic!("a put answered {other:?}"),
         }
@@ -91,14 +92,14 @@ impl Node {
     }
 
     pub fn delete(&mut self, key: &str, end: &str) -> DeleteRangeResponse {
-        match self.answer(Action::DeleteRange(delete(key, end))).unwrap() {
+        match self.execute(Action::DeleteRange(delete(key, end))).unwrap() {
             Response::DeleteRange(response) => response,
             other => panic!("a delete answered {other:?}"),
         }
     }
 
     pub fn compact(&mut self, revision: i64) -> Result<Response, Refusal> {
-        self.answer(Action::Compact(CompactionRequest { revision, physical: false }))
+        self.execute(Action::Compact(CompactionRequest { revision, physical: false }))
     }
 
     /// Runs one step of removing compacted history.
@@ -110,7 +111,7 @@ impl Node {
     }
 
     pub fn txn(&mut self, txn: TxnRequest) -> Result<TxnResponse, Refusal> {
-        match self.answer(Action::Txn(txn))? {
+        match self.execute(Action::Txn(txn))? {
             Response::Txn(response) => Ok(response),
             other => panic!("a transaction answered {other:?}"),
         }
@@ -136,7 +137,7 @@ impl Node {
 /// Returns the only response in `effects`.
 pub fn outcome(effects: &Effects) -> Result<Response, Refusal> {
     match &effects.answers[..] {
-        [(_, Answer::Applied(outcome))] => outcome.clone(),
+        [(_, RequestOutcome::Applied(outcome))] => outcome.clone(),
         other => panic!("expected one response: {other:?}"),
     }
 }
@@ -148,7 +149,7 @@ pub fn entry(index: u64, action: Option<Action>) -> Entry {
     Entry { index: Index(index), term: Term(1 + index / 50), command: bytes }
 }
 
-pub fn asker(index: u64) -> RequestId {
+pub fn request_id(index: u64) -> RequestId {
     RequestId { member: NodeId(7), boot: 9, n: index }
 }
 
@@ -215,16 +216,22 @@ pub fn read_in_steps(
 /// Checks that a response assembled from stored records equals its protobuf encoding, byte for
 /// byte.
 pub fn check_encoding(store: &Store, request: &RangeRequest, response: &RangeResponse) {
-    let Ok(Step::Done(found)) = store.find(request, None, usize::MAX) else { panic!("one step") };
+    let Ok(Step::Done(found)) = store.range_records(request, None, usize::MAX) else {
+        panic!("one step")
+    };
     let header = ResponseHeader { revision: found.revision(), member_id: 7, ..Default::default() };
-    let wanted = RangeResponse { header: Some(header), ..response.clone() };
-    expect_eq!(encode(found, Some(header), usize::MAX), wanted.encode_to_vec());
+    let expected = RangeResponse { header: Some(header), ..response.clone() };
+    expect_eq!(encode(found, Some(header), usize::MAX), expected.encode_to_vec());
 }
 
 /// Concatenates all parts of a response, and checks its announced length.
-fn encode(mut found: impl InParts, mut header: Option<ResponseHeader>, most: usize) -> Vec<u8> {
+fn encode(
+    mut found: impl InParts,
+    mut header: Option<ResponseHeader>,
+    max_bytes: usize,
+) -> Vec<u8> {
     let (length, mut bytes) = (found.encoded_len(header), Vec::new());
-    while !found.take_part(header.take(), most, &mut bytes) {}
+    while !found.take_part(header.take(), max_bytes, &mut bytes) {}
     expect_eq!(bytes.len(), length);
     bytes
 }
@@ -239,8 +246,11 @@ pub fn read_txn(
         match store.read_txn(request, cursor, budget)? {
             TxnStep::Done(found) => {
                 let response = found.response();
-                for most in [0, 40, usize::MAX] {
-                    expect_eq!(encode(found.clone(), found.header, most), response.encode_to_vec());
+                for max_bytes in [0, 40, usize::MAX] {
+                    expect_eq!(
+                        encode(found.clone(), found.header, max_bytes),
+                        response.encode_to_vec()
+                    );
                 }
                 return Ok(response);
             }
@@ -275,11 +285,11 @@ pub fn keys(response: &RangeResponse) -> Vec<&str> {
 }
 
 /// Picks a random element.
-pub fn pick<'a, T>(random: &mut Random, of: &'a [T]) -> &'a T {
-    &of[random.below(of.len() as u64) as usize]
+pub fn pick<'a, T>(random: &mut Random, items: &'a [T]) -> &'a T {
+    &items[random.below(items.len() as u64) as usize]
 }
 
 /// A filter for [`Store::events`] that selects every event, with its previous value.
-pub fn whole(_: Revision, _: &[u8]) -> Option<Detail> {
+pub fn all_events(_: Revision, _: &[u8]) -> Option<Detail> {
     Some(Detail::WithPrevious)
 }

@@ -22,7 +22,7 @@ use crate::backup;
 use crate::narration::brief;
 use crate::store::backend::DiskCopy;
 use crate::store::generator::Draw;
-use crate::store::harness::{Node, all, load, outcome, read, read_in_steps, read_txn, whole};
+use crate::store::harness::{Node, all, all_events, load, outcome, read, read_in_steps, read_txn};
 use crate::store::model::{Change, Model, conflicts, repeats};
 
 /// Both stores, the model, and the request generator.
@@ -92,7 +92,7 @@ impl Trial {
         }
         self.check_backup();
         while self.sweeping.sweep(7) == Left::More {}
-        self.check_what_stayed();
+        self.check_retained_rows();
         let changes: BTreeSet<_> = self.model.past.iter().map(|it| (it.0, &it.2)).collect();
         self.seen.keys_changed_twice = self.model.past.len() - changes.len();
     }
@@ -112,10 +112,10 @@ impl Trial {
         expect_eq!(outcome(&effects), expected, "{action:?}");
         if !effects.events.is_empty() {
             let (store, revision) = (&self.sweeping.store, self.model.revision);
-            let replayed = store.events(revision, revision, usize::MAX, whole).unwrap();
+            let replayed = store.events(revision, revision, usize::MAX, all_events).unwrap();
             expect_eq!(effects.events, replayed.changes, "WA-22: {action:?}");
         }
-        expect_eq!(self.lazy.answer(action.clone()), expected, "{action:?}");
+        expect_eq!(self.lazy.execute(action.clone()), expected, "{action:?}");
         if expected.is_err() {
             self.seen.refused += 1;
             assert_ne!(self.sweeping.store.full_hash(), before, "the position moved");
@@ -128,12 +128,12 @@ impl Trial {
             self.draw.add_open_deletes(&mut txn);
         }
         let repeating = [&txn.success, &txn.failure].map(|list| repeats(list, &self.draw.keys));
-        let wanted = if repeating == [false; 2] { Ok(()) } else { Err(Refusal::DuplicateKey) };
+        let expected = if repeating == [false; 2] { Ok(()) } else { Err(Refusal::DuplicateKey) };
         narrate!("validate {}", brief(&txn));
-        expect_eq!(check_txn(&txn, MAX_TXN_OPS), wanted, "{txn:?}");
+        expect_eq!(check_txn(&txn, MAX_TXN_OPS), expected, "{txn:?}");
         let is_valid = !conflicts(&txn.success) && !conflicts(&txn.failure);
         let checked = check_txn_at(&txn, MAX_TXN_OPS, FeatureLevel::LATEST);
-        expect_eq!(checked, if is_valid { Ok(()) } else { wanted }, "{txn:?}");
+        expect_eq!(checked, if is_valid { Ok(()) } else { expected }, "{txn:?}");
         if !is_valid {
             self.seen.repeating += 1;
         } else if txn_kind(&txn) == TxnKind::Write {
@@ -141,10 +141,10 @@ impl Trial {
             self.act(&Action::Txn(txn));
         } else {
             self.seen.only_read += 1;
-            let wanted = self.model.clone().txn(&txn);
+            let expected = self.model.clone().txn(&txn);
             for budget in [1, 2, 5, usize::MAX] {
                 for node in [&self.sweeping, &self.lazy] {
-                    expect_eq!(read_txn(&node.store, &txn, budget), wanted, "{budget}: {txn:?}");
+                    expect_eq!(read_txn(&node.store, &txn, budget), expected, "{budget}: {txn:?}");
                 }
             }
         }
@@ -165,7 +165,8 @@ impl Trial {
         let is_hashed = revision > 0 && !self.sweeping.store.has_to_sweep();
         self.act(&Action::Compact(CompactionRequest { revision, physical: false }));
         self.seen.compactions += 1;
-        if is_hashed && self.model.mark.is_some_and(|mark| mark > compacted) {
+        if is_hashed && self.model.mark.is_some_and(|compact_revision| compact_revision > compacted)
+        {
             narrate!("hash the compacted history, while the store changes");
             while self.sweeping.store.hash_compaction(2) {
                 let put = self.draw.put();
@@ -189,7 +190,7 @@ impl Trial {
         let is_long = |it: &RangeRequest| self.model.range(it).is_ok_and(|found| found.count > 1);
         let mut drawn = (0..10).map(|_| self.draw.range(self.model.revision));
         let request = drawn.find(is_long).unwrap_or_else(all);
-        let wanted = self.model.range(&request);
+        let expected = self.model.range(&request);
         let at = if request.revision > 0 { request.revision } else { self.model.revision };
         narrate!("start an incremental read: {}", brief(&request));
         let mut step = self.sweeping.store.range(&request, None, 1);
@@ -199,12 +200,12 @@ impl Trial {
             is_replaced = self.disturb_or_replace(is_replaced);
             step = self.sweeping.store.range(&request, Some(cursor), 1);
         }
-        let answer = step.map(|step| match step {
+        let reply = step.map(|step| match step {
             Step::Done(response) => response,
             Step::More(_) => unreachable!(),
         });
-        if !(is_replaced && self.model.mark > Some(at) && answer == Err(Refusal::Compacted)) {
-            expect_eq!(answer, wanted, "in {steps} steps: {request:?}");
+        if !(is_replaced && self.model.mark > Some(at) && reply == Err(Refusal::Compacted)) {
+            expect_eq!(reply, expected, "in {steps} steps: {request:?}");
             self.seen.reads_across_compaction += usize::from(steps > 1);
         }
     }
@@ -216,20 +217,22 @@ impl Trial {
         let success =
             ranges.into_iter().map(|it| RequestOp { request: Some(Op::RequestRange(it)) });
         let txn = TxnRequest { success: success.collect(), ..TxnRequest::default() };
-        let (mut wanted, mut cursor) = (vec![self.model.clone().txn(&txn)], None);
+        let (mut expected, mut cursor) = (vec![self.model.clone().txn(&txn)], None);
         narrate!("start an incremental transaction: {}", brief(&txn));
         let (begun, mut is_replaced) = (self.model.revision, false);
-        let answer = loop {
+        let response = loop {
             match self.sweeping.store.read_txn(&txn, cursor, 2) {
                 Ok(TxnStep::More(more)) => cursor = Some(more),
                 Ok(TxnStep::Done(found)) => break Ok(found.response()),
-                Err(refusal) => break Err(refusal),
+                Err(error) => break Err(error),
             }
             is_replaced = self.disturb_or_replace(is_replaced);
-            let anew = is_replaced.then(|| self.model.clone().txn(&txn));
-            wanted.extend(anew.filter(|anew| anew.is_err() || self.model.mark > Some(begun)));
+            let restarted = is_replaced.then(|| self.model.clone().txn(&txn));
+            expected.extend(
+                restarted.filter(|restarted| restarted.is_err() || self.model.mark > Some(begun)),
+            );
         };
-        assert!(wanted.contains(&answer), "{answer:?} is none of {wanted:?}: {txn:?}");
+        assert!(expected.contains(&response), "{response:?} is none of {expected:?}: {txn:?}");
     }
 
     /// Checks that an incremental HashKV reflects the state at its start.
@@ -309,14 +312,14 @@ impl Trial {
         expect_eq!(one.full_hash(), other.full_hash());
         expect_eq!((one.revision(), one.keys()), (model.revision, model.at(model.revision).len()));
         for (age, hash) in self.remembered.iter().rev().enumerate() {
-            let wanted = (age < 10).then_some(KvHash { current: model.revision, ..*hash });
-            expect_eq!(one.compaction_hash(hash.revision), wanted);
+            let expected = (age < 10).then_some(KvHash { current: model.revision, ..*hash });
+            expect_eq!(one.compaction_hash(hash.revision), expected);
         }
         let request = self.draw.range(model.revision);
-        let wanted = model.range(&request);
+        let expected = model.range(&request);
         narrate!("  check {}", brief(&request));
-        expect_eq!(read(one, &request), wanted, "{request:?}");
-        expect_eq!(read_in_steps(other, &request, 2), wanted, "{request:?}");
+        expect_eq!(read(one, &request), expected, "{request:?}");
+        expect_eq!(read_in_steps(other, &request, 2), expected, "{request:?}");
         let from = self.draw.random.below(model.revision as u64 + 3) as i64;
         let budget = 1 + self.draw.random.below(4) as usize;
         narrate!("  check events and HashKV for revision {from}");
@@ -328,31 +331,31 @@ impl Trial {
 
     fn check_backup(&self) {
         narrate!("restore a backup, and restart from it");
-        let restored = backup::restore(backup::at_once(&self.sweeping.store), None).unwrap();
+        let restored = backup::restore(backup::full_backup(&self.sweeping.store), None).unwrap();
         let (restored, from) = (backup::loaded(&restored), self.model.mark.unwrap_or(0));
         check_events(&restored, &self.model, from, 3);
         check_hash(&restored, &self.model, 0, 3);
     }
 
-    fn check_what_stayed(&mut self) {
+    fn check_retained_rows(&mut self) {
         let key = |change: &&Change| (change.0, change.1);
-        let wanted: Vec<(i64, u64)> = self.model.settled().iter().map(key).collect();
+        let expected: Vec<(i64, u64)> = self.model.settled().iter().map(key).collect();
         self.sweeping.flush();
         let records = self.sweeping.disk.keys().filter(|key| key[0] == b'k');
-        let found: Vec<(i64, u64)> = records.map(|key| at(key)).collect();
-        expect_eq!(found, wanted, "what stays at {:?}", self.model.mark);
+        let found: Vec<(i64, u64)> = records.map(|key| revision_of(key)).collect();
+        expect_eq!(found, expected, "what stays at {:?}", self.model.mark);
     }
 }
 
-fn at(key: &[u8]) -> (i64, u64) {
+fn revision_of(key: &[u8]) -> (i64, u64) {
     let word = |at: usize| u64::from_be_bytes(key[at..at + 8].try_into().unwrap());
     (word(1) as i64, word(9))
 }
 
 fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
-    let mark = model.mark.unwrap_or(0);
-    if from < mark {
-        expect_eq!(store.events(from, i64::MAX, budget, whole), Err(Refusal::Compacted));
+    let compact_revision = model.mark.unwrap_or(0);
+    if from < compact_revision {
+        expect_eq!(store.events(from, i64::MAX, budget, all_events), Err(Refusal::Compacted));
         return;
     }
     let to = model.revision - 1;
@@ -360,7 +363,7 @@ fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
     let mut told = Vec::new();
     while let Some(start) = next {
         expect_eq!(start.sub, 0, "a revision was split");
-        let step = store.events(start.main, to, budget, whole).unwrap();
+        let step = store.events(start.main, to, budget, all_events).unwrap();
         let mains = step.changes.iter().map(|change| change.at.main);
         let mains: BTreeSet<i64> = mains.collect();
         assert!(
@@ -371,16 +374,16 @@ fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
         told.extend(step.changes);
         next = step.next;
     }
-    let wanted: Vec<_> = model.past.iter().filter(|it| (from..=to).contains(&it.0)).collect();
-    expect_eq!(told.len(), wanted.len());
-    for (told, (main, sub, key, pair)) in told.iter().zip(wanted) {
+    let expected: Vec<_> = model.past.iter().filter(|it| (from..=to).contains(&it.0)).collect();
+    expect_eq!(told.len(), expected.len());
+    for (told, (main, sub, key, entry)) in told.iter().zip(expected) {
         expect_eq!((told.at.main, u64::from(told.at.sub)), (*main, *sub));
         expect_eq!(told.record.key(), key.as_ref());
         let before = model.at(main - 1).get(key).map(|kv| (*kv).clone());
-        let before =
-            before.filter(|_| *main > mark && pair.as_ref().is_none_or(|it| it.version > 1));
+        let before = before
+            .filter(|_| *main > compact_revision && entry.as_ref().is_none_or(|it| it.version > 1));
         expect_eq!(told.previous.as_ref().map(|record| record.key_value()), before);
-        let kv = pair.as_ref().map_or(0, |pair| pair.version);
+        let kv = entry.as_ref().map_or(0, |entry| entry.version);
         expect_eq!(told.record.key_value().version, kv);
     }
 }
@@ -391,19 +394,19 @@ fn check_hash(store: &Store, model: &Model, revision: i64, budget: usize) {
         match store.hash_kv(revision, cursor.take(), budget) {
             Ok(HashStep::Done(hash)) => break Ok(hash),
             Ok(HashStep::More(more)) => cursor = Some(more),
-            Err(refusal) => break Err(refusal),
+            Err(error) => break Err(error),
         }
     };
     let at = if revision == 0 { model.revision } else { revision };
-    let wanted = if revision > model.revision {
+    let expected = if revision > model.revision {
         Err(Refusal::FutureRevision)
-    } else if model.mark.is_some_and(|mark| at < mark) {
+    } else if model.mark.is_some_and(|compact_revision| at < compact_revision) {
         Err(Refusal::Compacted)
     } else {
         let (compacted, current) = (model.mark.unwrap_or(-1), model.revision);
         Ok(KvHash { hash: model.hash_kv(at), revision: at, compacted, current })
     };
-    expect_eq!(found, wanted, "at {revision}");
+    expect_eq!(found, expected, "at {revision}");
 }
 
 /// Runs a random history on a few keys.

@@ -86,7 +86,7 @@ pub fn run(seed: u64, keys: Vec<Bytes>, commands: u64, reads: u64) {
             _ => Action::Put(draw.put()),
         };
         let expected = expect(&mut model, &action);
-        expect_eq!(node.answer(action.clone()), expected, "seed {seed}: {action:?}");
+        expect_eq!(node.execute(action.clone()), expected, "seed {seed}: {action:?}");
         compare_reads(&node, &model, &mut draw, reads);
         if draw.one_in(20) {
             restart(&mut node);
@@ -98,15 +98,15 @@ pub fn run(seed: u64, keys: Vec<Bytes>, commands: u64, reads: u64) {
 /// Checks that the backend holds the history in order, in standard protobuf encoding.
 fn check_rows(node: &Node, model: &Model) {
     let rows = node.disk.iter().filter(|(key, _)| key[0] == b'k');
-    for ((_, value), (_, _, key, pair)) in rows.zip(&model.past) {
+    for ((_, value), (_, _, key, kv)) in rows.zip(&model.past) {
         let tombstone = KeyValue { key: key.clone(), ..Default::default() };
-        expect_eq!(*value, pair.as_ref().unwrap_or(&tombstone).encode_to_vec());
+        expect_eq!(*value, kv.as_ref().unwrap_or(&tombstone).encode_to_vec());
     }
 }
 
 /// A small key set, so that keys are often deleted and recreated. It includes shared prefixes and
 /// extreme bytes.
-fn few() -> Vec<Bytes> {
+fn few_keys() -> Vec<Bytes> {
     let keys: [&[u8]; 12] = [
         b"a",
         b"a\0",
@@ -126,5 +126,5 @@ fn few() -> Vec<Bytes> {
 
 /// Runs the world on a small key set.
 pub fn run_on_few(seed: u64, commands: u64, reads: u64) {
-    run(seed, few(), commands, reads);
+    run(seed, few_keys(), commands, reads);
 }

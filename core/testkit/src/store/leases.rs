@@ -40,7 +40,7 @@ pub fn put_with(key: &str, lease: i64) -> Action {
 #[derive(Default)]
 struct Model {
     leases: BTreeMap<i64, (u64, i64, Option<i64>)>,
-    pairs: BTreeMap<String, i64>,
+    key_leases: BTreeMap<String, i64>,
     revision: i64,
 }
 
@@ -50,20 +50,20 @@ impl Model {
     }
 
     fn keys(&self, id: i64) -> Vec<&str> {
-        let held = self.pairs.iter().filter(|(_, lease)| **lease == id);
+        let held = self.key_leases.iter().filter(|(_, lease)| **lease == id);
         held.map(|(key, _)| key.as_str()).collect()
     }
 
     fn end(&mut self, id: i64) {
-        let before = self.pairs.len();
+        let before = self.key_leases.len();
         self.leases.remove(&id);
-        self.pairs.retain(|_, lease| *lease != id);
-        self.revision += i64::from(self.pairs.len() < before);
+        self.key_leases.retain(|_, lease| *lease != id);
+        self.revision += i64::from(self.key_leases.len() < before);
     }
 
     fn put(&mut self, key: &str, lease: Option<i64>) {
-        let kept = self.pairs.get(key).copied().unwrap_or(0);
-        self.pairs.insert(key.to_string(), lease.unwrap_or(kept));
+        let kept = self.key_leases.get(key).copied().unwrap_or(0);
+        self.key_leases.insert(key.to_string(), lease.unwrap_or(kept));
         self.revision += 1;
     }
 }
@@ -76,13 +76,13 @@ fn assert_equal(node: &Node, model: &Model) {
         .collect();
     expect_eq!(leases, model.leases);
     expect_eq!(node.store.revision(), model.revision);
-    expect_eq!(node.store.keys(), model.pairs.len());
+    expect_eq!(node.store.keys(), model.key_leases.len());
     for id in IDS {
         let keys: Vec<_> = node.store.keys_of(LeaseId(id)).map(|key| key.to_vec()).collect();
         let expected: Vec<_> = model.keys(id).iter().map(|key| key.as_bytes().to_vec()).collect();
         expect_eq!(keys, expected, "lease {id}");
     }
-    for (key, lease) in &model.pairs {
+    for (key, lease) in &model.key_leases {
         expect_eq!(node.get(key).unwrap().lease, *lease, "{key}");
     }
 }
@@ -93,52 +93,52 @@ fn step(node: &mut Node, model: &mut Model, random: &mut Random) {
     let known = model.leases.get(&id).copied();
     // Usually the current grant, and sometimes an earlier one.
     let since = known.map_or(3, |(since, ..)| since - random.below(4) / 3);
-    let meant = known.filter(|known| known.0 == since);
+    let target = known.filter(|known| known.0 == since);
     match random.below(9) {
         0 => {
             let ttl = 1 + random.below(1000).cast_signed();
-            let answer = node.answer(grant(id, ttl));
+            let response = node.execute(grant(id, ttl));
             if known.is_some() {
-                return expect_eq!(answer, Err(Refusal::LeaseExists));
+                return expect_eq!(response, Err(Refusal::LeaseExists));
             }
             assert!(
-                matches!(&answer, Ok(Response::LeaseGrant(done)) if done.ttl == ttl),
-                "a grant returns {answer:?}; expected a TTL of {ttl}"
+                matches!(&response, Ok(Response::LeaseGrant(done)) if done.ttl == ttl),
+                "a grant returns {response:?}; expected a TTL of {ttl}"
             );
             model.leases.insert(id, (node.store.applied().index.0, ttl, None));
         }
         1 => {
-            let answer = node.answer(revoke(id));
-            expect_eq!(answer.is_ok(), known.is_some());
+            let response = node.execute(revoke(id));
+            expect_eq!(response.is_ok(), known.is_some());
             assert!(
-                answer.is_ok() || answer == Err(Refusal::LeaseNotFound),
-                "the response is {answer:?}; expected success or LeaseNotFound"
+                response.is_ok() || response == Err(Refusal::LeaseNotFound),
+                "the response is {response:?}; expected success or LeaseNotFound"
             );
             model.end(id);
         }
         2 => {
             node.run(end(id, since));
-            if meant.is_some() {
+            if target.is_some() {
                 model.end(id);
             }
         }
         3 => {
-            let most = meant.map_or(1000, |(_, ttl, _)| ttl);
-            let left = 1 + random.below(most.cast_unsigned()).cast_signed();
+            let max_ttl = target.map_or(1000, |(_, ttl, _)| ttl);
+            let left = 1 + random.below(max_ttl.cast_unsigned()).cast_signed();
             let remaining = (random.below(3) > 0).then_some(left);
             node.run(checkpoint(id, since, remaining));
-            if let Some((since, ttl, _)) = meant {
+            if let Some((since, ttl, _)) = target {
                 model.leases.insert(id, (since, ttl, remaining));
             }
         }
         4 => {
             node.delete("b", "d");
             let doomed = |key: &String| ("b".."d").contains(&key.as_str());
-            let before = model.pairs.len();
-            model.pairs.retain(|key, _| !doomed(key));
-            model.revision += i64::from(model.pairs.len() < before);
+            let before = model.key_leases.len();
+            model.key_leases.retain(|key, _| !doomed(key));
+            model.revision += i64::from(model.key_leases.len() < before);
         }
-        5 if model.pairs.contains_key(key) => {
+        5 if model.key_leases.contains_key(key) => {
             let put = PutRequest { ignore_lease: true, ..put(key, "kept") };
             node.try_put(put).unwrap();
             model.put(key, None);
@@ -147,9 +147,9 @@ fn step(node: &mut Node, model: &mut Model, random: &mut Random) {
             node.try_put(put(key, "free")).unwrap();
             model.put(key, Some(0));
         }
-        _ => match node.answer(put_with(key, id)) {
+        _ => match node.execute(put_with(key, id)) {
             Ok(_) => model.put(key, Some(id)),
-            Err(refusal) => expect_eq!((refusal, known), (Refusal::LeaseNotFound, None)),
+            Err(error) => expect_eq!((error, known), (Refusal::LeaseNotFound, None)),
         },
     }
 }

@@ -37,11 +37,11 @@ pub fn world(seed: u64) {
         }
         let newest = node.store.revision() as u64;
         past.resize(newest as usize + 1, keys);
-        let mark = newest.saturating_sub(1 + random.below(3));
-        if mark > oldest {
-            node.compact(mark.cast_signed()).unwrap();
+        let compact_revision = newest.saturating_sub(1 + random.below(3));
+        if compact_revision > oldest {
+            node.compact(compact_revision.cast_signed()).unwrap();
             while node.sweep(100) == Left::More {}
-            oldest = mark;
+            oldest = compact_revision;
         }
         for revision in oldest..=newest {
             let (from, to) = (random.below(40), KEYS - random.below(40));

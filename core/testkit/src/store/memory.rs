@@ -45,22 +45,22 @@ fn rounded(size: usize) -> usize {
 }
 
 /// Returns the bytes per key-value, both as requested and rounded to size classes.
-fn per_pair(pairs: u64, key: impl Fn(u64) -> String) -> (usize, usize) {
+fn bytes_per_kv(count: u64, key: impl Fn(u64) -> String) -> (usize, usize) {
     let before = (REQUESTED.load(Ordering::Relaxed), ROUNDED.load(Ordering::Relaxed));
     let mut store = Store::new();
-    for index in 1..=pairs {
+    for index in 1..=count {
         let value = Bytes::from(vec![index as u8; 256]);
         let put = PutRequest { key: key(index).into(), value, ..Default::default() };
         store.apply(&[entry(index, Some(Action::Put(put)))]);
     }
-    expect_eq!(store.keys() as u64, pairs, "the keys are distinct");
+    expect_eq!(store.keys() as u64, count, "the keys are distinct");
     let after = (REQUESTED.load(Ordering::Relaxed), ROUNDED.load(Ordering::Relaxed));
-    let share = |after: usize, before: usize| (after - before) / pairs as usize;
+    let share = |after: usize, before: usize| (after - before) / count as usize;
     (share(after.0, before.0), share(after.1, before.1))
 }
 
 /// Checks the memory bound with this many keys. `benches/memory.rs` uses a million.
-pub fn measure(pairs: u64) {
+pub fn measure(count: u64) {
     // A bijection that yields distinct keys in scattered order.
     let scattered = |n: u64| format!("/registry/{:010}", n * 7_368_787 % 4_294_967_291);
     let mut random = Random::new(1);
@@ -73,8 +73,8 @@ pub fn measure(pairs: u64) {
         ("noise", &noise),
     ];
     for (name, key) in shapes {
-        let (requested, rounded) = per_pair(pairs, key);
-        println!("{pairs} {name} keys: {requested} bytes a pair, {rounded} with rounding");
+        let (requested, rounded) = bytes_per_kv(count, key);
+        println!("{count} {name} keys: {requested} bytes a pair, {rounded} with rounding");
         assert!(requested <= 385, "{name}: {requested} bytes a pair");
         assert!(rounded <= 400, "{name}: {rounded} bytes a pair with rounding");
     }

@@ -8,7 +8,7 @@ use prost::Message;
 use quorate_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_core::api::etcdserverpb::range_request::SortOrder;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
-use quorate_core::api::etcdserverpb::response_op::Response as Done;
+use quorate_core::api::etcdserverpb::response_op::Response as OpResponse;
 use quorate_core::api::etcdserverpb::{
     CompactionResponse, Compare, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
     RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
@@ -41,26 +41,26 @@ impl Model {
     }
 
     pub fn at(&self, revision: i64) -> BTreeMap<&Bytes, &KeyValue> {
-        let mut pairs = BTreeMap::new();
-        for (main, _, key, pair) in &self.past {
+        let mut kvs = BTreeMap::new();
+        for (main, _, key, kv) in &self.past {
             if *main <= revision {
-                pairs.remove(key);
-                pairs.extend(pair.iter().map(|pair| (key, pair)));
+                kvs.remove(key);
+                kvs.extend(kv.iter().map(|kv| (key, kv)));
             }
         }
-        pairs
+        kvs
     }
 
     fn header(&self) -> Option<ResponseHeader> {
         Some(ResponseHeader { revision: self.revision, ..Default::default() })
     }
 
-    fn write(&mut self, key: &Bytes, pair: Option<KeyValue>) {
+    fn write(&mut self, key: &Bytes, kv: Option<KeyValue>) {
         let sub = self.past.iter().rev().take_while(|change| change.0 == self.revision).count();
-        self.past.push((self.revision, sub as u64, key.clone(), pair));
+        self.past.push((self.revision, sub as u64, key.clone(), kv));
     }
 
-    fn next(&mut self) {
+    fn begin_revision(&mut self) {
         self.revision += i64::from(!self.wrote);
         self.wrote = true;
     }
@@ -84,7 +84,7 @@ impl Model {
 
     fn run_put(&mut self, put: &PutRequest) -> PutResponse {
         let old = self.at(self.revision).get(&put.key).map(|kv| (*kv).clone());
-        self.next();
+        self.begin_revision();
         let mut new = old.clone().unwrap_or(KeyValue {
             key: put.key.clone(),
             create_revision: self.revision,
@@ -110,7 +110,7 @@ impl Model {
         let gone: Vec<KeyValue> =
             now.values().filter(|kv| range.contains(&kv.key)).map(|kv| (*kv).clone()).collect();
         for kv in &gone {
-            self.next();
+            self.begin_revision();
             self.write(&kv.key, None);
         }
         let deleted = gone.len() as i64;
@@ -119,7 +119,7 @@ impl Model {
     }
 
     pub fn compact(&mut self, revision: i64) -> Result<CompactionResponse, Refusal> {
-        if revision < 0 || self.mark.is_some_and(|mark| revision <= mark) {
+        if revision < 0 || self.mark.is_some_and(|compacted| revision <= compacted) {
             return Err(Refusal::Compacted);
         }
         if revision > self.revision {
@@ -129,27 +129,27 @@ impl Model {
         Ok(CompactionResponse { header: self.header() })
     }
 
-    pub fn range(&self, wish: &RangeRequest) -> Result<RangeResponse, Refusal> {
-        if wish.revision > self.revision {
+    pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Refusal> {
+        if request.revision > self.revision {
             return Err(Refusal::FutureRevision);
         }
-        let at = if wish.revision <= 0 { self.revision } else { wish.revision };
-        if self.mark.is_some_and(|mark| at < mark) {
+        let at = if request.revision <= 0 { self.revision } else { request.revision };
+        if self.mark.is_some_and(|compacted| at < compacted) {
             return Err(Refusal::Compacted);
         }
-        let range = KeyRange::new(&wish.key, &wish.range_end);
+        let range = KeyRange::new(&request.key, &request.range_end);
         let found = self.at(at);
         let mut kvs: Vec<KeyValue> =
             found.values().filter(|kv| range.contains(&kv.key)).map(|kv| (*kv).clone()).collect();
         let count = kvs.len() as i64;
-        let limit = if wish.limit > 0 { wish.limit as usize } else { usize::MAX };
+        let limit = if request.limit > 0 { request.limit as usize } else { usize::MAX };
         let filters = [
-            wish.min_mod_revision,
-            wish.max_mod_revision,
-            wish.min_create_revision,
-            wish.max_create_revision,
+            request.min_mod_revision,
+            request.max_mod_revision,
+            request.min_create_revision,
+            request.max_create_revision,
         ];
-        if wish.sort_order() == SortOrder::None && filters == [0; 4] {
+        if request.sort_order() == SortOrder::None && filters == [0; 4] {
             kvs.truncate(limit.saturating_add(1));
         }
         kvs.retain(|kv| {
@@ -158,10 +158,10 @@ impl Model {
                 && (filters[2] == 0 || kv.create_revision >= filters[2])
                 && (filters[3] == 0 || kv.create_revision <= filters[3])
         });
-        kvs.sort_by(|a, b| order(wish, a, b));
-        let more = kvs.len() > limit && !wish.count_only;
-        kvs.truncate(if wish.count_only { 0 } else { limit });
-        if wish.keys_only {
+        kvs.sort_by(|a, b| order(request, a, b));
+        let more = kvs.len() > limit && !request.count_only;
+        kvs.truncate(if request.count_only { 0 } else { limit });
+        if request.keys_only {
             kvs.iter_mut().for_each(|kv| kv.value.clear());
         }
         Ok(RangeResponse { header: self.header(), kvs, more, count })
@@ -216,12 +216,12 @@ impl Model {
         let mut responses = Vec::new();
         for (op, nested) in taken(txn, path.succeeded).iter().zip(&path.nested) {
             let response = Some(match op.request.as_ref().unwrap() {
-                Op::RequestRange(range) => Done::ResponseRange(self.range(range).unwrap()),
-                Op::RequestPut(put) => Done::ResponsePut(self.run_put(put)),
+                Op::RequestRange(range) => OpResponse::ResponseRange(self.range(range).unwrap()),
+                Op::RequestPut(put) => OpResponse::ResponsePut(self.run_put(put)),
                 Op::RequestDeleteRange(delete) => {
-                    Done::ResponseDeleteRange(self.run_delete(delete))
+                    OpResponse::ResponseDeleteRange(self.run_delete(delete))
                 }
-                Op::RequestTxn(txn) => Done::ResponseTxn(self.run(txn, nested)),
+                Op::RequestTxn(txn) => OpResponse::ResponseTxn(self.run(txn, nested)),
             });
             responses.push(ResponseOp { response });
         }
@@ -230,7 +230,7 @@ impl Model {
     }
 
     /// Returns the changes that are the live versions at `revision`.
-    fn in_force(&self, revision: i64) -> Vec<&Change> {
+    fn live_at(&self, revision: i64) -> Vec<&Change> {
         let mut newest = BTreeMap::new();
         for change in self.past.iter().filter(|change| change.0 <= revision) {
             newest.insert(&change.2, change);
@@ -240,29 +240,29 @@ impl Model {
 
     /// Computes HashKV from its definition (KV-32).
     pub fn hash_kv(&self, revision: i64) -> u32 {
-        let (mark, in_force) = (self.mark.unwrap_or(-1), self.in_force(revision));
-        let stays = if in_force.is_empty() { self.in_force(mark) } else { in_force };
+        let (compacted, live) = (self.mark.unwrap_or(-1), self.live_at(revision));
+        let retained = if live.is_empty() { self.live_at(compacted) } else { live };
         let mut bytes = b"key".to_vec();
-        for change @ (main, sub, key, pair) in self.past.iter().filter(|it| it.0 <= revision) {
-            let below = *main <= mark;
-            if (*main == mark && pair.is_none()) || (below && !stays.contains(&change)) {
+        for change @ (main, sub, key, kv) in self.past.iter().filter(|it| it.0 <= revision) {
+            let below = *main <= compacted;
+            if (*main == compacted && kv.is_none()) || (below && !retained.contains(&change)) {
                 continue;
             }
             bytes.extend(main.to_be_bytes());
             bytes.push(b'_');
             bytes.extend(sub.to_be_bytes());
-            bytes.extend(pair.is_none().then_some(b't'));
+            bytes.extend(kv.is_none().then_some(b't'));
             let tombstone = KeyValue { key: key.clone(), ..Default::default() };
-            bytes.extend(pair.as_ref().unwrap_or(&tombstone).encode_to_vec());
+            bytes.extend(kv.as_ref().unwrap_or(&tombstone).encode_to_vec());
         }
         crc32c::crc32c(&bytes)
     }
 
     /// Returns the changes that remain once compaction has finished (KV-25).
     pub fn settled(&self) -> Vec<&Change> {
-        let mark = self.mark.unwrap_or(0);
-        let in_force = self.in_force(mark);
-        self.past.iter().filter(|change| change.0 >= mark || in_force.contains(change)).collect()
+        let compacted = self.mark.unwrap_or(0);
+        let live = self.live_at(compacted);
+        self.past.iter().filter(|change| change.0 >= compacted || live.contains(change)).collect()
     }
 }
 
@@ -293,16 +293,16 @@ fn holds(compare: &Compare, kv: &KeyValue) -> bool {
 }
 
 /// Compares by the sort target. Ties stay in key order.
-fn order(wish: &RangeRequest, a: &KeyValue, b: &KeyValue) -> Ordering {
+fn order(request: &RangeRequest, a: &KeyValue, b: &KeyValue) -> Ordering {
     use quorate_core::api::etcdserverpb::range_request::SortTarget;
-    let up = match wish.sort_target() {
+    let ascending = match request.sort_target() {
         SortTarget::Key => a.key.cmp(&b.key),
         SortTarget::Version => a.version.cmp(&b.version),
         SortTarget::Create => a.create_revision.cmp(&b.create_revision),
         SortTarget::Mod => a.mod_revision.cmp(&b.mod_revision),
         SortTarget::Value => a.value.cmp(&b.value),
     };
-    if wish.sort_order() == SortOrder::Descend { up.reverse() } else { up }
+    if request.sort_order() == SortOrder::Descend { ascending.reverse() } else { ascending }
 }
 
 /// Returns whether a branch changes a key twice (TX-8). `keys` must include every key that is put.

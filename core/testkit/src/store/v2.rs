@@ -7,22 +7,23 @@ use quorate_core::api::{Response, V2Answer};
 use quorate_core::random::Random;
 use quorate_core::store::v2_path;
 
+pub use crate::compat::store_v2::*;
 use crate::store::harness::{Node, load};
 
-pub fn ask(node: &mut Node, path: &str, change: Change) -> V2Answer {
+pub fn apply_change(node: &mut Node, path: &str, change: Change) -> V2Answer {
     let change = V2Change { path: v2_path(path), change: Some(change) };
-    match node.answer(Action::V2Change(change)).unwrap() {
-        Response::V2(answer) => *answer,
+    match node.execute(Action::V2Change(change)).unwrap() {
+        Response::V2(response) => *response,
         other => panic!("a change answered {other:?}"),
     }
 }
 
-fn any(random: &mut Random) -> (String, Change) {
+fn random_change(random: &mut Random) -> (String, Change) {
     let names = ["a", "b", "_c", "a-b", "d/e"];
     let depth = 1 + random.below(3);
     let path = (0..depth).map(|_| names[random.below(5) as usize]).collect::<Vec<_>>().join("/");
     let flag = |random: &mut Random| random.below(3) == 0;
-    let some = V2Put {
+    let put = V2Put {
         value: "x".repeat(random.below(3) as usize),
         dir: random.below(6) == 0,
         exists: flag(random).then(|| flag(random)),
@@ -33,13 +34,13 @@ fn any(random: &mut Random) -> (String, Change) {
         ..V2Put::default()
     };
     let change = match random.below(10) {
-        0 => Change::Append(some),
+        0 => Change::Append(put),
         1 => Change::Expire(random.below(10).cast_signed()),
         2 | 3 => {
             let (dir, recursive) = (flag(random), flag(random));
             Change::Delete(V2Delete { dir, recursive, ..V2Delete::default() })
         }
-        _ => Change::Put(some),
+        _ => Change::Put(put),
     };
     (path, change)
 }
@@ -48,16 +49,16 @@ fn any(random: &mut Random) -> (String, Change) {
 pub fn world(seed: u64) {
     let (mut random, mut node) = (Random::new(seed), Node::new());
     for _ in 0..100 {
-        let (path, change) = any(&mut random);
-        ask(&mut node, &path, change);
+        let (path, change) = random_change(&mut random);
+        apply_change(&mut node, &path, change);
         if random.below(20) == 0 {
             node.flush();
-            let again = load(&node.disk).unwrap();
-            expect_eq!(again.full_hash(), node.store.full_hash(), "seed {seed}");
-            expect_eq!(again.size_in_use(), node.store.size_in_use(), "seed {seed}");
-            expect_eq!(again.v2_get("/", true), node.store.v2_get("/", true), "seed {seed}");
-            expect_eq!(again.v2_next_end(), node.store.v2_next_end(), "seed {seed}");
-            node.store = again;
+            let reloaded = load(&node.disk).unwrap();
+            expect_eq!(reloaded.full_hash(), node.store.full_hash(), "seed {seed}");
+            expect_eq!(reloaded.size_in_use(), node.store.size_in_use(), "seed {seed}");
+            expect_eq!(reloaded.v2_get("/", true), node.store.v2_get("/", true), "seed {seed}");
+            expect_eq!(reloaded.v2_next_end(), node.store.v2_next_end(), "seed {seed}");
+            node.store = reloaded;
         }
     }
 }

@@ -9,7 +9,7 @@ use quorate_core::random::Random;
 use quorate_core::wal::{FileOp, Found, Layout, Preallocation, Recovered, Wal, Write, recover};
 
 use crate::wal::disk::Disk;
-use crate::wal::model::{Model, Wildness, creation, layout};
+use crate::wal::model::{EntrySizes, Model, creation, layout};
 
 /// How often each scenario occurred.
 pub type Counts = BTreeMap<&'static str, u64>;
@@ -18,16 +18,16 @@ pub type Counts = BTreeMap<&'static str, u64>;
 struct Run {
     random: Random,
     layout: Layout,
-    wild: Wildness,
+    sizes: EntrySizes,
     disk: Disk,
     /// The acknowledged state, or `None` until the WAL has been created.
-    receipted: Option<Model>,
+    acknowledged: Option<Model>,
     /// The state after the plan in progress.
     planned: Option<Model>,
     /// Whether an fsync can fail, which kills the process.
-    failing: bool,
+    fsync_can_fail: bool,
     /// The helper's preallocation in progress, and the number of its completed operations.
-    ahead: Option<(Preallocation, usize)>,
+    preallocation: Option<(Preallocation, usize)>,
     counts: Counts,
 }
 
@@ -39,7 +39,7 @@ enum Outcome {
 }
 
 impl Run {
-    fn new(seed: u64, failing: bool) -> Self {
+    fn new(seed: u64, fsync_can_fail: bool) -> Self {
         let mut random = Random::new(seed);
         let segments = [1024, 4096, 16_384, 65_536];
         let segment_size = segments[usize::try_from(random.below(4)).unwrap()];
@@ -48,28 +48,28 @@ impl Run {
         Self {
             random,
             layout: layout(segment_size),
-            wild: Wildness { command, zeros },
+            sizes: EntrySizes { command, zeros },
             disk: Disk::default(),
-            receipted: None,
+            acknowledged: None,
             planned: None,
-            failing,
-            ahead: None,
+            fsync_can_fail,
+            preallocation: None,
             counts: Counts::new(),
         }
     }
 
-    fn count(&mut self, what: &'static str) {
-        *self.counts.entry(what).or_default() += 1;
+    fn count(&mut self, event: &'static str) {
+        *self.counts.entry(event).or_default() += 1;
     }
 
     /// Repeatedly starts the process, writes, and crashes.
-    fn live(&mut self, lives: u64) {
-        for _ in 0..lives {
+    fn run_boots(&mut self, boots: u64) {
+        for _ in 0..boots {
             let outcome = match self.start() {
                 Found::Nothing => self.create(),
-                Found::Log(log) => self.go_on(log),
+                Found::Log(log) => self.resume(log),
             };
-            self.leave_preallocation();
+            self.abort_preallocation();
             if outcome == Outcome::Done || self.random.below(2) == 0 {
                 self.count("power losses");
                 self.disk.lose_power(&mut self.random);
@@ -81,11 +81,11 @@ impl Run {
 
     fn start(&mut self) -> Found {
         narrate!("restart, and recover from {:?}", self.disk.names());
-        let found = recover(&self.disk, self.layout).unwrap_or_else(|damage| panic!("{damage}"));
+        let found = recover(&self.disk, self.layout).unwrap_or_else(|error| panic!("{error}"));
         if let Found::Log(log) = &found {
             narrate!("  recovered {} log={}..{}", log.hard, log.base, Model::of(log).last());
             let state = Some(Model::of(log));
-            if state != self.receipted {
+            if state != self.acknowledged {
                 assert!(state == self.planned, "neither what was receipted nor what was planned");
                 self.count("plans that came through without a receipt");
             }
@@ -94,18 +94,18 @@ impl Run {
                 self.count("torn tails");
             }
         } else {
-            assert!(self.receipted.is_none(), "a log that was receipted is gone");
+            assert!(self.acknowledged.is_none(), "a log that was receipted is gone");
         }
         found
     }
 
     fn create(&mut self) -> Outcome {
-        self.planned = Some(Model::founded());
+        self.planned = Some(Model::bootstrapped());
         let ops = creation(self.layout);
         self.execute(&ops)
     }
 
-    fn go_on(&mut self, log: Recovered) -> Outcome {
+    fn resume(&mut self, log: Recovered) -> Outcome {
         if self.repair(&log) == Outcome::Died {
             self.count("deaths during repair");
             return Outcome::Died;
@@ -123,7 +123,7 @@ impl Run {
     /// that clear a torn batch fail.
     fn repair(&mut self, log: &Recovered) -> Outcome {
         let sync = log.repairs.iter().position(|op| matches!(op, FileOp::Sync { .. }));
-        match sync.filter(|_| self.failing && log.torn > 0 && self.random.below(2) == 0) {
+        match sync.filter(|_| self.fsync_can_fail && log.torn > 0 && self.random.below(2) == 0) {
             Some(sync) => {
                 self.disk.run_all(&log.repairs[..sync]);
                 self.die_inside(&log.repairs[sync]);
@@ -135,18 +135,18 @@ impl Run {
     }
 
     fn plan(&mut self, wal: &mut Wal, number: &mut u64) -> Outcome {
-        let mut model = self.receipted.clone().expect("it was repaired");
+        let mut model = self.acknowledged.clone().expect("it was repaired");
         let mut writes = Vec::new();
         for _ in 0..=self.random.below(4) {
             *number += 1;
-            let write = model.invent(*number, self.wild, &mut self.random);
+            let write = model.random_write(*number, self.sizes, &mut self.random);
             narrate!("plan {write}");
             self.note(&model, &write);
             model.apply(&write);
             writes.push(write);
         }
         self.planned = Some(model);
-        self.hear_of_next_file(wal, &writes);
+        self.poll_preallocation(wal, &writes);
         let mut ops = Vec::new();
         let unsynced = wal.plan(&writes, &mut ops);
         self.note_ops(&ops);
@@ -157,43 +157,43 @@ impl Run {
         let receipt = unsynced.synced();
         narrate!("  write {number} is acknowledged");
         expect_eq!(receipt.number(), *number);
-        if let Some(order) = wal.preallocate(&receipt) {
-            self.ahead = Some((order, 0));
+        if let Some(task) = wal.preallocate(&receipt) {
+            self.preallocation = Some((task, 0));
         }
         if removals.is_empty() {
             return Outcome::Done;
         }
-        self.planned.clone_from(&self.receipted);
+        self.planned.clone_from(&self.acknowledged);
         self.execute(&removals)
     }
 
     /// Waits for the next segment if necessary, and reports a finished preallocation to the WAL.
-    fn hear_of_next_file(&mut self, wal: &mut Wal, writes: &[Write]) {
+    fn poll_preallocation(&mut self, wal: &mut Wal, writes: &[Write]) {
         if wal.must_wait(writes) {
             self.count("plans that waited for the helper");
             while self.preallocate() {}
         }
-        if self.ahead.as_ref().is_some_and(|(order, done)| *done == order.ops.len())
-            && let Some((order, _)) = self.ahead.take()
+        if self.preallocation.as_ref().is_some_and(|(task, done)| *done == task.ops.len())
+            && let Some((task, _)) = self.preallocation.take()
         {
             self.count("segments made ahead");
-            wal.preallocated(&order.done());
+            wal.preallocated(&task.done());
         }
     }
 
     /// Runs the helper's next operation. Returns whether there was one.
     fn preallocate(&mut self) -> bool {
-        let Some((order, done)) = &mut self.ahead else { return false };
-        let Some(op) = order.ops.get(*done) else { return false };
+        let Some((task, done)) = &mut self.preallocation else { return false };
+        let Some(op) = task.ops.get(*done) else { return false };
         self.disk.run(op);
         *done += 1;
         true
     }
 
     /// Kills the helper with the process, between or during its operations.
-    fn leave_preallocation(&mut self) {
-        let Some((order, done)) = self.ahead.take() else { return };
-        if let Some(op) = order.ops.get(done) {
+    fn abort_preallocation(&mut self) {
+        let Some((task, done)) = self.preallocation.take() else { return };
+        if let Some(op) = task.ops.get(done) {
             self.count("deaths while a segment was made ahead");
             self.disk.run_partly(op, &mut self.random);
         }
@@ -223,7 +223,7 @@ impl Run {
 
     /// Executes operations, or dies between two of them, or inside one.
     fn execute(&mut self, ops: &[FileOp]) -> Outcome {
-        let stop = self.deadline(ops);
+        let stop = self.crash_point(ops);
         for (i, op) in (0..).zip(ops) {
             if stop == Some(2 * i) {
                 return Outcome::Died;
@@ -235,12 +235,12 @@ impl Run {
             while self.random.below(4) == 0 && self.preallocate() {}
             self.disk.run(op);
         }
-        self.receipted = self.planned.take();
+        self.acknowledged = self.planned.take();
         Outcome::Done
     }
 
     /// Picks a crash point, if any: anywhere, or between the start of a write and its fsync.
-    fn deadline(&mut self, ops: &[FileOp]) -> Option<u64> {
+    fn crash_point(&mut self, ops: &[FileOp]) -> Option<u64> {
         let write = ops.iter().position(|op| matches!(op, FileOp::Write { .. }));
         match self.random.below(16) {
             0 => Some(self.random.below(ops.len() as u64 * 2)),
@@ -251,7 +251,7 @@ impl Run {
 
     fn die_inside(&mut self, op: &FileOp) {
         match op {
-            FileOp::Sync { name } if self.failing => {
+            FileOp::Sync { name } if self.fsync_can_fail => {
                 self.disk.fail_sync(name);
                 self.count("failed syncs");
             }
@@ -266,8 +266,8 @@ impl Run {
 }
 
 /// Runs one member through a series of crashes.
-pub fn live(seed: u64, failing: bool) -> Counts {
-    let mut run = Run::new(seed, failing);
-    run.live(12);
+pub fn live(seed: u64, fsync_can_fail: bool) -> Counts {
+    let mut run = Run::new(seed, fsync_can_fail);
+    run.run_boots(12);
     run.counts
 }

@@ -175,8 +175,8 @@ impl File {
             return;
         }
         // An unsynced file may have grown by any number of sectors.
-        let most = (self.cached.len() - self.durable.len()) / SECTOR;
-        let grown = usize::try_from(random.below(most as u64 + 1)).unwrap() * SECTOR;
+        let max_sectors = (self.cached.len() - self.durable.len()) / SECTOR;
+        let grown = usize::try_from(random.below(max_sectors as u64 + 1)).unwrap() * SECTOR;
         let mut content = self.durable.clone();
         content.resize(self.durable.len() + grown, 0);
         let style = random.below(5);

@@ -10,6 +10,7 @@ use quorate_core::wal::{
     Damage, FileOp, Found, Identity, Layout, Receipt, Recovered, Wal, Write, recover,
 };
 
+pub use crate::compat::wal_model::*;
 use crate::narration::with_reader;
 use crate::wal::disk::Disk;
 
@@ -28,7 +29,7 @@ pub struct Model {
 
 /// The sizes of generated entries.
 #[derive(Clone, Copy)]
-pub struct Wildness {
+pub struct EntrySizes {
     /// The maximum command size of an ordinary entry.
     pub command: u64,
     /// The size of the occasional all-zero entry.
@@ -47,7 +48,7 @@ pub fn entry(index: u64, term: u64, command: &[u8]) -> Entry {
     Entry { index: Index(index), term: Term(term), command: Bytes::copy_from_slice(command) }
 }
 
-pub fn founding() -> Entry {
+pub fn bootstrap_entry() -> Entry {
     entry(1, 1, b"the founding members")
 }
 
@@ -61,12 +62,12 @@ pub fn write(number: u64, hard: HardState, entries: Vec<Entry>) -> Write {
 
 pub fn creation(layout: Layout) -> Vec<FileOp> {
     let mut ops = Vec::new();
-    Wal::create(IDENTITY, layout, founding(), &mut ops);
+    Wal::create(IDENTITY, layout, bootstrap_entry(), &mut ops);
     ops
 }
 
 /// Creates and opens a WAL that holds the bootstrap entry.
-pub fn founded(layout: Layout) -> (Disk, Wal) {
+pub fn bootstrapped(layout: Layout) -> (Disk, Wal) {
     let mut disk = Disk::default();
     disk.run_all(&creation(layout));
     let wal = reopen(&mut disk, layout).wal;
@@ -78,8 +79,8 @@ pub fn founded(layout: Layout) -> (Disk, Wal) {
 pub fn receipt(number: u64) -> Receipt {
     static RECEIPTS: OnceLock<Vec<Receipt>> = OnceLock::new();
     let receipts = RECEIPTS.get_or_init(|| {
-        let mut wal = with_reader(|_| {}, || founded(layout(1 << 16))).1;
-        let write = |number| write(number, Model::founded().hard, Vec::new());
+        let mut wal = with_reader(|_| {}, || bootstrapped(layout(1 << 16))).1;
+        let write = |number| write(number, Model::bootstrapped().hard, Vec::new());
         (1..=WRITES).map(|number| wal.plan(&[write(number)], &mut Vec::new()).synced()).collect()
     });
     receipts[number as usize - 1]
@@ -94,7 +95,7 @@ pub fn reopen(disk: &mut Disk, layout: Layout) -> Recovered {
 }
 
 pub fn found(found: Result<Found, Damage>) -> Option<Recovered> {
-    match found.unwrap_or_else(|damage| panic!("{damage}")) {
+    match found.unwrap_or_else(|error| panic!("{error}")) {
         Found::Nothing => None,
         Found::Log(log) => Some(log),
     }
@@ -113,12 +114,12 @@ pub fn run(disk: &mut Disk, wal: &mut Wal, writes: &[Write]) -> Vec<FileOp> {
 }
 
 /// Builds a WAL from fewer than the given number of random writes.
-pub fn grown(layout: Layout, seed: u64, most: u64, wild: Wildness) -> Disk {
+pub fn grown(layout: Layout, seed: u64, max_writes: u64, sizes: EntrySizes) -> Disk {
     let mut random = Random::new(seed);
-    let (mut disk, mut wal) = founded(layout);
-    let mut model = Model::founded();
-    for number in 1..=random.below(most) {
-        let next = model.invent(number, wild, &mut random);
+    let (mut disk, mut wal) = bootstrapped(layout);
+    let mut model = Model::bootstrapped();
+    for number in 1..=random.below(max_writes) {
+        let next = model.random_write(number, sizes, &mut random);
         run(&mut disk, &mut wal, std::slice::from_ref(&next));
         model.apply(&next);
     }
@@ -126,8 +127,8 @@ pub fn grown(layout: Layout, seed: u64, most: u64, wild: Wildness) -> Disk {
 }
 
 impl Model {
-    pub fn founded() -> Self {
-        Self { hard: hard(1, None), base: LogId::default(), entries: vec![founding()] }
+    pub fn bootstrapped() -> Self {
+        Self { hard: hard(1, None), base: LogId::default(), entries: vec![bootstrap_entry()] }
     }
 
     pub fn of(log: &Recovered) -> Self {
@@ -142,7 +143,7 @@ impl Model {
     pub fn at(&self, index: Index) -> Option<LogId> {
         match index.0.checked_sub(self.base.index.0)? {
             0 => Some(self.base),
-            behind => self.entries.get(behind as usize - 1).map(Entry::id),
+            offset => self.entries.get(offset as usize - 1).map(Entry::id),
         }
     }
 
@@ -165,16 +166,16 @@ impl Model {
     }
 
     /// Generates a valid next write.
-    pub fn invent(&self, number: u64, wild: Wildness, random: &mut Random) -> Write {
-        let hard = self.invent_hard(random);
-        let discard = self.invent_mark(hard, random);
+    pub fn random_write(&self, number: u64, sizes: EntrySizes, random: &mut Random) -> Write {
+        let hard = self.random_hard_state(random);
+        let discard = self.random_discard(hard, random);
         let mut after = self.clone();
         after.apply(&Write { number, hard, entries: Vec::new(), discard });
-        let entries = after.invent_entries(wild, random);
+        let entries = after.random_entries(sizes, random);
         Write { number, hard, entries, discard }
     }
 
-    fn invent_hard(&self, random: &mut Random) -> HardState {
+    fn random_hard_state(&self, random: &mut Random) -> HardState {
         let HardState { term, vote } = self.hard;
         match random.below(8) {
             0 => hard(term.0 + 1, None),
@@ -184,7 +185,7 @@ impl Model {
         }
     }
 
-    fn invent_mark(&self, hard: HardState, random: &mut Random) -> Option<LogId> {
+    fn random_discard(&self, hard: HardState, random: &mut Random) -> Option<LogId> {
         let kept = self.entries.len() as u64;
         match random.below(50) {
             // An existing entry, or the current base.
@@ -200,7 +201,7 @@ impl Model {
         }
     }
 
-    fn invent_entries(&self, wild: Wildness, random: &mut Random) -> Vec<Entry> {
+    fn random_entries(&self, sizes: EntrySizes, random: &mut Random) -> Vec<Entry> {
         let kept = self.entries.len() as u64;
         let mut first = self.last().index.0 + 1;
         if kept > 0 && random.below(6) == 0 {
@@ -210,17 +211,17 @@ impl Model {
         let floor = before.map_or(self.base, Entry::id).term.0.max(1);
         let term = floor + random.below(self.hard.term.0 - floor + 1);
         let count = if random.below(4) == 0 { 0 } else { random.below(5) };
-        (first..first + count).map(|index| invent_entry(index, term, wild, random)).collect()
+        (first..first + count).map(|index| random_entry(index, term, sizes, random)).collect()
     }
 }
 
-fn invent_entry(index: u64, term: u64, wild: Wildness, random: &mut Random) -> Entry {
+fn random_entry(index: u64, term: u64, sizes: EntrySizes, random: &mut Random) -> Entry {
     let command = match random.below(20) {
-        0 => vec![0; wild.zeros],
+        0 => vec![0; sizes.zeros],
         1 => Vec::new(),
         _ => {
             let fill = u8::try_from(random.below(256)).unwrap();
-            vec![fill; usize::try_from(random.below(wild.command + 1)).unwrap()]
+            vec![fill; usize::try_from(random.below(sizes.command + 1)).unwrap()]
         }
     };
     entry(index, term, &command)

@@ -3,28 +3,30 @@
 
 use quorate_core::random::Random;
 use quorate_core::types::{HardState, LogId};
-use quorate_core::wal::{Damage, FileOp, Found, Layout, Recovered, SECTOR, mend, recover};
+use quorate_core::wal::{Damage, FileOp, Found, Layout, Recovered, SECTOR, plan_repair, recover};
 
 use crate::wal::disk::Disk;
-use crate::wal::model::{IDENTITY, Model, Wildness, entry, founded, hard, reopen, run, write};
+use crate::wal::model::{
+    EntrySizes, IDENTITY, Model, bootstrapped, entry, hard, reopen, run, write,
+};
 
-const WILD: Wildness = Wildness { command: 700, zeros: 3000 };
+const SIZES: EntrySizes = EntrySizes { command: 700, zeros: 3000 };
 
 /// A WAL, and all of its past states.
-struct Past {
+struct History {
     layout: Layout,
     disk: Disk,
     states: Vec<Model>,
 }
 
-impl Past {
+impl History {
     fn new(random: &mut Random) -> Self {
         let layout = Layout { segment_size: 1024 << random.below(5), planted: None };
-        let (mut disk, mut wal) = founded(layout);
-        let mut states = vec![Model::founded()];
+        let (mut disk, mut wal) = bootstrapped(layout);
+        let mut states = vec![Model::bootstrapped()];
         for number in 1..=3 + random.below(30) {
             let mut model = states.last().unwrap().clone();
-            let write = model.invent(number, WILD, random);
+            let write = model.random_write(number, SIZES, random);
             run(&mut disk, &mut wal, std::slice::from_ref(&write));
             model.apply(&write);
             states.push(model);
@@ -45,7 +47,7 @@ impl Past {
     }
 
     /// Returns whether the recovered entries followed their base in some past state.
-    fn was(&self, log: &Recovered) -> bool {
+    fn once_held(&self, log: &Recovered) -> bool {
         self.states.iter().any(|model| {
             let known =
                 [model.base].into_iter().chain(model.entries.iter().map(|entry| entry.id()));
@@ -56,7 +58,7 @@ impl Past {
 }
 
 /// Corrupts a random file, and returns its name.
-fn damage(disk: &mut Disk, random: &mut Random) -> String {
+fn corrupt(disk: &mut Disk, random: &mut Random) -> String {
     let mut names = disk.names();
     names.retain(|name| !name.contains("promised")); // Its loss would be undetectable.
     let name = names[usize::try_from(random.below(names.len() as u64)).unwrap()].clone();
@@ -104,21 +106,26 @@ fn damage(disk: &mut Disk, random: &mut Random) -> String {
 }
 
 /// Repairs a WAL, with crashes. Returns `None` if it cannot be repaired.
-fn repair(past: &Past, disk: &mut Disk, stored: LogId, random: &mut Random) -> Option<Recovered> {
+fn repair(
+    history: &History,
+    disk: &mut Disk,
+    stored: LogId,
+    random: &mut Random,
+) -> Option<Recovered> {
     loop {
-        let damage = match recover(disk, past.layout) {
+        let error = match recover(disk, history.layout) {
             Ok(Found::Log(log)) => {
                 disk.run_all(&log.repairs);
                 return Some(log);
             }
             Ok(Found::Nothing) => return None,
-            Err(damage) => damage,
+            Err(error) => error,
         };
-        narrate!("repair, with the store at {stored}: {damage}");
-        let mending = mend(disk, past.layout, stored, &damage).ok()?;
-        expect_eq!(mending.identity, IDENTITY);
-        let crash = usize::try_from(random.below(2 * mending.plan.len() as u64)).unwrap();
-        for (at, op) in mending.plan.iter().enumerate() {
+        narrate!("repair, with the store at {stored}: {error}");
+        let planned = plan_repair(disk, history.layout, stored, &error).ok()?;
+        expect_eq!(planned.identity, IDENTITY);
+        let crash = usize::try_from(random.below(2 * planned.plan.len() as u64)).unwrap();
+        for (at, op) in planned.plan.iter().enumerate() {
             if at == crash {
                 disk.run_partly(op, random);
                 if random.below(2) == 0 {
@@ -134,36 +141,36 @@ fn repair(past: &Past, disk: &mut Disk, stored: LogId, random: &mut Random) -> O
 /// Corrupts and repairs a WAL. Returns the outcome, or `None` if no repair was triggered.
 pub fn world(seed: u64) -> Option<&'static str> {
     let mut random = Random::new(seed);
-    let past = Past::new(&mut random);
-    let model = past.model();
-    let mut disk = past.disk.clone();
+    let history = History::new(&mut random);
+    let model = history.model();
+    let mut disk = history.disk.clone();
     let (oldest, newest) = (disk.names().remove(0), disk.names().pop().unwrap());
-    let damaged = damage(&mut disk, &mut random);
+    let corrupted = corrupt(&mut disk, &mut random);
     let has_draft = random.below(2) == 0;
     if has_draft {
-        add_draft(&mut disk, &newest, past.layout);
+        add_draft(&mut disk, &newest, history.layout);
     }
-    if let Ok(Found::Log(log)) = recover(&disk, past.layout) {
+    if let Ok(Found::Log(log)) = recover(&disk, history.layout) {
         // Either those bytes are unused, or the newest file vanished without a trace, or the newest
         // batch looks torn.
-        let states = past.states.iter().rev().map(|state| *state == Model::of(&log));
-        let (is_newest, is_gone) = (damaged == newest, !disk.names().contains(&newest));
+        let states = history.states.iter().rev().map(|state| *state == Model::of(&log));
+        let (is_newest, is_gone) = (corrupted == newest, !disk.names().contains(&newest));
         let missing = states.take_while(|is| !is).count();
         assert!(
             missing == 0 || is_newest && if is_gone { !has_draft } else { missing == 1 },
-            "seed {seed}: damage of {damaged} goes unnoticed, and {missing} writes are gone"
+            "seed {seed}: damage of {corrupted} goes unnoticed, and {missing} writes are gone"
         );
         return None;
     }
-    if !is_damaged(&disk, past.layout) {
+    if !is_corrupted(&disk, history.layout) {
         return None;
     }
-    let stored = past.stored(&mut random);
-    let Some(log) = repair(&past, &mut disk, stored, &mut random) else {
-        let may_be = damaged == newest
-            || damaged == oldest && !disk.names().contains(&oldest)
+    let stored = history.stored(&mut random);
+    let Some(log) = repair(&history, &mut disk, stored, &mut random) else {
+        let is_unrepairable = corrupted == newest
+            || corrupted == oldest && !disk.names().contains(&oldest)
             || stored == LogId::default();
-        assert!(may_be, "seed {seed}: {damaged} of {oldest} to {newest} can be spared");
+        assert!(is_unrepairable, "seed {seed}: {corrupted} of {oldest} to {newest} can be spared");
         return Some("refused");
     };
     let last = log.entries.last().map_or(log.base, |entry| entry.id());
@@ -172,7 +179,7 @@ pub fn world(seed: u64) -> Option<&'static str> {
         expect_eq!(promised, model.last(), "seed {seed}");
         assert!(!last.is_as_recent_as(promised), "seed {seed}");
         assert!(log.hard.term > model.hard.term, "seed {seed}: the old leader would count it");
-        assert!(past.was(&log), "seed {seed}: {log:?}");
+        assert!(history.once_held(&log), "seed {seed}: {log:?}");
         "entries lost"
     } else {
         expect_eq!(last, model.last(), "seed {seed}");
@@ -180,11 +187,11 @@ pub fn world(seed: u64) -> Option<&'static str> {
         assert!(model.entries.ends_with(&log.entries), "seed {seed}");
         "whole"
     };
-    let log = vote_often(&past, &mut disk, log, seed);
+    let log = vote_often(&history, &mut disk, log, seed);
     let stored = if log.base.index > stored.index { log.base } else { stored };
-    damage_again(&past, disk.clone(), stored, &mut random);
-    damage_for_a_while(&past, disk.clone(), stored, &mut random);
-    go_on(&past, &mut disk, log, seed);
+    corrupt_again(&history, disk.clone(), stored, &mut random);
+    corrupt_temporarily(&history, disk.clone(), stored, &mut random);
+    catch_up(&history, &mut disk, log, seed);
     Some(outcome)
 }
 
@@ -195,67 +202,67 @@ fn add_draft(disk: &mut Disk, newest: &str, layout: Layout) {
     disk.run_all(&[FileOp::Create { name, size, filled: true }, FileOp::SyncDir]);
 }
 
-fn is_damaged(disk: &Disk, layout: Layout) -> bool {
+fn is_corrupted(disk: &Disk, layout: Layout) -> bool {
     matches!(recover(disk, layout), Err(Damage::Broken { .. } | Damage::Missing { .. }))
 }
 
 /// Corrupts the WAL again before the lost entries are replicated. The first loss must still be
 /// remembered.
-fn damage_again(past: &Past, mut disk: Disk, stored: LogId, random: &mut Random) {
-    damage(&mut disk, random);
-    if !is_damaged(&disk, past.layout) {
+fn corrupt_again(history: &History, mut disk: Disk, stored: LogId, random: &mut Random) {
+    corrupt(&mut disk, random);
+    if !is_corrupted(&disk, history.layout) {
         return;
     }
-    let Some(log) = repair(past, &mut disk, stored, random) else { return };
-    assert_knows_all(past, &log);
+    let Some(log) = repair(history, &mut disk, stored, random) else { return };
+    assert_no_silent_loss(history, &log);
 }
 
 /// Asserts that the acknowledged entries are either in the log or recorded as lost.
-fn assert_knows_all(past: &Past, log: &Recovered) {
+fn assert_no_silent_loss(history: &History, log: &Recovered) {
     let last = log.entries.last().map_or(log.base, |entry| entry.id());
-    let knows = log.promised.unwrap_or(last);
-    assert!(knows.is_as_recent_as(past.model().last()), "{knows} is all that it knows of");
+    let known = log.promised.unwrap_or(last);
+    assert!(known.is_as_recent_as(history.model().last()), "{known} is all that it knows of");
 }
 
 /// Makes a corrupted file readable again in the middle of a second repair. The earlier loss must
 /// still be remembered, even after the WAL moves on to new segments.
-fn damage_for_a_while(past: &Past, mut disk: Disk, stored: LogId, random: &mut Random) {
-    let whole = disk.clone();
-    let name = damage(&mut disk, random);
-    let Err(damage) = recover(&disk, past.layout) else { return };
-    let Ok(mending) = mend(&disk, past.layout, stored, &damage) else { return };
-    let done = usize::try_from(random.below(mending.plan.len() as u64)).unwrap();
-    disk.run_all(&mending.plan[..done]);
+fn corrupt_temporarily(history: &History, mut disk: Disk, stored: LogId, random: &mut Random) {
+    let intact = disk.clone();
+    let name = corrupt(&mut disk, random);
+    let Err(error) = recover(&disk, history.layout) else { return };
+    let Ok(planned) = plan_repair(&disk, history.layout, stored, &error) else { return };
+    let done = usize::try_from(random.below(planned.plan.len() as u64)).unwrap();
+    disk.run_all(&planned.plan[..done]);
     if !disk.names().contains(&name) {
         return;
     }
     narrate!("{name} becomes readable again");
-    disk.replace(&name, whole.bytes(&name).to_vec());
-    let Ok(Found::Log(log)) = recover(&disk, past.layout) else { return };
+    disk.replace(&name, intact.bytes(&name).to_vec());
+    let Ok(Found::Log(log)) = recover(&disk, history.layout) else { return };
     disk.run_all(&log.repairs);
-    assert_knows_all(past, &log);
-    vote_often(past, &mut disk, log, 0);
+    assert_no_silent_loss(history, &log);
+    vote_often(history, &mut disk, log, 0);
 }
 
 /// Writes new terms until the first segment is full, and is removed if it has no entries. The
 /// record of lost entries must survive.
-fn vote_often(past: &Past, disk: &mut Disk, mut log: Recovered, seed: u64) -> Recovered {
+fn vote_often(history: &History, disk: &mut Disk, mut log: Recovered, seed: u64) -> Recovered {
     let (promised, term) = (log.promised, log.hard.term.0);
-    for number in 1..=past.layout.segment_size / SECTOR as u64 {
+    for number in 1..=history.layout.segment_size / SECTOR as u64 {
         run(disk, &mut log.wal, &[write(number, hard(term + number, None), vec![])]);
     }
-    let log = reopen(disk, past.layout);
+    let log = reopen(disk, history.layout);
     expect_eq!(log.promised, promised, "seed {seed}");
     log
 }
 
 /// Appends a new leader's entry, after which no trace of the corruption may remain.
-fn go_on(past: &Past, disk: &mut Disk, mut log: Recovered, seed: u64) {
+fn catch_up(history: &History, disk: &mut Disk, mut log: Recovered, seed: u64) {
     let last = log.entries.last().map_or(log.base, |entry| entry.id());
     let term = log.hard.term.next();
     let next = entry(last.index.0 + 1, term.0, b"a leader's first entry");
     run(disk, &mut log.wal, &[write(1, HardState { term, vote: None }, vec![next.clone()])]);
-    let log = reopen(disk, past.layout);
+    let log = reopen(disk, history.layout);
     expect_eq!((log.promised, log.entries.last()), (None, Some(&next)), "seed {seed}");
     assert!(!disk.names().iter().any(|name| name.contains("promised")), "{:?}", disk.names());
     let bytes: usize = disk.names().iter().map(|name| disk.bytes(name).len()).sum();

@@ -14,20 +14,21 @@ use quorate_core::api::mvccpb::event::EventType;
 use quorate_core::store::{Kind, Written};
 use quorate_core::watch::Message;
 
+pub use crate::compat::watch_checker::*;
 use crate::watch::harness::SETTINGS;
 use crate::watch::ledger::Ledger;
 
 /// The checker for one stream.
 #[derive(Default)]
-pub struct Judge {
+pub struct Checker {
     /// The create requests awaiting a response, each with the revision at which it was sent.
-    asked: VecDeque<(WatchCreateRequest, i64)>,
+    pending: VecDeque<(WatchCreateRequest, i64)>,
     pub watchers: BTreeMap<i64, Watcher>,
     /// The canceled watchers, with their final responses.
     pub gone: Vec<(i64, WatchResponse)>,
     /// The IDs that the server must not assign, because it has assigned them before or canceled
     /// their watchers (WA-3).
-    spent: BTreeSet<i64>,
+    used_ids: BTreeSet<i64>,
     pub counts: Counts,
 }
 
@@ -53,12 +54,12 @@ pub struct Watcher {
     /// The latest progress revision. All later events must be above it.
     bookmark: i64,
     /// Whether more fragments of a message are outstanding.
-    cut: bool,
+    awaits_fragment: bool,
 }
 
-impl Judge {
-    pub fn asked(&mut self, request: WatchCreateRequest, now: i64) {
-        self.asked.push_back((request, now));
+impl Checker {
+    pub fn on_create_request(&mut self, request: WatchCreateRequest, now: i64) {
+        self.pending.push_back((request, now));
     }
 
     /// Checks a message's header at the time that it is sent.
@@ -84,7 +85,7 @@ impl Judge {
     }
 
     fn created(&mut self, response: &WatchResponse) {
-        let (request, now) = self.asked.pop_front().expect("created: nobody asked");
+        let (request, now) = self.pending.pop_front().expect("created: nobody asked");
         if response.canceled {
             expect_eq!(response.watch_id, -1, "created: a refused watcher has no id");
             assert!(!response.cancel_reason.is_empty(), "created: refused without a reason");
@@ -94,28 +95,35 @@ impl Judge {
         expect_eq!(header, now, "created: not at the revision of that moment");
         let id = response.watch_id;
         match request.watch_id {
-            0 => assert!(self.spent.insert(id), "created: the id {id} is chosen again"),
+            0 => assert!(self.used_ids.insert(id), "created: the id {id} is chosen again"),
             requested => expect_eq!(id, requested, "created: not with the requested id"),
         }
         let start = if request.start_revision == 0 { header + 1 } else { request.start_revision };
-        let watcher = Watcher { request, start, last: (0, 0), read: 0, bookmark: 0, cut: false };
+        let watcher =
+            Watcher { request, start, last: (0, 0), read: 0, bookmark: 0, awaits_fragment: false };
         let before = self.watchers.insert(id, watcher);
         assert!(before.is_none(), "created: two watchers have the id {id}");
     }
 
     fn canceled(&mut self, response: WatchResponse, ledger: &Ledger) {
         let watcher = self.watchers.remove(&response.watch_id).expect("cancel: unknown watcher");
-        assert!(!watcher.cut, "fragment: the rest of a message is missing");
-        let mark = response.compact_revision;
-        if mark > 0 {
+        assert!(!watcher.awaits_fragment, "fragment: the rest of a message is missing");
+        let compact_revision = response.compact_revision;
+        if compact_revision > 0 {
             self.counts.compacted += 1;
-            self.spent.insert(response.watch_id);
-            assert!(mark <= ledger.mark, "compaction: {mark} is not compacted");
+            self.used_ids.insert(response.watch_id);
+            assert!(
+                compact_revision <= ledger.mark,
+                "compaction: {compact_revision} is not compacted"
+            );
             let next = watcher.expected(ledger).nth(watcher.read);
             let next = next.map_or(ledger.current() + 1, |(_, change)| change.at.main);
-            assert!(watcher.start < mark, "compaction: it starts at the mark or behind");
             assert!(
-                next < mark || watcher.bookmark < mark,
+                watcher.start < compact_revision,
+                "compaction: it starts at the mark or behind"
+            );
+            assert!(
+                next < compact_revision || watcher.bookmark < compact_revision,
                 "compaction: it has seen what is compacted",
             );
             expect_eq!(response.header.unwrap().revision, 0, "compaction: header");
@@ -134,7 +142,7 @@ impl Judge {
             if !all && *id != response.watch_id {
                 continue;
             }
-            assert!(!watcher.cut, "fragment: the rest of a message is missing");
+            assert!(!watcher.awaits_fragment, "fragment: the rest of a message is missing");
             assert!(watcher.start <= revision + 1, "bookmarkable: before it has begun");
             let due = watcher.expected(ledger).filter(|(_, change)| change.at.main <= revision);
             expect_eq!(watcher.read, due.count(), "bookmarkable: {revision} without its events");
@@ -155,16 +163,16 @@ impl Judge {
         self.counts.events += response.events.len();
         self.counts.fragments += usize::from(response.fragment);
         self.counts.previous += response.events.iter().filter(|e| e.prev_kv.is_some()).count();
-        watcher.check_border(response, message, ledger);
+        watcher.check_boundary(response, message, ledger);
     }
 
     /// Asserts that every response and event has been delivered.
-    pub fn has_all(&self, ledger: &Ledger) {
-        assert!(self.asked.is_empty(), "created: {} have no answer", self.asked.len());
+    pub fn assert_complete(&self, ledger: &Ledger) {
+        assert!(self.pending.is_empty(), "created: {} have no answer", self.pending.len());
         for (id, watcher) in &self.watchers {
             let due = watcher.expected(ledger).count();
             expect_eq!(watcher.read, due, "reliable: watch {id} misses events");
-            assert!(!watcher.cut, "fragment: the rest of a message is missing");
+            assert!(!watcher.awaits_fragment, "fragment: the rest of a message is missing");
         }
     }
 }
@@ -193,17 +201,17 @@ impl Watcher {
         assert!(main <= header, "header: {main} is above {header}");
         let expected = self.expected(ledger).nth(self.read);
         let (sub, change) = expected.expect("unique: more events than there are");
-        let place = ledger
+        let position = ledger
             .between(main, main)
             .position(|change| change.record.key() == kv.key)
             .expect("filter: an event that never was");
-        assert!(self.read == 0 || (main, place) > self.last, "unique, ordered: {main} again");
-        let (due, is) = ((change.at.main, sub), (main, place));
-        assert!(due >= is, "reliable: {is:?} comes, {due:?} is missing");
-        assert!(due <= is, "filter: {is:?} comes, {due:?} was wanted");
-        check_pair(event, change);
+        assert!(self.read == 0 || (main, position) > self.last, "unique, ordered: {main} again");
+        let (due, actual) = ((change.at.main, sub), (main, position));
+        assert!(due >= actual, "reliable: {actual:?} comes, {due:?} is missing");
+        assert!(due <= actual, "filter: {actual:?} comes, {due:?} was wanted");
+        check_kv(event, change);
         self.check_previous(event, ledger);
-        self.last = is;
+        self.last = actual;
         self.read += 1;
     }
 
@@ -219,7 +227,7 @@ impl Watcher {
     }
 
     /// Checks that a message ends at a revision boundary, unless it is a fragment.
-    fn check_border(&mut self, response: &WatchResponse, message: &Message, ledger: &Ledger) {
+    fn check_boundary(&mut self, response: &WatchResponse, message: &Message, ledger: &Ledger) {
         let next = self.expected(ledger).nth(self.read).map(|(_, change)| change.at.main);
         if !response.fragment {
             assert!(next != Some(self.last.0), "atomic: revision {} is split", self.last.0);
@@ -229,11 +237,11 @@ impl Watcher {
             let len = message.encoded_len();
             assert!(len < SETTINGS.fragment, "fragment: a part of {len} bytes");
         }
-        self.cut = response.fragment;
+        self.awaits_fragment = response.fragment;
     }
 }
 
-fn check_pair(event: &Event, change: &Written) {
+fn check_kv(event: &Event, change: &Written) {
     let kv = event.kv.as_ref().unwrap();
     match event.r#type() {
         EventType::Put => {

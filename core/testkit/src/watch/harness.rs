@@ -12,11 +12,11 @@ use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::store::Written;
 use quorate_core::types::{ClusterId, NodeId, Term, Ticks};
 use quorate_core::watch::{
-    Dispatch, Ending, Hub, Message, Settings, StreamId, WatchId, WatchInput, Watching,
+    CloseReason, Dispatch, Hub, Message, Settings, StreamId, WatchActor, WatchId, WatchInput,
 };
 
 use crate::narration::brief;
-use crate::watch::checker::Judge;
+use crate::watch::checker::Checker;
 use crate::watch::ledger::{Ledger, Op};
 
 /// Limits small enough that tests reach all of them.
@@ -39,7 +39,7 @@ pub const SETTINGS: Settings = Settings {
 
 pub struct Rig {
     pub ledger: Ledger,
-    pub watching: Watching,
+    pub watching: WatchActor,
     /// Changes that the hub has not received yet.
     unpublished: Vec<Written>,
     pub streams: BTreeMap<StreamId, Stream>,
@@ -55,15 +55,15 @@ pub struct Stream {
     /// The unread messages.
     pub waiting: VecDeque<Message>,
     /// Checks the messages as they are read.
-    pub judge: Judge,
-    pub ended: Option<Ending>,
+    pub judge: Checker,
+    pub ended: Option<CloseReason>,
 }
 
 impl Rig {
     pub fn new(settings: Settings) -> Self {
         let mut rig = Self {
             ledger: Ledger::default(),
-            watching: Watching::new(Hub::new(settings, 1, 0)),
+            watching: WatchActor::new(Hub::new(settings, 1, 0)),
             unpublished: Vec::new(),
             streams: BTreeMap::new(),
             more: false,
@@ -89,9 +89,9 @@ impl Rig {
             stream.judge.note_sent(&message, &self.ledger);
             stream.waiting.push_back(message);
         }
-        for (id, why) in endings {
-            narrate!("  -> {id} closes: {why:?}");
-            self.streams.get_mut(&id).unwrap().ended = Some(why);
+        for (id, reason) in endings {
+            narrate!("  -> {id} closes: {reason:?}");
+            self.streams.get_mut(&id).unwrap().ended = Some(reason);
         }
     }
 
@@ -112,7 +112,7 @@ impl Rig {
     pub fn create(&mut self, stream: u64, request: WatchCreateRequest) {
         let now = self.ledger.current();
         let open = self.streams.get_mut(&StreamId(stream)).unwrap();
-        open.judge.asked(request.clone(), now);
+        open.judge.on_create_request(request.clone(), now);
         self.input(WatchInput::Create(StreamId(stream), request));
     }
 
@@ -169,13 +169,13 @@ impl Rig {
 
     /// Reads a stream until the hub has caught up, and returns the messages as text.
     pub fn read_all(&mut self, stream: u64) -> Vec<String> {
-        let mut told = Vec::new();
+        let mut lines = Vec::new();
         loop {
             while let Some(message) = self.read(stream) {
-                told.push(message.to_string());
+                lines.push(message.to_string());
             }
             if !self.more && self.streams[&StreamId(stream)].waiting.is_empty() {
-                return told;
+                return lines;
             }
             self.catch_up();
         }
@@ -192,7 +192,7 @@ impl Rig {
         expect_eq!(self.watching.hub().counts().slow, 0, "a watcher is still lagging");
         // The hub may have closed streams that sent requests without reading.
         for stream in self.streams.values().filter(|stream| stream.ended.is_none()) {
-            stream.judge.has_all(&self.ledger);
+            stream.judge.assert_complete(&self.ledger);
         }
     }
 }

@@ -45,12 +45,12 @@ fn open(rig: &mut Rig, stream: StreamId, random: &mut Random) {
 }
 
 fn sleep(rig: &mut Rig) {
-    let rest = rig.watching.hub().rest();
+    let rest = rig.watching.hub().next_timeout();
     narrate!("the hub's next deadline: {rest:?}");
     if let Some(idle) = rest.map_or(Some(10_000), |Ticks(rest)| rest.checked_sub(1)) {
         rig.input(WatchInput::Tick(Ticks(idle)));
-        let is_told = |stream: &Stream| stream.ended.is_some() || !stream.waiting.is_empty();
-        assert!(!rig.streams.values().any(is_told), "something falls due within {rest:?}");
+        let has_output = |stream: &Stream| stream.ended.is_some() || !stream.waiting.is_empty();
+        assert!(!rig.streams.values().any(has_output), "something falls due within {rest:?}");
     }
     rig.input(WatchInput::Tick(Ticks(1)));
 }

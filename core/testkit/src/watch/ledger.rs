@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message;
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::store::{Detail, Kind, Record, Revision, Store, Written};
-use quorate_core::watch::{Audience, Fetch, Past, StoreAccess, WatchInput};
+use quorate_core::watch::{Audience, Fetch, HistoryChunk, StoreAccess, WatchInput};
 
 /// What one transaction does to a key.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ pub struct Ledger {
     pub given: Cell<usize>,
     /// Whether a read may stop short of its budget, as it does with large values.
     pub has_short_pieces: bool,
-    pairs: BTreeMap<&'static str, KeyValue>,
+    kvs: BTreeMap<&'static str, KeyValue>,
 }
 
 impl Ledger {
@@ -47,11 +47,11 @@ impl Ledger {
             if !touched.insert(*key) {
                 continue; // A transaction changes a key once.
             }
-            let before = self.pairs.get(key).cloned();
+            let before = self.kvs.get(key).cloned();
             let previous = before.as_ref().map(record);
             let record = match op {
                 Op::Put(key, value) => self.put(key, value, main, before),
-                Op::Delete(key) if self.pairs.remove(key).is_some() => {
+                Op::Delete(key) if self.kvs.remove(key).is_some() => {
                     record(&KeyValue { key: bytes(key), ..Default::default() })
                 }
                 Op::Delete(_) => continue,
@@ -71,7 +71,7 @@ impl Ledger {
     ) -> Record {
         let (created, version) =
             before.map_or((main, 0), |before| (before.create_revision, before.version));
-        let pair = KeyValue {
+        let kv = KeyValue {
             key: bytes(key),
             create_revision: created,
             mod_revision: main,
@@ -79,8 +79,8 @@ impl Ledger {
             value: value.as_bytes().to_vec().into(),
             lease: 0,
         };
-        let record = record(&pair);
-        self.pairs.insert(key, pair);
+        let record = record(&kv);
+        self.kvs.insert(key, kv);
         record
     }
 
@@ -116,7 +116,7 @@ impl StoreAccess for Ledger {
         let (mut changes, mut last) = (Vec::new(), from);
         for (visited, change) in self.between(from, to).enumerate() {
             if visited >= budget && last != change.at.main {
-                return WatchInput::History(Past { from, changes, to: last });
+                return WatchInput::History(HistoryChunk { from, changes, to: last });
             }
             last = change.at.main;
             let Some(detail) = audience.needs(change.record.key()) else { continue };
@@ -127,7 +127,7 @@ impl StoreAccess for Ledger {
             self.given.update(|given| given + 1);
             changes.push(change);
         }
-        WatchInput::History(Past { from, changes, to })
+        WatchInput::History(HistoryChunk { from, changes, to })
     }
 }
 
@@ -135,6 +135,6 @@ fn bytes(key: &str) -> bytes::Bytes {
     key.as_bytes().to_vec().into()
 }
 
-fn record(pair: &KeyValue) -> Record {
-    Record::parse(&pair.encode_to_vec()).expect("an encoded pair is a record")
+fn record(kv: &KeyValue) -> Record {
+    Record::parse(&kv.encode_to_vec()).expect("an encoded pair is a record")
 }

@@ -14,7 +14,7 @@ const KEYS: [&str; 8] = ["a", "b", "ba", "bb", "c", "d", "da", "z"];
 const ENDS: [&str; 6] = ["", "\0", "b", "c", "e", "a"];
 const STREAMS: u64 = 3;
 
-struct Play {
+struct World {
     rig: Rig,
     random: Random,
     created: u64,
@@ -30,17 +30,17 @@ pub fn play(seed: u64) -> Counts {
         least_queue,
         ..SETTINGS
     };
-    let mut play = Play { rig: Rig::new(settings), random, created: 0 };
-    play.rig.ledger.has_short_pieces = play.random.below(2) == 0;
-    (0..STREAMS).for_each(|stream| play.rig.open(stream));
+    let mut world = World { rig: Rig::new(settings), random, created: 0 };
+    world.rig.ledger.has_short_pieces = world.random.below(2) == 0;
+    (0..STREAMS).for_each(|stream| world.rig.open(stream));
     for _ in 0..300 {
-        play.act();
-        let fullest = play.rig.fullest;
+        world.act();
+        let fullest = world.rig.fullest;
         assert!(fullest < SETTINGS.queue + 2000, "memory: {fullest} bytes wait in a stream");
     }
-    play.rig.settle();
+    world.rig.settle();
     let mut counts = Counts::default();
-    for stream in play.rig.streams.values() {
+    for stream in world.rig.streams.values() {
         let more = stream.judge.counts;
         counts.events += more.events;
         counts.progress += more.progress;
@@ -53,7 +53,7 @@ pub fn play(seed: u64) -> Counts {
     counts
 }
 
-impl Play {
+impl World {
     fn act(&mut self) {
         let stream = self.random.below(STREAMS);
         match self.random.below(40) {
@@ -78,14 +78,14 @@ impl Play {
                 self.rig.cancel(stream, id);
             }
             38 if self.random.below(3) == 0 => self.rig.install(),
-            38 => self.crowd(),
+            38 => self.toggle_idle_streams(),
             _ => self.reopen(stream),
         }
     }
 
     fn transact(&mut self) {
-        let many = [1, 1, 1, 3, 12][usize::try_from(self.random.below(5)).unwrap()];
-        let ops: Vec<Op> = (0..many).map(|_| self.op()).collect();
+        let count = [1, 1, 1, 3, 12][usize::try_from(self.random.below(5)).unwrap()];
+        let ops: Vec<Op> = (0..count).map(|_| self.op()).collect();
         self.rig.transact(&ops);
     }
 
@@ -101,11 +101,11 @@ impl Play {
     fn create(&mut self, stream: u64) {
         self.created += 1;
         let now = self.rig.ledger.current();
-        let about =
+        let near_now =
             |random: &mut Random| (now - 20 + i64::try_from(random.below(28)).unwrap()).max(0);
         let start_revision = match self.random.below(6) {
             0 | 1 => 0,
-            2..5 => about(&mut self.random),
+            2..5 => near_now(&mut self.random),
             _ if self.random.below(9) == 0 => -1,
             _ => 1,
         };
@@ -124,14 +124,14 @@ impl Play {
     }
 
     fn compact(&mut self) {
-        let (mark, current) = (self.rig.ledger.mark, self.rig.ledger.current());
+        let (compacted, current) = (self.rig.ledger.mark, self.rig.ledger.current());
         let back = i64::try_from(self.random.below(10)).unwrap();
-        self.rig.ledger.mark = mark.max(current - back);
+        self.rig.ledger.mark = compacted.max(current - back);
         narrate!("compact at revision {}", self.rig.ledger.mark);
     }
 
     /// Opens or closes idle streams, which changes the queue capacity left for the others.
-    fn crowd(&mut self) {
+    fn toggle_idle_streams(&mut self) {
         for stream in STREAMS..STREAMS + 8 {
             match self.rig.streams.remove(&StreamId(stream)) {
                 Some(_) => self.rig.input(WatchInput::Close(StreamId(stream))),

@@ -14,10 +14,11 @@ use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Login, Subject};
 use quorate_core::random::Random;
-use quorate_core::watch::{Hub, Settings, StreamId, WatchInput, Watching};
+use quorate_core::watch::{Hub, Settings, StreamId, WatchActor, WatchInput};
 
 use crate::store::auth::{
-    add_role, add_user, allow, certificate, checked, disable, enable, forbid, give, take,
+    add_role, add_user, certificate, disable, enable, grant_permission, grant_role,
+    revoke_permission, revoke_role, with_auth_enabled,
 };
 use crate::store::harness::{Node, pick, put};
 use crate::watch::harness::SETTINGS;
@@ -29,8 +30,8 @@ const KEYS: [&str; 2] = ["a", "b"];
 type Pairs = BTreeSet<(&'static str, &'static str)>;
 
 /// The reference model of read permissions.
-struct Rights {
-    are_checked: bool,
+struct Permissions {
+    auth_enabled: bool,
     roles_of_users: Pairs,
     keys_of_roles: Pairs,
 }
@@ -46,45 +47,47 @@ struct Watcher {
     /// permission.
     puts: usize,
     readable: usize,
-    has_lacked_right: bool,
-    heard: usize,
-    has_ended: bool,
+    has_lacked_permission: bool,
+    received: usize,
+    is_canceled: bool,
 }
 
 struct World {
     random: Random,
     node: Node,
-    rights: Rights,
-    hub: Watching,
+    permissions: Permissions,
+    hub: WatchActor,
     inbox: VecDeque<WatchInput>,
     watchers: Vec<Watcher>,
 }
 
-impl Rights {
+impl Permissions {
     fn permit(&self, watcher: &Watcher) -> bool {
-        let gives = |role| {
+        let grants = |role| {
             self.roles_of_users.contains(&(watcher.user, role))
                 && self.keys_of_roles.contains(&(role, watcher.key))
         };
-        !self.are_checked || ROLES.into_iter().any(gives)
+        !self.auth_enabled || ROLES.into_iter().any(grants)
     }
 
     /// Toggles a role, a permission or auth itself. Returns the equivalent command.
     fn change(&mut self, random: &mut Random) -> Action {
         let [user, role, key] = [USERS, ROLES, KEYS].map(|names| *pick(random, &names));
-        let turn = |pairs: &mut Pairs, pair| !pairs.remove(&pair) && pairs.insert(pair);
+        let toggle = |pairs: &mut Pairs, pair| !pairs.remove(&pair) && pairs.insert(pair);
         let (is_on, on, off) = match random.below(9) {
-            0..4 => {
-                (turn(&mut self.roles_of_users, (user, role)), give(user, role), take(user, role))
-            }
+            0..4 => (
+                toggle(&mut self.roles_of_users, (user, role)),
+                grant_role(user, role),
+                revoke_role(user, role),
+            ),
             4..8 => (
-                turn(&mut self.keys_of_roles, (role, key)),
-                allow(role, 0, key, ""),
-                forbid(role, key, ""),
+                toggle(&mut self.keys_of_roles, (role, key)),
+                grant_permission(role, 0, key, ""),
+                revoke_permission(role, key, ""),
             ),
             _ => {
-                self.are_checked ^= true;
-                (self.are_checked, enable(), disable())
+                self.auth_enabled ^= true;
+                (self.auth_enabled, enable(), disable())
             }
         };
         if is_on { on } else { off }
@@ -93,14 +96,14 @@ impl Rights {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let node = checked();
+        let node = with_auth_enabled();
         let (roles_of_users, keys_of_roles) = (Pairs::from([("ann", "dev")]), Pairs::new());
         let settings = Settings { queue: 1 << 20, ..SETTINGS };
         let mut world = Self {
             random: Random::new(seed),
-            hub: Watching::new(Hub::new(settings, node.store.revision(), 0)),
+            hub: WatchActor::new(Hub::new(settings, node.store.revision(), 0)),
             node,
-            rights: Rights { are_checked: true, roles_of_users, keys_of_roles },
+            permissions: Permissions { auth_enabled: true, roles_of_users, keys_of_roles },
             inbox: VecDeque::new(),
             watchers: Vec::new(),
         };
@@ -122,22 +125,22 @@ impl World {
     fn put(&mut self) {
         let key = *pick(&mut self.random, &KEYS);
         self.apply(Action::Put(put(key, "")));
-        let hears = |it: &&mut Watcher| it.has_begun && it.key == key;
-        self.watchers.iter_mut().filter(hears).for_each(|watcher| watcher.puts += 1);
-        self.note_rights();
+        let watches_key = |it: &&mut Watcher| it.has_begun && it.key == key;
+        self.watchers.iter_mut().filter(watches_key).for_each(|watcher| watcher.puts += 1);
+        self.update_watchers();
     }
 
-    fn change_rights(&mut self) {
-        let change = self.rights.change(&mut self.random);
+    fn change_permissions(&mut self) {
+        let change = self.permissions.change(&mut self.random);
         self.apply(change);
-        self.note_rights();
+        self.update_watchers();
     }
 
-    fn note_rights(&mut self) {
+    fn update_watchers(&mut self) {
         for watcher in self.watchers.iter_mut().filter(|it| it.has_begun) {
-            match self.rights.permit(watcher) {
+            match self.permissions.permit(watcher) {
                 true => watcher.readable = watcher.puts,
-                false => watcher.has_lacked_right = true,
+                false => watcher.has_lacked_permission = true,
             }
         }
     }
@@ -154,23 +157,23 @@ impl World {
     }
 
     /// Passes a limited number of queued inputs to the hub.
-    fn drain(&mut self, most: usize) {
-        let mut inputs: VecDeque<_> = self.inbox.drain(..most.min(self.inbox.len())).collect();
+    fn drain(&mut self, limit: usize) {
+        let mut inputs: VecDeque<_> = self.inbox.drain(..limit.min(self.inbox.len())).collect();
         for input in &inputs {
             narrate!("hub: {input}");
             if let WatchInput::Create(stream, _) = input {
                 self.watchers[stream.0 as usize].has_begun = true;
             }
         }
-        self.note_rights();
+        self.update_watchers();
         for (stream, message) in self.hub.drain(&mut inputs, &self.node.store).messages {
             narrate!("  -> {stream}: {message}");
             let watcher = &mut self.watchers[stream.0 as usize];
-            watcher.heard += message.segments().len();
-            watcher.has_ended |= message.head().canceled;
-            assert!(watcher.heard <= watcher.readable, "unauthorized events: {watcher:?}");
+            watcher.received += message.segments().len();
+            watcher.is_canceled |= message.head().canceled;
+            assert!(watcher.received <= watcher.readable, "unauthorized events: {watcher:?}");
             assert!(
-                watcher.has_lacked_right || !watcher.has_ended,
+                watcher.has_lacked_permission || !watcher.is_canceled,
                 "wrongly canceled: {watcher:?}"
             );
         }
@@ -183,17 +186,20 @@ pub fn world(seed: u64) -> usize {
     for _ in 0..60 {
         match world.random.below(10) {
             0..2 => world.put(),
-            2..6 => world.change_rights(),
+            2..6 => world.change_permissions(),
             6..8 => world.watch(),
             _ => {
-                let most = world.random.below(12) as usize;
-                world.drain(most);
+                let limit = world.random.below(12) as usize;
+                world.drain(limit);
             }
         }
     }
     world.drain(usize::MAX);
-    for watcher in world.watchers.iter().filter(|it| !it.has_ended) {
-        assert!(world.rights.permit(watcher) && watcher.heard == watcher.puts, "{watcher:?}");
+    for watcher in world.watchers.iter().filter(|it| !it.is_canceled) {
+        assert!(
+            world.permissions.permit(watcher) && watcher.received == watcher.puts,
+            "{watcher:?}"
+        );
     }
-    world.watchers.iter().filter(|it| it.heard > 0 && it.has_ended).count()
+    world.watchers.iter().filter(|it| it.received > 0 && it.is_canceled).count()
 }

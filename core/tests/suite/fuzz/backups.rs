@@ -4,13 +4,13 @@ use bytes::Bytes;
 use quorate_core::store::{BackupStep, Database, Restoration, Store, Summary};
 use quorate_reached::fuzz::Fuzz;
 
-use super::rows::{stores, use_it};
+use super::rows::{exercise, stores};
 
 const PAGE: usize = 4096;
 /// The metadata in each of the first two pages. Its checksum follows.
 const META: std::ops::Range<usize> = 16..72;
 
-fn written(store: &Store) -> Vec<u8> {
+fn backup_of(store: &Store) -> Vec<u8> {
     let (mut backup, mut file) = (store.back_up(), Vec::new());
     loop {
         match backup.step(store, usize::MAX) {
@@ -51,7 +51,7 @@ fn unpacked(mut input: &[u8]) -> Vec<u8> {
 
 #[test]
 fn fuzz_backups() {
-    let files: Vec<Vec<u8>> = stores().iter().map(|node| written(&node.store)).collect();
+    let files: Vec<Vec<u8>> = stores().iter().map(|node| backup_of(&node.store)).collect();
     assert!(files.iter().all(|file| unpacked(&packed(file)) == *file));
     let seeds = files.iter().map(|file| packed(file));
     // Two input bytes can expand to a whole page.
@@ -67,7 +67,7 @@ fn fuzz_backups() {
             if let (Ok(summary), None) = (&summary, bump) {
                 assert_eq!(summary.keys, store.keys());
             }
-            use_it(store);
+            exercise(store);
         }
     });
 }

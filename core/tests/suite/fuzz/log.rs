@@ -1,10 +1,10 @@
 //! Fuzzes WAL recovery and repair.
 
 use quorate_core::types::{HardState, Index, LogId};
-use quorate_core::wal::{Damage, Found, Layout, Recovered, SECTOR, mend, owner, recover};
+use quorate_core::wal::{Damage, Found, Layout, Recovered, SECTOR, owner, plan_repair, recover};
 use quorate_reached::fuzz::Fuzz;
 use quorate_testkit::wal::disk::Disk;
-use quorate_testkit::wal::model::{Model, Wildness, entry, grown, reopen, run, write};
+use quorate_testkit::wal::model::{EntrySizes, Model, entry, grown, reopen, run, write};
 
 use crate::wal::forge::forge;
 
@@ -14,7 +14,7 @@ const PROMISED: &str = "promised.wal";
 
 /// Splits an input into WAL segments. A trailing sector may be `promised.wal`, the record of lost
 /// entries.
-fn files(input: &[u8], are_forged: bool) -> Disk {
+fn files(input: &[u8], fix_checksums: bool) -> Disk {
     let mut disk = Disk::default();
     for (at, bytes) in input.chunks(SEGMENT).enumerate() {
         let mut bytes = bytes.to_vec();
@@ -22,10 +22,10 @@ fn files(input: &[u8], are_forged: bool) -> Disk {
             SECTOR if bytes.starts_with(b"promised") => PROMISED.to_owned(),
             _ => format!("{:016x}.wal", at + 1),
         };
-        if are_forged && name == PROMISED {
+        if fix_checksums && name == PROMISED {
             let sum = crc32c::crc32c(&bytes[..SECTOR - 4]);
             bytes[SECTOR - 4..].copy_from_slice(&sum.to_le_bytes());
-        } else if are_forged && bytes.len().is_multiple_of(SECTOR) {
+        } else if fix_checksums && bytes.len().is_multiple_of(SECTOR) {
             forge(&mut bytes);
         }
         disk.replace(&name, bytes);
@@ -37,14 +37,14 @@ fn files(input: &[u8], are_forged: bool) -> Disk {
 fn logs() -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     for seed in 0..12 {
-        let mut disk = grown(LAYOUT, seed, 14, Wildness { command: 80, zeros: 300 });
+        let mut disk = grown(LAYOUT, seed, 14, EntrySizes { command: 80, zeros: 300 });
         all.push(joined(&disk));
         let names = disk.names();
         disk.flip(&names[0], SECTOR + 40, 1);
-        if let Err(damage) = recover(&disk, LAYOUT)
-            && let Ok(mending) = mend(&disk, LAYOUT, LogId::default(), &damage)
+        if let Err(error) = recover(&disk, LAYOUT)
+            && let Ok(planned) = plan_repair(&disk, LAYOUT, LogId::default(), &error)
         {
-            disk.run_all(&mending.plan);
+            disk.run_all(&planned.plan);
             all.push(joined(&disk));
         }
     }
@@ -58,20 +58,20 @@ fn joined(disk: &Disk) -> Vec<u8> {
 #[test]
 fn fuzz_log() {
     Fuzz::new("log").seeds(logs()).words(["promised", "quorate\n"]).tried(15_000).run(|input| {
-        for are_forged in [false, true] {
-            let mut disk = files(input, are_forged);
+        for fix_checksums in [false, true] {
+            let mut disk = files(input, fix_checksums);
             let _ = owner(&disk);
             match recover(&disk, LAYOUT) {
-                Ok(Found::Log(log)) => go_on(&mut disk, &log),
+                Ok(Found::Log(log)) => check_reopen_and_append(&mut disk, &log),
                 Ok(Found::Nothing) => {}
-                Err(damage) => mend_it(&mut disk, &damage),
+                Err(error) => check_repair(&mut disk, &error),
             }
         }
     });
 }
 
 /// Checks that the recovered log is unchanged by its repairs, and accepts another entry.
-fn go_on(disk: &mut Disk, log: &Recovered) {
+fn check_reopen_and_append(disk: &mut Disk, log: &Recovered) {
     disk.run_all(&log.repairs);
     let before = Model::of(log);
     let mut again = reopen(disk, LAYOUT);
@@ -85,11 +85,11 @@ fn go_on(disk: &mut Disk, log: &Recovered) {
 }
 
 /// Checks that a corrupted WAL is either left alone or replaced by a valid one.
-fn mend_it(disk: &mut Disk, damage: &Damage) {
-    assert!(!damage.to_string().is_empty());
-    if let Ok(mending) = mend(disk, LAYOUT, LogId::default(), damage) {
-        disk.run_all(&mending.plan);
-        let mended = reopen(disk, LAYOUT);
-        assert_eq!((mended.identity, mended.promised), (mending.identity, mending.lost));
+fn check_repair(disk: &mut Disk, error: &Damage) {
+    assert!(!error.to_string().is_empty());
+    if let Ok(planned) = plan_repair(disk, LAYOUT, LogId::default(), error) {
+        disk.run_all(&planned.plan);
+        let repaired = reopen(disk, LAYOUT);
+        assert_eq!((repaired.identity, repaired.promised), (planned.identity, planned.lost));
     }
 }

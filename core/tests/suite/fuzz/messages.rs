@@ -16,14 +16,14 @@ use quorate_core::random::Random;
 use quorate_core::request::{changes_members, publishes, requester_of};
 use quorate_core::types::{NodeId, Ticks};
 use quorate_reached::fuzz::Fuzz;
-use quorate_testkit::single_member::Alone;
+use quorate_testkit::single_member::SingleMember;
 use quorate_testkit::store::generator::Draw;
 use quorate_testkit::store::harness::{configuration, publish};
 
 /// Returns the seed messages.
 fn messages() -> Vec<Vec<u8>> {
     let entry = |index| wire::LogEntry { index, term: 2, command: Bytes::from("command") };
-    let part = wire::Snapshot {
+    let chunk = wire::Snapshot {
         outgoing: 1,
         last_index: 9,
         last_term: 2,
@@ -61,8 +61,8 @@ fn messages() -> Vec<Vec<u8>> {
             index: 3,
             answers: vec![wire::LeaseAnswer { n: 1, life }],
         }),
-        Wire::Snapshot(part.clone()),
-        Wire::State(part),
+        Wire::Snapshot(chunk.clone()),
+        Wire::State(chunk),
         Wire::AskState(wire::AskState { from: 3 }),
         Wire::TimeoutNow(wire::TimeoutNow {}),
     ];
@@ -71,19 +71,19 @@ fn messages() -> Vec<Vec<u8>> {
 }
 
 /// Fixes the checksum if the input is a snapshot chunk.
-fn summed(input: &[u8]) -> Option<Vec<u8>> {
+fn with_valid_checksum(input: &[u8]) -> Option<Vec<u8>> {
     let mut envelope = wire::Envelope::decode(input).ok()?;
-    let (Wire::Snapshot(part) | Wire::State(part)) = envelope.message.as_mut()? else {
+    let (Wire::Snapshot(chunk) | Wire::State(chunk)) = envelope.message.as_mut()? else {
         return None;
     };
-    part.sum = crc32c::crc32c(&part.bytes);
+    chunk.sum = crc32c::crc32c(&chunk.bytes);
     Some(envelope.encode_to_vec())
 }
 
 #[test]
 fn fuzz_messages() {
     Fuzz::new("messages").seeds(messages()).run(|input| {
-        for bytes in [Some(input.to_vec()), summed(input)].into_iter().flatten() {
+        for bytes in [Some(input.to_vec()), with_valid_checksum(input)].into_iter().flatten() {
             match Envelope::decode(&bytes) {
                 Ok(envelope) => {
                     let mut written = Vec::new();
@@ -91,7 +91,7 @@ fn fuzz_messages() {
                     assert!(!envelope.to_string().is_empty());
                     assert_eq!(Envelope::decode(&written), Ok(envelope));
                 }
-                Err(refusal) => assert!(!refusal.to_string().is_empty()),
+                Err(error) => assert!(!error.to_string().is_empty()),
             }
         }
     });
@@ -145,7 +145,7 @@ fn fuzz_commands() {
     // The log, the store and the responses each hold their own copy of a command.
     Fuzz::new("commands").seeds(commands()).tried(8000).memory(2000).run(|input| {
         let _ = (requester_of(input), changes_members(input), publishes(input));
-        let Alone { mut member, mut store, .. } = leader();
+        let SingleMember { mut member, mut store, .. } = leader();
         let (mut rest, mut n) = (input, 0);
         while !rest.is_empty()
             && let Ok(command) = Command::decode_length_delimited(&mut rest)
@@ -166,9 +166,9 @@ fn fuzz_commands() {
     });
 }
 
-fn leader() -> Alone {
-    let mut alone = Alone::new(1);
-    alone.run([Input::Tick(Ticks(300))]);
-    assert_eq!(alone.member.view().role, RoleKind::Leader);
-    alone
+fn leader() -> SingleMember {
+    let mut node = SingleMember::new(1);
+    node.run([Input::Tick(Ticks(300))]);
+    assert_eq!(node.member.view().role, RoleKind::Leader);
+    node
 }

@@ -54,13 +54,13 @@ pub fn filled() -> Node {
 
 /// Returns three such stores: uncompacted, partly compacted, and fully compacted with auth enabled.
 pub fn stores() -> Vec<Node> {
-    let all = [(0, false), (1, false), (100, true)].map(|(swept, is_checked)| {
+    let all = [(0, false), (1, false), (100, true)].map(|(swept, enables_auth)| {
         let mut node = filled();
         if swept > 0 {
             node.compact(5).unwrap();
             node.sweep(swept);
         }
-        if is_checked {
+        if enables_auth {
             let change = Some(Change::Enable(AuthEnableRequest {}));
             node.run(Action::Auth(AuthCommand { change }));
         }
@@ -90,7 +90,7 @@ fn split(mut input: &[u8]) -> Disk {
 }
 
 /// Fixes the checksums in the position row.
-fn sum_up(disk: &mut Disk) {
+fn fix_checksums(disk: &mut Disk) {
     let others = || disk.iter().filter(|(key, _)| *key != POSITION);
     let sum = others().fold(0, |sum: u64, (key, value)| {
         let mut digest = Digest::new(0);
@@ -114,16 +114,16 @@ fn fuzz_rows() {
     let seeds = stores().into_iter().map(|node| joined(&node.disk));
     Fuzz::new("rows").seeds(seeds).memory(1000).tried(15_000).run(|input| {
         let mut disk = split(input);
-        sum_up(&mut disk);
+        fix_checksums(&mut disk);
         match load(&disk) {
-            Ok(store) => use_it(store),
-            Err(damage) => assert!(!damage.to_string().is_empty()),
+            Ok(store) => exercise(store),
+            Err(error) => assert!(!error.to_string().is_empty()),
         }
     });
 }
 
 /// Reads, snapshots and modifies a store that was loaded from fuzzed rows.
-pub fn use_it(mut store: Store) {
+pub fn exercise(mut store: Store) {
     read(&store, &all()).unwrap();
     let sent = parts(&store);
     let mut reader = Reader::new(CLUSTER, Loader::new());
@@ -156,7 +156,7 @@ fn parts(store: &Store) -> Vec<Bytes> {
 }
 
 /// Fixes a snapshot's header checksum and its chained block checksums.
-fn sum_up_parts(bytes: &mut [u8]) {
+fn fix_snapshot_checksums(bytes: &mut [u8]) {
     const HEADER: usize = 56;
     if bytes.len() < HEADER {
         return;
@@ -180,24 +180,24 @@ fn fuzz_snapshots() {
     let seeds = stores().into_iter().map(|node| parts(&node.store).concat());
     Fuzz::new("snapshots").seeds(seeds).memory(1000).run(|input| {
         let mut bytes = input.to_vec();
-        sum_up_parts(&mut bytes);
+        fix_snapshot_checksums(&mut bytes);
         for bytes in [input, &bytes] {
             let (mut reader, mut rest) = (Reader::new(CLUSTER, Loader::new()), bytes);
             while !reader.blocks().is_done() {
                 let Some(len) = reader.blocks().part_len(rest) else { return };
-                let (part, behind) = rest.split_at(len.min(rest.len()));
-                if let Err(damage) = reader.part(part) {
-                    assert!(!damage.to_string().is_empty());
+                let (part, after) = rest.split_at(len.min(rest.len()));
+                if let Err(error) = reader.part(part) {
+                    assert!(!error.to_string().is_empty());
                     return;
                 }
-                rest = behind;
+                rest = after;
             }
             let announced = bytes[24..40].as_chunks::<8>().0;
             let [index, term] = [announced[0], announced[1]].map(u64::from_be_bytes);
             let (index, term) =
                 (quorate_core::types::Index(index), quorate_core::types::Term(term));
             if let Ok(store) = reader.finish(quorate_core::types::LogId { index, term }) {
-                use_it(store);
+                exercise(store);
             }
         }
     });

@@ -1,7 +1,9 @@
 //! Fuzzes small text formats: the identity file, file names, discovery entries, versions and v2
 //! paths.
 
-use quorate_core::discovery::{Answer, Entry, Input, Output, Question, Registration};
+use quorate_core::discovery::{
+    Entry, Input, Output, Registration, RegistryRequest, RegistryResponse,
+};
 use quorate_core::snap::SnapshotFiles;
 use quorate_core::startup::{self, Incarnation, Roster};
 use quorate_core::store::v2_path;
@@ -24,7 +26,7 @@ fn written(roster: &Roster) -> Vec<u8> {
 }
 
 /// Replaces the checksum line with a valid one.
-fn summed(text: &[u8]) -> Vec<u8> {
+fn with_valid_checksum(text: &[u8]) -> Vec<u8> {
     let words = b"\nchecksum ";
     let end = text.windows(words.len()).rposition(|part| part == words).unwrap_or(text.len());
     let sum = format!("{:x}\n", crc32c::crc32c(&text[..end]));
@@ -47,7 +49,7 @@ fn fuzz_identity() {
     let words = ["\nown ", "\nearlier ", "\nmember ", " joined", " founder", "ffffffffffffffff"];
     Fuzz::new("identity").seeds(seeds).words(words).run(|text| {
         let _ = read(text);
-        if let Ok(Some(roster)) = read(&summed(text)) {
+        if let Ok(Some(roster)) = read(&with_valid_checksum(text)) {
             assert_eq!(read(&written(&roster)), Ok(Some(roster)));
         }
     });
@@ -94,14 +96,14 @@ fn fuzz_registry() {
         member.step(Input::Tick(Ticks(1)), &mut out);
         // The registry never changes, so the member may poll forever.
         for _ in 0..10 {
-            let Some(Output::Ask(number, question)) = out.pop() else { return };
-            let answer = match question {
-                Question::Size => Answer::Size(Some(size.to_owned())),
-                Question::Entries => Answer::Entries(entries.clone(), 9),
-                Question::Register(_) => Answer::Registered,
-                Question::Changes(_) => Answer::Changed,
+            let Some(Output::Ask(number, request)) = out.pop() else { return };
+            let response = match request {
+                RegistryRequest::Size => RegistryResponse::Size(Some(size.to_owned())),
+                RegistryRequest::Entries => RegistryResponse::Entries(entries.clone(), 9),
+                RegistryRequest::Register(_) => RegistryResponse::Registered,
+                RegistryRequest::Changes(_) => RegistryResponse::Changed,
             };
-            member.step(Input::Answered(number, answer), &mut out);
+            member.step(Input::Answered(number, response), &mut out);
         }
     });
 }
@@ -112,7 +114,7 @@ fn fuzz_versions() {
     Fuzz::new("versions").seeds(seeds).words(["3", ".", "-", "+"]).run(|text| {
         if let Some(release) = Release::parse(&String::from_utf8_lossy(text)) {
             assert_eq!(Release::parse(&release.to_string()), Some(release));
-            assert_eq!(Release::parse(&release.whole()), Some(release));
+            assert_eq!(Release::parse(&release.to_semver()), Some(release));
         }
     });
 }

@@ -13,33 +13,36 @@ use quorate_core::api::v3electionpb::{LeaderRequest, ProclaimRequest, ResignRequ
 use quorate_core::api::v3lockpb::{LockRequest, UnlockRequest};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Failure, Unavailable};
-use quorate_core::lock::{Next, Request, Work};
-use quorate_testkit::lock::harness::Room;
+use quorate_core::lock::{LockTask, Next, Request};
+use quorate_testkit::lock::harness::LockHarness;
 
 /// Runs all calls, and compares the transcript with `lines`.
-fn says(room: &mut Room, lines: &[&str]) {
-    assert_eq!(room.run().lines().collect::<Vec<_>>(), lines);
+fn assert_transcript(harness: &mut LockHarness, lines: &[&str]) {
+    assert_eq!(harness.run().lines().collect::<Vec<_>>(), lines);
 }
 
 /// Each waiter watches its predecessor, and reads again only when that key is deleted.
 #[test]
-fn a_lock_is_handed_on_in_the_order_of_asking() {
-    let mut room = Room::new();
-    room.lock("a", 10);
-    says(&mut room, &["a: read l/a, put l/a, read the first if it may", "a is told: l/a is yours"]);
-    room.lock("b", 11);
-    says(
-        &mut room,
+fn a_lock_is_granted_in_request_order() {
+    let mut harness = LockHarness::new();
+    harness.lock("a", 10);
+    assert_transcript(
+        &mut harness,
+        &["a: read l/a, put l/a, read the first if it may", "a is told: l/a is yours"],
+    );
+    harness.lock("b", 11);
+    assert_transcript(
+        &mut harness,
         &["b: read l/b, put l/b, read the first if it may", "b: read l/b, read the last up to 2"],
     );
-    room.lock("c", 12);
-    says(
-        &mut room,
+    harness.lock("c", 12);
+    assert_transcript(
+        &mut harness,
         &["c: read l/c, put l/c, read the first if it may", "c: read l/c, read the last up to 3"],
     );
-    room.begin("unlock", Request::Unlock(UnlockRequest { key: "l/a".into() }));
-    says(
-        &mut room,
+    harness.begin("unlock", Request::Unlock(UnlockRequest { key: "l/a".into() }));
+    assert_transcript(
+        &mut harness,
         &[
             "unlock: delete l/a",
             "unlock is told: done",
@@ -47,9 +50,9 @@ fn a_lock_is_handed_on_in_the_order_of_asking() {
             "b is told: l/b is yours",
         ],
     );
-    room.begin("unlock", Request::Unlock(UnlockRequest { key: "l/b".into() }));
-    says(
-        &mut room,
+    harness.begin("unlock", Request::Unlock(UnlockRequest { key: "l/b".into() }));
+    assert_transcript(
+        &mut harness,
         &[
             "unlock: delete l/b",
             "unlock is told: done",
@@ -61,126 +64,135 @@ fn a_lock_is_handed_on_in_the_order_of_asking() {
 
 /// Its successor then waits for its predecessor.
 #[test]
-fn who_gives_up_leaves_the_queue() {
-    let mut room = Room::new();
-    room.lock("a", 10);
-    room.lock("b", 11);
-    room.run();
-    room.lock("c", 12);
-    room.run();
-    room.calls.get_mut("b").unwrap().give_up();
-    says(&mut room, &["b: delete l/b if it may", "c: read l/c, read the last up to 3"]);
-    room.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 10 })).unwrap();
-    says(&mut room, &["c: read l/c, read the last up to 3", "c is told: l/c is yours"]);
+fn a_canceled_waiter_leaves_the_queue() {
+    let mut harness = LockHarness::new();
+    harness.lock("a", 10);
+    harness.lock("b", 11);
+    harness.run();
+    harness.lock("c", 12);
+    harness.run();
+    harness.calls.get_mut("b").unwrap().give_up();
+    assert_transcript(
+        &mut harness,
+        &["b: delete l/b if it may", "c: read l/c, read the last up to 3"],
+    );
+    harness.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 10 })).unwrap();
+    assert_transcript(
+        &mut harness,
+        &["c: read l/c, read the last up to 3", "c is told: l/c is yours"],
+    );
 }
 
 /// The delete fails without a leader. A leftover key would acquire the lock with no client to use
 /// it.
 #[test]
-fn who_gives_up_while_there_is_no_leader_asks_again() {
-    let mut room = Room::new();
-    room.lock("a", 10);
-    room.lock("b", 11);
-    room.run();
-    let b = room.calls.get_mut("b").unwrap();
+fn a_canceled_waiter_retries_its_delete_without_a_leader() {
+    let mut harness = LockHarness::new();
+    harness.lock("a", 10);
+    harness.lock("b", 11);
+    harness.run();
+    let b = harness.calls.get_mut("b").unwrap();
     b.give_up();
-    let asked = b.next();
-    for why in [
+    let pending = b.next();
+    for error in [
         Unavailable::LeaderChanged,
         Unavailable::Timeout,
         Unavailable::TimeoutLeaderLost,
         Unavailable::NeverProposed,
     ] {
-        b.answered(Err(Failure::Unavailable(why)));
-        assert_eq!(b.next(), asked, "{why}");
+        b.on_response(Err(Failure::Unavailable(error)));
+        assert_eq!(b.next(), pending, "{error}");
     }
-    says(&mut room, &["b: delete l/b if it may"]);
+    assert_transcript(&mut harness, &["b: delete l/b if it may"]);
 }
 
 /// A client that retries keeps its queue position, whichever call completes.
 #[test]
-fn a_repeated_call_takes_no_second_place() {
-    let mut room = Room::new();
-    room.lock("a", 10);
-    room.run();
-    room.lock("b", 11);
-    room.run();
-    room.lock("b again", 11);
-    says(
-        &mut room,
+fn a_retried_call_keeps_its_queue_position() {
+    let mut harness = LockHarness::new();
+    harness.lock("a", 10);
+    harness.run();
+    harness.lock("b", 11);
+    harness.run();
+    harness.lock("b again", 11);
+    assert_transcript(
+        &mut harness,
         &[
             "b again: read l/b, put l/b, read the first if it may",
             "b again: read l/b, read the last up to 2",
         ],
     );
-    room.calls.get_mut("b").unwrap().give_up();
-    says(&mut room, &["b: delete l/b if it may"]);
-    room.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 10 })).unwrap();
-    says(&mut room, &["b again: read l/b, read the last up to 2", "b again is told: l/b is yours"]);
+    harness.calls.get_mut("b").unwrap().give_up();
+    assert_transcript(&mut harness, &["b: delete l/b if it may"]);
+    harness.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 10 })).unwrap();
+    assert_transcript(
+        &mut harness,
+        &["b again: read l/b, read the last up to 2", "b again is told: l/b is yours"],
+    );
 }
 
 #[test]
-fn who_got_no_lease_has_nothing_to_revoke() {
-    let mut call = Work::new(Request::Lock(LockRequest { name: "l".into(), lease: 0 }), None);
+fn a_failed_lease_grant_needs_no_revoke() {
+    let mut call = LockTask::new(Request::Lock(LockRequest { name: "l".into(), lease: 0 }), None);
     call.admitted(Ok(()));
-    call.answered(Err(Unavailable::NoLeader.into()));
-    call.told(true);
+    call.on_response(Err(Unavailable::NoLeader.into()));
+    call.on_sent(true);
     assert_eq!(call.next(), Next::Done);
 }
 
 #[test]
-fn a_call_that_gives_up_or_is_refused_before_its_member_is_ready_does_nothing() {
+fn a_call_canceled_or_rejected_before_admission_does_nothing() {
     let lock = Request::Lock(LockRequest { name: "l".into(), lease: 10 });
     let observe = Request::Observe(LeaderRequest { name: "e".into() });
     for request in [lock, observe, Request::Unlock(UnlockRequest { key: "l/a".into() })] {
-        let [mut gone, mut refused] = [(); 2].map(|()| Work::new(request.clone(), None));
-        assert!(matches!(gone.next(), Next::Admit(_)), "{request:?}");
-        gone.give_up();
-        refused.admitted(Err(Unavailable::TooManyRequests));
-        assert!(matches!(refused.next(), Next::Tell(Err(_))), "{request:?}");
-        refused.told(true);
-        assert_eq!([gone.next(), refused.next()], [Next::Done, Next::Done]);
+        let [mut canceled, mut rejected] = [(); 2].map(|()| LockTask::new(request.clone(), None));
+        assert!(matches!(canceled.next(), Next::Admit(_)), "{request:?}");
+        canceled.give_up();
+        rejected.admitted(Err(Unavailable::TooManyRequests));
+        assert!(matches!(rejected.next(), Next::Tell(Err(_))), "{request:?}");
+        rejected.on_sent(true);
+        assert_eq!([canceled.next(), rejected.next()], [Next::Done, Next::Done]);
     }
 }
 
 /// The calls take turns, so each one finds that another has put the key since.
 #[test]
 fn calls_with_one_lease_put_their_key_twice_at_most() {
-    let mut room = Room::new();
-    room.lock("a", 10);
-    room.run();
+    let mut harness = LockHarness::new();
+    harness.lock("a", 10);
+    harness.run();
     let request = || Request::Lock(LockRequest { name: "l".into(), lease: 11 });
-    let mut calls: Vec<Work> = (0..20).map(|_| Work::new(request(), None)).collect();
-    let mut in_turns = |room: &mut Room| {
+    let mut calls: Vec<LockTask> = (0..20).map(|_| LockTask::new(request(), None)).collect();
+    let mut in_turns = |harness: &mut LockHarness| {
         for _ in 0..50 {
             for call in &mut calls {
-                room.watches.clear();
-                room.go_on("b", call);
+                harness.watches.clear();
+                harness.advance("b", call);
             }
         }
-        let count = |word| room.lines.iter().filter(|line| line.contains(word)).count();
+        let count = |word| harness.lines.iter().filter(|line| line.contains(word)).count();
         (count("put l/b"), count("is yours"))
     };
-    assert_eq!(in_turns(&mut room), (20, 0));
-    room.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 10 })).unwrap();
-    let (puts, granted) = in_turns(&mut room);
+    assert_eq!(in_turns(&mut harness), (20, 0));
+    harness.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 10 })).unwrap();
+    let (puts, granted) = in_turns(&mut harness);
     assert!(puts <= 40 && granted == 20, "{puts} puts, {granted} granted");
 }
 
 #[test]
-fn a_lease_that_ends_takes_the_place_along() {
-    let mut room = Room::new();
-    room.lock("a", 10);
-    room.lock("b", 11);
-    room.run();
-    room.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 11 })).unwrap();
-    says(
-        &mut room,
+fn a_waiter_fails_when_its_lease_is_revoked() {
+    let mut harness = LockHarness::new();
+    harness.lock("a", 10);
+    harness.lock("b", 11);
+    harness.run();
+    harness.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 11 })).unwrap();
+    assert_transcript(
+        &mut harness,
         &["b: read l/b, read the last up to 2", "b is told: mutex: session is expired"],
     );
-    room.lock("b", 11);
-    says(
-        &mut room,
+    harness.lock("b", 11);
+    assert_transcript(
+        &mut harness,
         &[
             "b: read l/b, put l/b, read the first if it may",
             "b is told: etcdserver: requested lease not found",
@@ -190,22 +202,22 @@ fn a_lease_that_ends_takes_the_place_along() {
 
 /// A retried call has overwritten the key, so the earlier call must put it again.
 #[test]
-fn a_lease_that_ends_just_before_its_turn_is_no_other_failure() {
-    let mut room = Room::new();
-    room.lock("a", 10);
-    room.run();
-    room.lock("b", 11);
-    room.run();
-    room.lock("b again", 11);
-    room.run();
-    room.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 10 })).unwrap();
-    let mut b = room.calls.remove("b").unwrap();
-    assert!(room.go_on("b", &mut b), "it sees its predecessor's deletion");
-    assert!(room.go_on("b", &mut b), "it reads the queue");
-    room.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 11 })).unwrap();
-    room.calls.insert("b", b);
-    says(
-        &mut room,
+fn a_lease_revoked_just_before_acquiring_reports_session_expired() {
+    let mut harness = LockHarness::new();
+    harness.lock("a", 10);
+    harness.run();
+    harness.lock("b", 11);
+    harness.run();
+    harness.lock("b again", 11);
+    harness.run();
+    harness.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 10 })).unwrap();
+    let mut b = harness.calls.remove("b").unwrap();
+    assert!(harness.advance("b", &mut b), "it sees its predecessor's deletion");
+    assert!(harness.advance("b", &mut b), "it reads the queue");
+    harness.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 11 })).unwrap();
+    harness.calls.insert("b", b);
+    assert_transcript(
+        &mut harness,
         &[
             "b: read l/b, read the last up to 2",
             "b: read l/b, put l/b, read the first if it may",
@@ -218,18 +230,18 @@ fn a_lease_that_ends_just_before_its_turn_is_no_other_failure() {
 
 /// The waiter also deletes its key.
 #[test]
-fn who_waits_is_told_when_his_member_stops() {
-    let mut room = Room::new();
-    room.lock("a", 10);
-    room.run();
-    room.lock("b", 11);
-    room.begin("o", Request::Observe(LeaderRequest { name: "e".into() }));
-    room.run();
-    for who in ["b", "o"] {
-        room.calls.get_mut(who).unwrap().unwatched(Unavailable::Stopped.into());
+fn waiters_fail_when_their_member_stops() {
+    let mut harness = LockHarness::new();
+    harness.lock("a", 10);
+    harness.run();
+    harness.lock("b", 11);
+    harness.begin("o", Request::Observe(LeaderRequest { name: "e".into() }));
+    harness.run();
+    for client in ["b", "o"] {
+        harness.calls.get_mut(client).unwrap().on_watch_error(Unavailable::Stopped.into());
     }
-    says(
-        &mut room,
+    assert_transcript(
+        &mut harness,
         &[
             "b is told: etcdserver: server stopped",
             "b: delete l/b if it may",
@@ -241,33 +253,36 @@ fn who_waits_is_told_when_his_member_stops() {
 /// A call without a lease grants its own, and revokes it when canceled.
 #[test]
 fn a_call_without_a_lease_makes_one() {
-    let mut room = Room::new();
-    room.lock("a", 10);
-    room.run();
-    room.lock("b", 0);
-    says(
-        &mut room,
+    let mut harness = LockHarness::new();
+    harness.lock("a", 10);
+    harness.run();
+    harness.lock("b", 0);
+    assert_transcript(
+        &mut harness,
         &[
             "b: grant a lease for 60s",
             "b: read l/63, put l/63, read the first if it may",
             "b: read l/63, read the last up to 2",
         ],
     );
-    room.calls.get_mut("b").unwrap().give_up();
-    says(&mut room, &["b: revoke 99"]);
+    harness.calls.get_mut("b").unwrap().give_up();
+    assert_transcript(&mut harness, &["b: revoke 99"]);
 }
 
 /// An observer receives each leader and each of its values, and only the leader can proclaim.
 #[test]
 fn an_election_is_observed() {
-    let mut room = Room::new();
-    room.begin("o", Request::Observe(LeaderRequest { name: "e".into() }));
-    room.begin("x", Request::Leader(LeaderRequest { name: "e".into() }));
-    says(&mut room, &["o: read the first", "x: read the first", "x is told: election: no leader"]);
-    room.campaign("a", 10, "a");
-    room.campaign("b", 11, "b");
-    says(
-        &mut room,
+    let mut harness = LockHarness::new();
+    harness.begin("o", Request::Observe(LeaderRequest { name: "e".into() }));
+    harness.begin("x", Request::Leader(LeaderRequest { name: "e".into() }));
+    assert_transcript(
+        &mut harness,
+        &["o: read the first", "x: read the first", "x is told: election: no leader"],
+    );
+    harness.campaign("a", 10, "a");
+    harness.campaign("b", 11, "b");
+    assert_transcript(
+        &mut harness,
         &[
             "a: read e/a, put e/a, read the first",
             "a is told: you lead with e/a since 2",
@@ -276,18 +291,18 @@ fn an_election_is_observed() {
             "o is told: e/a leads and says a",
         ],
     );
-    let of_a = room.leaders.get("a").cloned();
+    let leader_a = harness.leaders.get("a").cloned();
     let proclaim = |value: &'static str| {
-        Request::Proclaim(ProclaimRequest { leader: of_a.clone(), value: value.into() })
+        Request::Proclaim(ProclaimRequest { leader: leader_a.clone(), value: value.into() })
     };
-    room.begin("a", proclaim("news"));
-    says(
-        &mut room,
+    harness.begin("a", proclaim("news"));
+    assert_transcript(
+        &mut harness,
         &["a: put e/a if it may", "a is told: done", "o is told: e/a leads and says news"],
     );
-    room.begin("a", Request::Resign(ResignRequest { leader: of_a.clone() }));
-    says(
-        &mut room,
+    harness.begin("a", Request::Resign(ResignRequest { leader: leader_a.clone() }));
+    assert_transcript(
+        &mut harness,
         &[
             "a: delete e/a if it may",
             "a is told: done",
@@ -297,19 +312,19 @@ fn an_election_is_observed() {
             "o is told: e/b leads and says b",
         ],
     );
-    room.begin("a", proclaim("more"));
-    says(&mut room, &["a: put e/a if it may", "a is told: election: not leader"]);
-    room.begin("x", Request::Leader(LeaderRequest { name: "e".into() }));
-    says(&mut room, &["x: read the first", "x is told: e/b leads and says b"]);
+    harness.begin("a", proclaim("more"));
+    assert_transcript(&mut harness, &["a: put e/a if it may", "a is told: election: not leader"]);
+    harness.begin("x", Request::Leader(LeaderRequest { name: "e".into() }));
+    assert_transcript(&mut harness, &["x: read the first", "x is told: e/b leads and says b"]);
 }
 
 #[test]
-fn who_speaks_for_a_leader_must_name_him() {
-    let mut room = Room::new();
-    room.begin("p", Request::Proclaim(ProclaimRequest { leader: None, value: "news".into() }));
-    room.begin("r", Request::Resign(ResignRequest { leader: None }));
-    says(
-        &mut room,
+fn proclaim_and_resign_require_a_leader_key() {
+    let mut harness = LockHarness::new();
+    harness.begin("p", Request::Proclaim(ProclaimRequest { leader: None, value: "news".into() }));
+    harness.begin("r", Request::Resign(ResignRequest { leader: None }));
+    assert_transcript(
+        &mut harness,
         &[
             "p is told: \"leader\" field must be provided",
             "r is told: \"leader\" field must be provided",

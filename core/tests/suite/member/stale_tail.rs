@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_core::member::Input;
 use quorate_core::raft::{Entry, Envelope, Message};
 use quorate_core::types::{Index, LogId, NodeId, Term};
-use quorate_testkit::single_member::Alone;
+use quorate_testkit::single_member::SingleMember;
 
 fn append(term: u64, prev: LogId, entries: &[u64], commit: Index) -> Input {
     let entry = |index: &u64| Entry { index: Index(*index), term: Term(2), command: Bytes::new() };
@@ -16,12 +16,12 @@ fn append(term: u64, prev: LogId, entries: &[u64], commit: Index) -> Input {
 /// A follower commits only up to the last entry known to match the leader's log (Figure 2).
 #[test]
 fn only_entries_that_the_leader_has_are_committed() {
-    let mut follower = Alone::new(3);
+    let mut follower = SingleMember::new(3);
     let base = follower.member.view().last;
-    follower.take_in([append(2, base, &[base.index.0 + 1, base.index.0 + 2], base.index)]);
+    follower.handle([append(2, base, &[base.index.0 + 1, base.index.0 + 2], base.index)]);
     let first = LogId { index: base.index.next(), term: Term(2) };
     assert_eq!(follower.member.view().last.index, first.index.next());
     // The leader of term 3 has committed a different entry after the first one.
-    follower.take_in([append(3, first, &[], first.index.next())]);
+    follower.handle([append(3, first, &[], first.index.next())]);
     assert_eq!(follower.member.view().commit, first.index);
 }

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_core::proxy::{Endpoint, Endpoints, Trouble};
+use quorate_core::proxy::{Endpoint, Endpoints, UpstreamFailure};
 use quorate_core::types::Ticks;
 use quorate_testkit::proxy::endpoints::{endpoint, world};
 
 #[test]
-fn whoever_looks_long_enough_finds_an_endpoint_that_works() {
+fn retrying_finds_a_working_endpoint() {
     (0..200).for_each(world);
 }
 
 #[test]
-fn those_that_are_alike_take_turns_and_weights_count() {
+fn selection_is_round_robin_and_respects_weights_and_priorities() {
     let count = |endpoints: &mut Endpoints| {
         let mut counts: BTreeMap<Arc<str>, usize> = BTreeMap::new();
         (0..3000).for_each(|_| *counts.entry(endpoints.next(&[]).unwrap()).or_default() += 1);
@@ -27,7 +27,7 @@ fn those_that_are_alike_take_turns_and_weights_count() {
 }
 
 #[test]
-fn a_failed_endpoint_is_tried_again_after_its_pause_and_a_new_list_keeps_what_is_known() {
+fn failed_endpoints_are_probed_after_a_delay_and_survive_list_updates() {
     let list = |names: &[&str]| names.iter().map(|name| Endpoint::new(name)).collect::<Vec<_>>();
     let mut endpoints = Endpoints::new(list(&["a", "b"]), Ticks(10), 1);
     assert!(endpoints.failed("a", Ticks(5)) && !endpoints.failed("a", Ticks(6)));
@@ -35,13 +35,13 @@ fn a_failed_endpoint_is_tried_again_after_its_pause_and_a_new_list_keeps_what_is
     assert_eq!(endpoints.due(Ticks(16)), [Arc::from("a")]);
     assert!(endpoints.due(Ticks(17)).is_empty(), "the next pause has begun");
     endpoints.replace(list(&["a", "c"]));
-    assert_eq!(endpoints.stay(&[]), Some(Arc::from("c")));
+    assert_eq!(endpoints.next_sticky(&[]), Some(Arc::from("c")));
     assert!(endpoints.worked("a") && !endpoints.worked("a"));
 }
 
 #[test]
-fn what_may_have_been_carried_out_is_repeated_only_if_that_is_harmless() {
-    let all = [Trouble::Unsent, Trouble::Broken, Trouble::Unserved];
+fn a_possibly_executed_request_is_retried_only_if_that_is_safe() {
+    let all = [UpstreamFailure::Unsent, UpstreamFailure::Broken, UpstreamFailure::Unserved];
     assert_eq!(all.map(|trouble| trouble.allows_repeat(false)), [true, false, false]);
     assert_eq!(all.map(|trouble| trouble.allows_repeat(true)), [true; 3]);
 }

@@ -35,7 +35,7 @@ fn a_range_reaches_the_keys_below_the_prefix_and_no_others() {
 }
 
 #[test]
-fn an_empty_key_is_left_to_the_member_to_refuse_but_for_watches() {
+fn an_empty_key_is_prefixed_only_for_watches() {
     let space = Namespace::new("app/");
     assert_eq!(space.inside(range("", "")).key, "");
     let watch = WatchCreateRequest { range_end: "\0".into(), ..WatchCreateRequest::default() };
@@ -44,7 +44,7 @@ fn an_empty_key_is_left_to_the_member_to_refuse_but_for_watches() {
 }
 
 #[test]
-fn transactions_are_renamed_to_their_depth_and_answers_back() {
+fn nested_transactions_are_prefixed_and_responses_stripped() {
     let space = Namespace::new("p");
     let put =
         |key: &str| Op::RequestPut(PutRequest { key: key.to_owned().into(), ..Default::default() });
@@ -60,16 +60,16 @@ fn transactions_are_renamed_to_their_depth_and_answers_back() {
     let outer = |a: &str, b: &str, inner| txn(a, Op::RequestTxn(txn(b, inner)));
     assert_eq!(space.inside(outer("a", "b", put("c"))), outer("pa", "pb", put("pc")));
     assert_eq!(space.inside(txn("a", delete("c", "\0"))), txn("pa", delete("pc", "q")));
-    let told = |key: &'static str| RangeResponse {
+    let response = |key: &'static str| RangeResponse {
         kvs: vec![KeyValue { key: key.into(), ..KeyValue::default() }],
         ..RangeResponse::default()
     };
-    assert_eq!(space.outside(told("pkey")), told("key"));
+    assert_eq!(space.outside(response("pkey")), response("key"));
     assert_eq!(Namespace::new("").inside(range("a", "\0")), range("a", "\0"));
 }
 
 #[test]
-fn neither_an_empty_name_nor_a_lease_leads_out() {
+fn empty_names_and_lease_keys_do_not_escape_the_namespace() {
     let space = Namespace::new("app/");
     assert_eq!(space.inside(LockRequest::default()).name, "app/");
     assert_eq!(space.inside(CampaignRequest::default()).name, "app/");
@@ -79,6 +79,6 @@ fn neither_an_empty_name_nor_a_lease_leads_out() {
 }
 
 #[test]
-fn a_namespace_answers_like_a_store_of_its_own() {
+fn a_namespace_behaves_like_a_dedicated_store() {
     (0..100).for_each(world);
 }

@@ -4,7 +4,7 @@ use quorate_core::proxy::{Registration, Reopening, Step, StreamEnd};
 use quorate_core::types::{LeaseId, Ticks};
 
 #[test]
-fn a_lost_stream_is_opened_at_once_and_then_more_and_more_slowly() {
+fn a_lost_stream_is_reopened_immediately_and_then_with_backoff() {
     let mut stream = Reopening::new(false);
     let pauses = [0, 5, 10, 20, 40, 80, 100, 100];
     assert_eq!(pauses.map(|_| stream.ended(StreamEnd::Lost, 3)), pauses.map(|it| Some(Ticks(it))));
@@ -14,7 +14,7 @@ fn a_lost_stream_is_opened_at_once_and_then_more_and_more_slowly() {
 }
 
 #[test]
-fn clients_that_need_a_leader_hear_when_all_members_were_tried() {
+fn a_stream_that_needs_a_leader_fails_after_trying_all_members() {
     let mut stream = Reopening::new(true);
     let ends = std::iter::from_fn(|| stream.ended(StreamEnd::Lost, 3));
     assert_eq!(ends.count(), 4, "the first one may have been on the way already");

@@ -3,11 +3,11 @@
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse};
 use quorate_core::proxy::{WatchInput, WatchOutput, Watches};
-use quorate_core::watch::{Ending, StreamId};
+use quorate_core::watch::{CloseReason, StreamId};
 use quorate_testkit::proxy::watches::{World, world};
 
 #[test]
-fn every_watch_hears_what_a_member_would_tell_it() {
+fn proxied_watches_receive_the_same_events_as_direct_ones() {
     let worlds = (0..150).map(|seed| world(seed, 600));
     let (compacted, finished) = worlds.fold((0, 0), |all, one| (all.0 + one.0, all.1 + one.1));
     assert!(compacted > 20 && finished > 500, "{compacted} compacted, {finished} to the end");
@@ -38,7 +38,7 @@ fn a_thousand_new_watches_become_one_watcher() {
 }
 
 #[test]
-fn the_member_does_not_send_all_events_again_whenever_a_slow_client_has_read() {
+fn a_slow_client_does_not_make_the_member_resend_all_events() {
     let (mut world, stream, keys) = (World::new(1), StreamId(1), Vec::from_iter(1..=200));
     world.change_connection();
     world.member.is_quiet = true;
@@ -52,9 +52,9 @@ fn the_member_does_not_send_all_events_again_whenever_a_slow_client_has_read() {
     world.member.put(&keys);
     let mut sent = 0;
     for _ in &keys {
-        world.asking.drain(..).for_each(|request| world.member.ask(request));
+        world.asking.drain(..).for_each(|request| world.member.handle(request));
         (0..1000).for_each(|_| world.member.work(&mut world.random));
-        while let Some(response) = world.member.say() {
+        while let Some(response) = world.member.next_response() {
             sent += response.events.len();
             world.step(WatchInput::Told(response));
         }
@@ -65,7 +65,7 @@ fn the_member_does_not_send_all_events_again_whenever_a_slow_client_has_read() {
 }
 
 #[test]
-fn a_watch_in_the_future_keeps_progress_from_its_own_client_alone() {
+fn a_future_watch_blocks_progress_only_for_its_own_client() {
     let mut world = World::new(1);
     world.change_connection();
     for (id, key, start_revision) in [(1, "a", i64::MAX), (2, "b", 2), (3, "c", 0)] {
@@ -75,7 +75,7 @@ fn a_watch_in_the_future_keeps_progress_from_its_own_client_alone() {
         world.step(WatchInput::Request(StreamId(id), RequestUnion::CreateRequest(create)));
     }
     (0..100).for_each(|_| world.work());
-    (0..100).for_each(|_| world.ask_progress());
+    (0..100).for_each(|_| world.request_progress());
     (0..1000).for_each(|_| world.work());
     let waiting: Vec<bool> = world.clients.values().map(|client| client.wants_progress).collect();
     assert_eq!(waiting, [true, false, false]);
@@ -125,7 +125,7 @@ fn the_id_of_a_compacted_watch_is_not_chosen_for_another() {
 
 /// Sets up a watch from revision 2 with progress up to 21, and reconnects. Returns the proxy's
 /// outputs for the new member's responses.
-fn after_a_restart(said: &[WatchResponse]) -> Vec<WatchOutput> {
+fn after_a_restart(responses: &[WatchResponse]) -> Vec<WatchOutput> {
     let (mut proxy, stream, mut out) = (Watches::default(), StreamId(1), Vec::new());
     let at = |revision| Some(ResponseHeader { revision, ..Default::default() });
     let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
@@ -147,7 +147,7 @@ fn after_a_restart(said: &[WatchResponse]) -> Vec<WatchOutput> {
         proxy.step(input, &mut out);
     }
     out.clear();
-    for response in said {
+    for response in responses {
         proxy
             .step(WatchInput::Told(WatchResponse { header: at(30), ..response.clone() }), &mut out);
     }
@@ -155,25 +155,27 @@ fn after_a_restart(said: &[WatchResponse]) -> Vec<WatchOutput> {
 }
 
 #[test]
-fn a_watch_outlives_a_compaction_of_what_its_client_was_told_to_have() {
+fn a_watch_survives_compaction_up_to_its_reported_progress() {
     let compacted = |compact_revision| {
-        let about = WatchResponse { watch_id: 1, ..Default::default() };
-        let created = WatchResponse { created: true, ..about.clone() };
-        after_a_restart(&[created, WatchResponse { canceled: true, compact_revision, ..about }])
+        let base = WatchResponse { watch_id: 1, ..Default::default() };
+        let created = WatchResponse { created: true, ..base.clone() };
+        after_a_restart(&[created, WatchResponse { canceled: true, compact_revision, ..base }])
     };
-    let [WatchOutput::Ask(ask)] = &compacted(22)[..] else { panic!("the watch is not resumed") };
+    let [WatchOutput::Ask(request)] = &compacted(22)[..] else {
+        panic!("the watch is not resumed")
+    };
     assert!(
-        matches!(&ask.request_union, Some(RequestUnion::CreateRequest(it)) if it.start_revision == 22)
+        matches!(&request.request_union, Some(RequestUnion::CreateRequest(it)) if it.start_revision == 22)
     );
-    assert!(matches!(&compacted(23)[..], [WatchOutput::Tell(_, told)] if told.canceled));
+    assert!(matches!(&compacted(23)[..], [WatchOutput::Tell(_, response)] if response.canceled));
 }
 
 #[test]
 fn a_stream_ends_when_the_next_member_does_not_know_its_token() {
     let cancel_reason =
         "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token".into();
-    let refused =
+    let rejected =
         WatchResponse { created: true, canceled: true, cancel_reason, ..Default::default() };
-    let out = after_a_restart(&[refused]);
-    assert_eq!(out.last(), Some(&WatchOutput::End(StreamId(1), Ending::Stopped)));
+    let out = after_a_restart(&[rejected]);
+    assert_eq!(out.last(), Some(&WatchOutput::End(StreamId(1), CloseReason::Stopped)));
 }

@@ -44,7 +44,7 @@ impl Cluster {
                 self.lines.truncate(before);
                 return Ok(());
             }
-            "cluster" => self.found(&mut words)?,
+            "cluster" => self.bootstrap(&mut words)?,
             "join" => {
                 let config = self.config.ok_or("there is no cluster yet")?;
                 for id in words.nodes() {
@@ -55,7 +55,7 @@ impl Cluster {
             "deliver" => self.deliver(&mut words)?,
             "drop" => drop(self.take(&mut words)?),
             "duplicate" => {
-                for at in self.chosen(&mut words)? {
+                for at in self.select(&mut words)? {
                     self.wire.push(self.wire[at].clone());
                 }
             }
@@ -63,9 +63,9 @@ impl Cluster {
                 let late = self.take(&mut words)?;
                 self.held.extend(late);
             }
-            "spoil" => self.spoil(&mut words)?,
+            "spoil" => self.corrupt(&mut words)?,
             "release" => self.wire.append(&mut self.held),
-            "isolate" | "partition" => self.cut_off(&words.nodes()),
+            "isolate" | "partition" => self.partition(&words.nodes()),
             "heal" => self.sides.clear(),
             "stabilize" => self.stabilize()?,
             verb => {
@@ -85,7 +85,7 @@ impl Cluster {
         words.end()
     }
 
-    fn found(&mut self, words: &mut Words<'_>) -> Result<(), String> {
+    fn bootstrap(&mut self, words: &mut Words<'_>) -> Result<(), String> {
         let voters: BTreeSet<NodeId> = words.nodes().into_iter().collect();
         let mut config = Config {
             id: NodeId(0),
@@ -116,28 +116,28 @@ impl Cluster {
         self.config = Some(config);
         for id in &voters {
             let config = Config { id: *id, seed: id.0, ..config };
-            self.nodes.insert(*id, Node::found(config, &voters));
+            self.nodes.insert(*id, Node::bootstrap(config, &voters));
         }
         Ok(())
     }
 
     fn deliver(&mut self, words: &mut Words<'_>) -> Result<(), String> {
         for envelope in self.take(words)? {
-            self.with(envelope.to, |node| node.take_in([Input::Receive(envelope)]))?;
+            self.with(envelope.to, |node| node.handle([Input::Receive(envelope)]))?;
         }
         Ok(())
     }
 
     fn take(&mut self, words: &mut Words<'_>) -> Result<Vec<Envelope>, String> {
-        let chosen = self.chosen(words)?;
+        let chosen = self.select(words)?;
         let mut at = 0..;
         Ok(self.wire.extract_if(.., |_| chosen.contains(&at.next().unwrap_or(0))).collect())
     }
 
     /// Flips a bit in the last byte of the selected snapshot chunks, as if the sender had read
     /// corrupted data.
-    fn spoil(&mut self, words: &mut Words<'_>) -> Result<(), String> {
-        for at in self.chosen(words)? {
+    fn corrupt(&mut self, words: &mut Words<'_>) -> Result<(), String> {
+        for at in self.select(words)? {
             let Message::Snapshot { chunk, .. } = &mut self.wire[at].message else {
                 return Err(format!("{} is no part of a snapshot", self.wire[at]));
             };
@@ -149,7 +149,7 @@ impl Cluster {
     }
 
     /// Returns the indexes of the messages that the selectors match.
-    fn chosen(&self, words: &mut Words<'_>) -> Result<Vec<usize>, String> {
+    fn select(&self, words: &mut Words<'_>) -> Result<Vec<usize>, String> {
         let narrowed = !words.0.is_empty();
         let mut chosen: Vec<usize> = (0..self.wire.len()).collect();
         while !words.0.is_empty() {
@@ -172,7 +172,7 @@ impl Cluster {
     }
 
     /// Partitions `nodes` from the others, and drops the messages in flight across the partition.
-    fn cut_off(&mut self, nodes: &[NodeId]) {
+    fn partition(&mut self, nodes: &[NodeId]) {
         let side = self.sides.values().max().map_or(1, |side| side + 1);
         self.sides.extend(nodes.iter().map(|node| (*node, side)));
         let sides = &self.sides;
@@ -196,8 +196,8 @@ impl Cluster {
     fn with<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node) -> T) -> Result<T, String> {
         let node = self.nodes.get_mut(&id).ok_or(with_names(&format!("there is no {id}")))?;
         let result = act(node);
-        let said = take(&mut node.lines).into_iter();
-        self.lines.extend(said.map(|line| with_names(&format!("{id}: {line}"))));
+        let output = take(&mut node.lines).into_iter();
+        self.lines.extend(output.map(|line| with_names(&format!("{id}: {line}"))));
         let (sent, sides) = (take(&mut node.sends).into_iter(), &self.sides);
         self.wire.extend(sent.filter(|sent| sides.get(&sent.from) == sides.get(&sent.to)));
         Ok(result)

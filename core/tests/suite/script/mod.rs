@@ -28,27 +28,28 @@ use quorate_core::types::NodeId;
 
 use cluster::Cluster;
 
-const RULE: &str = "----";
+const SEPARATOR: &str = "----";
 /// Node IDs print in hex, and "a1" appears nowhere else in a line, so it can be replaced with "n1".
 const FIRST_NODE: u64 = 0xa0;
 
 /// Runs a trace. Returns the regenerated file, or the failing line number and the error.
 pub fn replay(text: &str) -> Result<String, (usize, String)> {
-    let at = Cell::new(0);
-    let outcome = catch_unwind(AssertUnwindSafe(|| transcribe(text, &at)));
+    let line_number = Cell::new(0);
+    let outcome = catch_unwind(AssertUnwindSafe(|| transcribe(text, &line_number)));
     let outcome =
-        outcome.unwrap_or_else(|panic| Err(format!("the core panics: {}", told(&*panic))));
-    outcome.map_err(|complaint| (at.get(), complaint))
+        outcome.unwrap_or_else(|panic| Err(format!("the core panics: {}", panic_message(&*panic))));
+    outcome.map_err(|error| (line_number.get(), error))
 }
 
-fn transcribe(text: &str, at: &Cell<usize>) -> Result<String, String> {
+fn transcribe(text: &str, line_number: &Cell<usize>) -> Result<String, String> {
     let mut cluster = Cluster::default();
     let mut transcript = String::new();
     let mut lines = text.lines().zip(1..).peekable();
     while lines.peek().is_some() {
         let mut has_commands = false;
-        for (line, number) in lines.by_ref().take_while(|(line, _)| !["", RULE].contains(line)) {
-            at.set(number);
+        for (line, number) in lines.by_ref().take_while(|(line, _)| !["", SEPARATOR].contains(line))
+        {
+            line_number.set(number);
             transcript += &format!("{line}\n");
             let command = line.split('#').next().unwrap_or_default().trim();
             if !command.is_empty() {
@@ -57,7 +58,7 @@ fn transcribe(text: &str, at: &Cell<usize>) -> Result<String, String> {
             }
         }
         if has_commands {
-            transcript += &format!("{RULE}\n{}\n", cluster.report());
+            transcript += &format!("{SEPARATOR}\n{}\n", cluster.report());
             // Skip the old output.
             lines.by_ref().take_while(|(line, _)| !line.is_empty()).for_each(drop);
         }
@@ -66,7 +67,7 @@ fn transcribe(text: &str, at: &Cell<usize>) -> Result<String, String> {
     Ok(transcript.trim_end().to_string() + "\n")
 }
 
-fn told(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a word")
 }
@@ -111,7 +112,7 @@ impl<'a> Words<'a> {
     }
 
     /// Parses `name=value`, and returns the value.
-    fn after(&mut self, name: &str) -> Result<&'a str, String> {
+    fn option(&mut self, name: &str) -> Result<&'a str, String> {
         let value = self.next()?.strip_prefix(name).and_then(|word| word.strip_prefix('='));
         value.ok_or(format!("{name}=.. is missing"))
     }

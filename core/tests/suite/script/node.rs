@@ -24,7 +24,7 @@ use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::{Refusal, Response};
 use quorate_core::member::{Config, Input, Member, Output};
 use quorate_core::raft::{self, Bounds, Entry, Envelope, View};
-use quorate_core::request::{self, Answer, MAX_REQUEST_BYTES, Request};
+use quorate_core::request::{self, MAX_REQUEST_BYTES, Request, RequestOutcome};
 use quorate_core::router::{WaitLimits, Waiters};
 use quorate_core::store::{Held, Row, Step, Store};
 use quorate_core::types::{HardState, Index, LeaseCounts, LeaseId, NodeId, RequestId, Term, Ticks};
@@ -36,7 +36,7 @@ use super::watch::{self, Watches};
 use super::{Words, number};
 
 /// Large enough that no request is rejected.
-const ROOM: WaitLimits = WaitLimits { calls: 1000, bytes: 1 << 30 };
+const WAIT_LIMITS: WaitLimits = WaitLimits { calls: 1000, bytes: 1 << 30 };
 
 /// A member, its disk and its store.
 pub struct Node {
@@ -70,13 +70,13 @@ pub struct Node {
 
 impl Node {
     /// Creates an initial member of a new cluster.
-    pub fn found(config: Config, voters: &BTreeSet<NodeId>) -> Self {
+    pub fn bootstrap(config: Config, voters: &BTreeSet<NodeId>) -> Self {
         let member = |id: &NodeId| etcdserverpb::Member { id: id.0, ..Default::default() };
-        let command = request::found(voters.iter().map(member).collect());
-        let founding = Entry { index: Index(1), term: Term(1), command };
+        let command = request::bootstrap_command(voters.iter().map(member).collect());
+        let first_entry = Entry { index: Index(1), term: Term(1), command };
         let (mut disk, mut plan) = (Disk::default(), Vec::new());
         let identity = Identity { cluster: config.cluster, member: config.id };
-        Wal::create(identity, LAYOUT, founding, &mut plan);
+        Wal::create(identity, LAYOUT, first_entry, &mut plan);
         disk.execute(plan);
         Self::start(config, disk, (Store::new(), Vec::new()), Disk::default(), None)
     }
@@ -95,20 +95,20 @@ impl Node {
     fn start(
         config: Config,
         mut disk: Disk,
-        copy: (Store, Vec<Row>),
+        backend: (Store, Vec<Row>),
         snap: Disk,
-        others: Option<Vec<NodeId>>,
+        recovery_peers: Option<Vec<NodeId>>,
     ) -> Self {
-        let (stored, rows) = copy;
+        let (stored, rows) = backend;
         let mut recovered = disk.recover().expect("a sound log");
         disk.execute(take(&mut recovered.repairs));
-        let store = if others.is_some() {
+        let store = if recovery_peers.is_some() {
             stored
         } else {
             let opened = snapshots::open(config.cluster, &snap, recovered.base, stored);
             opened.expect("log, store and snapshots that fit together")
         };
-        let member = quorate_core::startup::start(config, &mut recovered, &store, others)
+        let member = quorate_core::startup::start(config, &mut recovered, &store, recovery_peers)
             .expect("a sound disk");
         Self {
             lines: Vec::new(),
@@ -125,7 +125,7 @@ impl Node {
             stored_rows: rows.len(),
             rows,
             snapshots: Snapshots::start(recovered.identity, snap),
-            waiters: Waiters::new(config.id, config.boot, ROOM),
+            waiters: Waiters::new(config.id, config.boot, WAIT_LIMITS),
             served: false,
             config,
         }
@@ -140,12 +140,12 @@ impl Node {
             "sync" => self.sync(words.count(usize::MAX)?),
             "apply" => self.apply(words.count(usize::MAX)?),
             "carry" => {
-                let answers = self.snapshots.carry(&self.store);
-                if !answers.is_empty() {
-                    self.take_in(answers);
+                let responses = self.snapshots.carry(&self.store);
+                if !responses.is_empty() {
+                    self.handle(responses);
                 }
             }
-            "store" => self.keep_store(),
+            "store" => self.sync_backend(),
             "loaded" => {
                 let bounds = Bounds { loaded: number(words.next()?)?, ..Bounds::REAL };
                 self.member = self.member.clone().with_bounds(bounds);
@@ -159,20 +159,21 @@ impl Node {
                 let target = words.node().filter(|_| to).ok_or("move n1 to which node?")?;
                 let id = self.waiters.id();
                 self.waiters.wait(id, 0, Bytes::new()).expect("there is room");
-                self.take_in([Input::Request(id, Request::MoveLeader(target))]);
+                self.handle([Input::Request(id, Request::MoveLeader(target))]);
             }
             "refused" => {
                 let by = words.next()? == "by";
                 self.member
                     .report_down(words.node().filter(|_| by).ok_or("refused by which node?")?);
-                self.take_in([]);
+                self.handle([]);
             }
             "crash" => self.crash()?,
             "lose-store" => {
-                let others = words.next()? == "ask";
-                let others = others.then(|| words.nodes()).ok_or("which nodes may it ask?")?;
+                let recovery_peers = words.next()? == "ask";
+                let recovery_peers =
+                    recovery_peers.then(|| words.nodes()).ok_or("which nodes may it ask?")?;
                 (self.stored, self.rows, self.stored_rows) = (Store::new(), Vec::new(), 0);
-                self.restart(Some(others))?;
+                self.restart(Some(recovery_peers))?;
             }
             "tear" => self.tear(words)?,
             "rot" => self.disk.rot(words.count(1)?)?,
@@ -181,7 +182,7 @@ impl Node {
                 while !words.0.is_empty() {
                     requests.push(self.request(verb, words)?);
                 }
-                self.take_in(requests);
+                self.handle(requests);
             }
             "read" => {
                 while !words.0.is_empty() {
@@ -189,18 +190,18 @@ impl Node {
                         self.lines.push(format!("read {}", self.read(&words.bytes()?)));
                     } else {
                         let request = self.request("get", words)?;
-                        self.take_in([request]);
+                        self.handle([request]);
                     }
                 }
             }
             "early" => {
                 self.waiters.wait_until_ready(words.bytes()?).expect("there is room");
                 let first = self.waiters.catch_up();
-                self.take_in(first);
+                self.handle(first);
             }
             "together" => {
-                let request = self.together(words)?;
-                self.take_in([request]);
+                let request = self.put_txn(words)?;
+                self.handle([request]);
             }
             verb if watch::VERBS.contains(&verb) => {
                 self.lines.extend(self.watches.run(verb, words, &self.store)?);
@@ -211,20 +212,20 @@ impl Node {
             "view" => self.lines.push(view(&self.member.view())),
             "log" => self.lines.push(match self.disk.recover() {
                 Ok(recovered) => log(&recovered),
-                Err(damage) => format!("log: {damage}"),
+                Err(error) => format!("log: {error}"),
             }),
             "add" | "remove" | "promote" | "members" => self.run_members(verb, words)?,
             "hears" | "downgrade" | "version" => self.run_versions(verb, words)?,
-            about_leases => self.run_lease(about_leases, words)?,
+            lease_verb => self.run_lease(lease_verb, words)?,
         }
         Ok(())
     }
 
     /// Initializes a new member with a term, and the term of each log entry.
     fn given(&mut self, words: &mut Words<'_>) -> Result<(), String> {
-        let term = Term(number(words.after("term")?)?);
+        let term = Term(number(words.option("term")?)?);
         let mut entries = Vec::new();
-        for (text, index) in words.after("log")?.split(',').zip(1..) {
+        for (text, index) in words.option("log")?.split(',').zip(1..) {
             let (index, term) = (Index(index), Term(number(text)?));
             entries.push(Entry { index, term, command: Bytes::new() });
         }
@@ -239,13 +240,13 @@ impl Node {
         self.restart(None)
     }
 
-    fn restart(&mut self, others: Option<Vec<NodeId>>) -> Result<(), String> {
-        let recovered = self.disk.recover().map_err(|damage| format!("no start: {damage}"))?;
+    fn restart(&mut self, recovery_peers: Option<Vec<NodeId>>) -> Result<(), String> {
+        let recovered = self.disk.recover().map_err(|error| format!("no start: {error}"))?;
         let config = Config { boot: self.config.boot + 1, ..self.config };
         let snap = self.snapshots.files();
         self.rows.truncate(self.stored_rows);
-        let copy = (self.stored.clone(), take(&mut self.rows));
-        *self = Self::start(config, take(&mut self.disk), copy, snap, others);
+        let backend = (self.stored.clone(), take(&mut self.rows));
+        *self = Self::start(config, take(&mut self.disk), backend, snap, recovery_peers);
         let last = self.member.view().last;
         self.lines.push(format!("restart {} last={last}", recovered.hard));
         Ok(())
@@ -280,11 +281,11 @@ impl Node {
     }
 
     fn tick(&mut self) {
-        self.take_in([Input::Tick(Ticks(1))]);
+        self.handle([Input::Tick(Ticks(1))]);
     }
 
     /// Handles a batch of inputs and their outputs.
-    pub fn take_in(&mut self, inputs: impl IntoIterator<Item = Input>) {
+    pub fn handle(&mut self, inputs: impl IntoIterator<Item = Input>) {
         for input in inputs {
             if !matches!(input, Input::Tick(_)) {
                 self.lines.push(input.to_string()); // Ticks are evident from the command.
@@ -303,20 +304,20 @@ impl Node {
                     self.snapshots.install = Some(snapshot);
                 }
                 Output::Raft(raft::Output::Snapshot(order)) => self.snapshots.order(order),
-                Output::Readable(id) => self.answer([(id, Answer::Readable)]),
-                Output::Lease(id, life) => self.answer([(id, Answer::Lease(life))]),
-                Output::Reply(id, why) => self.answer([(id, Answer::Failed(why))]),
-                Output::Moved(id) => self.answer([(id, Answer::Moved)]),
+                Output::Readable(id) => self.respond([(id, RequestOutcome::Readable)]),
+                Output::Lease(id, life) => self.respond([(id, RequestOutcome::Lease(life))]),
+                Output::Reply(id, error) => self.respond([(id, RequestOutcome::Failed(error))]),
+                Output::Moved(id) => self.respond([(id, RequestOutcome::Moved)]),
             }
         }
     }
 
     /// Persists the oldest pending writes with one fsync.
-    fn sync(&mut self, most: usize) {
-        let writes: Vec<Write> = self.writes.drain(..most.min(self.writes.len())).collect();
+    fn sync(&mut self, limit: usize) {
+        let writes: Vec<Write> = self.writes.drain(..limit.min(self.writes.len())).collect();
         if !writes.is_empty() {
             let receipt = self.make_durable(&writes);
-            self.take_in([Input::Persisted(receipt)]);
+            self.handle([Input::Persisted(receipt)]);
         }
     }
 
@@ -328,32 +329,32 @@ impl Node {
     }
 
     /// Syncs the backend.
-    fn keep_store(&mut self) {
+    fn sync_backend(&mut self) {
         (self.stored, self.stored_rows) = (self.store.clone(), self.rows.len());
-        self.removal_is_durable();
-        match self.snapshots.refill.take() {
-            Some(snapshot) => self.take_in([Input::Installed(snapshot)]),
-            None => self.take_in([Input::Stored(self.stored.applied().index)]),
+        self.on_compaction_durable();
+        match self.snapshots.unpersisted.take() {
+            Some(snapshot) => self.handle([Input::Installed(snapshot)]),
+            None => self.handle([Input::Stored(self.stored.applied().index)]),
         }
     }
 
     /// Installs a pending snapshot, then applies a limited number of committed entries.
-    fn apply(&mut self, most: usize) {
+    fn apply(&mut self, limit: usize) {
         if let Some(snapshot) = self.snapshots.install.take() {
             let ready = self.snapshots.take_ready(snapshot);
-            let (_, told) = quorate_core::member::install(&mut self.store, ready);
-            self.snapshots.refill = Some(snapshot);
+            let (_, input) = quorate_core::member::install(&mut self.store, ready);
+            self.snapshots.unpersisted = Some(snapshot);
             self.watches.installed(&self.store);
-            self.take_in([told]);
+            self.handle([input]);
         }
-        let entries: Vec<_> = self.committed.drain(..most.min(self.committed.len())).collect();
+        let entries: Vec<_> = self.committed.drain(..limit.min(self.committed.len())).collect();
         if !entries.is_empty() {
             let effects = self.store.apply(&entries);
             self.watches.applied(effects.events, &self.store);
-            self.answer(effects.answers);
+            self.respond(effects.answers);
             self.rows.extend(effects.rows);
             self.held.append(effects.held);
-            self.take_in([Input::Applied { id: self.store.applied(), facts: effects.facts }]);
+            self.handle([Input::Applied { id: self.store.applied(), facts: effects.facts }]);
         }
     }
 
@@ -371,11 +372,11 @@ impl Node {
             }
             _ => Ok(Request::Read),
         };
-        Ok(Input::Request(id, request.map_err(|refusal: Refusal| refusal.to_string())?))
+        Ok(Input::Request(id, request.map_err(|error: Refusal| error.to_string())?))
     }
 
     /// Builds one transaction from several puts.
-    fn together(&mut self, words: &mut Words<'_>) -> Result<Input, String> {
+    fn put_txn(&mut self, words: &mut Words<'_>) -> Result<Input, String> {
         let id = self.waiters.id();
         self.waiters.wait(id, 0, Bytes::new()).expect("there is room");
         let mut success = Vec::new();
@@ -386,58 +387,65 @@ impl Node {
         }
         let txn = TxnRequest { success, ..Default::default() };
         let request = request::txn(id, txn, MAX_REQUEST_BYTES);
-        Ok(Input::Request(id, request.map_err(|refusal| refusal.to_string())?))
+        Ok(Input::Request(id, request.map_err(|error| error.to_string())?))
     }
 
     /// Completes pending requests. Only the first response to each is delivered.
-    fn answer(&mut self, answers: impl IntoIterator<Item = (RequestId, Answer)>) {
-        let mut told = Vec::new();
-        let answers = answers.into_iter().inspect(|(id, answer)| {
+    fn respond(&mut self, responses: impl IntoIterator<Item = (RequestId, RequestOutcome)>) {
+        let mut completed = Vec::new();
+        let responses = responses.into_iter().inspect(|(id, response)| {
             let ours = (id.member, id.boot) == (self.config.id, self.config.boot);
-            self.served |= ours && matches!(answer, Answer::Readable | Answer::Applied(_));
+            self.served |=
+                ours && matches!(response, RequestOutcome::Readable | RequestOutcome::Applied(_));
         });
-        self.waiters.settle(answers, |id, key, answer| told.push((id, key, answer)));
-        told.into_iter().for_each(|(id, key, answer)| self.tell(id, &key, &answer));
+        self.waiters.settle(responses, |id, key, response| completed.push((id, key, response)));
+        completed
+            .into_iter()
+            .for_each(|(id, key, response)| self.print_response(id, &key, &response));
     }
 
-    fn tell(&mut self, id: RequestId, key: &Bytes, answer: &Answer) {
-        let told = match answer {
-            Answer::Ready | Answer::Readable => self.read(key),
-            Answer::Moved => "moved".to_string(),
-            Answer::Applied(Ok(Response::Put(done))) => format!("put{}", at(&done.header)),
-            Answer::Applied(Ok(Response::DeleteRange(done))) => {
-                format!("deleted {}{}", done.deleted, at(&done.header))
+    fn print_response(&mut self, id: RequestId, key: &Bytes, response: &RequestOutcome) {
+        let text = match response {
+            RequestOutcome::Ready | RequestOutcome::Readable => self.read(key),
+            RequestOutcome::Moved => "moved".to_string(),
+            RequestOutcome::Applied(Ok(Response::Put(done))) => {
+                format!("put{}", format_revision(&done.header))
             }
-            Answer::Applied(Ok(Response::Txn(done))) => {
-                format!("{}{}", history::told(done), at(&done.header))
+            RequestOutcome::Applied(Ok(Response::DeleteRange(done))) => {
+                format!("deleted {}{}", done.deleted, format_revision(&done.header))
             }
-            Answer::Applied(Ok(Response::Compact(done))) => {
-                format!("compacted{}", at(&done.header))
+            RequestOutcome::Applied(Ok(Response::Txn(done))) => {
+                format!("{}{}", history::format_txn(done), format_revision(&done.header))
             }
-            Answer::Applied(Ok(Response::LeaseGrant(done))) => {
+            RequestOutcome::Applied(Ok(Response::Compact(done))) => {
+                format!("compacted{}", format_revision(&done.header))
+            }
+            RequestOutcome::Applied(Ok(Response::LeaseGrant(done))) => {
                 format!("granted {} for {}s", LeaseId(done.id), done.ttl)
             }
-            Answer::Applied(Ok(Response::LeaseRevoke(done))) => {
-                format!("revoked{}", at(&done.header))
+            RequestOutcome::Applied(Ok(Response::LeaseRevoke(done))) => {
+                format!("revoked{}", format_revision(&done.header))
             }
-            Answer::Applied(Ok(
+            RequestOutcome::Applied(Ok(
                 Response::Done
                 | Response::Auth(_)
                 | Response::LoggedIn { .. }
                 | Response::Alarm(_)
                 | Response::V2(_),
             )) => "done".to_string(),
-            Answer::Applied(Ok(Response::Downgrade(done))) => format!("version {}", done.version),
-            Answer::Applied(Ok(Response::Members { members, .. })) => {
-                format!("members {}", members::listed(members))
+            RequestOutcome::Applied(Ok(Response::Downgrade(done))) => {
+                format!("version {}", done.version)
             }
-            Answer::Applied(Err(refusal)) => refusal.to_string(),
-            Answer::Lease(life) => {
-                return self.lines.push(self.told_of_lease(id, key, *life));
+            RequestOutcome::Applied(Ok(Response::Members { members, .. })) => {
+                format!("members {}", members::format_members(members))
             }
-            Answer::Failed(_) => return, // The previous line already shows the error.
+            RequestOutcome::Applied(Err(error)) => error.to_string(),
+            RequestOutcome::Lease(life) => {
+                return self.lines.push(self.format_lease_response(id, key, *life));
+            }
+            RequestOutcome::Failed(_) => return, // The previous line already shows the error.
         };
-        self.lines.push(format!("answer {id} {told}"));
+        self.lines.push(format!("answer {id} {text}"));
     }
 
     fn read(&self, key: &Bytes) -> String {
@@ -446,20 +454,20 @@ impl Node {
         let found = match self.store.range(&request, None, 1) {
             Ok(Step::Done(found)) => found,
             Ok(Step::More(_)) => panic!("one key is read in one step"),
-            Err(refusal) => return refusal.to_string(),
+            Err(error) => return error.to_string(),
         };
         let key = request.key.escape_ascii();
-        found.kvs.first().map_or(format!("no {key}"), pair) + &at(&found.header)
+        found.kvs.first().map_or(format!("no {key}"), format_kv) + &format_revision(&found.header)
     }
 }
 
-fn pair(kv: &KeyValue) -> String {
+fn format_kv(kv: &KeyValue) -> String {
     let KeyValue { key, value, create_revision, mod_revision, version, .. } = kv;
     let (key, value) = (key.escape_ascii(), value.escape_ascii());
     format!("{key}={value} create={create_revision} mod={mod_revision} version={version}")
 }
 
-fn at(header: &Option<ResponseHeader>) -> String {
+fn format_revision(header: &Option<ResponseHeader>) -> String {
     header.as_ref().map_or(String::new(), |header| format!(", revision {}", header.revision))
 }
 

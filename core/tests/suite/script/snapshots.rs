@@ -10,7 +10,7 @@ use std::mem::take;
 
 use quorate_core::member::Input;
 use quorate_core::snap::Order;
-use quorate_core::snap::{Opening, SnapshotFiles, SnapshotRoom};
+use quorate_core::snap::{Opening, SnapshotFiles, SnapshotSpace};
 use quorate_core::snapshotter::Snapshotter;
 use quorate_core::store::{Loader, Reader, Store};
 use quorate_core::types::{ClusterId, LogId};
@@ -19,18 +19,18 @@ use quorate_core::wal::Identity;
 use super::disk::Disk;
 
 /// The row bytes per chunk. It is small, so that a few keys need several chunks.
-const PART: usize = 120;
+const CHUNK_BYTES: usize = 120;
 
 /// The snapshot state of one member.
 pub struct Snapshots {
     snapshotter: Snapshotter,
     /// Files as they are after the last sync.
     files: Disk,
-    orders: Vec<Order>,
+    tasks: Vec<Order>,
     /// A complete snapshot that has not replaced the store yet.
     pub install: Option<LogId>,
     /// A snapshot that is in the store, but not yet in the backend.
-    pub refill: Option<LogId>,
+    pub unpersisted: Option<LogId>,
 }
 
 impl Snapshots {
@@ -38,8 +38,8 @@ impl Snapshots {
     pub fn start(identity: Identity, mut files: Disk) -> Self {
         files.execute(SnapshotFiles::drafts(&files).expect("readable files"));
         let snapshot_files = SnapshotFiles::open(&files).expect("readable files");
-        let snapshotter = Snapshotter::new(identity, PART, snapshot_files, None);
-        Self { snapshotter, files, orders: Vec::new(), install: None, refill: None }
+        let snapshotter = Snapshotter::new(identity, CHUNK_BYTES, snapshot_files, None);
+        Self { snapshotter, files, tasks: Vec::new(), install: None, unpersisted: None }
     }
 
     /// Takes the files, which survive a crash.
@@ -48,21 +48,18 @@ impl Snapshots {
     }
 
     /// Queues a snapshot task.
-    pub fn order(&mut self, order: Order) {
-        self.orders.push(order);
+    pub fn order(&mut self, task: Order) {
+        self.tasks.push(task);
     }
 
     /// Runs the queued tasks, and returns their results.
     pub fn carry(&mut self, store: &Store) -> Vec<Input> {
-        take(&mut self.orders)
-            .into_iter()
-            .filter_map(|order| self.carry_out(order, store))
-            .collect()
+        take(&mut self.tasks).into_iter().filter_map(|task| self.run_task(task, store)).collect()
     }
 
-    fn carry_out(&mut self, order: Order, store: &Store) -> Option<Input> {
+    fn run_task(&mut self, task: Order, store: &Store) -> Option<Input> {
         let mut ops = Vec::new();
-        let answer = match order {
+        let result = match task {
             Order::Capture { outgoing, offset, .. } => {
                 self.snapshotter.capture(store, outgoing, offset)
             }
@@ -71,7 +68,7 @@ impl Snapshots {
                 None
             }
             Order::Keep(piece) => {
-                Some(self.snapshotter.keep(&piece, SnapshotRoom::ENDLESS, &mut ops).0.done())
+                Some(self.snapshotter.keep(&piece, SnapshotSpace::ENDLESS, &mut ops).0.done())
             }
             Order::Forget(snapshot) => {
                 self.snapshotter.forget(snapshot, &mut ops);
@@ -79,7 +76,7 @@ impl Snapshots {
             }
         };
         self.files.execute(ops);
-        answer
+        result
     }
 
     /// Returns the store built from a complete snapshot.
@@ -94,7 +91,7 @@ pub fn open(cluster: ClusterId, files: &Disk, base: LogId, stored: Store) -> Res
     match snapshot_files.decide(base, Some(stored.applied()))? {
         Opening::UseStore => Ok(stored),
         Opening::Install { snapshot, name } => {
-            read(cluster, files.file(&name), snapshot).map_err(|damage| damage.to_string())
+            read(cluster, files.file(&name), snapshot).map_err(|error| error.to_string())
         }
     }
 }

@@ -77,7 +77,7 @@ impl Watches {
         match verb {
             "news" => {
                 let news = take(&mut self.news);
-                news.into_iter().filter(is_news).for_each(|news| self.step(news, store));
+                news.into_iter().filter(affects_watchers).for_each(|news| self.step(news, store));
             }
             "skip" => {
                 self.news.clear();
@@ -132,9 +132,9 @@ impl Watches {
     }
 
     /// Reads the oldest messages of a stream.
-    fn take(&mut self, stream: StreamId, most: usize, store: &Store) -> Result<(), String> {
+    fn take(&mut self, stream: StreamId, limit: usize, store: &Store) -> Result<(), String> {
         let waiting = self.streams.get_mut(&stream).ok_or("there is no such stream")?;
-        let taken = waiting.drain(..most.min(waiting.len()));
+        let taken = waiting.drain(..limit.min(waiting.len()));
         let bytes = taken.map(|message| message.encoded_len()).sum();
         self.step(WatchInput::Drained { stream, bytes }, store);
         Ok(())
@@ -167,7 +167,7 @@ fn installed(store: &Store) -> WatchInput {
 }
 
 /// Returns false for an entry that neither changes a key nor compacts.
-fn is_news(news: &WatchInput) -> bool {
+fn affects_watchers(news: &WatchInput) -> bool {
     match news {
         WatchInput::Published { changes, compacted, .. } => !changes.is_empty() || *compacted > 0,
         _ => true,

@@ -9,7 +9,7 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::wire::LeaseEnd;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Refusal, Response};
-use quorate_core::router::{Past, Room, USUAL_QUOTA, quota};
+use quorate_core::router::{DEFAULT_QUOTA, QuotaHistory, WriteCapacity, quota};
 use quorate_core::types::NodeId;
 use quorate_testkit::store::harness::{Node, delete, load, outcome, put};
 
@@ -19,8 +19,8 @@ const CORRUPT: i32 = AlarmType::Corrupt as i32;
 /// Activates or deactivates an alarm, and returns the alarms in the response.
 fn change(node: &mut Node, action: AlarmAction, member_id: u64, alarm: i32) -> Vec<AlarmMember> {
     let action = action.into();
-    match node.answer(Action::Alarm(AlarmRequest { action, member_id, alarm })).unwrap() {
-        Response::Alarm(answer) => answer.alarms,
+    match node.execute(Action::Alarm(AlarmRequest { action, member_id, alarm })).unwrap() {
+        Response::Alarm(response) => response.alarms,
         other => panic!("an alarm answered {other:?}"),
     }
 }
@@ -35,7 +35,7 @@ fn txn(operation: Op) -> Action {
 }
 
 #[test]
-fn an_alarm_forbids_so_much_and_no_more_until_it_is_disarmed() {
+fn an_alarm_blocks_only_its_commands_until_disarmed() {
     let lease = |id| Action::LeaseGrant(LeaseGrantRequest { id, ttl: 9 });
     // Each command, and whether it is allowed under NOSPACE and under CORRUPT.
     let commands = [
@@ -48,19 +48,19 @@ fn an_alarm_forbids_so_much_and_no_more_until_it_is_disarmed() {
         (Action::Compact(CompactionRequest { revision: 2, physical: false }), true, false),
         (Action::LeaseEnd(LeaseEnd { id: 2, since: 3 }), true, true),
     ];
-    for (kind, refusal) in [(NOSPACE, Refusal::NoSpace), (CORRUPT, Refusal::Corrupt)] {
-        for (command, without_room, corrupt) in &commands {
+    for (kind, error) in [(NOSPACE, Refusal::NoSpace), (CORRUPT, Refusal::Corrupt)] {
+        for (command, under_nospace, under_corrupt) in &commands {
             let mut node = Node::new();
             node.put("a", "1");
-            node.answer(lease(1)).unwrap();
-            node.answer(lease(2)).unwrap();
+            node.execute(lease(1)).unwrap();
+            node.execute(lease(2)).unwrap();
             node.put("b", "2");
             node.run(Action::RaisedAlarm(AlarmMember { member_id: 7, alarm: kind }));
-            let may = if kind == NOSPACE { *without_room } else { *corrupt };
-            let expected = if may { None } else { Some(refusal) };
+            let is_allowed = if kind == NOSPACE { *under_nospace } else { *under_corrupt };
+            let expected = if is_allowed { None } else { Some(error) };
             assert_eq!(outcome(&node.run(command.clone())).err(), expected, "{command:?}");
             assert_eq!(change(&mut node, AlarmAction::Deactivate, 7, kind).len(), 1);
-            if !may {
+            if !is_allowed {
                 assert_eq!(outcome(&node.run(command.clone())).err(), None, "{command:?}");
             }
         }
@@ -68,11 +68,11 @@ fn an_alarm_forbids_so_much_and_no_more_until_it_is_disarmed() {
 }
 
 #[test]
-fn alarms_are_told_kept_and_found_again() {
+fn alarms_are_reported_and_survive_restarts() {
     let mut node = Node::new();
     let alarm = |member_id, alarm| AlarmMember { member_id, alarm };
     // As in etcd, an already active alarm is reported again, and unknown types are accepted.
-    for (action, member, kind, told) in [
+    for (action, member, kind, is_reported) in [
         (AlarmAction::Activate, 5, NOSPACE, true),
         (AlarmAction::Activate, 5, NOSPACE, true),
         (AlarmAction::Activate, 5, 0, false),
@@ -80,7 +80,7 @@ fn alarms_are_told_kept_and_found_again() {
         (AlarmAction::Activate, u64::MAX, -3, true),
         (AlarmAction::Deactivate, 5, CORRUPT, false),
     ] {
-        let expected = if told { vec![alarm(member, kind)] } else { vec![] };
+        let expected = if is_reported { vec![alarm(member, kind)] } else { vec![] };
         assert_eq!(change(&mut node, action, member, kind), expected, "{action:?} {kind}");
     }
     let all = [alarm(4, CORRUPT), alarm(5, NOSPACE), alarm(u64::MAX, -3)];
@@ -99,22 +99,25 @@ fn alarms_are_told_kept_and_found_again() {
 }
 
 #[test]
-fn what_was_large_before_there_was_a_quota_goes_on_without_one() {
-    let first = |in_use, has_alarm| Past::Unknown { in_use, has_alarm };
-    let large = first(USUAL_QUOTA + 1, false);
+fn a_large_store_that_predates_quotas_stays_exempt() {
+    let first = |in_use, has_alarm| QuotaHistory::Unknown { in_use, has_alarm };
+    let large = first(DEFAULT_QUOTA + 1, false);
     for (given, past, expected) in [
-        (None, first(USUAL_QUOTA, false), Some(USUAL_QUOTA)),
+        (None, first(DEFAULT_QUOTA, false), Some(DEFAULT_QUOTA)),
         (None, large, None),
-        (None, first(USUAL_QUOTA + 1, true), Some(USUAL_QUOTA)),
-        (None, Past::Exempt, None),
-        (None, Past::Bound, Some(USUAL_QUOTA)),
-        (Some(0), large, Some(USUAL_QUOTA)),
-        (Some(-1), Past::Bound, None),
-        (Some(77), Past::Exempt, Some(77)),
+        (None, first(DEFAULT_QUOTA + 1, true), Some(DEFAULT_QUOTA)),
+        (None, QuotaHistory::Exempt, None),
+        (None, QuotaHistory::Bound, Some(DEFAULT_QUOTA)),
+        (Some(0), large, Some(DEFAULT_QUOTA)),
+        (Some(-1), QuotaHistory::Bound, None),
+        (Some(77), QuotaHistory::Exempt, Some(77)),
     ] {
         assert_eq!(quota(given, past), expected, "{given:?} {past:?}");
     }
     let mut node = Node::new();
     node.run(Action::RaisedAlarm(AlarmMember { member_id: 1, alarm: NOSPACE }));
-    assert_ne!(Room::new(None, &node.store, NodeId(1)), Room::new(None, &node.store, NodeId(2)));
+    assert_ne!(
+        WriteCapacity::new(None, &node.store, NodeId(1)),
+        WriteCapacity::new(None, &node.store, NodeId(2))
+    );
 }

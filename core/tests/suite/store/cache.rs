@@ -11,13 +11,15 @@ use quorate_core::api::etcdserverpb::*;
 use quorate_core::api::wire::command::Action;
 use quorate_core::feature::FeatureLevel;
 use quorate_core::random::Random;
-use quorate_core::request::{Answer, MAX_TXN_OPS, check_txn_at};
+use quorate_core::request::{MAX_TXN_OPS, RequestOutcome, check_txn_at};
 use quorate_core::store::{AppliedStep, Applier, BackupStep, Database, Restoration, Store, Values};
 use quorate_core::types::{ClusterId, LeaseId};
-use quorate_testkit::backup::at_once;
+use quorate_testkit::backup::full_backup;
 use quorate_testkit::store::backend::DiskCopy;
 use quorate_testkit::store::generator::Draw;
-use quorate_testkit::store::harness::{Node, all, delete, entry, load, put, read_in_steps, whole};
+use quorate_testkit::store::harness::{
+    Node, all, all_events, delete, entry, load, put, read_in_steps,
+};
 
 const GRANT: Action = Action::LeaseGrant(LeaseGrantRequest { id: 1, ttl: 60 });
 const REVOKE: Action = Action::LeaseRevoke(LeaseRevokeRequest { id: 1 });
@@ -112,7 +114,7 @@ fn assert_same(actual: &Store, expected: &Store, draw: &mut Draw) {
     assert_eq!(read_in_steps(actual, &range, 2), read_in_steps(expected, &range, 99), "{range:?}");
     let snapshot = |store: &Store| store.capture(ClusterId(1)).next(store, usize::MAX).bytes;
     assert_eq!(snapshot(actual), snapshot(expected));
-    let events = |store: &Store| store.events(store.compact_revision(), i64::MAX, 999, whole);
+    let events = |store: &Store| store.events(store.compact_revision(), i64::MAX, 999, all_events);
     assert_eq!(events(actual), events(expected));
     assert_eq!(actual.full_hash(), expected.full_hash());
     assert!(actual.keys_of(LeaseId(1)).eq(expected.keys_of(LeaseId(1))));
@@ -173,7 +175,7 @@ fn an_oversized_response_stops_loading_and_does_not_change_the_effect() {
         (cached.applier.response_bytes, cached.applier.event_bytes) = (5000, 5000);
         plain.run(action.clone());
         let step = cached.apply(action, |_| {});
-        assert_eq!(step.effects.answers[0].1, Answer::Failed(Unavailable::AnswerTooLarge));
+        assert_eq!(step.effects.answers[0].1, RequestOutcome::Failed(Unavailable::AnswerTooLarge));
         assert!(cached.backend.records.load(Ordering::Relaxed) < 100);
         assert_eq!(cached.node.store.position_row(), plain.store.position_row());
     }
@@ -208,11 +210,11 @@ fn loaded_values_return_to_the_cache_up_to_its_capacity() {
 
 #[test]
 fn a_backup_is_restored_without_holding_its_values() {
-    let file = Bytes::from(at_once(&filled(2000, 3000).store));
+    let file = Bytes::from(full_backup(&filled(2000, 3000).store));
     let open = || Database::open(file.clone()).unwrap();
     let whole = Store::restore(&open(), Restoration::default()).unwrap();
     let streamed = Store::open_backup(open(), Restoration::default()).unwrap();
     assert!((1..=1 << 20).contains(&streamed.cached_bytes()));
     assert_eq!(streamed.full_hash(), whole.full_hash());
-    assert!(at_once(&streamed) == at_once(&whole));
+    assert!(full_backup(&streamed) == full_backup(&whole));
 }

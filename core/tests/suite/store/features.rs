@@ -7,11 +7,11 @@ use quorate_core::api::wire::Command;
 use quorate_core::api::{Failure, Refusal, Unavailable};
 use quorate_core::feature::{FeatureLevel, ReportedLevels};
 use quorate_core::request::{self, RequestLimits, check_txn, check_txn_at};
-use quorate_core::router::{Call, Limits, Next, Request, Room, Route};
+use quorate_core::router::{Call, Limits, Next, Request, Route, WriteCapacity};
 use quorate_core::store::{Left, Store};
 use quorate_core::types::{NodeId, Seconds};
 use quorate_testkit::backup;
-use quorate_testkit::store::harness::{Node, asker, configuration, delete, load, put};
+use quorate_testkit::store::harness::{Node, configuration, delete, load, put, request_id};
 
 const BASE: FeatureLevel = FeatureLevel::BASE;
 const NEW: FeatureLevel = FeatureLevel::REPEATED_KEYS;
@@ -68,10 +68,14 @@ fn propose(store: &Store, txn: TxnRequest, levels: &[FeatureLevel]) -> Result<()
         route.enable_features(store, &reported)?;
     }
     if route.next() == Next::Look {
-        route.look(store, |_| None, || unreachable!("it needs no view"), &limits)?;
+        route.read_store(store, |_| None, || unreachable!("it needs no view"), &limits)?;
     }
-    let asked = route.ask(asker(1), Room::new(None, store, NodeId(1)), &limits)?;
-    let request::Request::Propose(command) = asked else { panic!("{asked:?}") };
+    let proposal = route.consensus_request(
+        request_id(1),
+        WriteCapacity::new(None, store, NodeId(1)),
+        &limits,
+    )?;
+    let request::Request::Propose(command) = proposal else { panic!("{proposal:?}") };
     let forwarded = Command::decode(command).unwrap().action.unwrap();
     assert_eq!(request::check(&forwarded), Ok(()), "the leader would drop it");
     Ok(())
@@ -112,7 +116,7 @@ fn the_level_survives_restarts_and_snapshots_and_changes_the_format() {
 
 #[test]
 fn a_restored_backup_has_the_level_that_its_history_needs() {
-    let restored = |node: &Node| backup::restore(backup::at_once(&node.store), None).unwrap();
+    let restored = |node: &Node| backup::restore(backup::full_backup(&node.store), None).unwrap();
     let mut node = Node::new();
     node.put("b", "old");
     node.txn(replace_all()).unwrap();

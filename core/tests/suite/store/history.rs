@@ -38,7 +38,7 @@ fn random_histories_of_transactions_and_compactions() {
 
 /// With many keys, index and record pages are split, emptied and merged.
 #[test]
-fn what_is_removed_leaves_no_trace_in_a_big_store() {
+fn compaction_removes_all_obsolete_rows_of_a_large_store() {
     let mut node = Node::new();
     let mut random = Random::new(1);
     let names: Vec<String> = (0..3000).map(|n| format!("/registry/{}/{n}", n % 7)).collect();
@@ -54,12 +54,12 @@ fn what_is_removed_leaves_no_trace_in_a_big_store() {
             node.delete("/registry/", "/registry0");
             node.put("the tombstones", "are older than the mark");
         }
-        let wanted = node.range(&all());
+        let expected = node.range(&all());
         node.compact(node.store.revision()).unwrap();
         while node.sweep(100) == Left::More {
-            assert_eq!(node.range(&RangeRequest { limit: 1, ..all() }).count, wanted.count);
+            assert_eq!(node.range(&RangeRequest { limit: 1, ..all() }).count, expected.count);
         }
-        assert_eq!(node.range(&all()), wanted);
+        assert_eq!(node.range(&all()), expected);
         let stored = node.store.clone();
         node.flush();
         let loaded = load(&node.disk).unwrap();
@@ -71,7 +71,7 @@ fn what_is_removed_leaves_no_trace_in_a_big_store() {
 
 /// Between two steps, a snapshot with less history replaces the store.
 #[test]
-fn what_is_read_in_steps_ends_if_its_store_is_replaced() {
+fn incremental_reads_fail_or_restart_if_the_store_is_replaced() {
     let (mut before, mut after) = (Node::new(), Node::new());
     for key in ["a", "b", "c"] {
         before.put(key, "1");
@@ -88,15 +88,15 @@ fn what_is_read_in_steps_ends_if_its_store_is_replaced() {
     let Ok(HashStep::More(hashes)) = before.store.hash_kv(0, None, 1) else { panic!("as many") };
     let compacted = Some(Refusal::Compacted);
     assert_eq!(after.store.range(&all(), Some(read), 1).err(), compacted);
-    let anew = after.store.read_txn(&txn, Some(reads), 9);
-    let Ok(TxnStep::Done(anew)) = anew else { panic!("a transaction begins anew") };
-    assert_eq!(anew.response().header.unwrap().revision, after.store.revision());
+    let restarted = after.store.read_txn(&txn, Some(reads), 9);
+    let Ok(TxnStep::Done(restarted)) = restarted else { panic!("a transaction begins anew") };
+    assert_eq!(restarted.response().header.unwrap().revision, after.store.revision());
     assert_eq!(after.store.hash_kv(0, Some(hashes), 1).err(), compacted);
 }
 
 /// The keys at the hashed revision still exist, but their earlier versions do not.
 #[test]
-fn a_hash_ends_if_its_store_is_replaced_by_one_that_lacks_older_history() {
+fn a_hash_fails_if_the_replacing_store_lacks_older_history() {
     let (mut before, mut after) = (Node::new(), Node::new());
     for value in ["1", "2", "3", "4"] {
         before.put("a", value);
@@ -115,7 +115,7 @@ fn a_hash_ends_if_its_store_is_replaced_by_one_that_lacks_older_history() {
 }
 
 #[test]
-fn a_compare_begins_anew_if_its_store_is_replaced_by_one_that_lacks_its_revision() {
+fn a_compare_restarts_if_the_replacing_store_lacks_its_revision() {
     let (mut before, mut after) = (Node::new(), Node::new());
     for key in ["a", "b", "c"] {
         before.put(key, "1");
@@ -129,9 +129,12 @@ fn a_compare_begins_anew_if_its_store_is_replaced_by_one_that_lacks_its_revision
     after.put("c", "2");
     after.compact(after.store.revision()).unwrap();
     assert_eq!(after.sweep(100), Left::Nothing);
-    let Ok(TxnStep::Done(anew)) = after.store.read_txn(&txn, Some(cursor), 9) else {
+    let Ok(TxnStep::Done(restarted)) = after.store.read_txn(&txn, Some(cursor), 9) else {
         panic!("it ends")
     };
-    let anew = anew.response();
-    assert_eq!((anew.succeeded, anew.header.unwrap().revision), (true, after.store.revision()));
+    let restarted = restarted.response();
+    assert_eq!(
+        (restarted.succeeded, restarted.header.unwrap().revision),
+        (true, after.store.revision())
+    );
 }

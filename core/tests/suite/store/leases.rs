@@ -12,27 +12,27 @@ use quorate_testkit::store::harness::{Disk, Node, delete, load, put};
 use quorate_testkit::store::leases::{checkpoint, end, grant, put_with, revoke, world};
 
 #[test]
-fn leases_and_their_keys_are_those_of_a_simple_model_over_restarts() {
+fn leases_match_the_model_across_restarts() {
     (0..120).for_each(world);
 }
 
 /// The deletes share one main revision, with sub revisions in key order (LE-6).
 #[test]
-fn a_lease_ends_in_one_revision_in_key_order() {
+fn a_revoke_deletes_its_keys_in_one_revision_in_key_order() {
     let mut node = Node::new();
     node.run(grant(-5, 10));
     for key in ["c", "a", "b"] {
         node.run(put_with(key, -5));
     }
     let applied = node.run(revoke(-5));
-    let told: Vec<(String, &[u8])> = applied
+    let actual: Vec<(String, &[u8])> = applied
         .events
         .iter()
         .map(|written| (written.at.to_string(), written.record.key()))
         .collect();
     let expected: [(String, &[u8]); 3] =
         [("5.0".into(), b"a"), ("5.1".into(), b"b"), ("5.2".into(), b"c")];
-    assert_eq!(told, expected);
+    assert_eq!(actual, expected);
     assert_eq!(applied.facts, [Fact::LeaseRevoked(LeaseId(-5))]);
     assert!(applied.events.iter().all(|written| written.previous.is_some()));
 }
@@ -55,26 +55,26 @@ fn a_transaction_moves_keys_between_leases() {
     let free = operation(Op::RequestDeleteRange(delete("c", "")));
     node.run(txn(vec![put_in("a", -2), put_in("b", 0), free]));
     assert_eq!((held(&node, 1), held(&node, -2)), (String::new(), "a".into()));
-    let refused = node.answer(txn(vec![put_in("b", 1), put_in("d", 9)]));
-    assert_eq!(refused, Err(Refusal::LeaseNotFound));
+    let rejected = node.execute(txn(vec![put_in("b", 1), put_in("d", 9)]));
+    assert_eq!(rejected, Err(Refusal::LeaseNotFound));
     assert_eq!((held(&node, 1), held(&node, -2)), (String::new(), "a".into()), "nothing is done");
     node.flush();
     assert_eq!(held(&Node { store: load(&node.disk).unwrap(), ..node }, -2), "a");
 }
 
 #[test]
-fn a_lease_without_keys_ends_without_a_revision() {
+fn revoking_a_lease_without_keys_creates_no_revision() {
     let mut node = Node::new();
     let granted = node.run(grant(5, 10));
     let span = Span { since: Index(1), ttl: Seconds(10), remaining: None };
     assert_eq!(granted.facts, [Fact::LeaseGranted(LeaseId(5), span)]);
-    let Ok(Response::LeaseRevoke(done)) = node.answer(revoke(5)) else { panic!("no revoke") };
+    let Ok(Response::LeaseRevoke(done)) = node.execute(revoke(5)) else { panic!("no revoke") };
     assert_eq!((done.header.unwrap().revision, node.store.revision()), (1, 1));
 }
 
 /// An expiry or checkpoint for an earlier grant of the same ID has no effect.
 #[test]
-fn a_late_entry_does_not_hit_a_lease_that_was_granted_anew() {
+fn a_stale_entry_does_not_affect_a_regranted_lease() {
     let mut node = Node::new();
     node.run(grant(5, 10));
     node.run(revoke(5));
@@ -90,18 +90,18 @@ fn a_late_entry_does_not_hit_a_lease_that_was_granted_anew() {
 }
 
 #[test]
-fn a_time_to_live_tells_of_a_lease_that_is_there() {
+fn time_to_live_reports_only_existing_leases() {
     let mut node = Node::new();
     node.run(grant(5, 10));
     node.run(put_with("a", 5));
     let life = Some(LeaseLife { granted: Seconds(10), left: Seconds(4) });
-    let told = node.store.time_to_live(LeaseId(5), life, true);
-    assert_eq!((told.id, told.ttl, told.granted_ttl, told.keys.len()), (5, 4, 10, 1));
+    let actual = node.store.time_to_live(LeaseId(5), life, true);
+    assert_eq!((actual.id, actual.ttl, actual.granted_ttl, actual.keys.len()), (5, 4, 10, 1));
     assert!(node.store.time_to_live(LeaseId(5), life, false).keys.is_empty());
     // The leader no longer has the lease, or it was revoked locally after the leader responded.
     for (id, life) in [(5, None), (6, life)] {
-        let told = node.store.time_to_live(LeaseId(id), life, true);
-        assert_eq!((told.id, told.ttl, told.granted_ttl, told.keys.len()), (id, -1, 0, 0));
+        let actual = node.store.time_to_live(LeaseId(id), life, true);
+        assert_eq!((actual.id, actual.ttl, actual.granted_ttl, actual.keys.len()), (id, -1, 0, 0));
     }
 }
 
@@ -121,7 +121,7 @@ fn table() -> Disk {
 }
 
 #[test]
-fn a_pair_that_names_a_lease_which_does_not_exist_is_damage() {
+fn a_key_attached_to_a_missing_lease_is_corruption() {
     let mut table = table();
     table.remove(&lease_key(5));
     let found = load(&table).unwrap_err().to_string();
@@ -130,7 +130,7 @@ fn a_pair_that_names_a_lease_which_does_not_exist_is_damage() {
 }
 
 #[test]
-fn a_lease_that_nobody_could_have_granted_is_damage() {
+fn an_invalid_lease_row_is_corruption() {
     let words = |words: &[i64]| words.iter().flat_map(|word| word.to_be_bytes()).collect();
     let cases: [(i64, Vec<u8>, &str); 8] = [
         (5, words(&[1]), "is not a lease of 16 or 24 bytes"),
@@ -142,11 +142,11 @@ fn a_lease_that_nobody_could_have_granted_is_damage() {
         (5, words(&[4, 10]), "is newer than the position"),
         (0, words(&[1, 10]), "has a malformed lease id"),
     ];
-    for (id, value, complaint) in cases {
+    for (id, value, message) in cases {
         let mut table = table();
         table.insert(lease_key(id), value);
         let found = load(&table).unwrap_err().to_string();
-        assert!(found.contains(complaint), "{found}: {complaint}");
+        assert!(found.contains(message), "{found}: {message}");
     }
 }
 
@@ -155,15 +155,15 @@ fn every_flipped_bit_of_a_lease_is_found() {
     let table = table();
     let row = table[&lease_key(5)].clone();
     for bit in 0..8 * row.len() {
-        let mut damaged = table.clone();
-        damaged.get_mut(&lease_key(5)).unwrap()[bit / 8] ^= 1 << (bit % 8);
-        load(&damaged).expect_err("a flipped bit");
+        let mut corrupted = table.clone();
+        corrupted.get_mut(&lease_key(5)).unwrap()[bit / 8] ^= 1 << (bit % 8);
+        load(&corrupted).expect_err("a flipped bit");
     }
 }
 
 /// At startup, the store reports to consensus the same state that replaying its log would.
 #[test]
-fn the_facts_of_a_loaded_store_are_all_there_is() {
+fn a_loaded_store_reports_all_its_leases() {
     let mut node = Node::new();
     node.run(grant(5, 10));
     node.run(grant(-6, 20));

@@ -3,6 +3,6 @@
 use quorate_testkit::store::many_keys::world;
 
 #[test]
-fn the_past_is_counted_rightly_while_pages_of_the_index_join() {
+fn counts_at_old_revisions_are_correct_while_index_pages_merge() {
     (0..300).for_each(world);
 }

@@ -6,7 +6,7 @@ use quorate_core::api::etcdserverpb::Member;
 use quorate_core::api::wire::MemberChange;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::member_change::Change;
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::types::NodeId;
 use quorate_testkit::store::harness::{Node, configuration, publish};
 
@@ -16,12 +16,12 @@ const LEARNER: u64 = 9;
 /// A cluster of `voters`, of which the first `started` have started.
 fn cluster(voters: u64, started: u64) -> Node {
     let mut node = Node::new();
-    node.answer(configuration(&(1..=voters).collect::<Vec<_>>())).unwrap();
+    node.execute(configuration(&(1..=voters).collect::<Vec<_>>())).unwrap();
     for id in 1..=started {
-        node.answer(publish(id, &format!("n{id}"))).unwrap();
+        node.execute(publish(id, &format!("n{id}"))).unwrap();
     }
     let learner = change(add(LEARNER, true), false, &[]);
-    told(&mut node, learner).unwrap();
+    apply_change(&mut node, learner).unwrap();
     node
 }
 
@@ -32,10 +32,10 @@ fn add(id: u64, is_learner: bool) -> Change {
 
 /// Applies a change and returns its immediate result. A voter's removal gets its response only once
 /// it takes effect.
-fn told(node: &mut Node, change: MemberChange) -> Result<(), Refusal> {
+fn apply_change(node: &mut Node, change: MemberChange) -> Result<(), Refusal> {
     match &node.run(Action::MemberChange(change)).answers[..] {
         [] => Ok(()),
-        [(_, Answer::Applied(outcome))] => outcome.clone().map(drop),
+        [(_, RequestOutcome::Applied(outcome))] => outcome.clone().map(drop),
         other => panic!("expected one response: {other:?}"),
     }
 }
@@ -47,7 +47,7 @@ fn change(change: Change, strict: bool, heard: &[u64]) -> MemberChange {
 
 /// Peers use this to detect a member that returns with an empty disk.
 #[test]
-fn who_was_ready_once_has_published() {
+fn the_store_records_which_members_have_published() {
     let node = cluster(3, 2);
     let published = [1, 2, 3, LEARNER].map(|id| node.store.has_published(NodeId(id)));
     assert_eq!(published, [true, true, false, false]);
@@ -56,7 +56,7 @@ fn who_was_ready_once_has_published() {
 /// A change that could cost the quorum is rejected, unless the strict check is disabled.
 #[test]
 fn strict_changes_keep_a_quorum() {
-    for (voters, started, heard, what, wanted) in [
+    for (voters, started, heard, requested, expected) in [
         // The fourth voter has not started, so the other three must have.
         (3, 3, &[1, 2, 3][..], add(4, false), Ok(())),
         (3, 2, &[1, 2, 3], add(4, false), Err(NotEnoughStarted)),
@@ -81,24 +81,25 @@ fn strict_changes_keep_a_quorum() {
         (1, 1, &[1], Change::Promote(LEARNER), Ok(())),
         (2, 0, &[1], Change::Promote(LEARNER), Err(NotEnoughStarted)),
     ] {
-        let told =
-            |strict| told(&mut cluster(voters, started), change(what.clone(), strict, heard));
-        let of = format!("{started} of {voters} started, {heard:?} heard, {what:?}");
-        assert_eq!(told(true), wanted, "{of}");
-        let is_last = voters == 1 && what == Change::Remove(1);
+        let result = |strict| {
+            apply_change(&mut cluster(voters, started), change(requested.clone(), strict, heard))
+        };
+        let case = format!("{started} of {voters} started, {heard:?} heard, {requested:?}");
+        assert_eq!(result(true), expected, "{case}");
+        let is_last = voters == 1 && requested == Change::Remove(1);
         let lax = if is_last { Err(NotEnoughStarted) } else { Ok(()) };
-        assert_eq!(told(false), lax, "not strict: {of}");
+        assert_eq!(result(false), lax, "not strict: {case}");
     }
 }
 
 /// These checks apply with or without the strict check.
 #[test]
-fn changes_of_the_wrong_member_are_refused() {
+fn invalid_membership_changes_are_rejected() {
     let update = |id, of: u64| {
         let peer_ur_ls = vec![format!("http://{of}:2380")];
         Change::Update(Member { id, peer_ur_ls, ..Member::default() })
     };
-    for (what, wanted) in [
+    for (requested, expected) in [
         (Change::Remove(7), Err(MemberNotFound)),
         (Change::Promote(7), Err(MemberNotFound)),
         (Change::Promote(1), Err(NotLearner)),
@@ -109,18 +110,18 @@ fn changes_of_the_wrong_member_are_refused() {
         (update(1, 1), Ok(())),
         (Change::Remove(LEARNER), Ok(())),
     ] {
-        let told = told(&mut cluster(3, 3), change(what.clone(), true, &[1, 2, 3]));
-        assert_eq!(told, wanted, "{what:?}");
+        let result = apply_change(&mut cluster(3, 3), change(requested.clone(), true, &[1, 2, 3]));
+        assert_eq!(result, expected, "{requested:?}");
     }
     let early = MemberChange { in_step: vec![], ..change(Change::Promote(LEARNER), false, &[]) };
-    assert_eq!(told(&mut cluster(3, 3), early), Err(LearnerNotReady));
+    assert_eq!(apply_change(&mut cluster(3, 3), early), Err(LearnerNotReady));
 }
 
 /// After `--force-new-cluster`, the other members must be rejected if they return.
 #[test]
-fn whoever_goes_on_alone_has_removed_all_others() {
+fn forcing_a_new_cluster_removes_all_other_members() {
     let mut node = cluster(3, 3);
-    node.answer(configuration(&[2])).unwrap();
+    node.execute(configuration(&[2])).unwrap();
     let removed = [1, 2, 3, LEARNER].map(|id| node.store.has_removed(NodeId(id)));
     assert_eq!(removed, [true, false, true, true]);
 }

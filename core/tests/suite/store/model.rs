@@ -49,13 +49,13 @@ fn tens_of_thousands_of_keys_in_three_orders() {
     rising.sort();
     let falling = rising.iter().rev().cloned().collect();
     for keys in [many(&mut random), rising, falling] {
-        big(&keys, &mut random);
+        check_against_map(&keys, &mut random);
     }
 }
 
 /// Compares the current revision with an ordered map, because the model is too slow for this many
 /// keys.
-fn big(keys: &[Bytes], random: &mut Random) {
+fn check_against_map(keys: &[Bytes], random: &mut Random) {
     let mut node = Node::new();
     let mut now = BTreeMap::new();
     for key in keys {
@@ -67,20 +67,20 @@ fn big(keys: &[Bytes], random: &mut Random) {
         let (key, range_end) = (pick(random, keys).clone(), pick(random, keys).clone());
         let span = RangeRequest { key: key.clone(), range_end, limit: 20, ..Default::default() };
         let delete = random.below(10) == 0;
-        let wanted: Vec<(&Bytes, &i64)> = if span.range_end > span.key {
+        let expected: Vec<(&Bytes, &i64)> = if span.range_end > span.key {
             now.range(key.clone()..span.range_end.clone()).collect()
         } else {
             Vec::new()
         };
         let found = node.range(&span);
-        assert_eq!(found.count, wanted.len() as i64);
-        assert_eq!(found.more, wanted.len() > 20);
-        let first = wanted.iter().take(20).map(|(key, at)| (*key, **at));
+        assert_eq!(found.count, expected.len() as i64);
+        assert_eq!(found.more, expected.len() > 20);
+        let first = expected.iter().take(20).map(|(key, at)| (*key, **at));
         assert!(found.kvs.iter().map(|kv| (&kv.key, kv.mod_revision)).eq(first));
         if delete {
             now.remove(&key);
             let delete = DeleteRangeRequest { key, ..Default::default() };
-            node.answer(Action::DeleteRange(delete)).unwrap();
+            node.execute(Action::DeleteRange(delete)).unwrap();
         }
     }
     assert_eq!(node.store.keys(), now.len());

@@ -15,7 +15,7 @@ use quorate_testkit::store::harness::{
 };
 
 /// Generates a log with membership entries, puts, deletes, rejected commands and no-ops.
-fn lively(seed: u64, entries: u64) -> Vec<Option<Action>> {
+fn mixed_log(seed: u64, entries: u64) -> Vec<Option<Action>> {
     let mut random = Random::new(seed);
     let mut log = vec![Some(configuration(&[1, 2, 3])), None, Some(publish(2, "two"))];
     let names = ["a", "b", "ba", "c", "d"];
@@ -40,7 +40,7 @@ fn lively(seed: u64, entries: u64) -> Vec<Option<Action>> {
 fn boundaries(seed: u64, entries: u64) -> Vec<(Disk, Store)> {
     let (mut store, mut image, mut disk) = (Store::new(), Image::new(None), Disk::new());
     let mut all = Vec::new();
-    for (n, action) in lively(seed, entries).into_iter().enumerate() {
+    for (n, action) in mixed_log(seed, entries).into_iter().enumerate() {
         image.push(store.apply(&[entry(n as u64 + 1, action)]).rows);
         let batches = image.take(&store);
         assert_eq!((batches.len(), batches[0].applied), (1, store.applied()));
@@ -74,7 +74,7 @@ fn every_batch_boundary_is_the_store_after_one_entry() {
 /// A crash loses the last batches, and replaying the log restores them (KV-31).
 #[test]
 fn a_replay_from_any_boundary_ends_in_the_same_store() {
-    let log = lively(9, 60);
+    let log = mixed_log(9, 60);
     let boundaries = boundaries(9, 60);
     let (last_disk, last) = boundaries.last().unwrap();
     for (disk, _) in &boundaries {
@@ -90,7 +90,7 @@ fn a_replay_from_any_boundary_ends_in_the_same_store() {
 }
 
 #[test]
-fn an_image_gathers_until_it_is_taken() {
+fn rows_accumulate_until_a_batch_is_taken() {
     let mut image = Image::new(None);
     let mut store = Store::new();
     let applied = store.apply(&[entry(1, Some(Action::Put(put("a", "1"))))]);
@@ -155,10 +155,10 @@ fn every_flipped_bit_is_found() {
                 None => key_now[bit / 8] ^= 1 << (bit % 8),
                 Some(bit) => value_now[bit / 8] ^= 1 << (bit % 8),
             }
-            let mut damaged = table.clone();
-            damaged.remove(key);
-            damaged.insert(key_now, value_now);
-            load(&damaged).expect_err("a flipped bit");
+            let mut corrupted = table.clone();
+            corrupted.remove(key);
+            corrupted.insert(key_now, value_now);
+            load(&corrupted).expect_err("a flipped bit");
         }
     }
 }
@@ -167,22 +167,22 @@ fn every_flipped_bit_is_found() {
 fn every_lost_row_is_found() {
     let table = table();
     for key in table.keys() {
-        let mut damaged = table.clone();
-        damaged.remove(key);
-        load(&damaged).expect_err("a lost row");
+        let mut corrupted = table.clone();
+        corrupted.remove(key);
+        load(&corrupted).expect_err("a lost row");
     }
 }
 
 #[test]
-fn every_cut_or_stretched_row_is_found() {
+fn every_truncated_or_extended_row_is_found() {
     let table = table();
     for (key, value) in &table {
         for len in 0..=value.len() + 1 {
-            let mut cut = value.clone();
-            cut.resize(len, 0);
-            let mut damaged = table.clone();
-            damaged.insert(key.clone(), cut.clone());
-            assert!(load(&damaged).is_err() || cut == *value);
+            let mut resized = value.clone();
+            resized.resize(len, 0);
+            let mut corrupted = table.clone();
+            corrupted.insert(key.clone(), resized.clone());
+            assert!(load(&corrupted).is_err() || resized == *value);
         }
     }
 }
@@ -190,22 +190,22 @@ fn every_cut_or_stretched_row_is_found() {
 #[test]
 fn rows_out_of_order_or_twice_are_found() {
     let table: Vec<_> = table().into_iter().collect();
-    for place in 0..table.len() {
-        for other in 0..=place {
+    for index in 0..table.len() {
+        for other in 0..=index {
             let mut loader = Loader::new();
-            let mut rows = table.iter().take(place + 1).chain([&table[other]]);
+            let mut rows = table.iter().take(index + 1).chain([&table[other]]);
             assert!(rows.any(|(key, value)| loader.row(key, value).is_err()));
         }
     }
 }
 
 #[test]
-fn foreign_rows_never_panic() {
+fn arbitrary_rows_never_panic() {
     let table = table();
     let mut random = Random::new(11);
     let rows: Vec<_> = table.iter().collect();
     for _ in 0..20_000 {
-        let mut damaged: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
+        let mut corrupted: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
         for (key, value) in &rows {
             let (mut key, mut value) = ((*key).clone(), (*value).clone());
             match random.below(40) {
@@ -218,9 +218,9 @@ fn foreign_rows_never_panic() {
                 6 => value.fill(random.below(256) as u8),
                 _ => {}
             }
-            damaged.insert(key, value);
+            corrupted.insert(key, value);
         }
-        assert!(load(&damaged).is_err() || damaged == table);
+        assert!(load(&corrupted).is_err() || corrupted == table);
     }
 }
 
@@ -228,10 +228,10 @@ fn record_key(main: i64, sub: u64, mark: &str) -> Vec<u8> {
     [b"k", &main.to_be_bytes()[..], &sub.to_be_bytes(), mark.as_bytes()].concat()
 }
 
-type Foreign<'a> = (Vec<u8>, &'a [u8]);
+type RawRow<'a> = (Vec<u8>, &'a [u8]);
 
 /// Loads `rows` after the position row of a store with three puts, and returns the first error.
-fn complaint(rows: &[Foreign<'_>]) -> String {
+fn load_error(rows: &[RawRow<'_>]) -> String {
     let mut node = Node::new();
     for key in ["x", "y", "z"] {
         node.put(key, "");
@@ -244,11 +244,11 @@ fn complaint(rows: &[Foreign<'_>]) -> String {
 }
 
 #[test]
-fn damage_names_the_row_and_what_is_wrong() {
+fn corruption_errors_name_the_row_and_the_problem() {
     let a = b"\x0a\x01a\x10\x02\x18\x02\x20\x01"; // a: create 2, mod 2, version 1
     let two = record_key(2, 0, "");
     let row = "row \"k\\x00\\x00\\x00\\x00\\x00\\x00\\x00";
-    let cases: [(&[Foreign<'_>], &str); 13] = [
+    let cases: [(&[RawRow<'_>], &str); 13] = [
         (&[(b"z".to_vec(), b"")], "row \"z\" has an unknown type"),
         (&[(b"k12".to_vec(), b"")], "row \"k12\" has a malformed revision"),
         (&[(record_key(2, 0, "x"), a)], "has a malformed revision"),
@@ -263,17 +263,17 @@ fn damage_names_the_row_and_what_is_wrong() {
         (&[(two.clone(), a), (record_key(2, 1, "t"), b"\x0a\x01a")], "is inconsistent"),
         (&[(two, a), (record_key(3, 0, "t"), b"\x0a\x01b")], "is inconsistent"),
     ];
-    for (rows, wanted) in cases {
-        let found = complaint(rows);
-        assert!(found.contains(wanted), "{found}: {wanted}");
-        assert!(found.contains(row) || !wanted.starts_with("is not"), "{found}");
+    for (rows, expected) in cases {
+        let found = load_error(rows);
+        assert!(found.contains(expected), "{found}: {expected}");
+        assert!(found.contains(row) || !expected.starts_with("is not"), "{found}");
     }
 }
 
 /// A put and a tombstone with the same revision have different row keys, so the order check alone
 /// passes.
 #[test]
-fn a_revision_twice_is_damage_even_below_the_mark() {
+fn a_duplicate_revision_is_corruption_even_if_compacted() {
     let mut node = Node::new();
     node.put("a", "1");
     node.put("b", "1");
@@ -288,12 +288,12 @@ fn a_revision_twice_is_damage_even_below_the_mark() {
     let (tombstone, value) = rows.iter().find(|(key, _)| key.ends_with(b"t")).unwrap();
     let twice = [&rows[1].0[..], b"t"].concat();
     assert_eq!(tombstone.len(), twice.len());
-    let refused = loader.row(&twice, value).unwrap_err().to_string();
-    assert!(refused.ends_with("leaves a gap in the revisions"), "{refused}");
+    let error = loader.row(&twice, value).unwrap_err().to_string();
+    assert!(error.ends_with("leaves a gap in the revisions"), "{error}");
 }
 
 #[test]
-fn a_table_from_another_version_is_refused_by_name() {
+fn an_unsupported_format_version_is_rejected() {
     let mut position = Store::new().position_row().value.unwrap().to_vec();
     position[7] = 3;
     let found = Loader::new().row(b"a", &sealed(position)).unwrap_err();
@@ -310,8 +310,8 @@ fn sealed(mut position: Vec<u8>) -> Vec<u8> {
 /// After every compaction step, the backend loads, serves the same reads, and can resume the
 /// compaction.
 #[test]
-fn a_table_loads_after_every_step_of_removal() {
-    for mark in 1..=34 {
+fn the_backend_loads_after_every_compaction_step() {
+    for compacted in 1..=34 {
         let mut node = Node::new();
         for n in 0..40 {
             let key = ["a", "b", "c", "d"][n * 7 % 4];
@@ -321,37 +321,41 @@ fn a_table_loads_after_every_step_of_removal() {
             }
         }
         let whole = node.store.clone();
-        node.compact(mark).unwrap();
+        node.compact(compacted).unwrap();
         let mut left = Left::More;
         while left == Left::More {
             left = node.sweep(3);
             node.flush();
             let mut store = load(&node.disk).unwrap();
-            assert_eq!((store.revision(), store.compact_revision()), (whole.revision(), mark));
+            assert_eq!((store.revision(), store.compact_revision()), (whole.revision(), compacted));
             assert_eq!(store.full_hash(), node.store.full_hash());
             for revision in 1..=whole.revision() {
                 let request = RangeRequest { revision, ..all() };
                 let below = Err(Refusal::Compacted);
-                let wanted = if revision < mark { below } else { read(&whole, &request) };
-                assert_eq!(read(&store, &request), wanted, "mark {mark}, revision {revision}");
+                let expected = if revision < compacted { below } else { read(&whole, &request) };
+                assert_eq!(
+                    read(&store, &request),
+                    expected,
+                    "mark {compacted}, revision {revision}"
+                );
             }
             while store.sweep(5).left == Left::More {}
             assert!(!store.has_to_sweep());
             assert_eq!(store.full_hash(), node.store.full_hash());
         }
         assert_eq!(left, Left::Nothing);
-        assert_eq!(node.store.removed(), Some(mark));
+        assert_eq!(node.store.removed(), Some(compacted));
     }
 }
 
 /// No obsolete record may remain below the recorded compaction progress.
 #[test]
-fn what_removal_must_have_taken_is_damage() {
-    for is_dead in [true, false] {
+fn a_record_that_compaction_should_have_removed_is_corruption() {
+    for is_deleted in [true, false] {
         let mut node = Node::new();
         node.put("a", "1");
         node.put("a", "2");
-        if is_dead {
+        if is_deleted {
             node.delete("a", "");
         } else {
             node.put("a", "3");
@@ -369,7 +373,7 @@ fn what_removal_must_have_taken_is_damage() {
 
 /// Compaction removes the oldest versions first, so the remaining versions of a key are contiguous.
 #[test]
-fn a_hole_in_the_life_of_a_key_is_damage_even_below_the_mark() {
+fn a_gap_in_a_keys_versions_is_corruption_even_if_compacted() {
     let mut node = Node::new();
     for value in ["1", "2", "3", "4"] {
         node.put("a", value);

@@ -9,13 +9,13 @@ use quorate_core::api::{Refusal, Response};
 use quorate_core::store::{InParts, Step, Store};
 use quorate_core::types::{Index, LogId, Term};
 use quorate_testkit::store::harness::{
-    self, Node, all, asker, configuration, delete, entry, keys, one, outcome, publish, put, read,
-    span,
+    self, Node, all, configuration, delete, entry, keys, one, outcome, publish, put, read,
+    request_id, span,
 };
 
-fn with(pairs: &[(&str, &str)]) -> Node {
+fn store_with(kvs: &[(&str, &str)]) -> Node {
     let mut node = Node::new();
-    for (key, value) in pairs {
+    for (key, value) in kvs {
         node.put(key, value);
     }
     node
@@ -39,7 +39,7 @@ fn kv_1_a_store_begins_at_revision_1_and_the_first_write_gets_2() {
 
 #[test]
 fn kv_2_main_grows_by_one_per_transaction_whatever_it_changes() {
-    let mut node = with(&[("a", "1"), ("b", "1"), ("c", "1")]);
+    let mut node = store_with(&[("a", "1"), ("b", "1"), ("c", "1")]);
     assert_eq!(node.store.revision(), 4);
     assert_eq!(node.delete("a", "c").header.unwrap().revision, 5, "two keys, one revision");
     assert_eq!(node.put("a", "2"), 6);
@@ -47,7 +47,7 @@ fn kv_2_main_grows_by_one_per_transaction_whatever_it_changes() {
 
 #[test]
 fn kv_3_what_changes_nothing_does_not_raise_the_revision() {
-    let mut node = with(&[("a", "1")]);
+    let mut node = store_with(&[("a", "1")]);
     let applied = node.run(Action::DeleteRange(delete("x", "")));
     assert!(applied.rows.is_empty());
     let Ok(Response::DeleteRange(response)) = outcome(&applied) else { panic!() };
@@ -56,8 +56,8 @@ fn kv_3_what_changes_nothing_does_not_raise_the_revision() {
 }
 
 #[test]
-fn kv_4_a_pair_tells_creation_last_change_version_and_lease() {
-    let mut node = with(&[("a", "1"), ("b", "1"), ("a", "2"), ("a", "3")]);
+fn kv_4_a_key_has_create_revision_mod_revision_version_and_lease() {
+    let mut node = store_with(&[("a", "1"), ("b", "1"), ("a", "2"), ("a", "3")]);
     let a = node.get("a").unwrap();
     assert_eq!((a.create_revision, a.mod_revision, a.version, a.lease), (2, 5, 3, 0));
     node.put("c", "");
@@ -66,8 +66,8 @@ fn kv_4_a_pair_tells_creation_last_change_version_and_lease() {
 }
 
 #[test]
-fn kv_5_a_delete_ends_a_life_and_the_next_put_begins_another() {
-    let mut node = with(&[("a", "1"), ("a", "2")]);
+fn kv_5_a_put_after_a_delete_starts_a_new_generation() {
+    let mut node = store_with(&[("a", "1"), ("a", "2")]);
     node.delete("a", "");
     assert_eq!(node.get("a"), None);
     node.put("a", "3");
@@ -91,14 +91,14 @@ fn kv_7_keys_are_ordered_as_unsigned_bytes_and_never_empty() {
             .unwrap();
     }
     let found: Vec<Vec<u8>> = node.range(&all()).kvs.iter().map(|kv| kv.key.to_vec()).collect();
-    let wanted: [&[u8]; 6] = [&[0], &[0, 0], &[0x7f, 0xff], &[0x80], &[0x80, 0], &[0xff]];
-    assert_eq!(found, wanted);
+    let expected: [&[u8]; 6] = [&[0], &[0, 0], &[0x7f, 0xff], &[0x80], &[0x80, 0], &[0xff]];
+    assert_eq!(found, expected);
     assert_eq!(read(&node.store, &one("")).unwrap_err(), Refusal::EmptyKey);
 }
 
 #[test]
 fn kv_8_a_range_is_one_key_an_interval_or_everything_from_a_key_on() {
-    let mut node = with(&[("a", ""), ("b", ""), ("ba", ""), ("c", ""), ("d", "")]);
+    let mut node = store_with(&[("a", ""), ("b", ""), ("ba", ""), ("c", ""), ("d", "")]);
     let cases = [
         ("b", "", vec!["b"]),
         ("bb", "", vec![]),
@@ -109,10 +109,10 @@ fn kv_8_a_range_is_one_key_an_interval_or_everything_from_a_key_on() {
         ("\0", "\0", vec!["a", "b", "ba", "c", "d"]),
         ("e", "\0", vec![]),
     ];
-    for (key, end, wanted) in cases {
+    for (key, end, expected) in cases {
         let response = node.range(&span(key, end));
-        assert_eq!(keys(&response), wanted, "[{key}, {end})");
-        assert_eq!(response.count, wanted.len() as i64, "[{key}, {end})");
+        assert_eq!(keys(&response), expected, "[{key}, {end})");
+        assert_eq!(response.count, expected.len() as i64, "[{key}, {end})");
     }
     assert_eq!(node.delete("d", "a").deleted, 0);
     assert_eq!(node.delete("b", "c").deleted, 2);
@@ -120,8 +120,8 @@ fn kv_8_a_range_is_one_key_an_interval_or_everything_from_a_key_on() {
 }
 
 #[test]
-fn kv_10_the_past_is_readable_and_the_future_is_refused() {
-    let node = with(&[("a", "1"), ("a", "2")]);
+fn kv_10_past_revisions_are_readable_and_future_ones_are_rejected() {
+    let node = store_with(&[("a", "1"), ("a", "2")]);
     for present in [0, -1, i64::MIN, 3] {
         let now = node.range(&at(present, one("a"))).kvs.pop().unwrap();
         assert_eq!(now.value, "2", "at {present}");
@@ -136,26 +136,26 @@ fn kv_10_the_past_is_readable_and_the_future_is_refused() {
 
 #[test]
 fn kv_11_the_header_shows_the_current_revision_never_the_requested_one() {
-    let node = with(&[("a", "1"), ("a", "2"), ("b", "1")]);
+    let node = store_with(&[("a", "1"), ("a", "2"), ("b", "1")]);
     for revision in [0, 2, 3, 4] {
         assert_eq!(node.range(&at(revision, one("a"))).header.unwrap().revision, 4);
     }
 }
 
 #[test]
-fn kv_12_limit_cuts_more_tells_and_count_ignores_both() {
-    let node = with(&[("a", ""), ("b", ""), ("c", "")]);
+fn kv_12_limit_truncates_and_sets_more_but_does_not_affect_count() {
+    let node = store_with(&[("a", ""), ("b", ""), ("c", "")]);
     let cases = [(0, 3, false), (-5, 3, false), (1, 1, true), (2, 2, true), (3, 3, false)];
-    for (limit, wanted, more) in cases.into_iter().chain([(i64::MAX, 3, false)]) {
+    for (limit, expected, more) in cases.into_iter().chain([(i64::MAX, 3, false)]) {
         let response = node.range(&RangeRequest { limit, ..all() });
         let seen = (response.kvs.len(), response.more, response.count);
-        assert_eq!(seen, (wanted, more, 3), "limit {limit}");
+        assert_eq!(seen, (expected, more, 3), "limit {limit}");
     }
 }
 
 #[test]
-fn kv_13_filters_drop_pairs_before_the_limit_and_do_not_change_the_count() {
-    let node = with(&[("a", ""), ("b", ""), ("c", ""), ("a", ""), ("d", "")]);
+fn kv_13_filters_apply_before_the_limit_and_do_not_change_the_count() {
+    let node = store_with(&[("a", ""), ("b", ""), ("c", ""), ("a", ""), ("d", "")]);
     // create, mod: a 2 5, b 3 3, c 4 4, d 6 6
     let filtered = |min_mod, max_mod, min_create, max_create, limit| {
         let response = node.range(&RangeRequest {
@@ -182,7 +182,8 @@ fn kv_13_filters_drop_pairs_before_the_limit_and_do_not_change_the_count() {
 
 #[test]
 fn kv_14_every_target_sorts_both_ways() {
-    let node = with(&[("a", "3"), ("b", "1"), ("c", "2"), ("c", "2"), ("a", "3"), ("a", "3")]);
+    let node =
+        store_with(&[("a", "3"), ("b", "1"), ("c", "2"), ("c", "2"), ("a", "3"), ("a", "3")]);
     // version: a 3, b 1, c 2; create: a 2, b 3, c 4; mod: b 3, c 5, a 7; value: b c a
     let cases = [
         (SortTarget::Key, "abc", "cba"),
@@ -193,9 +194,9 @@ fn kv_14_every_target_sorts_both_ways() {
     ];
     for (target, up, down) in cases {
         let orders = [(SortOrder::None, up), (SortOrder::Ascend, up), (SortOrder::Descend, down)];
-        for (order, wanted) in orders {
+        for (order, expected) in orders {
             let response = node.range(&sorted(target, order));
-            assert_eq!(keys(&response).concat(), wanted, "{target:?} {order:?}");
+            assert_eq!(keys(&response).concat(), expected, "{target:?} {order:?}");
         }
         let first = node.range(&RangeRequest { limit: 1, ..sorted(target, SortOrder::Descend) });
         assert_eq!(keys(&first).concat(), down[..1], "the limit comes after sorting");
@@ -204,8 +205,8 @@ fn kv_14_every_target_sorts_both_ways() {
 }
 
 #[test]
-fn kv_14_unknown_numbers_are_refused() {
-    let node = with(&[("a", "")]);
+fn kv_14_unknown_sort_options_are_rejected() {
+    let node = store_with(&[("a", "")]);
     for (sort_target, sort_order) in [(5, 0), (0, 3), (-1, 1)] {
         let request = RangeRequest { sort_target, sort_order, ..all() };
         assert_eq!(read(&node.store, &request), Err(Refusal::InvalidSortOption));
@@ -215,8 +216,8 @@ fn kv_14_unknown_numbers_are_refused() {
 /// etcd's `rangeLimit` checks only the sort order. Without an order, it reads the first `limit + 1`
 /// keys and sorts only those.
 #[test]
-fn kv_14_a_target_without_an_order_sorts_the_first_pairs_by_key() {
-    let node = with(&[("d", ""), ("c", ""), ("b", ""), ("a", "")]);
+fn kv_14_a_target_without_an_order_sorts_only_the_first_keys() {
+    let node = store_with(&[("d", ""), ("c", ""), ("b", ""), ("a", "")]);
     let request = RangeRequest { limit: 2, ..sorted(SortTarget::Mod, SortOrder::None) };
     let response = node.range(&request);
     assert_eq!((keys(&response).concat(), response.more), ("cb".into(), true));
@@ -225,10 +226,10 @@ fn kv_14_a_target_without_an_order_sorts_the_first_pairs_by_key() {
 }
 
 #[test]
-fn kv_14_values_that_begin_alike_sort_by_their_rest_and_equal_ones_by_key() {
+fn kv_14_values_sort_beyond_a_common_prefix_and_ties_by_key() {
     let values = ["1234567b", "1234567", "", "1234567a", "\0", "1234567b", "123456", "ä"];
     let keys_and_values: Vec<_> = "a b c d e f g h".split(' ').zip(values).collect();
-    let node = with(&keys_and_values);
+    let node = store_with(&keys_and_values);
     for (order, whole) in [(SortOrder::Ascend, "cegbdafh"), (SortOrder::Descend, "hafdbgec")] {
         for limit in 1..=whole.len() {
             let request = RangeRequest { limit: limit as i64, ..sorted(SortTarget::Value, order) };
@@ -238,30 +239,32 @@ fn kv_14_values_that_begin_alike_sort_by_their_rest_and_equal_ones_by_key() {
 }
 
 #[test]
-fn no_step_sorts_more_pairs_than_its_budget() {
+fn no_step_sorts_more_keys_than_its_budget() {
     let mut node = Node::new();
     (0..100).for_each(|n| _ = node.put(&format!("k{n:02}"), ""));
     let request = sorted(SortTarget::Mod, SortOrder::Descend);
     let (mut cursor, mut steps) = (None, 1);
-    while let Step::More(more) = node.store.find(&request, cursor, 10).unwrap() {
+    while let Step::More(more) = node.store.range_records(&request, cursor, 10).unwrap() {
         (cursor, steps) = (Some(more), steps + 1);
     }
     assert_eq!(steps, 30, "ten each to read, to sort, and to look up the values");
 }
 
 #[test]
-fn an_answer_gives_up_the_pairs_of_each_part_that_is_encoded() {
-    let node = with(&[("a", "1"), ("b", "2"), ("c", "3"), ("d", "4")]);
-    let Ok(Step::Done(mut found)) = node.store.find(&all(), None, 10) else { panic!("one step") };
-    let (pair, mut bytes) = (2 + found.response().kvs[0].encoded_len(), Vec::new());
-    let parts =
-        [0, 2 * pair, pair].map(|most| (found.take_part(None, most, &mut bytes), found.pairs()));
+fn a_response_frees_key_values_as_they_are_encoded() {
+    let node = store_with(&[("a", "1"), ("b", "2"), ("c", "3"), ("d", "4")]);
+    let Ok(Step::Done(mut found)) = node.store.range_records(&all(), None, 10) else {
+        panic!("one step")
+    };
+    let (kv_len, mut bytes) = (2 + found.response().kvs[0].encoded_len(), Vec::new());
+    let parts = [0, 2 * kv_len, kv_len]
+        .map(|max_bytes| (found.take_part(None, max_bytes, &mut bytes), found.pairs()));
     assert_eq!(parts, [(false, 3), (false, 1), (true, 0)]);
 }
 
 #[test]
 fn kv_15_keys_only_and_count_only() {
-    let node = with(&[("a", "2"), ("b", "1")]);
+    let node = store_with(&[("a", "2"), ("b", "1")]);
     let sort = sorted(SortTarget::Value, SortOrder::Ascend);
     let response = node.range(&RangeRequest { keys_only: true, ..sort });
     assert_eq!(keys(&response), ["b", "a"], "values still sort");
@@ -274,7 +277,7 @@ fn kv_15_keys_only_and_count_only() {
 }
 
 #[test]
-fn kv_16_a_put_answers_its_revision_and_the_pair_before() {
+fn kv_16_a_put_returns_its_revision_and_prev_kv() {
     let mut node = Node::new();
     let put = PutRequest { prev_kv: true, ..put("a", "1") };
     let first = node.try_put(put.clone()).unwrap();
@@ -287,8 +290,8 @@ fn kv_16_a_put_answers_its_revision_and_the_pair_before() {
 }
 
 #[test]
-fn kv_17_what_is_to_be_kept_must_exist() {
-    let mut node = with(&[("a", "1"), ("gone", "1")]);
+fn kv_17_ignore_value_and_ignore_lease_require_the_key() {
+    let mut node = store_with(&[("a", "1"), ("gone", "1")]);
     node.delete("gone", "");
     let keep = |key| PutRequest { ignore_value: true, ignore_lease: true, ..put(key, "") };
     for key in ["b", "gone"] {
@@ -303,7 +306,7 @@ fn kv_17_what_is_to_be_kept_must_exist() {
 }
 
 #[test]
-fn kv_18_a_lease_must_exist_and_there_are_none_yet() {
+fn kv_18_a_put_requires_its_lease_to_exist() {
     let mut node = Node::new();
     for lease in [1, -1, i64::MAX] {
         let applied = node.run(Action::Put(PutRequest { lease, ..put("a", "1") }));
@@ -316,27 +319,27 @@ fn kv_18_a_lease_must_exist_and_there_are_none_yet() {
 }
 
 #[test]
-fn kv_19_a_delete_answers_what_it_removed_in_key_order() {
-    let mut node = with(&[("c", "3"), ("a", "1"), ("b", "2"), ("x", "")]);
-    let pairs = node.range(&span("a", "d")).kvs;
+fn kv_19_a_delete_returns_the_removed_keys_in_order() {
+    let mut node = store_with(&[("c", "3"), ("a", "1"), ("b", "2"), ("x", "")]);
+    let kvs = node.range(&span("a", "d")).kvs;
     let applied = node.run(Action::DeleteRange(delete("a", "d")));
     let Ok(Response::DeleteRange(response)) = outcome(&applied) else { panic!() };
     assert_eq!((response.deleted, response.header.unwrap().revision), (3, 6));
-    assert_eq!(response.prev_kvs, pairs);
+    assert_eq!(response.prev_kvs, kvs);
     for (sub, row) in applied.rows.iter().enumerate() {
         let key = [b"k", &6i64.to_be_bytes()[..], &(sub as u64).to_be_bytes(), b"t"].concat();
         assert_eq!(row.key, key);
     }
     let quiet = DeleteRangeRequest { prev_kv: false, ..delete("x", "") };
-    let Ok(Response::DeleteRange(response)) = node.answer(Action::DeleteRange(quiet)) else {
+    let Ok(Response::DeleteRange(response)) = node.execute(Action::DeleteRange(quiet)) else {
         panic!()
     };
     assert_eq!((response.deleted, response.prev_kvs.len()), (1, 0));
 }
 
 #[test]
-fn kv_33_a_row_is_the_encoded_pair_under_its_revision() {
-    let mut node = with(&[("a", "1")]);
+fn kv_33_a_row_is_the_encoded_key_value_under_its_revision() {
+    let mut node = store_with(&[("a", "1")]);
     let applied = node.run(Action::Put(put("a", "2")));
     let [row] = &applied.rows[..] else { panic!() };
     assert_eq!(row.key, [b"k", &3i64.to_be_bytes()[..], &[0; 8]].concat());
@@ -348,17 +351,17 @@ fn kv_33_a_row_is_the_encoded_pair_under_its_revision() {
 
 #[test]
 fn co_4_equal_logs_make_equal_hashes_and_any_difference_shows() {
-    let write = |value: &str| with(&[("a", "1"), ("b", value), ("c", "3")]).store;
+    let write = |value: &str| store_with(&[("a", "1"), ("b", value), ("c", "3")]).store;
     assert_eq!(write("2").state_hash(), write("2").state_hash());
     assert_eq!(write("2").full_hash(), write("2").full_hash());
     assert_ne!(write("2").state_hash(), write("3").state_hash());
     assert_ne!(write("2").full_hash(), write("3").full_hash());
     // A rejected command changes only the position, but still affects the state hash.
-    let mut refused = with(&[("a", "1")]);
-    let mut silent = with(&[("a", "1")]);
-    refused.run(Action::Put(PutRequest { lease: 5, ..put("a", "1") }));
+    let mut rejected = store_with(&[("a", "1")]);
+    let mut silent = store_with(&[("a", "1")]);
+    rejected.run(Action::Put(PutRequest { lease: 5, ..put("a", "1") }));
     silent.run(Action::DeleteRange(delete("x", "")));
-    assert_ne!(refused.store.state_hash(), silent.store.state_hash());
+    assert_ne!(rejected.store.state_hash(), silent.store.state_hash());
 }
 
 #[test]
@@ -368,7 +371,7 @@ fn cl_7_a_member_publishes_its_name_and_urls() {
     let ids: Vec<u64> = node.store.members().iter().map(|member| member.id).collect();
     assert_eq!(ids, [3, 5, 9]);
     assert!(node.store.members().iter().all(|member| member.name.is_empty()));
-    assert_eq!(node.answer(publish(5, "five")), Ok(Response::Done));
+    assert_eq!(node.execute(publish(5, "five")), Ok(Response::Done));
     let five = &node.store.members()[1];
     assert_eq!((&*five.name, &*five.client_ur_ls[0]), ("five", "http://five:2379"));
     assert_eq!(five.peer_ur_ls, ["http://5:2380"]);
@@ -380,13 +383,13 @@ fn cl_7_a_member_publishes_its_name_and_urls() {
 }
 
 #[test]
-fn an_entry_answers_who_asked_and_nobody_else() {
+fn an_entry_responds_only_to_its_requester() {
     let mut store = Store::new();
     let nothing = store.apply(&[entry(1, None)]);
     assert_eq!((nothing.answers.len(), nothing.rows.len()), (0, 0));
     assert_eq!(store.applied(), LogId { index: Index(1), term: Term(1) });
     let applied = store.apply(&[entry(2, Some(Action::Put(put("a", "1"))))]);
-    assert_eq!(applied.answers[0].0, asker(2));
+    assert_eq!(applied.answers[0].0, request_id(2));
     assert_eq!(store.applied(), LogId { index: Index(2), term: Term(1) });
 }
 
@@ -400,7 +403,7 @@ fn an_entry_is_not_applied_twice() {
 
 #[test]
 #[should_panic(expected = "entry 1@1 is no command")]
-fn an_entry_that_is_no_command_is_a_bug_of_the_leader() {
+fn an_undecodable_entry_panics() {
     let mut bad = entry(1, None);
     bad.command = Bytes::from_static(b"\xff\xff");
     Store::new().apply(&[bad]);
@@ -408,7 +411,7 @@ fn an_entry_that_is_no_command_is_a_bug_of_the_leader() {
 
 /// The applier and the readers of a member are different threads.
 #[test]
-fn stores_and_cursors_go_between_threads() {
+fn stores_and_cursors_are_send_and_sync() {
     fn check<T: Send + Sync>() {}
     check::<Store>();
     check::<Step>();
@@ -417,7 +420,7 @@ fn stores_and_cursors_go_between_threads() {
 
 #[test]
 fn sizes_are_the_bytes_of_the_rows() {
-    let mut node = with(&[("a", "1"), ("b", "22")]);
+    let mut node = store_with(&[("a", "1"), ("b", "22")]);
     node.run(configuration(&[1, 2]));
     node.run(publish(1, "one"));
     node.delete("a", "");

@@ -12,7 +12,7 @@ use quorate_core::api::etcdserverpb::*;
 use quorate_core::api::short_header;
 use quorate_core::api::wire::command::Action;
 use quorate_core::random::Random;
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::router::{Call, Limits, Next, Request, Response as Routed, Route};
 use quorate_core::store::{
     CacheBypass, Found, Held, InParts, LazyMessage, OmittedPairs, Store, Values, ValuesRemoved,
@@ -34,7 +34,7 @@ fn find(store: &mut Store, range: &RangeRequest, mut reserve: impl FnMut(usize) 
         values.load();
         bypass.offer_values(values, || Some(store.cache(values)));
         route
-            .look_within(
+            .read_store_within(
                 store,
                 |_| None,
                 || unreachable!("a range needs no view"),
@@ -78,7 +78,7 @@ fn compact_all(cached: &mut Cached) {
 #[test]
 fn values_with_long_common_prefixes_are_sorted_without_holding_them() {
     for seed in 0..40 {
-        let (mut random, mut node, mut pairs) = (Random::new(seed), Node::new(), Vec::new());
+        let (mut random, mut node, mut kvs) = (Random::new(seed), Node::new(), Vec::new());
         for n in 0..80 {
             let mut value = String::new();
             for _ in 0..random.below(5) {
@@ -86,13 +86,13 @@ fn values_with_long_common_prefixes_are_sorted_without_holding_them() {
                 value += &run.repeat([1, 7, 8, 300][random.below(4) as usize]);
             }
             node.try_put(put(&format!("k{n:02}"), &value)).unwrap();
-            pairs.push((format!("k{n:02}"), value));
+            kvs.push((format!("k{n:02}"), value));
         }
         let mut cached = Cached::new(node, 0, 10);
         for (order, limit) in [(SortOrder::Ascend, 0), (SortOrder::Descend, 1 + seed as i64)] {
             let (sort_target, sort_order) = (SortTarget::Value.into(), order.into());
             let range = RangeRequest { sort_target, sort_order, limit, ..all() };
-            let mut expected = pairs.clone();
+            let mut expected = kvs.clone();
             expected.sort_by(|(_, a), (_, b)| if limit == 0 { a.cmp(b) } else { b.cmp(a) });
             expected.truncate(if limit == 0 { usize::MAX } else { limit as usize });
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
@@ -155,13 +155,16 @@ fn a_write_loads_nothing_and_its_response_survives_a_compaction_while_it_is_pinn
         step.omitted_previous.restore(&mut step.effects.events, &cached.node.store);
         assert_eq!(step.effects.events, expected.events);
 
-        let Answer::Applied(Ok(partial)) = step.effects.answers.remove(0).1 else { panic!() };
+        let RequestOutcome::Applied(Ok(partial)) = step.effects.answers.remove(0).1 else {
+            panic!()
+        };
         let mut message = step.omitted_pairs.remove(0).1.into_message(&partial);
         let _pin = message.take_pin().filter(|_| is_pinned);
         drop(step);
         compact_all(&mut cached);
         let sent = send(&mut cached.node.store, message, 300);
-        let whole = sent.map(|it| Answer::Applied(Ok(OmittedPairs::decode(&partial, it.into()))));
+        let whole =
+            sent.map(|it| RequestOutcome::Applied(Ok(OmittedPairs::decode(&partial, it.into()))));
         assert_eq!(whole, is_pinned.then(|| expected.answers[0].1.clone()).ok_or(ValuesRemoved));
     }
 }
@@ -188,7 +191,7 @@ fn a_physical_compaction_waits_for_readers_for_one_second() {
     held.hold(
         5,
         RequestId { member: NodeId(1), boot: 1, n: 1 },
-        Answer::Applied(Ok(Response::Done)),
+        RequestOutcome::Applied(Ok(Response::Done)),
     );
     for (is_blocked, millis, released) in
         [(true, 0, 0), (false, 900, 0), (true, 1000, 0), (true, 1999, 0), (true, 2000, 1)]

@@ -8,7 +8,9 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Refusal, Response, Unavailable};
-use quorate_core::request::{Answer, MAX_TXN_DEPTH, MAX_TXN_OPS, TxnKind, check_txn, txn_kind};
+use quorate_core::request::{
+    MAX_TXN_DEPTH, MAX_TXN_OPS, RequestOutcome, TxnKind, check_txn, txn_kind,
+};
 use quorate_core::store::{Left, Store};
 use quorate_testkit::store::harness::{self, Node, delete, entry, one, outcome, put, span};
 
@@ -42,7 +44,7 @@ fn compare(target: i32, result: i32, key: &str, union: Option<TargetUnion>) -> C
 }
 
 #[test]
-fn tx_8_a_key_changes_once_in_a_list() {
+fn tx_8_a_key_changes_once_per_branch() {
     let clash = Err(Refusal::DuplicateKey);
     let end = "\0";
     let cases = [
@@ -71,10 +73,10 @@ fn tx_8_a_key_changes_once_in_a_list() {
         (vec![nested(vec![puts("a")], vec![]), nested(vec![deletes("a", "")], vec![])], clash),
         (vec![deletes("a", end), puts("b")], clash),
     ];
-    for (list, wanted) in cases {
+    for (list, expected) in cases {
         let of_failure = TxnRequest { failure: list.clone(), ..Default::default() };
-        assert_eq!(check_txn(&of_failure, MAX_TXN_OPS), wanted, "{of_failure:?}");
-        assert_eq!(check_txn(&then(list.clone()), MAX_TXN_OPS), wanted, "{list:?}");
+        assert_eq!(check_txn(&of_failure, MAX_TXN_OPS), expected, "{of_failure:?}");
+        assert_eq!(check_txn(&then(list.clone()), MAX_TXN_OPS), expected, "{list:?}");
     }
     // The two branches of one transaction may use the same key.
     let both = TxnRequest { success: vec![puts("a")], failure: vec![puts("a")], compare: vec![] };
@@ -82,7 +84,7 @@ fn tx_8_a_key_changes_once_in_a_list() {
 }
 
 #[test]
-fn tx_9_the_largest_list_counts_and_a_nested_one_has_the_rest() {
+fn tx_9_the_longest_list_is_limited_and_nested_ones_get_the_remainder() {
     let many = |n: usize| (0..n).map(|n| puts(&n.to_string())).collect::<Vec<_>>();
     let compares = |n: usize| vec![compare(0, 0, "a", None); n];
     let too_many = Err(Refusal::TooManyOps);
@@ -111,13 +113,13 @@ fn tx_10_transactions_nest_as_deep_as_their_encoding_can_be_read() {
         (0..levels).fold(innermost, |txn, _| then(vec![op(Op::RequestTxn(txn))]))
     };
     let mut node = Node::new();
-    let answer = node.txn(deep(MAX_TXN_DEPTH)).unwrap();
-    assert_eq!(answer.header.unwrap().revision, 2);
+    let response = node.txn(deep(MAX_TXN_DEPTH)).unwrap();
+    assert_eq!(response.header.unwrap().revision, 2);
     assert_eq!(check_txn(&deep(MAX_TXN_DEPTH + 1), MAX_TXN_OPS), Err(Refusal::TooManyOps));
 }
 
 #[test]
-fn what_is_malformed_is_refused_before_it_is_proposed() {
+fn malformed_transactions_are_rejected_before_they_are_proposed() {
     let keep = PutRequest { ignore_value: true, ..put("a", "v") };
     let lease = PutRequest { ignore_lease: true, lease: 1, ..put("a", "") };
     let unsorted = RangeRequest { sort_target: 9, ..one("a") };
@@ -130,13 +132,13 @@ fn what_is_malformed_is_refused_before_it_is_proposed() {
         (ranges(unsorted), Refusal::InvalidSortOption),
         (RequestOp { request: None }, Refusal::KeyNotFound),
     ];
-    for (operation, refusal) in cases {
+    for (operation, error) in cases {
         for txn in [
             then(vec![operation.clone()]),
             TxnRequest { failure: vec![operation.clone()], ..Default::default() },
             then(vec![nested(vec![], vec![operation.clone()])]),
         ] {
-            assert_eq!(check_txn(&txn, MAX_TXN_OPS), Err(refusal), "{txn:?}");
+            assert_eq!(check_txn(&txn, MAX_TXN_OPS), Err(error), "{txn:?}");
         }
     }
     // The number of operations comes first, then compares, then operations, then duplicates.
@@ -150,7 +152,7 @@ fn what_is_malformed_is_refused_before_it_is_proposed() {
 }
 
 #[test]
-fn tx_11_a_refused_transaction_changes_nothing() {
+fn tx_11_a_rejected_transaction_changes_nothing() {
     let mut node = Node::new();
     for value in ["1", "2", "3"] {
         node.put("a", value);
@@ -172,9 +174,9 @@ fn tx_11_a_refused_transaction_changes_nothing() {
         (vec![puts("b"), leased, at(5)], Refusal::LeaseNotFound),
         (vec![op(Op::RequestPut(both))], Refusal::KeyNotFound),
     ];
-    for (list, refusal) in cases {
+    for (list, error) in cases {
         let applied = node.run(Action::Txn(then(list.clone())));
-        assert_eq!(outcome(&applied), Err(refusal), "{list:?}");
+        assert_eq!(outcome(&applied), Err(error), "{list:?}");
         assert!(applied.rows.is_empty() && applied.events.is_empty(), "{list:?}");
         assert_eq!((node.store.revision(), node.store.keys()), (4, 1));
     }
@@ -186,7 +188,7 @@ fn tx_11_a_refused_transaction_changes_nothing() {
 }
 
 #[test]
-fn tx_5_and_6_what_is_missing_compares_as_zero_and_a_missing_value_never() {
+fn tx_5_and_6_a_missing_key_compares_as_zero_and_fails_value_compares() {
     let mut node = Node::new();
     node.put("a", "");
     let (greater, not_equal) = (CompareResult::Greater as i32, CompareResult::NotEqual as i32);
@@ -230,29 +232,32 @@ fn put_and_ranges(times: usize) -> (Node, TxnRequest) {
 }
 
 #[test]
-fn tx_16_ranges_that_find_too_much_cost_the_answer_and_not_the_writes() {
+fn tx_16_an_oversized_response_fails_but_the_writes_take_effect() {
     let (mut node, txn) = put_and_ranges(45);
     assert_eq!(node.txn(txn).unwrap().responses.len(), 46);
     let (mut node, txn) = put_and_ranges(46);
     let effects = node.run(Action::Txn(txn));
-    assert!(matches!(effects.answers[..], [(_, Answer::Failed(Unavailable::AnswerTooLarge))]));
+    assert!(matches!(
+        effects.answers[..],
+        [(_, RequestOutcome::Failed(Unavailable::AnswerTooLarge))]
+    ));
     assert!(node.get("behind").is_some());
 }
 
 #[test]
-fn tx_16_who_is_not_asked_reads_no_range_and_comes_to_the_same_state() {
+fn tx_16_other_members_skip_ranges_and_reach_the_same_state() {
     for times in [2, 46] {
-        let (mut asked, txn) = put_and_ranges(times);
-        let mut other = asked.store.clone();
-        asked.run(Action::Txn(txn));
-        let Ok(Response::Txn(unread)) = outcome(&other.replay(&asked.log[1])) else { panic!() };
+        let (mut proposer, txn) = put_and_ranges(times);
+        let mut other = proposer.store.clone();
+        proposer.run(Action::Txn(txn));
+        let Ok(Response::Txn(unread)) = outcome(&other.replay(&proposer.log[1])) else { panic!() };
         assert!(prost::Message::encoded_len(&unread) < 1 << 20);
-        assert_eq!(other.state_hash(), asked.store.state_hash());
+        assert_eq!(other.state_hash(), proposer.store.state_hash());
     }
 }
 
 #[test]
-fn kv_23_what_only_reads_needs_no_log() {
+fn kv_23_read_only_transactions_bypass_the_log() {
     let serializable = RangeRequest { serializable: true, ..span("a", "b") };
     let (linear, local) = (ranges(one("a")), ranges(serializable));
     assert_eq!(txn_kind(&TxnRequest::default()), TxnKind::SerializableRead);
@@ -264,7 +269,7 @@ fn kv_23_what_only_reads_needs_no_log() {
 }
 
 #[test]
-fn kv_27_the_mark_of_a_new_store_is_none() {
+fn kv_27_a_new_store_has_no_compact_revision() {
     let mut node = Node::new();
     node.put("a", "1");
     assert_eq!(node.compact(-1), Err(Refusal::Compacted));
@@ -278,7 +283,7 @@ fn kv_27_the_mark_of_a_new_store_is_none() {
 }
 
 #[test]
-fn kv_26_a_physical_compaction_is_answered_when_removal_is_durable() {
+fn kv_26_a_physical_compaction_responds_once_removal_is_durable() {
     let mut store = Store::new();
     let compaction = |revision| CompactionRequest { revision, physical: true };
     let actions = [
@@ -290,15 +295,15 @@ fn kv_26_a_physical_compaction_is_answered_when_removal_is_durable() {
     ];
     let entries: Vec<_> = (1..).zip(actions).map(|(n, action)| entry(n, Some(action))).collect();
     let mut effects = store.apply(&entries);
-    let answered = effects.answers.iter().map(|(id, _)| id.n).collect::<Vec<_>>();
-    assert_eq!(answered, [1, 2, 5], "a future revision fails immediately");
+    let responded = effects.answers.iter().map(|(id, _)| id.n).collect::<Vec<_>>();
+    assert_eq!(responded, [1, 2, 5], "a future revision fails immediately");
     assert!(!effects.held.would_release(store.removed()));
     assert_eq!(store.sweep(100).left, Left::Nothing);
     assert!(effects.held.would_release(store.removed()) && effects.held.release().is_empty());
     effects.held.synced(store.removed());
-    let told = effects.held.release();
-    assert!(matches!(&told[0].1, Answer::Applied(Ok(Response::Compact(_)))));
-    assert_eq!(told[1].1, Answer::Applied(Err(Refusal::Compacted)));
+    let released = effects.held.release();
+    assert!(matches!(&released[0].1, RequestOutcome::Applied(Ok(Response::Compact(_)))));
+    assert_eq!(released[1].1, RequestOutcome::Applied(Err(Refusal::Compacted)));
     assert!(effects.held.is_empty());
 }
 
@@ -323,28 +328,28 @@ mod planted {
     }
 
     #[test]
-    fn a_tombstone_at_the_mark_is_missed() {
-        let past =
+    fn a_tombstone_at_the_compact_revision_is_missed() {
+        let history =
             vec![Action::Put(put("a", "")), Action::DeleteRange(delete("a", "")), compact(3)];
-        let mut store = with(Bug::TombstoneAtMarkRemoved, past);
-        assert_eq!(store.events(3, 3, 9, harness::whole).unwrap().changes.len(), 1);
+        let mut store = with(Bug::TombstoneAtMarkRemoved, history);
+        assert_eq!(store.events(3, 3, 9, harness::all_events).unwrap().changes.len(), 1);
         while store.sweep(9).left == Left::More {}
-        assert_eq!(store.events(3, 3, 9, harness::whole).unwrap().changes.len(), 0);
+        assert_eq!(store.events(3, 3, 9, harness::all_events).unwrap().changes.len(), 0);
     }
 
     #[test]
-    fn a_refused_transaction_leaves_a_trace() {
+    fn a_rejected_transaction_is_partly_applied() {
         let late = ranges(RangeRequest { revision: 99, ..one("a") });
         let txn = Action::Txn(then(vec![puts("a"), late]));
         assert_eq!(with(Bug::TxnCheckedAsItGoes, vec![txn]).keys(), 1);
     }
 
     #[test]
-    fn progress_decides_on_a_range_below_the_mark() {
+    fn a_compacted_read_depends_on_compaction_progress() {
         let read = ranges(RangeRequest { revision: 2, ..one("a") });
         let txn = Action::Txn(then(vec![puts("b"), read]));
-        let past = vec![Action::Put(put("a", "1")), Action::Put(put("a", "2")), compact(3)];
-        let mut one = with(Bug::CompactedByProgress, past);
+        let history = vec![Action::Put(put("a", "1")), Action::Put(put("a", "2")), compact(3)];
+        let mut one = with(Bug::CompactedByProgress, history);
         let mut other = one.clone();
         while other.sweep(9).left == Left::More {}
         for store in [&mut one, &mut other] {
@@ -355,8 +360,8 @@ mod planted {
 
     #[test]
     fn members_hash_what_they_have_not_removed_yet() {
-        let past = vec![Action::Put(put("a", "1")), Action::Put(put("a", "2")), compact(3)];
-        let one = with(Bug::HashCountsRemoved, past);
+        let history = vec![Action::Put(put("a", "1")), Action::Put(put("a", "2")), compact(3)];
+        let one = with(Bug::HashCountsRemoved, history);
         let mut other = one.clone();
         while other.sweep(9).left == Left::More {}
         let hash = |store: &Store| match store.hash_kv(3, None, 9) {
@@ -375,7 +380,7 @@ mod planted {
     }
 
     #[test]
-    fn a_restart_counts_from_the_newest_record() {
+    fn a_restart_derives_the_revision_from_the_newest_record() {
         let mut node = Node::new();
         Bug::activate(Some(Bug::RevisionFromRecords));
         node.put("a", "");

@@ -14,13 +14,14 @@ use quorate_core::api::wire::{LogIn, V2Change, V2Put, v2_change};
 use quorate_core::api::{
     Credentials, KeyRange, Login, Method, Refusal, Response, Subject, TokenId,
 };
-use quorate_core::request::{Answer, Request as Question, RequestLimits};
-use quorate_core::router::{self, Limits, Next, Room, Route};
+use quorate_core::request::{Request as ConsensusRequest, RequestLimits, RequestOutcome};
+use quorate_core::router::{self, Limits, Next, Route, WriteCapacity};
 use quorate_core::store::Target;
 use quorate_core::tokens::Tokens;
 use quorate_core::types::{LeaseId, NodeId, RequestId, Seconds, Ticks};
 use quorate_testkit::store::auth::{
-    add_role, add_user, allow, certificate, change, checked, disable, enable, forbid, give, take,
+    add_role, add_user, certificate, change, disable, enable, grant_permission, grant_role,
+    revoke_permission, revoke_role, with_auth_enabled,
 };
 use quorate_testkit::store::harness::{Node, delete, load, outcome, put};
 
@@ -49,7 +50,7 @@ fn as_ann(node: &mut Node, action: Action) -> Result<Response, Refusal> {
 }
 
 #[test]
-fn each_change_has_its_refusals_and_its_auth_revision() {
+fn auth_changes_return_the_expected_error_or_auth_revision() {
     let mut node = Node::new();
     let empty = || change(Change::RoleGrantPermission(AuthRoleGrantPermissionRequest::default()));
     let steps = [
@@ -58,60 +59,60 @@ fn each_change_has_its_refusals_and_its_auth_revision() {
         (add_user("root"), Ok(2)),
         (add_user("root"), Err(Refusal::UserExists)),
         (enable(), Err(Refusal::NoRootRole)),
-        (give("root", "dev"), Err(Refusal::RoleNotFound)),
-        (give("ann", "dev"), Err(Refusal::UserNotFound)),
-        (give("root", "root"), Ok(3)),
-        (give("root", "root"), Ok(3)),
+        (grant_role("root", "dev"), Err(Refusal::RoleNotFound)),
+        (grant_role("ann", "dev"), Err(Refusal::UserNotFound)),
+        (grant_role("root", "root"), Ok(3)),
+        (grant_role("root", "root"), Ok(3)),
         (add_role(""), Err(Refusal::RoleEmpty)),
         (add_role("dev"), Ok(4)),
         (add_role("dev"), Err(Refusal::RoleExists)),
         (empty(), Err(Refusal::NoPermission)),
-        (allow("ops", 0, "a", ""), Err(Refusal::RoleNotFound)),
-        (allow("dev", 0, "", ""), Err(Refusal::InvalidAuthManagement)),
-        (allow("dev", 0, "b", "a"), Err(Refusal::InvalidAuthManagement)),
-        (allow("dev", 0, "a", "c"), Ok(5)),
-        (allow("dev", 7, "a", "\0"), Ok(6)),
-        (forbid("dev", "a", "d"), Err(Refusal::PermissionNotGranted)),
-        (forbid("dev", "a", "\0"), Ok(7)),
+        (grant_permission("ops", 0, "a", ""), Err(Refusal::RoleNotFound)),
+        (grant_permission("dev", 0, "", ""), Err(Refusal::InvalidAuthManagement)),
+        (grant_permission("dev", 0, "b", "a"), Err(Refusal::InvalidAuthManagement)),
+        (grant_permission("dev", 0, "a", "c"), Ok(5)),
+        (grant_permission("dev", 7, "a", "\0"), Ok(6)),
+        (revoke_permission("dev", "a", "d"), Err(Refusal::PermissionNotGranted)),
+        (revoke_permission("dev", "a", "\0"), Ok(7)),
         (add_user("ann"), Ok(8)),
-        (take("ann", "dev"), Err(Refusal::RoleNotGranted)),
-        (give("ann", "dev"), Ok(9)),
+        (revoke_role("ann", "dev"), Err(Refusal::RoleNotGranted)),
+        (grant_role("ann", "dev"), Ok(9)),
         (password("eve"), Err(Refusal::UserNotFound)),
         (password("ann"), Ok(10)),
         (disable(), Ok(10)),
         (delete_role("ops"), Err(Refusal::RoleNotFound)),
         (delete_role("dev"), Ok(11)),
-        (take("ann", "dev"), Err(Refusal::RoleNotGranted)),
+        (revoke_role("ann", "dev"), Err(Refusal::RoleNotGranted)),
         (delete_user("ann"), Ok(12)),
         (delete_user("ann"), Err(Refusal::UserNotFound)),
         (enable(), Ok(12)),
         (enable(), Err(Refusal::UserEmpty)),
     ];
-    for (step, (action, wanted)) in steps.into_iter().enumerate() {
-        let told = node.answer(action).map(|_| node.store.auth().revision());
-        assert_eq!(told, wanted, "step {step}");
+    for (step, (action, expected)) in steps.into_iter().enumerate() {
+        let result = node.execute(action).map(|_| node.store.auth().revision());
+        assert_eq!(result, expected, "step {step}");
     }
-    for forbidden in [delete_user("root"), take("root", "root"), delete_role("root")] {
+    for forbidden in [delete_user("root"), revoke_role("root", "root"), delete_role("root")] {
         assert_eq!(as_root(&mut node, forbidden), Err(Refusal::InvalidAuthManagement));
     }
     assert!(as_root(&mut node, enable()).is_ok(), "twice is no error");
     as_root(&mut node, disable()).unwrap();
     assert_eq!(node.store.auth().revision(), 13);
-    assert!(node.answer(delete_user("root")).is_ok(), "auth is disabled");
+    assert!(node.execute(delete_user("root")).is_ok(), "auth is disabled");
 }
 
 #[test]
-fn a_command_counts_by_the_rights_at_its_place_in_the_log() {
-    let mut node = checked();
+fn a_command_is_authorized_at_its_position_in_the_log() {
+    let mut node = with_auth_enabled();
     let write = || Action::Put(put("b", "1"));
     assert_eq!(as_ann(&mut node, write()), Err(Refusal::PermissionDenied));
-    as_root(&mut node, allow("dev", 1, "a", "c")).unwrap();
+    as_root(&mut node, grant_permission("dev", 1, "a", "c")).unwrap();
     assert!(as_ann(&mut node, write()).is_ok());
     let seen = || Action::Put(PutRequest { prev_kv: true, ..put("b", "2") });
     assert_eq!(as_ann(&mut node, seen()), Err(Refusal::PermissionDenied), "she may not read it");
-    as_root(&mut node, allow("dev", 0, "b", "")).unwrap();
+    as_root(&mut node, grant_permission("dev", 0, "b", "")).unwrap();
     assert!(as_ann(&mut node, seen()).is_ok());
-    as_root(&mut node, allow("dev", 1, "c", "e")).unwrap();
+    as_root(&mut node, grant_permission("dev", 1, "c", "e")).unwrap();
     let erase = |first, end| {
         let delete = delete(first, end);
         Action::DeleteRange(quorate_core::api::etcdserverpb::DeleteRangeRequest {
@@ -121,23 +122,23 @@ fn a_command_counts_by_the_rights_at_its_place_in_the_log() {
     };
     assert!(as_ann(&mut node, erase("b", "d")).is_ok(), "two ranges cover it together");
     assert_eq!(as_ann(&mut node, erase("b", "f")), Err(Refusal::PermissionDenied));
-    as_root(&mut node, take("ann", "dev")).unwrap();
+    as_root(&mut node, revoke_role("ann", "dev")).unwrap();
     assert_eq!(as_ann(&mut node, write()), Err(Refusal::PermissionDenied));
     let compact = || Action::Compact(CompactionRequest { revision: 2, physical: false });
     assert_eq!(as_ann(&mut node, compact()), Err(Refusal::PermissionDenied));
-    assert_eq!(node.answer(compact()), Err(Refusal::UserEmpty));
+    assert_eq!(node.execute(compact()), Err(Refusal::UserEmpty));
     let eve = outcome(&node.run_as(certificate("eve"), compact()));
     assert_eq!(eve, Err(Refusal::UserNotFound), "a certificate without a user");
     assert!(as_root(&mut node, compact()).is_ok());
 }
 
 #[test]
-fn only_root_changes_keys_of_version_2_and_the_leader_ends_them() {
-    let mut node = checked();
+fn only_root_changes_v2_keys_and_the_leader_expires_them() {
+    let mut node = with_auth_enabled();
     let change =
         |change| Action::V2Change(V2Change { path: "/a".to_owned(), change: Some(change) });
     let put = change(v2_change::Change::Put(V2Put { expiration: Some(5), ..V2Put::default() }));
-    assert_eq!(node.answer(put.clone()), Err(Refusal::UserEmpty));
+    assert_eq!(node.execute(put.clone()), Err(Refusal::UserEmpty));
     assert_eq!(as_ann(&mut node, put.clone()), Err(Refusal::PermissionDenied));
     as_root(&mut node, put).unwrap();
     assert_eq!(node.store.v2_next_end(), Some(5));
@@ -148,8 +149,8 @@ fn only_root_changes_keys_of_version_2_and_the_leader_ends_them() {
 
 #[test]
 fn all_of_a_transaction_and_the_keys_of_its_leases_are_checked() {
-    let mut node = checked();
-    as_root(&mut node, allow("dev", 2, "a", "c")).unwrap();
+    let mut node = with_auth_enabled();
+    as_root(&mut node, grant_permission("dev", 2, "a", "c")).unwrap();
     as_root(&mut node, Action::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 })).unwrap();
     as_root(&mut node, Action::Put(PutRequest { lease: 7, ..put("x", "1") })).unwrap();
     let operation = |request| RequestOp { request: Some(request) };
@@ -172,31 +173,33 @@ fn all_of_a_transaction_and_the_keys_of_its_leases_are_checked() {
         TxnRequest { compare: vec![compare], ..txn(Op::RequestPut(put("a", "1"))) },
     ];
     for txn in forbidden {
-        let told = as_ann(&mut node, Action::Txn(txn.clone()));
-        assert_eq!(told, Err(Refusal::PermissionDenied), "{txn:?}");
+        let result = as_ann(&mut node, Action::Txn(txn.clone()));
+        assert_eq!(result, Err(Refusal::PermissionDenied), "{txn:?}");
     }
     assert!(as_ann(&mut node, Action::Txn(txn(Op::RequestPut(put("a", "1"))))).is_ok());
     let revoke = || Action::LeaseRevoke(LeaseRevokeRequest { id: 7 });
     assert_eq!(as_ann(&mut node, Action::Put(leased)), Err(Refusal::PermissionDenied));
     assert_eq!(as_ann(&mut node, revoke()), Err(Refusal::PermissionDenied), "it has x");
-    as_root(&mut node, allow("dev", 1, "x", "")).unwrap();
+    as_root(&mut node, grant_permission("dev", 1, "x", "")).unwrap();
     assert!(as_ann(&mut node, revoke()).is_ok());
 }
 
 /// The hub rechecks a user's watchers only after such a change.
 #[test]
-fn rights_are_kept_until_a_role_of_that_user_changes() {
+fn permissions_are_kept_until_one_of_the_users_roles_changes() {
     let ann = Subject::User(Login { user: "ann".into(), revision: None });
-    let mut node = checked();
+    let mut node = with_auth_enabled();
     let mut keeps = |change| {
         let earlier = node.store.auth().clone();
         as_root(&mut node, change).unwrap();
         node.store.auth().keeps_rights(&earlier, &ann)
     };
-    for other in [add_role("ops"), allow("ops", 0, "o", ""), password("ann"), add_user("bob")] {
+    for other in
+        [add_role("ops"), grant_permission("ops", 0, "o", ""), password("ann"), add_user("bob")]
+    {
         assert!(keeps(other));
     }
-    for own in [allow("dev", 0, "z", ""), give("ann", "ops"), delete_role("ops")] {
+    for own in [grant_permission("dev", 0, "z", ""), grant_role("ann", "ops"), delete_role("ops")] {
         assert!(!keeps(own));
     }
     assert_eq!([disable(), enable(), delete_user("ann")].map(keeps), [true, false, false]);
@@ -205,8 +208,8 @@ fn rights_are_kept_until_a_role_of_that_user_changes() {
 /// A leadership transfer has no log entry, so only the router can reject it.
 #[test]
 fn only_root_moves_leadership() {
-    let node = checked();
-    let ask = |user: &str| {
+    let node = with_auth_enabled();
+    let transfer_as = |user: &str| {
         let credentials = Credentials::Certificate(user.into());
         let caller = router::Caller::Client { needs_leader: false, credentials };
         let request = router::Request::MoveLeader(NodeId(2));
@@ -214,48 +217,53 @@ fn only_root_moves_leadership() {
         let id = RequestId { member: NodeId(1), boot: 1, n: 1 };
         loop {
             match route.next() {
-                Next::Look => route.look(&node.store, |_| None, || unreachable!(), &LIMITS)?,
-                Next::Ask => match route.ask(id, Room::ENDLESS, &LIMITS)? {
-                    Question::Read => route.answered(Answer::Readable).unwrap(),
+                Next::Look => {
+                    route.read_store(&node.store, |_| None, || unreachable!(), &LIMITS)?;
+                }
+                Next::Ask => match route.consensus_request(id, WriteCapacity::ENDLESS, &LIMITS)? {
+                    ConsensusRequest::Read => route.on_outcome(RequestOutcome::Readable).unwrap(),
                     question => return Ok(question),
                 },
                 next => panic!("{next:?} moves nothing"),
             }
         }
     };
-    assert_eq!(ask("ann"), Err(Refusal::PermissionDenied));
-    assert!(ask("root").is_ok());
+    assert_eq!(transfer_as("ann"), Err(Refusal::PermissionDenied));
+    assert!(transfer_as("root").is_ok());
 }
 
 #[test]
-fn a_key_of_a_lease_at_the_end_of_a_permitted_range_is_outside_of_it() {
-    let mut node = checked();
-    as_root(&mut node, allow("dev", 2, "a", "c")).unwrap();
+fn the_end_of_a_permitted_range_is_exclusive_for_leased_keys() {
+    let mut node = with_auth_enabled();
+    as_root(&mut node, grant_permission("dev", 2, "a", "c")).unwrap();
     for (id, second, is_permitted) in [(7, "b", true), (8, "c", false)] {
         as_root(&mut node, Action::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
         for key in ["a", second] {
             as_root(&mut node, Action::Put(PutRequest { lease: id, ..put(key, "1") })).unwrap();
         }
-        let told = as_ann(&mut node, Action::Put(PutRequest { lease: id, ..put("a", "2") }));
-        assert_eq!(told.is_ok(), is_permitted, "{second}: {told:?}");
+        let result = as_ann(&mut node, Action::Put(PutRequest { lease: id, ..put("a", "2") }));
+        assert_eq!(result.is_ok(), is_permitted, "{second}: {result:?}");
     }
 }
 
 /// After the leader's response, the store is as current as a ReadIndex round would make it.
 #[test]
-fn a_question_about_a_lease_is_refused_without_another_round() {
-    let node = checked();
+fn a_lease_query_is_rejected_without_an_extra_read_index_round() {
+    let node = with_auth_enabled();
     let request = router::Request::TimeToLive(Default::default());
     let mut route = Route::new(router::Call::of_client(request), true, &LIMITS).unwrap();
     let id = RequestId { member: NodeId(1), boot: 1, n: 1 };
-    assert_eq!(route.ask(id, Room::ENDLESS, &LIMITS), Ok(Question::TimeToLive(LeaseId(0))));
-    route.answered(Answer::Lease(None)).unwrap();
-    let looked = route.look(&node.store, |_| None, || unreachable!(), &LIMITS);
-    assert_eq!(looked, Err(Refusal::UserEmpty));
+    assert_eq!(
+        route.consensus_request(id, WriteCapacity::ENDLESS, &LIMITS),
+        Ok(ConsensusRequest::TimeToLive(LeaseId(0)))
+    );
+    route.on_outcome(RequestOutcome::Lease(None)).unwrap();
+    let result = route.read_store(&node.store, |_| None, || unreachable!(), &LIMITS);
+    assert_eq!(result, Err(Refusal::UserEmpty));
 }
 
 #[test]
-fn a_log_in_counts_until_the_password_changes_or_the_user_is_another_one() {
+fn a_token_is_valid_until_the_password_changes_or_the_user_is_recreated() {
     let log_in = |node: &mut Node, token: u8| {
         let (user, token) = ("ann".to_owned(), vec![token; 32].into());
         let revision = node.store.auth().revision();
@@ -264,11 +272,13 @@ fn a_log_in_counts_until_the_password_changes_or_the_user_is_another_one() {
         effects.log_ins
     };
     let grant = || Action::LeaseGrant(LeaseGrantRequest { id: 0, ttl: 60 });
-    let mut node = checked();
+    let mut node = with_auth_enabled();
     let mut tokens = Tokens::new(Ticks(100));
-    for (token, ends) in [password("ann"), delete_user("ann"), disable()].into_iter().enumerate() {
+    for (token, invalidation) in
+        [password("ann"), delete_user("ann"), disable()].into_iter().enumerate()
+    {
         tokens.learn(log_in(&mut node, token as u8));
-        let login = tokens.find(&TokenId([token as u8; 32])).unwrap();
+        let login = tokens.authenticate(&TokenId([token as u8; 32])).unwrap();
         let caller = || Subject::User(login.clone()).caller();
         let mut id = 100 * token as i64;
         let mut try_it = |node: &mut Node| {
@@ -278,24 +288,24 @@ fn a_log_in_counts_until_the_password_changes_or_the_user_is_another_one() {
             outcome(&node.run_as(caller(), grant))
         };
         assert!(try_it(&mut node).is_ok());
-        as_root(&mut node, allow("dev", 0, "a", "")).unwrap();
+        as_root(&mut node, grant_permission("dev", 0, "a", "")).unwrap();
         assert!(try_it(&mut node).is_ok(), "other changes do not matter");
-        as_root(&mut node, ends).unwrap();
+        as_root(&mut node, invalidation).unwrap();
         as_root(&mut node, add_user("ann")).ok();
         as_root(&mut node, enable()).unwrap();
         assert_eq!(try_it(&mut node), Err(Refusal::InvalidToken));
     }
     tokens.tick(Ticks(99));
-    assert!(tokens.find(&TokenId([1; 32])).is_some());
+    assert!(tokens.authenticate(&TokenId([1; 32])).is_some());
     tokens.tick(Ticks(99));
-    assert!(tokens.find(&TokenId([0; 32])).is_none(), "not used for too long");
-    assert!(tokens.find(&TokenId([1; 32])).is_some(), "a use extends it");
+    assert!(tokens.authenticate(&TokenId([0; 32])).is_none(), "not used for too long");
+    assert!(tokens.authenticate(&TokenId([1; 32])).is_some(), "a use extends it");
 }
 
 #[test]
-fn a_signed_token_must_be_as_new_as_the_last_change() {
-    let mut node = checked();
-    as_root(&mut node, allow("dev", 0, "a", "")).unwrap();
+fn a_jwt_must_have_the_current_auth_revision() {
+    let mut node = with_auth_enabled();
+    as_root(&mut node, grant_permission("dev", 0, "a", "")).unwrap();
     let revision = Some(node.store.auth().revision());
     let ann = Subject::Signed(Login { user: "ann".into(), revision });
     let range = RangeRequest { key: "a".into(), ..Default::default() };
@@ -310,9 +320,9 @@ fn a_signed_token_must_be_as_new_as_the_last_change() {
 }
 
 #[test]
-fn an_old_signed_token_still_renews_where_no_right_to_a_key_is_needed() {
-    let mut node = checked();
-    as_root(&mut node, allow("dev", 2, "a", "")).unwrap();
+fn an_old_jwt_still_renews_leases_that_need_no_key_permission() {
+    let mut node = with_auth_enabled();
+    as_root(&mut node, grant_permission("dev", 2, "a", "")).unwrap();
     for id in [7, 8] {
         as_root(&mut node, Action::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
     }
@@ -330,8 +340,8 @@ fn an_old_signed_token_still_renews_where_no_right_to_a_key_is_needed() {
 }
 
 #[test]
-fn a_user_sees_herself_and_her_roles_and_nobody_else() {
-    let mut node = checked();
+fn users_can_get_only_themselves_and_their_roles() {
+    let mut node = with_auth_enabled();
     as_root(&mut node, add_role("ops")).unwrap();
     let ann = Subject::Signed(Login { user: "ann".into(), revision: None });
     let sees = |method, target| node.store.permit(&ann, method, target).is_ok();
@@ -344,32 +354,33 @@ fn a_user_sees_herself_and_her_roles_and_nobody_else() {
 }
 
 #[test]
-fn names_users_and_roles_stay_as_small_as_a_row_must_be() {
+fn names_users_and_roles_are_limited_to_fit_in_a_row() {
     let mut node = Node::new();
     let text = |first: usize, bytes: usize| format!("{first:04}{}", "x".repeat(bytes - 4));
     for add in [add_user, add_role] {
-        assert_eq!(node.answer(add(&text(0, 32_769))), Err(Refusal::TooLarge));
-        node.answer(add(&text(0, 32_768))).unwrap();
+        assert_eq!(node.execute(add(&text(0, 32_769))), Err(Refusal::TooLarge));
+        node.execute(add(&text(0, 32_768))).unwrap();
     }
     let name = text(0, 32_768);
-    let mut refused = |action| node.answer(action).err();
-    let wide = (0..10).find_map(|n| Some((n, refused(allow(&name, 0, &text(n, 1 << 20), ""))?)));
+    let mut error_of = |action| node.execute(action).err();
+    let wide = (0..10)
+        .find_map(|n| Some((n, error_of(grant_permission(&name, 0, &text(n, 1 << 20), ""))?)));
     assert_eq!(wide, Some((7, Refusal::TooLarge)));
     let many = (1..40).find_map(|n| {
-        assert_eq!(refused(add_role(&text(n, 32_768))), None);
-        Some((n, refused(give(&name, &text(n, 32_768)))?))
+        assert_eq!(error_of(add_role(&text(n, 32_768))), None);
+        Some((n, error_of(grant_role(&name, &text(n, 32_768)))?))
     });
     assert_eq!(many, Some((32, Refusal::TooLarge)));
 }
 
 #[test]
-fn users_come_back_from_the_disk_and_damage_is_found() {
-    let mut node = checked();
+fn users_survive_a_restart_and_corruption_is_detected() {
+    let mut node = with_auth_enabled();
     let options = Some(UserAddOptions { no_password: true });
     let name = "bob".to_owned();
     let bob = AuthUserAddRequest { name, options, ..Default::default() };
     as_root(&mut node, change(Change::UserAdd(bob))).unwrap();
-    as_root(&mut node, allow("dev", 2, "a", "c")).unwrap();
+    as_root(&mut node, grant_permission("dev", 2, "a", "c")).unwrap();
     as_root(&mut node, delete_user("bob")).unwrap();
     node.flush();
     let loaded = load(&node.disk).unwrap();

@@ -9,28 +9,28 @@ use quorate_core::request::{self, LARGEST_REQUEST_BYTES, RequestLimits};
 use quorate_core::store::{Fact, v2_path};
 use quorate_core::types::Seconds;
 use quorate_core::version::Releases;
-use quorate_testkit::store::harness::{Node, asker, configuration, load};
-use quorate_testkit::store::v2::{ask, world};
+use quorate_testkit::store::harness::{Node, configuration, load, request_id};
+use quorate_testkit::store::v2::{apply_change, world};
 
 fn put(value: &str) -> V2Put {
     V2Put { value: value.into(), ..V2Put::default() }
 }
 
 /// Formats a response as its action, node and previous node, or as its error.
-fn short(answer: &V2Answer) -> String {
-    let about = |node: &V2Node| {
+fn summary(response: &V2Answer) -> String {
+    let describe = |node: &V2Node| {
         let value = node.value.as_ref().map(|value| format!("={value}")).unwrap_or_default();
         let slash = if node.dir { "/" } else { "" };
         format!("{}{slash}{value} {}<{}", node.path, node.created, node.modified)
     };
-    match &answer.outcome {
-        Err(refusal) => format!("{} {}", refusal.reason, refusal.cause),
+    match &response.outcome {
+        Err(error) => format!("{} {}", error.reason, error.cause),
         Ok(None) => "nothing".to_owned(),
         Ok(Some(event)) => {
             let V2Event { node, previous, .. } = event;
-            let was = previous.as_ref().map(|node| format!(" was {}", about(node)));
+            let was = previous.as_ref().map(|node| format!(" was {}", describe(node)));
             let action = event.action().as_str_name();
-            format!("{action} {}{}", about(node.as_ref().unwrap()), was.unwrap_or_default())
+            format!("{action} {}{}", describe(node.as_ref().unwrap()), was.unwrap_or_default())
         }
     }
 }
@@ -40,18 +40,18 @@ fn short(answer: &V2Answer) -> String {
 fn large_values_leave_a_short_history() {
     let mut node = Node::new();
     let large = "x".repeat(1 << 20);
-    (0..40).for_each(|_| drop(ask(&mut node, "/a", Change::Put(put(&large)))));
+    (0..40).for_each(|_| drop(apply_change(&mut node, "/a", Change::Put(put(&large)))));
     let size = node.store.size_in_use() >> 20;
     assert!((10..20).contains(&size), "{size} MiB");
 }
 
 #[test]
-fn the_quota_is_asked_for_all_directories_that_a_put_may_make() {
+fn the_quota_cost_of_a_put_includes_its_new_directories() {
     let (mut node, path) = (Node::new(), format!("/{}{}", "n".repeat(3000), "/a".repeat(90)));
     let change = Some(Change::Put(put("")));
     let action = Action::V2Change(V2Change { path: v2_path(&path), change });
     let (before, cost) = (node.store.size_in_use(), request::cost(&action));
-    node.answer(action).unwrap();
+    node.execute(action).unwrap();
     let grown = node.store.size_in_use() - before;
     assert!((cost / 2..=cost).contains(&grown), "{grown} bytes for {cost}");
 }
@@ -93,17 +93,17 @@ fn each_change_does_what_etcd_does() {
         ("/a/b", Change::Delete(if_deleted("x")), "V2_COMPARE_AND_DELETE /a/b 2<11 was /a/b=x 2<5"),
         ("/a/b", Change::Delete(all), "Key not found /a/b"),
     ] {
-        let answer = ask(&mut node, path, change.clone());
-        assert_eq!(short(&answer), expected, "{path} {change:?}");
-        assert_eq!(answer.index, node.store.v2_index());
+        let response = apply_change(&mut node, path, change.clone());
+        assert_eq!(summary(&response), expected, "{path} {change:?}");
+        assert_eq!(response.index, node.store.v2_index());
     }
-    assert_eq!(short(&node.store.v2_get("/a", false)), "V2_GET /a/ 1<1");
+    assert_eq!(summary(&node.store.v2_get("/a", false)), "V2_GET /a/ 1<1");
     assert_eq!(node.store.keys(), 0, "v2 keys are separate from v3 keys");
     assert_eq!(node.store.revision(), 1);
 }
 
 #[test]
-fn members_that_do_not_know_them_are_turned_away_from_the_first_change_on() {
+fn the_first_v2_change_makes_version_support_mandatory() {
     let mut node = Node::new();
     assert!(!node.store.needs_versions());
     let change = V2Change { path: "/a".into(), change: Some(Change::Put(put("1"))) };
@@ -115,23 +115,23 @@ fn members_that_do_not_know_them_are_turned_away_from_the_first_change_on() {
 
 #[test]
 fn only_the_first_change_needs_all_members_to_be_known() {
-    let (mut node, nobody) = (Node::new(), Releases::default());
+    let (mut node, no_releases) = (Node::new(), Releases::default());
     node.run(configuration(&[1, 2]));
-    assert_eq!(node.store.may_require_versions(&nobody), Err(Unavailable::UnknownRelease));
-    ask(&mut node, "/a", Change::Put(put("1")));
-    assert_eq!(node.store.may_require_versions(&nobody), Ok(()));
+    assert_eq!(node.store.may_require_versions(&no_releases), Err(Unavailable::UnknownRelease));
+    apply_change(&mut node, "/a", Change::Put(put("1")));
+    assert_eq!(node.store.may_require_versions(&no_releases), Ok(()));
 }
 
 #[test]
-fn whoever_waits_misses_nothing() {
+fn a_wait_returns_the_first_matching_event() {
     let mut node = Node::new();
-    ask(&mut node, "/a/b", Change::Put(put("1")));
-    ask(&mut node, "/a/_h/c", Change::Put(put("2")));
+    apply_change(&mut node, "/a/b", Change::Put(put("1")));
+    apply_change(&mut node, "/a/_h/c", Change::Put(put("2")));
     let refresh = V2Put { refresh: true, exists: Some(true), expiration: Some(9), ..put("") };
-    ask(&mut node, "/a/b", Change::Put(refresh));
-    ask(&mut node, "/ab", Change::Put(put("4")));
+    apply_change(&mut node, "/a/b", Change::Put(refresh));
+    apply_change(&mut node, "/ab", Change::Put(put("4")));
     let recursive = V2Delete { recursive: true, ..V2Delete::default() };
-    ask(&mut node, "/a", Change::Delete(recursive));
+    apply_change(&mut node, "/a", Change::Delete(recursive));
     for (path, recursive, since, expected) in [
         ("/a/b", false, 1, "V2_SET /a/b=1 1<1"),
         ("/a", false, 1, "V2_DELETE /a/ 1<5 was /a/ 1<1"),
@@ -146,61 +146,64 @@ fn whoever_waits_misses_nothing() {
         ("/a/b", false, 0, "nothing"),
         ("/a/b", false, 1000, "nothing"),
     ] {
-        let answer = node.store.v2_event(path, recursive, since);
-        assert_eq!(short(&answer), expected, "{path} {recursive} {since}");
+        let response = node.store.v2_event(path, recursive, since);
+        assert_eq!(summary(&response), expected, "{path} {recursive} {since}");
     }
     for _ in 0..1000 {
-        ask(&mut node, "/n", Change::Put(put("")));
+        apply_change(&mut node, "/n", Change::Put(put("")));
     }
     let late = node.store.v2_event("/n", false, 4);
     let gone = "The event in requested index is outdated and cleared \
                 the requested history has been cleared [5/4]";
-    assert_eq!(short(&late), gone);
+    assert_eq!(summary(&late), gone);
 }
 
 /// Events that a waiter has already scanned need not be retained for it.
 #[test]
-fn whoever_waits_may_wait_longer_than_history_is_kept() {
+fn a_wait_can_outlast_the_event_history() {
     let mut node = Node::new();
-    ask(&mut node, "/a", Change::Put(put("1")));
+    apply_change(&mut node, "/a", Change::Put(put("1")));
     let mut since = 2;
     for _ in 0..1200 {
-        ask(&mut node, "/n", Change::Put(put("")));
-        let answer = node.store.v2_event("/a", false, since);
-        assert_eq!(short(&answer), "nothing", "from {since} on");
-        since = answer.go_on(since);
+        apply_change(&mut node, "/n", Change::Put(put("")));
+        let response = node.store.v2_event("/a", false, since);
+        assert_eq!(summary(&response), "nothing", "from {since} on");
+        since = response.next_watch_index(since);
     }
-    ask(&mut node, "/a", Change::Put(put("2")));
-    let answer = node.store.v2_event("/a", false, since);
-    assert_eq!((answer.go_on(since), short(&answer).starts_with("V2_SET /a=2")), (1203, true));
+    apply_change(&mut node, "/a", Change::Put(put("2")));
+    let response = node.store.v2_event("/a", false, since);
+    assert_eq!(
+        (response.next_watch_index(since), summary(&response).starts_with("V2_SET /a=2")),
+        (1203, true)
+    );
 }
 
 #[test]
-fn keys_end_in_order_and_a_hundred_at_a_time() {
+fn keys_expire_in_order_and_a_hundred_at_a_time() {
     let mut node = Node::new();
     for end in 0..150 {
         let expiration = Some(1000 - end);
-        ask(&mut node, &format!("/t/{end}"), Change::Put(V2Put { expiration, ..put("") }));
+        apply_change(&mut node, &format!("/t/{end}"), Change::Put(V2Put { expiration, ..put("") }));
     }
     let forever = V2Put { exists: Some(true), ..put("") };
-    ask(&mut node, "/t/149", Change::Put(forever));
+    apply_change(&mut node, "/t/149", Change::Put(forever));
     assert_eq!(node.store.v2_next_end(), Some(1000 - 148));
-    ask(&mut node, "/", Change::Expire(1000));
+    apply_change(&mut node, "/", Change::Expire(1000));
     assert_eq!(node.store.v2_next_end(), Some(1000 - 48));
     assert_eq!(node.store.v2_index(), 251);
-    ask(&mut node, "/", Change::Expire(999));
+    apply_change(&mut node, "/", Change::Expire(999));
     assert_eq!(node.store.v2_next_end(), Some(1000));
     let first = node.store.v2_event("/t", true, 152);
-    assert_eq!(short(&first), "V2_EXPIRE /t/148 149<152 was /t/148= 149<149");
+    assert_eq!(summary(&first), "V2_EXPIRE /t/148 149<152 was /t/148= 149<149");
 }
 
 /// Such a key could never be changed or deleted.
 #[test]
 fn no_key_is_appended_beyond_the_limits_of_a_path() {
-    let refusal = |path: String| {
+    let error = |path: String| {
         let change = V2Change { path, change: Some(Change::Append(put(""))) };
         request::command(
-            asker(1).into(),
+            request_id(1).into(),
             Action::V2Change(change),
             Seconds(1),
             RequestLimits::USUAL,
@@ -208,20 +211,20 @@ fn no_key_is_appended_beyond_the_limits_of_a_path() {
         .err()
     };
     let long = |bytes: usize| format!("/{}", "x".repeat(bytes - 1));
-    assert_eq!([long(4075), "/e".repeat(99)].map(refusal), [None; 2]);
-    assert_eq!([long(4076), "/e".repeat(100)].map(refusal), [Some(Refusal::TooLarge); 2]);
+    assert_eq!([long(4075), "/e".repeat(99)].map(error), [None; 2]);
+    assert_eq!([long(4076), "/e".repeat(100)].map(error), [Some(Refusal::TooLarge); 2]);
 }
 
 /// MA-3.
 #[test]
-fn keys_end_while_data_counts_as_corrupt() {
+fn keys_expire_during_a_corrupt_alarm() {
     let mut node = Node::new();
-    ask(&mut node, "/a", Change::Put(V2Put { expiration: Some(5), ..put("") }));
+    apply_change(&mut node, "/a", Change::Put(V2Put { expiration: Some(5), ..put("") }));
     node.run(Action::RaisedAlarm(AlarmMember { member_id: 1, alarm: AlarmType::Corrupt.into() }));
     let change = V2Change { path: "/b".into(), change: Some(Change::Put(put("1"))) };
-    assert_eq!(node.answer(Action::V2Change(change)), Err(Refusal::Corrupt));
-    ask(&mut node, "/", Change::Expire(5));
-    assert_eq!(short(&node.store.v2_get("/a", false)), "Key not found /a");
+    assert_eq!(node.execute(Action::V2Change(change)), Err(Refusal::Corrupt));
+    apply_change(&mut node, "/", Change::Expire(5));
+    assert_eq!(summary(&node.store.v2_get("/a", false)), "Key not found /a");
 }
 
 #[test]
@@ -230,10 +233,10 @@ fn a_restart_finds_all_keys_and_events() {
 }
 
 #[test]
-fn damaged_rows_are_refused() {
+fn corrupted_rows_are_rejected() {
     let mut node = Node::new();
-    ask(&mut node, "/a/b", Change::Put(put("1")));
-    ask(&mut node, "/a/b", Change::Put(put("2")));
+    apply_change(&mut node, "/a/b", Change::Put(put("1")));
+    apply_change(&mut node, "/a/b", Change::Put(put("2")));
     node.flush();
     let event = |index: u64| [b"x", &index.to_be_bytes()[..]].concat();
     for (key, value, part) in [
@@ -250,8 +253,8 @@ fn damaged_rows_are_refused() {
             Some(value) => disk.insert(key.clone(), value),
             None => disk.remove(&key),
         };
-        let refused = load(&disk).unwrap_err().to_string();
-        assert!(refused.contains(part), "{}: {refused}", key.escape_ascii());
+        let error = load(&disk).unwrap_err().to_string();
+        assert!(error.contains(part), "{}: {error}", key.escape_ascii());
     }
 }
 
@@ -261,7 +264,7 @@ fn a_value_may_take_half_of_the_largest_request() {
     let is_proposed = |bytes| {
         let change = Some(Change::Put(put(&"x".repeat(bytes))));
         let action = Action::V2Change(V2Change { path: "/a".into(), change });
-        let origin = asker(1).into();
+        let origin = request_id(1).into();
         request::command(origin, action, Seconds(2), RequestLimits::LARGEST).is_ok()
     };
     let half = LARGEST_REQUEST_BYTES / 2;

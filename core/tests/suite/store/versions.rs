@@ -27,7 +27,7 @@ fn downgrade(target: Option<u64>) -> Action {
 }
 
 #[test]
-fn a_store_without_a_word_about_versions_is_as_the_first_release_knows_it() {
+fn a_store_without_version_entries_keeps_the_first_release_format() {
     let mut node = Node::new();
     node.put("a", "1");
     assert_eq!(node.store.version(), version(6, None));
@@ -56,10 +56,10 @@ fn a_downgrade_and_its_end_survive_a_restart() {
         assert_eq!(effects.facts, [Fact::Version(expected)], "{action:?}");
         assert_eq!(node.store.version(), expected, "{action:?}");
         node.flush();
-        let again = load(&node.disk).unwrap();
-        assert_eq!(again.version(), expected, "{action:?}");
-        assert_eq!(again.full_hash(), node.store.full_hash());
-        assert!(again.facts().contains(&Fact::Version(expected)));
+        let reloaded = load(&node.disk).unwrap();
+        assert_eq!(reloaded.version(), expected, "{action:?}");
+        assert_eq!(reloaded.full_hash(), node.store.full_hash());
+        assert!(reloaded.facts().contains(&Fact::Version(expected)));
     }
     assert!(node.store.needs_versions(), "its log has entries that the first release cannot read");
 }
@@ -69,8 +69,8 @@ fn a_downgrade_that_is_not_possible_changes_nothing() {
     let mut node = Node::new();
     assert_eq!(outcome(&node.run(downgrade(Some(4)))), Err(Refusal::InvalidTarget));
     assert!(!node.store.needs_versions());
-    match node.answer(downgrade(Some(5))).unwrap() {
-        Response::Downgrade(answer) => assert_eq!(answer.version, "3.6"),
+    match node.execute(downgrade(Some(5))).unwrap() {
+        Response::Downgrade(response) => assert_eq!(response.version, "3.6"),
         other => panic!("a downgrade answered {other:?}"),
     }
     assert_eq!(outcome(&node.run(downgrade(Some(5)))), Err(Refusal::DowngradeRuns));
@@ -88,7 +88,7 @@ fn the_rolling_hash_of_a_history_never_changes() {
     node.compact(2).unwrap();
     assert_eq!(node.compact(1), Err(Refusal::Compacted));
     assert_eq!(node.compact(9), Err(Refusal::FutureRevision));
-    for (action, refused) in [
+    for (action, error) in [
         (Action::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 }), None),
         (Action::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 }), Some(Refusal::LeaseExists)),
         (Action::LeaseRevoke(LeaseRevokeRequest { id: 7 }), None),
@@ -97,19 +97,19 @@ fn the_rolling_hash_of_a_history_never_changes() {
         (downgrade(Some(5)), None),
         (downgrade(Some(5)), Some(Refusal::DowngradeRuns)),
     ] {
-        assert_eq!(outcome(&node.run(action)).err(), refused);
+        assert_eq!(outcome(&node.run(action)).err(), error);
     }
     assert_eq!(node.store.state_hash(), 0x58fb_1d05_a438_8a7c);
 }
 
 #[test]
-fn a_damaged_row_is_refused() {
+fn a_corrupted_version_row_is_rejected() {
     let mut node = Node::new();
     node.run(running(7, 7));
     node.flush();
     for wrong in [&b""[..], b"\x0a", b"\x0a\x02\x08\x03\x12\x00\x18\x01"] {
         node.disk.insert(b"v".to_vec(), wrong.to_vec());
-        let refused = load(&node.disk).unwrap_err().to_string();
-        assert!(refused.contains("row \"v\" is not a valid version"), "{refused}");
+        let error = load(&node.disk).unwrap_err().to_string();
+        assert!(error.contains("row \"v\" is not a valid version"), "{error}");
     }
 }

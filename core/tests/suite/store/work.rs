@@ -16,20 +16,20 @@ fn key(number: i64) -> String {
 }
 
 /// Returns a store, and a revision after which a few keys were added, overwritten and deleted.
-fn changed_here_and_there() -> (Node, i64) {
+fn with_scattered_changes() -> (Node, i64) {
     let mut node = Node::new();
     (0..KEYS).for_each(|number| _ = node.put(&key(number), "v"));
-    let then = node.store.revision();
+    let old_revision = node.store.revision();
     node.put("k03000 and a half", "v");
     node.put(&key(9000), "w");
     node.delete(&key(15_000), &key(15_003));
-    (node, then)
+    (node, old_revision)
 }
 
 #[test]
 fn a_page_at_an_older_revision_visits_only_the_leaves_that_have_changed_since() {
-    let (mut node, then) = changed_here_and_there();
-    let page = RangeRequest { limit: 10, revision: then, ..span(&key(100), &key(19_000)) };
+    let (mut node, old_revision) = with_scattered_changes();
+    let page = RangeRequest { limit: 10, revision: old_revision, ..span(&key(100), &key(19_000)) };
     let (mut cursor, mut steps) = (None, 0);
     let found = loop {
         match node.store.range(&page, cursor, BUDGET).unwrap() {
@@ -47,9 +47,9 @@ fn a_page_at_an_older_revision_visits_only_the_leaves_that_have_changed_since() 
 }
 
 #[test]
-fn so_does_a_streamed_range() {
-    let (node, then) = changed_here_and_there();
-    let page = RangeRequest { limit: 10, revision: then, ..all() };
+fn a_streamed_range_at_an_older_revision_visits_only_changed_leaves() {
+    let (node, old_revision) = with_scattered_changes();
+    let page = RangeRequest { limit: 10, revision: old_revision, ..all() };
     let mut cursor = None;
     for _ in 0..20 {
         match node.store.stream(&page, cursor, BUDGET).unwrap() {
@@ -61,7 +61,7 @@ fn so_does_a_streamed_range() {
 }
 
 #[test]
-fn a_step_through_large_changes_ends_after_a_kib_for_each_of_its_budget() {
+fn an_event_step_reads_about_one_kib_per_unit_of_budget() {
     let mut node = Node::new();
     (0..100).for_each(|_| _ = node.put("k", &"v".repeat(10_000)));
     let read = |detail| node.store.events(10, i64::MAX, BUDGET, |_, _| Some(detail)).unwrap();
@@ -71,49 +71,49 @@ fn a_step_through_large_changes_ends_after_a_kib_for_each_of_its_budget() {
 
 /// Returns a restarted store, its backend, and a revision after which 20 values of 10 kB were
 /// overwritten.
-fn started_again() -> (Store, Arc<DiskCopy>, i64) {
+fn restarted() -> (Store, Arc<DiskCopy>, i64) {
     let mut node = Node::new();
     (0..20).for_each(|number| _ = node.put(&key(number), &"v".repeat(10_000)));
-    let then = node.store.revision();
+    let old_revision = node.store.revision();
     (0..40).for_each(|number| _ = node.put(&key(number), "w"));
     node.flush();
     let loader = Loader::new().keeping(Some(Recent { changes: 10, bytes: u64::MAX }));
     let mut store = load_with(loader, &node.disk).unwrap();
     let copy = DiskCopy::of(&mut store, 10);
     copy.follow(&node.disk, store.revision());
-    (store, copy, then)
+    (store, copy, old_revision)
 }
 
 #[test]
-fn a_start_leaves_replaced_pairs_on_the_disk() {
-    let (store, copy, then) = started_again();
-    let old = read(&store, &RangeRequest { revision: then, ..all() }).unwrap();
-    assert_eq!(old.kvs.iter().map(|pair| pair.value.len()).collect::<Vec<_>>(), [10_000; 20]);
+fn startup_leaves_overwritten_values_on_disk() {
+    let (store, copy, old_revision) = restarted();
+    let old = read(&store, &RangeRequest { revision: old_revision, ..all() }).unwrap();
+    assert_eq!(old.kvs.iter().map(|kv| kv.value.len()).collect::<Vec<_>>(), [10_000; 20]);
     assert_eq!(copy.records.load(Ordering::Relaxed), 20);
 }
 
 #[test]
-fn a_start_leaves_large_pairs_on_the_disk_that_were_just_deleted() {
+fn startup_leaves_recently_deleted_large_values_on_disk() {
     let mut node = Node::new();
     (0..20).for_each(|number| _ = node.put(&key(number), &"v".repeat(10_000)));
-    let then = node.store.revision();
+    let old_revision = node.store.revision();
     node.delete("k", "l");
     node.flush();
     let loader = Loader::new().keeping(Some(Recent { changes: 1000, bytes: 100_000 }));
     let mut store = load_with(loader, &node.disk).unwrap();
     let copy = DiskCopy::of(&mut store, 1000);
     copy.follow(&node.disk, store.revision());
-    read(&store, &RangeRequest { revision: then, ..all() }).unwrap();
+    read(&store, &RangeRequest { revision: old_revision, ..all() }).unwrap();
     assert!(copy.records.load(Ordering::Relaxed) >= 10);
 }
 
 #[test]
-fn large_pairs_on_the_disk_are_read_and_hashed_a_few_in_each_step() {
-    let (store, copy, then) = started_again();
-    let keys = RangeRequest { revision: then, keys_only: true, ..all() };
-    assert!(matches!(store.find(&keys, None, BUDGET), Ok(Step::More(_))));
+fn each_step_reads_or_hashes_only_a_few_large_values() {
+    let (store, copy, old_revision) = restarted();
+    let keys = RangeRequest { revision: old_revision, keys_only: true, ..all() };
+    assert!(matches!(store.range_records(&keys, None, BUDGET), Ok(Step::More(_))));
     assert_eq!(copy.records.swap(0, Ordering::Relaxed), 5);
     assert!(store.stream(&keys, None, BUDGET).is_ok());
     assert_eq!(copy.records.swap(0, Ordering::Relaxed), 5);
-    assert!(matches!(store.hash_kv(then, None, BUDGET), Ok(HashStep::More(_))));
+    assert!(matches!(store.hash_kv(old_revision, None, BUDGET), Ok(HashStep::More(_))));
 }

@@ -5,16 +5,16 @@ use quorate_core::wal::{FileOp, Found, SECTOR, recover};
 use quorate_testkit::wal::crash::{Counts, live};
 use quorate_testkit::wal::disk::Disk;
 use quorate_testkit::wal::model::{
-    Model, creation, entry, found, founded, hard, layout, reopen, run, write,
+    Model, bootstrapped, creation, entry, found, hard, layout, reopen, run, write,
 };
 
-fn sweep(seeds: std::ops::Range<u64>, failing: bool) -> Counts {
+fn sweep(seeds: std::ops::Range<u64>, fsync_can_fail: bool) -> Counts {
     let mut counts = Counts::new();
     for seed in seeds {
-        let run = std::panic::catch_unwind(|| live(seed, failing));
-        let Ok(seen) = run else { panic!("seed {seed} (failing syncs: {failing})") };
-        for (what, count) in seen {
-            *counts.entry(what).or_default() += count;
+        let run = std::panic::catch_unwind(|| live(seed, fsync_can_fail));
+        let Ok(seen) = run else { panic!("seed {seed} (failing syncs: {fsync_can_fail})") };
+        for (event, count) in seen {
+            *counts.entry(event).or_default() += count;
         }
     }
     println!("{counts:#?}");
@@ -24,7 +24,7 @@ fn sweep(seeds: std::ops::Range<u64>, failing: bool) -> Counts {
 #[test]
 fn no_crash_loses_or_invents_anything() {
     let counts = sweep(0..2000, false);
-    for what in [
+    for event in [
         "power losses",
         "process deaths",
         "plans that came through without a receipt",
@@ -40,13 +40,13 @@ fn no_crash_loses_or_invents_anything() {
         "plans that waited for the helper",
         "deaths while a segment was made ahead",
     ] {
-        assert!(counts.get(what).is_some_and(|n| *n > 100), "hardly any {what}: {counts:#?}");
+        assert!(counts.get(event).is_some_and(|n| *n > 100), "hardly any {event}: {counts:#?}");
     }
 }
 
 /// After a failed fsync, the next process still reads the unwritten data from the page cache.
 #[test]
-fn what_a_failed_sync_left_in_the_cache_is_made_durable_before_it_counts() {
+fn data_left_in_the_cache_by_a_failed_fsync_is_persisted_before_use() {
     let counts = sweep(100_000..101_000, true);
     assert!(counts["failed syncs"] > 100 && counts["failed syncs of zeros"] > 100, "{counts:#?}");
 }
@@ -61,13 +61,13 @@ fn no_crash_of_many_loses_or_invents_anything() {
 /// Tries every combination of written and unwritten sectors, including a batch that ends the
 /// segment.
 #[test]
-fn only_a_batch_of_which_every_sector_came_counts() {
+fn a_batch_is_recovered_only_if_every_sector_was_written() {
     for (segment, full) in [(4096, false), (512 * 6, true)] {
         for mask in 0..1_usize << 4 {
-            let (mut disk, mut wal) = founded(layout(segment));
+            let (mut disk, mut wal) = bootstrapped(layout(segment));
             let first = write(1, hard(2, None), vec![entry(2, 2, b"first")]);
             run(&mut disk, &mut wal, std::slice::from_ref(&first));
-            let mut model = Model::founded();
+            let mut model = Model::bootstrapped();
             model.apply(&first);
             let next = write(2, hard(3, Some(1)), vec![entry(3, 3, &[0; 1700])]);
             let mut ops = Vec::new();
@@ -97,7 +97,7 @@ fn only_a_batch_of_which_every_sector_came_counts() {
 /// Interrupts WAL creation at every point, and likewise a second attempt that finds the first one's
 /// temporary file.
 #[test]
-fn a_founding_that_was_cut_short_leaves_nothing_or_all() {
+fn an_interrupted_bootstrap_is_atomic() {
     let ops = creation(layout(4096));
     let ends = (0..=ops.len()).flat_map(|first| (0..=ops.len()).map(move |second| (first, second)));
     for (first, second) in ends {
@@ -110,7 +110,7 @@ fn a_founding_that_was_cut_short_leaves_nothing_or_all() {
                 disk.lose_power(&mut random);
                 let log = found(recover(&disk, layout(4096)));
                 assert!(done < ops.len() || log.is_some());
-                assert!(log.is_none_or(|log| Model::of(&log) == Model::founded()));
+                assert!(log.is_none_or(|log| Model::of(&log) == Model::bootstrapped()));
             }
         }
     }

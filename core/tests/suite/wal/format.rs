@@ -1,7 +1,7 @@
 //! Pins the on-disk format. Any change here requires a new format version.
 
 use quorate_core::wal::{FileOp, Write};
-use quorate_testkit::wal::model::{creation, entry, founded, hard, id, layout, run};
+use quorate_testkit::wal::model::{bootstrapped, creation, entry, hard, id, layout, run};
 
 /// A bitwise CRC32C that is independent of the library.
 fn crc32c(bytes: &[u8]) -> u32 {
@@ -26,7 +26,7 @@ fn dump(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn a_founding_segment_byte_by_byte() {
+fn a_bootstrap_segment_byte_by_byte() {
     let ops = creation(layout(4096));
     let FileOp::Write { bytes, .. } = &ops[1] else { panic!("{:?}", ops[1]) };
     insta::assert_snapshot!(dump(bytes), @r#"
@@ -48,7 +48,7 @@ fn a_founding_segment_byte_by_byte() {
 
 #[test]
 fn a_batch_byte_by_byte() {
-    let (mut disk, mut wal) = founded(layout(4096));
+    let (mut disk, mut wal) = bootstrapped(layout(4096));
     let first = Write {
         number: 1,
         hard: hard(0x22, Some(0xb0b)),
@@ -96,9 +96,9 @@ fn a_batch_byte_by_byte() {
 }
 
 #[test]
-fn the_sums_are_crc32c() {
+fn the_checksums_are_crc32c() {
     assert_eq!(crc32c(b"123456789"), 0xe306_9283);
-    let (disk, _) = founded(layout(4096));
+    let (disk, _) = bootstrapped(layout(4096));
     let bytes = disk.bytes("0000000000000001.wal");
     let header = crc32c(&bytes[..508]).to_le_bytes();
     assert_eq!(bytes[508..512], header);

@@ -1,11 +1,11 @@
 //! The WAL: planned file operations, crash recovery, corruption, repair and the file format.
 
+mod corruption;
 mod crash;
-mod foreign;
 pub mod forge;
 mod format;
-mod mend;
+mod invalid;
 mod plan;
 #[cfg(planted)]
 mod planted;
-mod rot;
+mod repair;

@@ -5,7 +5,7 @@ use quorate_core::types::LogId;
 use quorate_core::wal::{FileOp, SECTOR, Wal, Write, recover};
 use quorate_testkit::wal::disk::Disk;
 use quorate_testkit::wal::model::{
-    IDENTITY, Model, creation, entry, found, founded, hard, id, layout, reopen, run, write,
+    IDENTITY, Model, bootstrapped, creation, entry, found, hard, id, layout, reopen, run, write,
 };
 
 const SEGMENT: u64 = 4096;
@@ -16,8 +16,8 @@ fn brief(ops: &[FileOp]) -> Vec<String> {
 }
 
 /// Returns a bootstrapped WAL with one write in its second segment.
-fn begun() -> (Disk, Wal) {
-    let (mut disk, mut wal) = founded(layout(SEGMENT));
+fn with_second_segment() -> (Disk, Wal) {
+    let (mut disk, mut wal) = bootstrapped(layout(SEGMENT));
     run(&mut disk, &mut wal, &[write(1, hard(2, Some(7)), vec![entry(2, 2, b"a")])]);
     (disk, wal)
 }
@@ -27,7 +27,7 @@ fn discarding(number: u64, mark: LogId) -> Write {
 }
 
 #[test]
-fn a_new_log_gets_its_name_when_it_is_complete() {
+fn a_new_wal_is_renamed_only_when_complete() {
     let expected = [
         "create 1.tmp 0",
         "write 1.tmp 0+1024",
@@ -37,16 +37,16 @@ fn a_new_log_gets_its_name_when_it_is_complete() {
         "sync directory",
     ];
     assert_eq!(brief(&creation(layout(SEGMENT))), expected);
-    let (mut disk, _) = founded(layout(SEGMENT));
+    let (mut disk, _) = bootstrapped(layout(SEGMENT));
     let log = reopen(&mut disk, layout(SEGMENT));
-    assert_eq!(Model::of(&log), Model::founded());
+    assert_eq!(Model::of(&log), Model::bootstrapped());
     assert_eq!((log.identity, log.torn), (IDENTITY, 0));
 }
 
 #[test]
-fn what_was_receipted_is_there_after_a_restart() {
-    let (mut disk, mut wal) = founded(layout(SEGMENT));
-    let mut model = Model::founded();
+fn acknowledged_writes_survive_a_restart() {
+    let (mut disk, mut wal) = bootstrapped(layout(SEGMENT));
+    let mut model = Model::bootstrapped();
     for number in 1..40 {
         let next = write(number, hard(2, Some(7)), vec![entry(number + 1, 2, &[0; 300])]);
         run(&mut disk, &mut wal, std::slice::from_ref(&next));
@@ -57,7 +57,7 @@ fn what_was_receipted_is_there_after_a_restart() {
 
 #[test]
 fn all_waiting_writes_are_one_write_and_one_sync() {
-    let (mut disk, mut wal) = founded(layout(1 << 20));
+    let (mut disk, mut wal) = bootstrapped(layout(1 << 20));
     run(&mut disk, &mut wal, &[write(1, hard(2, Some(7)), Vec::new())]);
     let one = |n| write(n, hard(2, Some(7)), vec![entry(n, 2, &[b'x'; 300])]);
     let writes: Vec<Write> = (2..258).map(one).collect();
@@ -68,12 +68,12 @@ fn all_waiting_writes_are_one_write_and_one_sync() {
 }
 
 #[test]
-fn a_life_goes_on_in_the_segment_that_the_last_one_ended_in() {
-    let (mut disk, _) = begun();
-    for life in 0..5 {
+fn a_restart_continues_in_the_last_segment() {
+    let (mut disk, _) = with_second_segment();
+    for boot in 0..5 {
         let mut wal = reopen(&mut disk, layout(SEGMENT)).wal;
-        let ops = run(&mut disk, &mut wal, &[write(1, hard(3 + life, None), Vec::new())]);
-        let written = format!("write 2.wal {}+512", 1024 + 512 * life);
+        let ops = run(&mut disk, &mut wal, &[write(1, hard(3 + boot, None), Vec::new())]);
+        let written = format!("write 2.wal {}+512", 1024 + 512 * boot);
         assert_eq!(brief(&ops), [&written, "sync 2.wal"]);
     }
     assert_eq!(disk.names().len(), 2);
@@ -81,7 +81,7 @@ fn a_life_goes_on_in_the_segment_that_the_last_one_ended_in() {
 
 /// Returns a WAL that ends with a torn batch: only the last of its three sectors was written.
 fn torn() -> Disk {
-    let (mut disk, mut wal) = begun();
+    let (mut disk, mut wal) = with_second_segment();
     let mut ops = Vec::new();
     let _ = wal.plan(&[write(2, hard(2, Some(7)), vec![entry(3, 2, &[1; 1200])])], &mut ops);
     let FileOp::Write { name, offset, bytes } = &ops[0] else { panic!("{}", ops[0]) };
@@ -92,7 +92,7 @@ fn torn() -> Disk {
 }
 
 #[test]
-fn what_is_left_of_a_torn_batch_is_cleared_before_the_log_goes_on() {
+fn a_torn_batch_is_zeroed_before_the_next_write() {
     let mut disk = torn();
     let mut log = reopen(&mut disk, layout(SEGMENT));
     let cleared = [
@@ -129,16 +129,16 @@ fn preallocate(disk: &mut Disk, wal: &mut Wal, writes: &[Write]) -> Vec<String> 
     let mut ops = Vec::new();
     let receipt = wal.plan(writes, &mut ops).synced();
     disk.run_all(&ops);
-    let Some(order) = wal.preallocate(&receipt) else { return Vec::new() };
-    disk.run_all(&order.ops);
-    let ops = brief(&order.ops);
-    wal.preallocated(&order.done());
+    let Some(task) = wal.preallocate(&receipt) else { return Vec::new() };
+    disk.run_all(&task.ops);
+    let ops = brief(&task.ops);
+    wal.preallocated(&task.done());
     ops
 }
 
 #[test]
-fn the_next_segment_is_made_ahead_and_taken_by_its_name() {
-    let (mut disk, mut wal) = begun();
+fn the_next_segment_is_preallocated_and_renamed_on_first_use() {
+    let (mut disk, mut wal) = with_second_segment();
     let fill = |number| write(number, hard(2, Some(7)), vec![entry(number + 1, 2, &[1; 700])]);
     let ahead = ["create 3.tmp 4096", "sync 3.tmp", "sync directory"];
     assert_eq!(preallocate(&mut disk, &mut wal, &[fill(2)]), ahead);
@@ -150,8 +150,8 @@ fn the_next_segment_is_made_ahead_and_taken_by_its_name() {
 }
 
 #[test]
-fn a_log_that_is_hardly_written_to_makes_nothing_ahead() {
-    let (mut disk, mut wal) = founded(layout(8 << 20));
+fn a_mostly_idle_wal_preallocates_nothing() {
+    let (mut disk, mut wal) = bootstrapped(layout(8 << 20));
     for number in 1..100 {
         let small = write(number, hard(2, Some(7)), vec![entry(number + 1, 2, b"small")]);
         assert!(preallocate(&mut disk, &mut wal, &[small]).is_empty());
@@ -160,16 +160,16 @@ fn a_log_that_is_hardly_written_to_makes_nothing_ahead() {
 }
 
 #[test]
-fn the_log_waits_for_a_file_in_the_helpers_hands_and_makes_one_that_the_helper_could_not() {
-    let (mut disk, mut wal) = begun();
+fn the_wal_waits_for_preallocation_and_creates_the_segment_if_it_fails() {
+    let (mut disk, mut wal) = with_second_segment();
     let mut ops = Vec::new();
     let one = |number, size| write(number, hard(2, Some(7)), vec![entry(number + 1, 2, size)]);
     let receipt = wal.plan(&[one(2, &[1; 300])], &mut ops).synced();
     disk.run_all(&ops);
-    let order = wal.preallocate(&receipt).expect("it is time");
+    let task = wal.preallocate(&receipt).expect("it is time");
     assert!(!wal.must_wait(&[one(3, &[1; 300])]), "the write still fits");
     assert!(wal.must_wait(&[one(3, &[1; 2500])]));
-    wal.preallocated(&order.failed());
+    wal.preallocated(&task.failed());
     assert!(!wal.must_wait(&[one(3, &[1; 2500])]));
     let ops = run(&mut disk, &mut wal, &[one(3, &[1; 2500])]);
     assert_eq!(brief(&ops)[0], "create 3.tmp 4096");
@@ -177,8 +177,8 @@ fn the_log_waits_for_a_file_in_the_helpers_hands_and_makes_one_that_the_helper_c
 
 #[test]
 #[should_panic(expected = "segment 3 is still being filled")]
-fn a_file_in_the_helpers_hands_is_not_taken() {
-    let (mut disk, mut wal) = begun();
+fn using_a_segment_during_its_preallocation_panics() {
+    let (mut disk, mut wal) = with_second_segment();
     let mut ops = Vec::new();
     let receipt = wal.plan(&[write(2, hard(3, None), Vec::new())], &mut ops).synced();
     let _order = wal.preallocate(&receipt);
@@ -187,7 +187,7 @@ fn a_file_in_the_helpers_hands_is_not_taken() {
 
 #[test]
 fn a_batch_that_does_not_fit_begins_a_segment_that_it_fits_in() {
-    let (mut disk, mut wal) = begun();
+    let (mut disk, mut wal) = with_second_segment();
     let fill = [write(2, hard(2, Some(7)), vec![entry(3, 2, &[1; 2000])])];
     assert_eq!(brief(&run(&mut disk, &mut wal, &fill)), ["write 2.wal 1024+2560", "sync 2.wal"]);
     let last = [write(3, hard(2, Some(7)), Vec::new())];
@@ -202,7 +202,7 @@ fn a_batch_that_does_not_fit_begins_a_segment_that_it_fits_in() {
 
 #[test]
 fn a_segment_is_filled_with_zeros_unless_batches_are_large() {
-    let (mut disk, mut wal) = founded(layout(1 << 20));
+    let (mut disk, mut wal) = bootstrapped(layout(1 << 20));
     let mut number = 0;
     // The first segment after a size change still has batches of the previous size.
     let mut third_segment = |size| {
@@ -222,7 +222,7 @@ fn a_segment_is_filled_with_zeros_unless_batches_are_large() {
 
 #[test]
 fn repairs_make_durable_what_was_read() {
-    let (mut disk, mut wal) = begun();
+    let (mut disk, mut wal) = with_second_segment();
     run(&mut disk, &mut wal, &[write(2, hard(2, Some(7)), vec![entry(3, 2, b"b")])]);
     disk.run(&FileOp::Create { name: "0000000000000003.tmp".into(), size: 10, filled: true });
     let expected = ["remove 3.tmp", "write 2.wal 1024+512", "sync 2.wal", "sync directory"];
@@ -230,8 +230,8 @@ fn repairs_make_durable_what_was_read() {
 }
 
 #[test]
-fn segments_are_removed_oldest_first_after_the_mark_is_durable() {
-    let (mut disk, mut wal) = begun();
+fn segments_are_removed_oldest_first_after_the_discard_is_durable() {
+    let (mut disk, mut wal) = with_second_segment();
     for n in 2..5 {
         run(&mut disk, &mut wal, &[write(n, hard(2, Some(7)), vec![entry(n + 1, 2, &[1; 2500])])]);
     }
@@ -251,7 +251,7 @@ fn segments_are_removed_oldest_first_after_the_mark_is_durable() {
 
 #[test]
 fn a_receipt_does_not_wait_until_old_segments_are_removed() {
-    let (mut disk, mut wal) = begun();
+    let (mut disk, mut wal) = with_second_segment();
     for n in 2..5 {
         run(&mut disk, &mut wal, &[write(n, hard(2, Some(7)), vec![entry(n + 1, 2, &[1; 2500])])]);
     }
@@ -263,7 +263,7 @@ fn a_receipt_does_not_wait_until_old_segments_are_removed() {
 
 #[test]
 fn a_segment_stays_while_one_of_its_entries_is_needed() {
-    let (mut disk, mut wal) = begun();
+    let (mut disk, mut wal) = with_second_segment();
     for n in 2..5 {
         run(&mut disk, &mut wal, &[write(n, hard(2, Some(7)), vec![entry(n + 1, 2, &[1; 3000])])]);
     }
@@ -275,7 +275,7 @@ fn a_segment_stays_while_one_of_its_entries_is_needed() {
 
 #[test]
 fn the_vote_survives_the_removal_of_the_segment_that_it_was_written_in() {
-    let (mut disk, mut wal) = begun();
+    let (mut disk, mut wal) = with_second_segment();
     let big = write(2, hard(2, Some(7)), vec![entry(3, 2, &[1; 4000])]);
     run(&mut disk, &mut wal, &[big]);
     run(&mut disk, &mut wal, &[discarding(3, id(3, 2))]);
@@ -285,8 +285,8 @@ fn the_vote_survives_the_removal_of_the_segment_that_it_was_written_in() {
 }
 
 #[test]
-fn a_removal_that_was_lost_is_made_up_for() {
-    let (mut disk, mut wal) = begun();
+fn a_lost_segment_removal_is_retried() {
+    let (mut disk, mut wal) = with_second_segment();
     let full = disk.clone();
     run(&mut disk, &mut wal, &[discarding(2, id(2, 2))]);
     assert_eq!(disk.names(), ["0000000000000002.wal"]);
@@ -299,7 +299,7 @@ fn a_removal_that_was_lost_is_made_up_for() {
 
 #[test]
 fn entries_that_the_same_plan_replaces_are_not_written() {
-    let (mut disk, mut wal) = begun();
+    let (mut disk, mut wal) = with_second_segment();
     let writes = [
         write(2, hard(2, Some(7)), vec![entry(3, 2, &[1; 9000]), entry(4, 2, &[1; 9000])]),
         write(3, hard(3, None), vec![entry(3, 3, b"instead")]),
@@ -310,9 +310,9 @@ fn entries_that_the_same_plan_replaces_are_not_written() {
 }
 
 #[test]
-fn a_snapshot_takes_the_place_of_a_log_that_does_not_hold_it() {
+fn a_snapshot_replaces_a_log_that_lacks_its_entry() {
     for mark in [id(9, 2), id(2, 1)] {
-        let (mut disk, mut wal) = begun();
+        let (mut disk, mut wal) = with_second_segment();
         let restart = discarding(2, mark);
         let next = write(3, hard(2, Some(7)), vec![entry(mark.index.0 + 1, 2, b"next")]);
         run(&mut disk, &mut wal, &[restart, next]);
@@ -323,8 +323,8 @@ fn a_snapshot_takes_the_place_of_a_log_that_does_not_hold_it() {
 }
 
 #[test]
-fn marks_behind_a_snapshot_of_the_same_plan_count() {
-    let (mut disk, mut wal) = begun();
+fn a_discard_after_a_snapshot_in_the_same_plan_takes_effect() {
+    let (mut disk, mut wal) = with_second_segment();
     let entries = vec![entry(10, 2, b"x"), entry(11, 2, b"y"), entry(12, 2, b"z")];
     let writes = [
         write(2, hard(2, Some(7)), vec![entry(3, 2, b"gone")]),
@@ -340,28 +340,28 @@ fn marks_behind_a_snapshot_of_the_same_plan_count() {
 #[test]
 #[should_panic(expected = "hard state regressed")]
 fn a_second_vote_in_a_term_is_not_written() {
-    let (mut disk, mut wal) = begun();
+    let (mut disk, mut wal) = with_second_segment();
     run(&mut disk, &mut wal, &[write(2, hard(2, Some(8)), Vec::new())]);
 }
 
 #[test]
 #[should_panic(expected = "hard state regressed")]
 fn a_term_that_goes_back_is_not_written() {
-    let (mut disk, mut wal) = begun();
+    let (mut disk, mut wal) = with_second_segment();
     run(&mut disk, &mut wal, &[write(2, hard(1, None), Vec::new())]);
 }
 
 #[test]
 #[should_panic(expected = "cannot append")]
 fn a_gap_in_the_log_is_not_written() {
-    let (mut disk, mut wal) = begun();
+    let (mut disk, mut wal) = with_second_segment();
     run(&mut disk, &mut wal, &[write(2, hard(2, Some(7)), vec![entry(4, 2, b"")])]);
 }
 
 #[test]
 #[should_panic(expected = "cannot append")]
-fn what_was_discarded_is_not_replaced() {
-    let (mut disk, mut wal) = begun();
+fn discarded_entries_cannot_be_overwritten() {
+    let (mut disk, mut wal) = with_second_segment();
     run(&mut disk, &mut wal, &[discarding(2, id(2, 2))]);
     run(&mut disk, &mut wal, &[write(3, hard(2, Some(7)), vec![entry(2, 2, b"")])]);
 }
@@ -369,13 +369,13 @@ fn what_was_discarded_is_not_replaced() {
 #[test]
 #[should_panic(expected = "cannot append")]
 fn terms_do_not_go_back_along_the_log() {
-    let (mut disk, mut wal) = begun();
+    let (mut disk, mut wal) = with_second_segment();
     run(&mut disk, &mut wal, &[write(2, hard(2, Some(7)), vec![entry(3, 1, b"")])]);
 }
 
 #[test]
 #[should_panic(expected = "write 1 after 1")]
 fn writes_are_planned_in_order() {
-    let (mut disk, mut wal) = begun();
+    let (mut disk, mut wal) = with_second_segment();
     run(&mut disk, &mut wal, &[write(1, hard(2, Some(7)), Vec::new())]);
 }

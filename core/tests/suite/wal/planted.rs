@@ -4,24 +4,26 @@ use quorate_core::planted::Bug;
 use quorate_core::random::Random;
 use quorate_core::wal::{FileOp, Layout, Wal, Write};
 use quorate_testkit::wal::disk::Disk;
-use quorate_testkit::wal::model::{Model, Wildness, entry, founded, hard, reopen, run, write};
+use quorate_testkit::wal::model::{
+    EntrySizes, Model, bootstrapped, entry, hard, reopen, run, write,
+};
 
 const LAYOUT: Layout = Layout { segment_size: 16_384, planted: None };
 
 /// Writes only the selected sectors of a batch to the open segment.
-fn tear(disk: &mut Disk, wal: &mut Wal, torn: Write, mut comes: impl FnMut(usize) -> bool) {
+fn tear(disk: &mut Disk, wal: &mut Wal, torn: Write, mut is_written: impl FnMut(usize) -> bool) {
     let mut ops = Vec::new();
     let _ = wal.plan(&[torn], &mut ops);
     let FileOp::Write { name, offset, bytes } = &ops[0] else { return };
-    for at in (0..bytes.len()).step_by(512).filter(|at| comes(at / 512)) {
+    for at in (0..bytes.len()).step_by(512).filter(|at| is_written(at / 512)) {
         let (offset, bytes) = (offset + at as u64, bytes.slice(at..at + 512));
         disk.run(&FileOp::Write { name: name.clone(), offset, bytes });
     }
 }
 
 #[test]
-fn a_planted_build_takes_a_torn_batch_for_a_good_one() {
-    let (mut disk, mut wal) = founded(LAYOUT);
+fn a_planted_build_accepts_a_torn_batch() {
+    let (mut disk, mut wal) = bootstrapped(LAYOUT);
     run(&mut disk, &mut wal, &[write(1, hard(2, Some(7)), vec![entry(2, 2, b"a")])]);
     let torn = write(2, hard(2, Some(7)), vec![entry(3, 2, &[1; 1200]), entry(4, 2, b"x")]);
     tear(&mut disk, &mut wal, torn, |sector| sector == 0);
@@ -39,21 +41,21 @@ fn a_planted_build_takes_a_torn_batch_for_a_good_one() {
 
 /// Every restart must interpret the torn data in the same way.
 #[test]
-fn a_planted_build_goes_on_from_any_torn_batch() {
+fn a_planted_build_continues_after_any_torn_batch() {
     Bug::activate(Some(Bug::TornTailAccepted));
     let mut accepted = 0;
     for seed in 0..2000 {
         let mut random = Random::new(seed);
-        let wild = Wildness { command: 900, zeros: 2000 };
-        let (mut disk, mut wal) = founded(LAYOUT);
+        let sizes = EntrySizes { command: 900, zeros: 2000 };
+        let (mut disk, mut wal) = bootstrapped(LAYOUT);
         for _ in 0..3 {
             let mut model = Model::of(&reopen(&mut disk, LAYOUT));
             for number in 1..=1 + random.below(4) {
-                let next = model.invent(number, wild, &mut random);
+                let next = model.random_write(number, sizes, &mut random);
                 run(&mut disk, &mut wal, std::slice::from_ref(&next));
                 model.apply(&next);
             }
-            let torn = model.invent(9, wild, &mut random);
+            let torn = model.random_write(9, sizes, &mut random);
             tear(&mut disk, &mut wal, torn, |_| random.below(2) == 0);
             let log = reopen(&mut disk, LAYOUT);
             accepted += u64::from(Model::of(&log) != model);

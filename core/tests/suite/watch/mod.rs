@@ -1,11 +1,11 @@
 //! The guarantees of the watch hub (semantics WA-1 to WA-21).
 
 mod backlog;
+mod idle;
 mod model;
+mod permissions;
 #[cfg(planted)]
 mod planted;
-mod rest;
-mod rights;
 mod rules;
 mod store;
 mod work;

@@ -4,7 +4,7 @@ use quorate_testkit::watch::checker::Counts;
 use quorate_testkit::watch::model::play;
 
 #[test]
-fn every_watcher_is_told_what_it_was_promised() {
+fn watch_guarantees_hold_for_random_histories() {
     let mut all = Counts::default();
     for seed in 0..1000 {
         let counts = std::panic::catch_unwind(|| play(seed));

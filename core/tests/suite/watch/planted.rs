@@ -24,11 +24,13 @@ const BUGS: [(Bug, &[&str]); 11] = [
 const SEEDS: u64 = 200;
 
 #[test]
-fn every_bug_breaks_a_promise_and_the_judge_says_which() {
+fn the_checker_names_the_guarantee_that_each_bug_violates() {
     let mut wrong = Vec::new();
-    for (bug, promises) in BUGS {
-        match (0..SEEDS).find_map(|seed| complaint(seed, bug)) {
-            Some((seed, text)) if promises.iter().any(|promise| text.starts_with(promise)) => {
+    for (bug, guarantees) in BUGS {
+        match (0..SEEDS).find_map(|seed| failure(seed, bug)) {
+            Some((seed, text))
+                if guarantees.iter().any(|guarantee| text.starts_with(guarantee)) =>
+            {
                 println!("{bug:<32} seed {seed:<4} {text}");
             }
             Some((seed, text)) => wrong.push(format!("{bug} in seed {seed}: {text}")),
@@ -38,7 +40,7 @@ fn every_bug_breaks_a_promise_and_the_judge_says_which() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-fn complaint(seed: u64, bug: Bug) -> Option<(u64, String)> {
+fn failure(seed: u64, bug: Bug) -> Option<(u64, String)> {
     Bug::activate(Some(bug));
     let panic = catch_unwind(AssertUnwindSafe(|| play(seed))).err()?;
     let text = panic.downcast_ref::<String>().cloned();

@@ -7,7 +7,7 @@ use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::api::mvccpb::Event;
 use quorate_core::store::Kind;
 use quorate_core::types::{Term, Ticks};
-use quorate_core::watch::{Ending, Settings, StreamId, WatchInput};
+use quorate_core::watch::{CloseReason, Settings, StreamId, WatchInput};
 use quorate_testkit::watch::harness::{Rig, SETTINGS, watch, watch_from};
 use quorate_testkit::watch::ledger::Op;
 
@@ -24,7 +24,7 @@ fn rig() -> Rig {
 }
 
 #[test]
-fn ids_are_picked_or_chosen_and_never_picked_twice() {
+fn watch_ids_are_assigned_or_requested_and_never_reassigned() {
     let mut rig = rig();
     let chosen = |watch_id| WatchCreateRequest { watch_id, ..watch("a", "") };
     for request in [watch("a", ""), chosen(1), chosen(-7), watch("a", ""), chosen(2)] {
@@ -50,7 +50,7 @@ fn ids_are_picked_or_chosen_and_never_picked_twice() {
 
 /// A client that reads its responses may keep sending requests.
 #[test]
-fn who_asks_without_reading_is_left() {
+fn a_stream_that_sends_requests_without_reading_is_closed() {
     let full = |rig: &mut Rig| {
         while rig.watching.hub().queued(S).unwrap() < SETTINGS.queue {
             rig.create(1, watch("a", ""));
@@ -71,28 +71,31 @@ fn who_asks_without_reading_is_left() {
     (0..SETTINGS.unread_requests).for_each(|_| reader.cancel(1, 77));
     assert_eq!(reader.streams[&S].ended, None);
     reader.cancel(1, 77);
-    assert_eq!(reader.streams[&S].ended, Some(Ending::TooManyRequests));
+    assert_eq!(reader.streams[&S].ended, Some(CloseReason::TooManyRequests));
 }
 
 #[test]
-fn a_range_without_keys_is_refused_and_an_empty_key_is_the_smallest() {
+fn an_empty_range_is_rejected_and_an_empty_key_is_the_smallest() {
     let mut rig = rig();
     let empty = "refused watch=-1 revision=4 because \"mvcc: watcher range is empty\"";
     rig.create(1, watch("b", "a"));
     rig.create(1, watch("b", "b"));
     rig.create(1, watch_from("", "\0", 2));
-    let told = rig.read_all(1);
-    assert_eq!(told[..3], [empty, empty, "created watch=0 revision=4"]);
-    assert_eq!(told[3], "events watch=0 revision=4, 2 put a=one, 3 put b=two, 4 put a=three");
+    let messages = rig.read_all(1);
+    assert_eq!(messages[..3], [empty, empty, "created watch=0 revision=4"]);
+    assert_eq!(messages[3], "events watch=0 revision=4, 2 put a=one, 3 put b=two, 4 put a=three");
     rig.create(1, watch("", ""));
     rig.put("\0", "smallest");
-    let told = rig.read_all(1);
-    assert!(told.iter().any(|line| line.starts_with("events watch=1 revision=5")), "{told:?}");
+    let messages = rig.read_all(1);
+    assert!(
+        messages.iter().any(|line| line.starts_with("events watch=1 revision=5")),
+        "{messages:?}"
+    );
     rig.settle();
 }
 
 #[test]
-fn from_now_on_means_the_stores_now() {
+fn a_watch_without_a_start_begins_after_the_stores_revision() {
     let mut rig = rig();
     // Revision 5 is applied but not yet published when the watcher is created.
     rig.transact(&[Op::Put("a", "known".into())]);
@@ -104,7 +107,7 @@ fn from_now_on_means_the_stores_now() {
 }
 
 #[test]
-fn a_negative_start_is_refused_as_compacted() {
+fn a_negative_start_is_rejected_as_compacted() {
     let mut rig = rig();
     rig.create(1, watch_from("a", "", -1));
     let reason = "\"etcdserver: mvcc: required revision has been compacted\"";
@@ -112,7 +115,7 @@ fn a_negative_start_is_refused_as_compacted() {
 }
 
 #[test]
-fn a_start_below_the_mark_ends_and_one_at_the_mark_does_not() {
+fn a_watch_can_start_at_the_compact_revision_but_not_below() {
     let mut rig = rig();
     rig.ledger.mark = 3;
     rig.publish();
@@ -132,7 +135,7 @@ fn a_start_below_the_mark_ends_and_one_at_the_mark_does_not() {
 }
 
 #[test]
-fn what_no_filter_lets_through_is_not_a_message() {
+fn fully_filtered_events_produce_no_message() {
     let mut rig = rig();
     let filtered = |filters| WatchCreateRequest { filters, ..watch("a", "c") };
     rig.create(1, filtered(vec![0]));
@@ -166,23 +169,23 @@ fn an_event_is_encoded_once() {
     rig.publish();
     let shared = |rig: &mut Rig| rig.read(1).unwrap().segments().to_vec();
     let [one, plain, both] = [shared(&mut rig), shared(&mut rig), shared(&mut rig)];
-    let place = |bytes: &Bytes| (bytes.as_ptr(), bytes.len());
-    assert_eq!(place(&one[0]), place(&both[0]), "two watchers, two encodings");
+    let address = |bytes: &Bytes| (bytes.as_ptr(), bytes.len());
+    assert_eq!(address(&one[0]), address(&both[0]), "two watchers, two encodings");
     assert_ne!(one[0], plain[0]);
     for (event, change) in both.iter().zip(rig.ledger.between(5, 5)) {
         let mut kv = change.record.key_value();
         kv.mod_revision = 5;
         let prev_kv = change.previous.as_ref().map(|record| record.key_value());
         let r#type = i32::from(change.record.kind() == Kind::Tombstone);
-        let due = Event { r#type, kv: Some(kv), prev_kv };
+        let expected = Event { r#type, kv: Some(kv), prev_kv };
         // The tag of field 11, followed by the standard encoding.
         assert_eq!(event[0], 11 << 3 | 2);
-        assert_eq!(event[1..], due.encode_length_delimited_to_vec());
+        assert_eq!(event[1..], expected.encode_length_delimited_to_vec());
     }
 }
 
 #[test]
-fn a_long_message_is_cut_only_for_those_who_want_it() {
+fn a_large_message_is_fragmented_only_on_request() {
     let mut rig = rig();
     rig.create(1, WatchCreateRequest { fragment: true, ..watch("a", "\0") });
     rig.create(1, watch("a", "\0"));
@@ -198,30 +201,30 @@ fn a_long_message_is_cut_only_for_those_who_want_it() {
 }
 
 #[test]
-fn progress_is_told_on_request_if_all_is_told() {
+fn a_progress_request_is_served_only_if_all_watchers_are_synced() {
     let mut rig = rig();
-    let ask = |rig: &mut Rig| rig.input(WatchInput::Progress(S));
-    ask(&mut rig);
+    let request_progress = |rig: &mut Rig| rig.input(WatchInput::Progress(S));
+    request_progress(&mut rig);
     assert!(rig.read_all(1).is_empty(), "there is no watcher");
     rig.create(1, watch("a", ""));
-    ask(&mut rig);
+    request_progress(&mut rig);
     assert_eq!(rig.read_all(1), ["created watch=0 revision=4", "progress watch=-1 revision=4"]);
     // A watcher with a future start blocks progress for the whole stream.
     rig.create(1, watch_from("a", "", 9));
-    ask(&mut rig);
+    request_progress(&mut rig);
     assert_eq!(rig.read_all(1), ["created watch=1 revision=4"]);
     rig.cancel(1, 1);
     // The store is ahead, but the change is not published yet.
     rig.transact(&[Op::Put("a", "x".into())]);
-    ask(&mut rig);
+    request_progress(&mut rig);
     assert_eq!(rig.read_all(1), ["canceled watch=1 revision=4", "progress watch=-1 revision=4"]);
     rig.cancel(1, 0);
-    ask(&mut rig);
+    request_progress(&mut rig);
     assert_eq!(rig.read_all(1), ["canceled watch=0 revision=4"], "the watcher has gone");
 }
 
 #[test]
-fn progress_comes_by_itself_where_nothing_happens() {
+fn idle_watchers_get_periodic_progress_notifications() {
     let mut rig = rig();
     let notify = |key: &str| WatchCreateRequest { progress_notify: true, ..watch(key, "") };
     rig.create(1, notify("a"));
@@ -230,7 +233,7 @@ fn progress_comes_by_itself_where_nothing_happens() {
     assert_eq!(rig.read_all(1).len(), 3);
     rig.put("b", "x");
     assert_eq!(rig.read_all(1), ["events watch=1 revision=5, 5 put b=x"]);
-    let Ticks(rest) = rig.watching.hub().rest().expect("a round is due");
+    let Ticks(rest) = rig.watching.hub().next_timeout().expect("a round is due");
     assert!((100..110).contains(&rest), "{rest} is not ten percent around");
     rig.input(WatchInput::Tick(Ticks(rest - 1)));
     assert!(rig.read_all(1).is_empty(), "too early");
@@ -239,11 +242,11 @@ fn progress_comes_by_itself_where_nothing_happens() {
     rig.input(WatchInput::Tick(Ticks(110)));
     assert_eq!(rig.read_all(1), ["progress watch=0 revision=5", "progress watch=1 revision=5"]);
     rig.input(WatchInput::Close(S));
-    assert_eq!(rig.watching.hub().rest(), None);
+    assert_eq!(rig.watching.hub().next_timeout(), None);
 }
 
 #[test]
-fn only_what_is_there_can_be_cancelled() {
+fn canceling_an_unknown_watcher_is_ignored() {
     let mut rig = rig();
     rig.create(1, watch("a", ""));
     rig.cancel(1, 5);
@@ -256,7 +259,7 @@ fn only_what_is_there_can_be_cancelled() {
 /// A client that does not read costs only a bounded queue and a resume revision, and catches up
 /// later.
 #[test]
-fn a_slow_client_is_moved_aside_and_loses_nothing() {
+fn a_slow_client_delays_no_other_and_loses_nothing() {
     let mut rig = rig();
     rig.open(2);
     for stream in [1, 2] {
@@ -270,15 +273,15 @@ fn a_slow_client_is_moved_aside_and_loses_nothing() {
         assert!(queued < SETTINGS.queue + 100, "{queued} bytes wait");
     }
     assert_eq!(rig.watching.hub().counts().slow, 1);
-    let told = rig.read_all(1);
-    assert!(told.last().unwrap().ends_with("1004 put a=value 999"), "{:?}", told.last());
-    assert!(told.len() < 500, "many revisions share a message: {}", told.len());
+    let messages = rig.read_all(1);
+    assert!(messages.last().unwrap().ends_with("1004 put a=value 999"), "{:?}", messages.last());
+    assert!(messages.len() < 500, "many revisions share a message: {}", messages.len());
     rig.settle();
 }
 
 /// New events come as fast as the history is read, so the first watcher never catches up.
 #[test]
-fn who_is_far_behind_has_its_turn_however_many_others_are_behind() {
+fn a_lagging_watcher_is_not_starved_by_other_lagging_watchers() {
     let mut rig = Rig::new(Settings { fetch: 1, queue: usize::MAX, ..SETTINGS });
     (1..=2).for_each(|stream| rig.open(stream));
     (0..20).for_each(|_| rig.put("a", "before"));
@@ -296,15 +299,15 @@ fn compaction_overtakes_a_slow_client() {
     (0..50).for_each(|_| rig.put("a", "and so on"));
     rig.ledger.mark = 50;
     rig.publish();
-    let told = rig.read_all(1);
-    assert_eq!(told.last().unwrap(), "canceled watch=0 revision=0 compacted=50");
+    let messages = rig.read_all(1);
+    assert_eq!(messages.last().unwrap(), "canceled watch=0 revision=0 compacted=50");
     rig.create(1, watch_from("a", "c", 50));
     assert_eq!(rig.read_all(1)[0], "created watch=0 revision=54".replace("=0", "=1"));
     rig.settle();
 }
 
 #[test]
-fn watchers_go_on_when_a_snapshot_is_installed() {
+fn watchers_continue_after_a_snapshot_install() {
     let mut rig = rig();
     rig.create(1, watch("a", "c"));
     rig.create(1, watch_from("a", "c", 6));
@@ -328,7 +331,7 @@ fn watchers_go_on_when_a_snapshot_is_installed() {
 }
 
 #[test]
-fn streams_end_without_a_leader_and_with_the_member() {
+fn streams_close_on_leader_loss_and_on_shutdown() {
     let mut rig = rig();
     let id = StreamId(2);
     rig.open(2);
@@ -342,19 +345,19 @@ fn streams_end_without_a_leader_and_with_the_member() {
         rig.input(WatchInput::Tick(Ticks(299)));
         assert_eq!(rig.streams[&id].ended, None, "not for three elections");
     }
-    assert_eq!(rig.watching.hub().rest(), Some(Ticks(1)));
+    assert_eq!(rig.watching.hub().next_timeout(), Some(Ticks(1)));
     rig.input(WatchInput::Tick(Ticks(1)));
-    assert_eq!(rig.streams[&id].ended, Some(Ending::NoLeader));
+    assert_eq!(rig.streams[&id].ended, Some(CloseReason::NoLeader));
     assert_eq!(rig.streams[&S].ended, None, "this stream does not require a leader");
     rig.input(WatchInput::Close(id));
     rig.open(2);
     rig.input(WatchInput::Close(id));
     rig.input(WatchInput::Open { stream: id, needs_leader: true, subject: Subject::Anonymous });
-    assert_eq!(rig.streams[&id].ended, Some(Ending::NoLeader), "a new one ends at once");
+    assert_eq!(rig.streams[&id].ended, Some(CloseReason::NoLeader), "a new one ends at once");
     rig.input(WatchInput::Stop);
-    assert_eq!(rig.streams[&S].ended, Some(Ending::Stopped));
+    assert_eq!(rig.streams[&S].ended, Some(CloseReason::Stopped));
     rig.open(3);
-    assert_eq!(rig.streams[&StreamId(3)].ended, Some(Ending::Stopped), "it came too late");
+    assert_eq!(rig.streams[&StreamId(3)].ended, Some(CloseReason::Stopped), "it came too late");
     // Messages sent earlier may still be read after the last stream has closed.
     rig.input(WatchInput::Drained { stream: S, bytes: 1 });
 }

@@ -10,7 +10,7 @@ const TURNS: usize = WATCHERS / SETTINGS.watchers_per_step;
 const REVISIONS: usize = 500;
 
 /// Creates watchers of a rarely written key, which all lag after a snapshot installation.
-fn left_behind() -> Rig {
+fn lagging_watchers() -> Rig {
     let mut rig = Rig::new(Settings { queue: usize::MAX, ..SETTINGS });
     rig.open(1);
     (0..WATCHERS).for_each(|_| rig.create(1, watch("quiet", "")));
@@ -22,31 +22,35 @@ fn left_behind() -> Rig {
 
 #[test]
 fn many_watchers_far_behind_share_one_pass_through_the_history() {
-    let mut rig = left_behind();
+    let mut rig = lagging_watchers();
     rig.settle();
     let reads = rig.ledger.reads.get();
     assert!(reads <= TURNS + REVISIONS / SETTINGS.fetch + 1, "{reads} reads");
 }
 
 #[test]
-fn a_compaction_ends_swept_watchers_only_if_it_passes_the_front() {
-    for (mark, left) in [(50, WATCHERS), (400, 0)] {
-        let mut rig = left_behind();
+fn a_compaction_cancels_lagging_watchers_only_if_it_overtakes_their_scan() {
+    for (compacted, left) in [(50, WATCHERS), (400, 0)] {
+        let mut rig = lagging_watchers();
         (0..TURNS + 20).for_each(|_| rig.catch_up());
-        rig.ledger.mark = mark;
+        rig.ledger.mark = compacted;
         rig.settle();
-        assert_eq!(rig.watching.hub().counts().watchers, left, "compacted at {mark}");
+        assert_eq!(rig.watching.hub().counts().watchers, left, "compacted at {compacted}");
     }
 }
 
 #[test]
-fn a_watcher_behind_the_sweep_is_served_by_the_next_one() {
-    let mut rig = left_behind();
+fn a_watcher_that_misses_a_history_scan_is_served_by_the_next() {
+    let mut rig = lagging_watchers();
     (0..TURNS + 20).for_each(|_| rig.catch_up());
     rig.open(2);
     rig.create(2, watch_from("busy", "", 2));
-    let told = rig.read_all(2);
-    assert!(told.last().is_some_and(|last| last.ends_with("501 put busy=v")), "{:?}", told.last());
+    let messages = rig.read_all(2);
+    assert!(
+        messages.last().is_some_and(|last| last.ends_with("501 put busy=v")),
+        "{:?}",
+        messages.last()
+    );
     rig.settle();
 }
 
@@ -63,7 +67,7 @@ fn read_slowly(rig: &mut Rig) {
 }
 
 #[test]
-fn a_small_queue_for_many_watchers_does_not_stir_all_of_them_each_time_it_is_read() {
+fn draining_a_small_queue_does_not_wake_every_watcher() {
     let mut rig = Rig::new(SETTINGS);
     rig.open(1);
     for _ in 0..WATCHERS {

@@ -39,7 +39,7 @@ pub(super) enum Content {
 }
 
 /// The kind of a line, as detected before parsing it fully.
-enum Seeming {
+enum LineKind {
     Record(Kind),
     Lock,
 }
@@ -63,9 +63,9 @@ impl Kind {
     }
 }
 
-impl Seeming {
+impl LineKind {
     /// Detects the kind from the identifying field. Defaults to an operation.
-    fn of(bytes: &[u8]) -> Self {
+    fn detect(bytes: &[u8]) -> Self {
         // Nearly all lines start like this, and the fast path avoids parsing them twice.
         if bytes.starts_with(br#"{"op":"#) {
             return Self::Record(Kind::Operation);
@@ -116,26 +116,26 @@ struct KindFields {
 
 /// Parses a line.
 pub(super) fn read(bytes: &[u8]) -> Result<Content, Problem> {
-    let kind = match Seeming::of(bytes) {
-        Seeming::Record(kind) => kind,
-        Seeming::Lock => {
+    let kind = match LineKind::detect(bytes) {
+        LineKind::Record(kind) => kind,
+        LineKind::Lock => {
             let line: LockLine<'_> = serde_json::from_slice(bytes)
                 .map_err(|error| Problem::from(NoLock(without_line(&error))))?;
             return Ok(Content::Lock(line.lock.into_owned()));
         }
     };
-    let wrong = |error: serde_json::Error| Problem::NoRecord(kind, without_line(&error));
+    let parse_error = |error: serde_json::Error| Problem::NoRecord(kind, without_line(&error));
     Ok(Content::Record(match kind {
         Kind::Operation => {
-            let line: Line<'_> = serde_json::from_slice(bytes).map_err(wrong)?;
+            let line: Line<'_> = serde_json::from_slice(bytes).map_err(parse_error)?;
             Record::Operation(line.into_operation()?)
         }
         Kind::Watch => {
-            let line: WatchLine<'_> = serde_json::from_slice(bytes).map_err(wrong)?;
+            let line: WatchLine<'_> = serde_json::from_slice(bytes).map_err(parse_error)?;
             Record::Watch(line.into_watch())
         }
         Kind::LeaseEnd | Kind::Healthy | Kind::Revealed => {
-            match serde_json::from_slice(bytes).map_err(wrong)? {
+            match serde_json::from_slice(bytes).map_err(parse_error)? {
                 Fact::LeaseEnd(end) => Record::LeaseEnd(end.into_owned()),
                 Fact::Healthy(healthy) => Record::Healthy(healthy.into_owned()),
                 Fact::Revealed(revealed) => Record::Revealed(revealed.into_owned()),

@@ -18,9 +18,9 @@
 //! Invariants:
 //! - A write that is reported not to touch a conflict changes none of its keys and leases, in any
 //!   state that agrees with the current one on them.
-//! - In any state that agrees with the current one on the result of `why_no_others`, the gap has no
-//!   additional candidates that touch the given conflict, and the existing ones change its keys in
-//!   the same way.
+//! - In any state that agrees with the current one on the result of `exclusion_conflict`, the gap
+//!   has no additional candidates that touch the given conflict, and the existing ones change its
+//!   keys in the same way.
 
 use std::collections::BTreeSet;
 
@@ -55,7 +55,7 @@ impl<'h> CandidateWrites<'_, 'h> {
         matches!(conflict, Conflict::Everything)
             || classes
                 .any(|(id, class)| self.may_touch(gap, id, conflict) && self.may_fill(gap, class))
-            || gap.seen_pair.is_none()
+            || gap.observed.is_none()
                 && (leases.any(|lease| self.end_may_touch(state, gap, lease, conflict))
                     || conflict.leases().any(|lease| self.may_end(lease_states, gap, lease)))
     }
@@ -80,7 +80,7 @@ impl<'h> CandidateWrites<'_, 'h> {
     /// Whether a write of a class may touch a conflict.
     fn may_touch(&self, gap: &Gap<'h>, class: ClassId, conflict: &Conflict) -> bool {
         conflict.depends_on_keys(gap.revision, self.written[class])
-            || self.needed[class].iter().any(|lease| conflict.depends_on_lease(*lease))
+            || self.needed_leases[class].iter().any(|lease| conflict.depends_on_lease(*lease))
     }
 
     /// Whether removing `lease` would delete a key of the conflict, and no response rules that out.
@@ -106,10 +106,10 @@ impl<'h> CandidateWrites<'_, 'h> {
     /// Whether the responses allow a class to fill a gap in some state.
     pub(super) fn is_possible(&self, gap: &Gap<'h>, class: &Class<'h>) -> bool {
         let forbidden = || match class.change {
-            Change::Put { .. } | Change::Delete(_) | Change::KeepingPut(_) => {
+            Change::Put { .. } | Change::Delete(_) | Change::PartialPut(_) => {
                 self.lookahead.forbids(gap.revision, class.span)
             }
-            Change::Txn(_) | Change::End(_) => false,
+            Change::Txn(_) | Change::RemoveLease(_) => false,
         };
         class.available(gap.revision) > 0 && self.fits(gap, class) && !forbidden()
     }
@@ -117,7 +117,7 @@ impl<'h> CandidateWrites<'_, 'h> {
     /// Returns the keys and leases that explain why no candidate besides `options` touches the
     /// conflict `within`. If that is `None`, explains why there is no other candidate at all.
     /// `state` and `lease_states` are those before the gap.
-    pub(super) fn why_no_others(
+    pub(super) fn exclusion_conflict(
         &self,
         (state, lease_states): (&mut StoreState<'h>, &LeaseStates),
         gap: &Gap<'h>,
@@ -125,43 +125,51 @@ impl<'h> CandidateWrites<'_, 'h> {
         within: Option<&Conflict>,
     ) -> Conflict {
         let revoked = RevokedKeys::new(state, gap);
-        let mut why = Conflict::default();
-        if gap.seen_pair.is_none() {
-            why.append(self.why_no_end((state, lease_states), (gap, &revoked), options, within));
+        let mut conflict = Conflict::default();
+        if gap.observed.is_none() {
+            conflict.append(self.excluded_removal_conflict(
+                (state, lease_states),
+                (gap, &revoked),
+                options,
+                within,
+            ));
         }
-        let mut left = BTreeSet::new();
-        let counts = |id| within.is_none_or(|within| self.may_touch(gap, id, within));
-        for (id, class) in self.fitting(gap).filter(|(id, _)| counts(*id)) {
-            if matches!(why, Conflict::Everything) {
+        let mut missed_keys = BTreeSet::new();
+        let is_relevant = |id| within.is_none_or(|within| self.may_touch(gap, id, within));
+        for (id, class) in self.fitting(gap).filter(|(id, _)| is_relevant(*id)) {
+            if matches!(conflict, Conflict::Everything) {
                 break;
             }
             if let Some(key) = revoked.missed_by(state, (self.written[id], &self.spans[id])) {
-                left.insert(key);
+                missed_keys.insert(key);
                 continue;
             }
             if !self.may_fill(gap, class) {
                 continue;
             }
-            let is_option = options.iter().any(|candidate| self.stands_for(gap, *candidate, id));
-            why.append(match class.change {
+            let is_option = options.iter().any(|candidate| self.represents(gap, *candidate, id));
+            conflict.append(match class.change {
                 Change::Put { .. } | Change::Delete(_) if is_option => continue,
-                Change::Txn(_) | Change::KeepingPut(_) if is_option => {
+                Change::Txn(_) | Change::PartialPut(_) if is_option => {
                     self.key_conflict(class.span, gap.revision)
                 }
                 Change::Put { .. }
                 | Change::Delete(_)
                 | Change::Txn(_)
-                | Change::KeepingPut(_)
-                | Change::End(_) => self.why_no_write((state, lease_states), gap, (id, class)),
+                | Change::PartialPut(_)
+                | Change::RemoveLease(_) => {
+                    self.excluded_write_conflict((state, lease_states), gap, (id, class))
+                }
             });
         }
-        left.into_iter()
-            .for_each(|key| why.append(self.key_conflict(Span::one(key), gap.revision)));
-        why
+        missed_keys
+            .into_iter()
+            .for_each(|key| conflict.append(self.key_conflict(Span::one(key), gap.revision)));
+        conflict
     }
 
     /// Returns the keys and leases that explain why a class is not a candidate.
-    fn why_no_write(
+    fn excluded_write_conflict(
         &self,
         (state, lease_states): (&mut StoreState<'h>, &LeaseStates),
         gap: &Gap<'h>,
@@ -171,15 +179,15 @@ impl<'h> CandidateWrites<'_, 'h> {
         if !class.has_spare(gap.revision, self.used[id]) {
             return Conflict::on_keys(class.span, 0);
         }
-        let mut why = self.key_conflict(class.span, gap.revision);
-        let dead = |lease: &Lease| !lease_states.can_use(*lease, gap.revision);
-        why.append(
+        let mut conflict = self.key_conflict(class.span, gap.revision);
+        let is_unusable = |lease: &Lease| !lease_states.can_use(*lease, gap.revision);
+        conflict.append(
             self.used_leases(state, gap, class.change)
                 .into_iter()
-                .find(dead)
+                .find(is_unusable)
                 .map_or_else(Conflict::default, Conflict::on_lease),
         );
-        why
+        conflict
     }
 
     /// Returns the leases that a change would need in the current state.
@@ -191,41 +199,41 @@ impl<'h> CandidateWrites<'_, 'h> {
     ) -> Vec<Lease> {
         match change {
             Change::Put { lease, .. } => lease.into_iter().collect(),
-            Change::Txn(_) | Change::KeepingPut(_) => {
+            Change::Txn(_) | Change::PartialPut(_) => {
                 let leases = state_dependent::apply(self.index, state, gap.revision, change);
                 state.rewind(gap.revision);
                 leases.unwrap_or_default()
             }
-            Change::Delete(_) | Change::End(_) => Vec::new(),
+            Change::Delete(_) | Change::RemoveLease(_) => Vec::new(),
         }
     }
 
     /// Whether a candidate belongs to this class or to an interchangeable one.
-    fn stands_for(&self, gap: &Gap<'h>, candidate: Candidate, id: ClassId) -> bool {
+    fn represents(&self, gap: &Gap<'h>, candidate: Candidate, id: ClassId) -> bool {
         let Candidate::Write(option) = candidate else { return false };
         let same_pool = self.gaps.classes[option].pool == self.gaps.classes[id].pool;
         option == id
-            || gap.seen_pair.is_none() && same_pool && self.is_pooled(option) && self.is_pooled(id)
+            || gap.observed.is_none() && same_pool && self.is_pooled(option) && self.is_pooled(id)
     }
 
     /// Returns a conflict set with one attached key from each of `leases`.
-    fn why_each_has_keys(
+    fn attached_keys_conflict(
         &self,
         state: &StoreState<'h>,
         gap: &Gap<'h>,
         leases: &[Lease],
     ) -> Conflict {
-        let mut why = Conflict::default();
+        let mut conflict = Conflict::default();
         for lease in leases {
             let first = state.attached(*lease).and_then(|keys| keys.first());
             let key = first.map_or(Span::NONE, |key| Span::one(*key));
-            why.append(self.key_conflict(key, gap.revision));
+            conflict.append(self.key_conflict(key, gap.revision));
         }
-        why
+        conflict
     }
 
     /// Returns the keys that explain why no other lease removal is a candidate.
-    fn why_no_end(
+    fn excluded_removal_conflict(
         &self,
         (state, lease_states): (&StoreState<'h>, &LeaseStates),
         (gap, revoked): (&Gap<'h>, &RevokedKeys),
@@ -250,7 +258,7 @@ impl<'h> CandidateWrites<'_, 'h> {
             return if revoked.leases.is_empty() || !options {
                 Conflict::Everything
             } else {
-                self.why_each_has_keys(state, gap, &revoked.leases)
+                self.attached_keys_conflict(state, gap, &revoked.leases)
             };
         };
         // A lease without keys may have some in another state, where its removal would fill the
@@ -261,7 +269,7 @@ impl<'h> CandidateWrites<'_, 'h> {
         if within.leases().any(without_keys) {
             return Conflict::Everything;
         }
-        let mut why = Conflict::default();
+        let mut conflict = Conflict::default();
         let touches =
             |lease| within.depends_on_lease(lease) || self.end_may_touch(state, gap, lease, within);
         for lease in state.leases_with_keys().filter(|lease| !is_option(*lease) && touches(*lease))
@@ -272,14 +280,15 @@ impl<'h> CandidateWrites<'_, 'h> {
             let revoked_here = is_revoked_at(gap, lease);
             let attached = state.attached(lease).into_iter().flatten();
             let kept = attached.copied().find(|key| {
-                let pair = state.get(*key).map(|pair| (*key, pair));
-                self.lookahead.end(gap.revision, pair.into_iter()) == Likelihood::Impossible
+                let kv = state.get(*key).map(|kv| (*key, kv));
+                self.lookahead.removal_likelihood(gap.revision, kv.into_iter())
+                    == Likelihood::Impossible
             });
             let key = revoked.missed_by_end(state, lease).or(kept.filter(|_| !revoked_here));
-            let why_not = |key| self.key_conflict(Span::one(key), gap.revision);
-            why.append(key.map_or(Conflict::Everything, why_not));
+            let conflict_on = |key| self.key_conflict(Span::one(key), gap.revision);
+            conflict.append(key.map_or(Conflict::Everything, conflict_on));
         }
-        why
+        conflict
     }
 }
 

@@ -47,8 +47,8 @@ pub(super) fn leases_may_be_alive(
         Change::Put { lease: None, .. }
         | Change::Delete(_)
         | Change::Txn(_)
-        | Change::KeepingPut(_)
-        | Change::End(_) => true,
+        | Change::PartialPut(_)
+        | Change::RemoveLease(_) => true,
     }
 }
 
@@ -68,7 +68,7 @@ impl RevokedKeys {
             let Some(attached) = state.attached(*lease) else { continue };
             revoked.leases.push(*lease);
             for key in attached.first().into_iter().chain(attached.last()) {
-                revoked.keys = revoked.keys.with(Span::one(*key));
+                revoked.keys = revoked.keys.hull(Span::one(*key));
             }
         }
         revoked
@@ -76,7 +76,7 @@ impl RevokedKeys {
 
     /// Whether `keys` covers all the revoked keys.
     fn are_within(&self, keys: Span) -> bool {
-        self.keys.is_empty() || self.keys.with(keys) == keys
+        self.keys.is_empty() || self.keys.hull(keys) == keys
     }
 
     /// Returns a revoked key that is in none of a write's `spans`. `hull` covers all the spans.
@@ -86,7 +86,7 @@ impl RevokedKeys {
         (hull, spans): (Span, &[Span]),
     ) -> Option<KeyId> {
         let mut attached = self.leases.iter().filter_map(|lease| state.attached(*lease)).flatten();
-        let meets = |keys: &Span, key: KeyId| keys.meets(Span::one(key));
+        let meets = |keys: &Span, key: KeyId| keys.overlaps(Span::one(key));
         let reached = |key| meets(&hull, key) && spans.iter().any(|keys| meets(keys, key));
         attached.find(|key| !reached(**key)).copied()
     }
@@ -124,7 +124,7 @@ pub(super) struct CandidateWrites<'c, 'h> {
     /// For each class, the individual spans that it may change.
     pub(super) spans: Vec<Vec<Span>>,
     /// For each class, the leases that it may need.
-    pub(super) needed: Vec<Vec<Lease>>,
+    pub(super) needed_leases: Vec<Vec<Lease>>,
     /// For each class, how many of its writes the current choices use.
     pub(super) used: Vec<usize>,
 }
@@ -140,12 +140,12 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
             (Lookahead::new(index, gaps), LeaseTimelines::new(index, lease_states));
         let spans: Vec<_> =
             gaps.classes.iter().map(|class| effects::written_keys(index, class.change)).collect();
-        let hull = |spans: &Vec<Span>| spans.iter().fold(Span::NONE, |hull, keys| hull.with(*keys));
+        let hull = |spans: &Vec<Span>| spans.iter().fold(Span::NONE, |hull, keys| hull.hull(*keys));
         let written = spans.iter().map(hull).collect();
-        let needed =
+        let needed_leases =
             gaps.classes.iter().map(|class| effects::needed_leases(class.change)).collect();
         let fitting = FittingClasses::new(gaps.gaps.len(), gaps.classes.len());
-        Self { index, gaps, lookahead, fitting, timelines, written, spans, needed, used }
+        Self { index, gaps, lookahead, fitting, timelines, written, spans, needed_leases, used }
     }
 
     pub(super) fn change(&self, class: ClassId) -> Change<'h> {
@@ -159,7 +159,7 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
         op
     }
 
-    pub(super) fn give_back(&mut self, class: ClassId) {
+    pub(super) fn release(&mut self, class: ClassId) {
         assert!(self.used[class] > 0, "released a write that was not taken");
         self.used[class] -= 1;
     }
@@ -167,7 +167,7 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
     /// Caches the classes that may fill this gap and the following ones, on the search's first
     /// visit.
     pub(super) fn prepare(&mut self, gap: &Gap<'h>) {
-        if !self.fitting.are_wanted(gap.number) {
+        if !self.fitting.should_cache(gap.number) {
             return;
         }
         let gaps = self.gaps.gaps.iter().skip(gap.number).take(BLOCK);
@@ -175,20 +175,19 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
         for (id, class) in self.gaps.classes.iter().enumerate() {
             // An observed key-value takes precedence over responses that contradict it, so that the
             // report shows that contradiction instead of a missing writer.
-            let believed = |gap: &Gap<'h>| gap.seen_pair.is_some() || self.is_possible(gap, class);
+            let is_allowed = |gap: &Gap<'h>| gap.observed.is_some() || self.is_possible(gap, class);
             for (gap, found) in gaps.clone().zip(&mut found) {
-                if self.fits(gap, class) && believed(gap) {
+                if self.fits(gap, class) && is_allowed(gap) {
                     found.push(id);
                 }
             }
         }
-        self.fitting.keep(gap.number, found);
+        self.fitting.insert(gap.number, found);
     }
 
     /// Like `is_possible` for a class from `fitting`, but skips the check if the cache has made it.
     pub(super) fn may_fill(&self, gap: &Gap<'h>, class: &Class<'h>) -> bool {
-        gap.seen_pair.is_none() && self.fitting.are_known(gap.number)
-            || self.is_possible(gap, class)
+        gap.observed.is_none() && self.fitting.is_cached(gap.number) || self.is_possible(gap, class)
     }
 
     /// Returns the classes that may fill a gap in some state.
@@ -213,19 +212,19 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
                 && leases_may_be_alive(class.change, lease_states, gap.revision)
         });
         let spare = spare.map(|(id, _)| id);
-        if gap.seen_pair.is_some() {
+        if gap.observed.is_some() {
             let fits = spare.filter(|id| self.fits(gap, &self.gaps.classes[*id]));
             // The lookahead already accounts for the observed key-value. It remains to check that a
             // state-dependent write has an effect.
-            let may_be = |id: &ClassId| match self.change(*id) {
-                change @ (Change::Txn(_) | Change::KeepingPut(_)) => {
+            let has_effect = |id: &ClassId| match self.change(*id) {
+                change @ (Change::Txn(_) | Change::PartialPut(_)) => {
                     let likelihood = self.attempt(state, lease_states, (gap, &revoked), change);
                     state.rewind(gap.revision);
                     likelihood.is_some()
                 }
-                Change::Put { .. } | Change::Delete(_) | Change::End(_) => true,
+                Change::Put { .. } | Change::Delete(_) | Change::RemoveLease(_) => true,
             };
-            return fits.filter(may_be).map(Candidate::Write).collect();
+            return fits.filter(has_effect).map(Candidate::Write).collect();
         }
         let mut options: Vec<(Likelihood, Candidate)> =
             self.lease_ends(state, lease_states, order, gap);
@@ -251,7 +250,7 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
             let can_end = self.can_end(lease, gap.revision);
             let attached = possible(lease).filter(|_| can_end)?.iter();
             let keys = attached.filter_map(|key| Some((*key, state.get(*key)?)));
-            Some(self.lookahead.end(gap.revision, keys))
+            Some(self.lookahead.removal_likelihood(gap.revision, keys))
                 .filter(|likelihood| *likelihood < Likelihood::Impossible)
         };
         let by_revoke = gap.revokes.iter().filter_map(|(op, lease)| {
@@ -314,12 +313,12 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
         change: Change<'h>,
     ) -> Likelihood {
         match change {
-            Change::Txn(_) | Change::KeepingPut(_) => {
+            Change::Txn(_) | Change::PartialPut(_) => {
                 let likelihood = self.attempt(state, lease_states, (gap, revoked), change);
                 state.rewind(gap.revision);
                 likelihood.unwrap_or(Likelihood::Impossible)
             }
-            Change::Put { .. } | Change::Delete(_) | Change::End(_) => {
+            Change::Put { .. } | Change::Delete(_) | Change::RemoveLease(_) => {
                 self.lookahead.likelihood(state, gap.revision, change)
             }
         }
@@ -334,9 +333,12 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
         change: Change<'h>,
     ) -> Option<Likelihood> {
         let leases = state_dependent::apply(self.index, state, gap.revision, change)?;
-        let served = leases.into_iter().all(|lease| lease_states.can_use(lease, gap.revision));
-        let freed = revoked.leases.iter().all(|lease| state.attached(*lease).is_none());
-        (served && freed).then(|| self.lookahead.made(state, gap.revision))
+        let leases_exist =
+            leases.into_iter().all(|lease| lease_states.can_use(lease, gap.revision));
+        let revoked_keys_deleted =
+            revoked.leases.iter().all(|lease| state.attached(*lease).is_none());
+        (leases_exist && revoked_keys_deleted)
+            .then(|| self.lookahead.applied_likelihood(state, gap.revision))
     }
 
     /// Whether the class is interchangeable with other puts of the same key. A put with a lease is
@@ -354,6 +356,6 @@ impl<'c, 'h> CandidateWrites<'c, 'h> {
     }
 
     pub(super) fn fits(&self, gap: &Gap<'h>, class: &Class<'h>) -> bool {
-        gap.seen_pair.is_none_or(|seen_pair| seen_pair.fits(class))
+        gap.observed.is_none_or(|observed| observed.fits(class))
     }
 }

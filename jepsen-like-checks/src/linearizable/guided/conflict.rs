@@ -44,8 +44,8 @@ pub(super) struct Dependencies {
 impl Dependencies {
     fn add(&mut self, keys: Span, since: i64) {
         match self.keys.binary_search_by_key(&keys, |(keys, _)| *keys) {
-            Ok(place) => self.keys[place].1 = since.min(self.keys[place].1),
-            Err(place) => self.keys.insert(place, (keys, since)),
+            Ok(index) => self.keys[index].1 = since.min(self.keys[index].1),
+            Err(index) => self.keys.insert(index, (keys, since)),
         }
     }
 }
@@ -68,11 +68,11 @@ impl Conflict {
     pub(super) fn append(&mut self, other: Self) {
         match (self, other) {
             (Self::Everything, _) => {}
-            (known, Self::Everything) => *known = Self::Everything,
-            (Self::Only(known), Self::Only(other)) => {
-                known.leases.extend(other.leases);
+            (dependencies, Self::Everything) => *dependencies = Self::Everything,
+            (Self::Only(dependencies), Self::Only(other)) => {
+                dependencies.leases.extend(other.leases);
                 for (keys, since) in other.keys {
-                    known.add(keys, since);
+                    dependencies.add(keys, since);
                 }
             }
         }
@@ -82,8 +82,8 @@ impl Conflict {
     pub(super) fn depends_on_keys(&self, gap: i64, keys: Span) -> bool {
         match self {
             Self::Everything => true,
-            Self::Only(known) => {
-                known.keys.iter().any(|(span, since)| *since < gap && span.meets(keys))
+            Self::Only(dependencies) => {
+                dependencies.keys.iter().any(|(span, since)| *since < gap && span.overlaps(keys))
             }
         }
     }
@@ -96,18 +96,18 @@ impl Conflict {
 
     /// Returns the explicitly listed leases. `Everything` lists none.
     pub(super) fn leases(&self) -> impl Iterator<Item = Lease> {
-        let some = match self {
+        let leases = match self {
             Self::Everything => None,
-            Self::Only(known) => Some(known.leases.iter().copied()),
+            Self::Only(dependencies) => Some(dependencies.leases.iter().copied()),
         };
-        some.into_iter().flatten()
+        leases.into_iter().flatten()
     }
 
     /// Whether a change to the state of `lease` may be the cause.
     pub(super) fn depends_on_lease(&self, lease: Lease) -> bool {
         match self {
             Self::Everything => true,
-            Self::Only(known) => known.leases.contains(&lease),
+            Self::Only(dependencies) => dependencies.leases.contains(&lease),
         }
     }
 }

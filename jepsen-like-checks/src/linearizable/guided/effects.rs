@@ -17,18 +17,18 @@ use crate::history::{KeyRange, Lease, PutRequest, Request, TxnOperation};
 pub(super) fn each_written(
     index: &HistoryIndex<'_>,
     change: Change<'_>,
-    see: &mut impl FnMut(Span, bool),
+    visit: &mut impl FnMut(Span, bool),
 ) {
     match change {
-        Change::Put { key, .. } => see(Span::one(key), true),
-        Change::Delete(span) => see(span, false),
-        Change::KeepingPut(put) => see(index.keys.span(KeyRange::One(&put.key)), true),
+        Change::Put { key, .. } => visit(Span::one(key), true),
+        Change::Delete(span) => visit(span, false),
+        Change::PartialPut(put) => visit(index.keys.span(KeyRange::One(&put.key)), true),
         Change::Txn(txn) => txn.operations().for_each(|operation| match operation {
-            TxnOperation::Put(put) => see(index.keys.span(KeyRange::One(&put.key)), true),
-            TxnOperation::DeleteRange(delete) => see(index.keys.span(delete.keys()), false),
+            TxnOperation::Put(put) => visit(index.keys.span(KeyRange::One(&put.key)), true),
+            TxnOperation::DeleteRange(delete) => visit(index.keys.span(delete.keys()), false),
             TxnOperation::Range(_) | TxnOperation::Txn(_) => {}
         }),
-        Change::End(_) => {}
+        Change::RemoveLease(_) => {}
     }
 }
 
@@ -43,9 +43,9 @@ pub(super) fn written_keys(index: &HistoryIndex<'_>, change: Change<'_>) -> Vec<
 pub(super) fn needed_leases(change: Change<'_>) -> Vec<Lease> {
     match change {
         Change::Put { lease, .. } => lease.into_iter().collect(),
-        Change::KeepingPut(put) => put.lease.into_iter().collect(),
+        Change::PartialPut(put) => put.lease.into_iter().collect(),
         Change::Txn(txn) => txn.operations().filter_map(put_lease).collect(),
-        Change::Delete(_) | Change::End(_) => Vec::new(),
+        Change::Delete(_) | Change::RemoveLease(_) => Vec::new(),
     }
 }
 
@@ -75,16 +75,16 @@ pub(super) fn uncertain_keys(index: &HistoryIndex<'_>, gaps: &Gaps<'_>) -> Vec<K
 }
 
 /// Visits the keys that a request may attach to a lease.
-fn each_leased(index: &HistoryIndex<'_>, request: &Request, see: &mut impl FnMut(KeyId)) {
+fn each_leased(index: &HistoryIndex<'_>, request: &Request, visit: &mut impl FnMut(KeyId)) {
     let mut put = |put: &PutRequest| {
         if put.lease.is_some() {
-            index.keys.number(&put.key).into_iter().for_each(&mut *see);
+            index.keys.id(&put.key).into_iter().for_each(&mut *visit);
         }
     };
     match request {
-        Request::Put(asked) => put(asked),
+        Request::Put(requested) => put(requested),
         Request::Txn(txn) => txn.operations().for_each(|operation| match operation {
-            TxnOperation::Put(asked) => put(asked),
+            TxnOperation::Put(requested) => put(requested),
             TxnOperation::Range(_) | TxnOperation::DeleteRange(_) | TxnOperation::Txn(_) => {}
         }),
         Request::Range(_)

@@ -14,8 +14,8 @@ use std::ops::Range;
 
 use super::effects;
 use super::gaps::Gaps;
-use super::index::{Answer, By, HistoryIndex, Observation, Write};
-use super::key_facts::{Fact, KeyFacts, Numbers, Shown};
+use super::index::{HistoryIndex, Observation, ReadExchange, Source, Write};
+use super::key_facts::{Fact, KeyFacts, KeyMetadata, Shown};
 use super::keys::{KeyId, Span};
 use super::txn_keys::TxnKeyCursor;
 use super::uncertain_keys::UncertainKeys;
@@ -25,7 +25,7 @@ use crate::history::{
 use crate::model::txn::repeated_keys;
 
 /// The state of a traversal of a transaction's executed branches.
-struct Path<'c> {
+struct TxnWalk<'c> {
     /// The revision before it.
     at: i64,
     cursor: TxnKeyCursor<'c>,
@@ -33,9 +33,9 @@ struct Path<'c> {
     written: Vec<Span>,
 }
 
-impl<'c> Path<'c> {
+impl<'c> TxnWalk<'c> {
     fn new(index: &'c HistoryIndex<'_>, at: i64, op: usize) -> Self {
-        Self { at, cursor: index.txn_keys.of(op), written: Vec::new() }
+        Self { at, cursor: index.txn_keys.cursor(op), written: Vec::new() }
     }
 }
 
@@ -47,11 +47,11 @@ struct FactCollector<'c, 'h> {
     known: Vec<KeyFacts>,
     /// How many more facts may be stored. Dropping facts may slow the search, but does not change
     /// its result.
-    room: usize,
+    remaining_capacity: usize,
 }
 
 /// Each fact takes about 50 bytes.
-const ROOM: usize = 4 << 20;
+const MAX_FACTS: usize = 4 << 20;
 
 /// Collects the facts about each uncertain key from all responses.
 pub(super) fn collect(
@@ -69,8 +69,8 @@ pub(super) fn collect(
         collector
     };
     let (mut collector, rest) =
-        index.passes.two(|| half(i64::MIN..middle), || half(middle..i64::MAX));
-    if collector.kept() + rest.kept() <= ROOM {
+        index.passes.join(|| half(i64::MIN..middle), || half(middle..i64::MAX));
+    if collector.fact_count() + rest.fact_count() <= MAX_FACTS {
         collector.append(rest);
     } else {
         // Which of these facts fit depends on the capacity that the first half left.
@@ -88,11 +88,11 @@ impl<'c, 'h> FactCollector<'c, 'h> {
         let (puts, facts) = (writes / index.keys.len().max(1), all / index.keys.len().max(1));
         let facts = facts.min(uncertain.hidden.len());
         let known = uncertain.keys.iter().map(|_| KeyFacts::with_capacity(facts, puts)).collect();
-        Self { index, uncertain, known, room: ROOM }
+        Self { index, uncertain, known, remaining_capacity: MAX_FACTS }
     }
 
-    fn kept(&self) -> usize {
-        ROOM - self.room
+    fn fact_count(&self) -> usize {
+        MAX_FACTS - self.remaining_capacity
     }
 
     /// Collects facts about the states at these revisions. A write's response shows the state
@@ -118,12 +118,12 @@ impl<'c, 'h> FactCollector<'c, 'h> {
 
     /// Adds the facts of later revisions.
     fn append(&mut self, rest: Self) {
-        self.room -= rest.kept();
+        self.remaining_capacity -= rest.fact_count();
         for (known, mut rest) in self.known.iter_mut().zip(rest.known) {
             // Where the halves meet, both may have a fact for the same gap: one is enough.
-            let told = known.facts.last().map_or(0, |last| last.gaps);
-            let again = rest.facts.first().is_some_and(|first| first.gaps <= told);
-            known.facts.extend(rest.facts.drain(usize::from(again)..));
+            let covered_gaps = known.facts.last().map_or(0, |last| last.gaps);
+            let is_duplicate = rest.facts.first().is_some_and(|first| first.gaps <= covered_gaps);
+            known.facts.extend(rest.facts.drain(usize::from(is_duplicate)..));
             known.puts.append(&mut rest.puts);
             known.deletes.append(&mut rest.deletes);
         }
@@ -132,22 +132,22 @@ impl<'c, 'h> FactCollector<'c, 'h> {
     /// Adds the facts that are not found in revision order.
     fn finish(&mut self, gaps: &Gaps<'_>) {
         for gap in &gaps.gaps {
-            let key = gap.seen_pair.and_then(|seen_pair| seen_pair.key);
-            let known = self.of(key.map_or(Span::NONE, Span::one));
+            let key = gap.observed.and_then(|observed| observed.key);
+            let known = self.facts_mut(key.map_or(Span::NONE, Span::one));
             known.iter_mut().for_each(|known| known.puts.push(gap.revision));
         }
         self.known.iter_mut().for_each(|known| known.deletes.sort_unstable());
         self.known.iter_mut().for_each(|known| known.puts.sort_unstable());
         self.note_earliest_changes(gaps);
         let index = self.index;
-        for key in repeated_keys(index.operations).filter_map(|key| index.keys.number(key)) {
-            self.of(Span::one(key)).iter_mut().for_each(|known| known.may_repeat = true);
+        for key in repeated_keys(index.operations).filter_map(|key| index.keys.id(key)) {
+            self.facts_mut(Span::one(key)).iter_mut().for_each(|known| known.may_repeat = true);
         }
     }
 
-    fn of(&mut self, span: Span) -> &mut [KeyFacts] {
-        let places = self.uncertain.places(span);
-        &mut self.known[places]
+    fn facts_mut(&mut self, span: Span) -> &mut [KeyFacts] {
+        let positions = self.uncertain.positions(span);
+        &mut self.known[positions]
     }
 
     /// Records the earliest revision at which an indeterminate write may change each key.
@@ -155,7 +155,7 @@ impl<'c, 'h> FactCollector<'c, 'h> {
         for class in &gaps.classes {
             let earliest = class.members.first().map(|(earliest, _)| *earliest);
             effects::each_written(self.index, class.change, &mut |span, puts| {
-                for known in self.of(span) {
+                for known in self.facts_mut(span) {
                     let first =
                         if puts { &mut known.earliest_put } else { &mut known.earliest_delete };
                     *first = first.or(earliest).min(earliest);
@@ -165,68 +165,73 @@ impl<'c, 'h> FactCollector<'c, 'h> {
     }
 
     fn observe(&mut self, observation: &Observation<'_>) {
-        match observation.answer {
-            Answer::Range(asked, told) => {
-                self.range(observation.at, observation.span, (asked, told));
+        match observation.exchange {
+            ReadExchange::Range(request, response) => {
+                self.range(observation.at, observation.span, (request, response));
             }
-            Answer::Delete(..) => {
-                self.list(observation.at, observation.span, (&[], true), Shown::Pair);
+            ReadExchange::Delete(..) => {
+                self.record_kvs(observation.at, observation.span, (&[], true), Shown::Complete);
             }
-            Answer::Txn(asked, told) => {
-                let mut path = Path::new(self.index, observation.at, observation.op);
-                self.txn(&mut path, asked, told.succeeded, &told.responses);
+            ReadExchange::Txn(request, response) => {
+                let mut path = TxnWalk::new(self.index, observation.at, observation.op);
+                self.txn(&mut path, request, response.succeeded, &response.responses);
             }
         }
     }
 
-    fn range(&mut self, at: i64, span: Span, (asked, told): (&RangeRequest, &RangeResponse)) {
-        if !asked.count_only {
-            let whole = !told.more && !asked.is_filtered();
-            let show = if asked.keys_only { Shown::WithoutValue } else { Shown::Pair };
-            self.list(at, span, (&told.kvs, whole), show);
+    fn range(&mut self, at: i64, span: Span, (request, response): (&RangeRequest, &RangeResponse)) {
+        if !request.count_only {
+            let is_complete = !response.more && !request.is_filtered();
+            let show = if request.keys_only { Shown::WithoutValue } else { Shown::Complete };
+            self.record_kvs(at, span, (&response.kvs, is_complete), show);
         }
     }
 
     /// Records a transaction's writes, and what it reveals about the state before it.
     fn txn(
         &mut self,
-        path: &mut Path<'_>,
-        asked: &TxnRequest,
+        path: &mut TxnWalk<'_>,
+        request: &TxnRequest,
         succeeded: bool,
-        told: &[TxnResult],
+        response: &[TxnResult],
     ) {
-        path.cursor.skip_compares(&asked.compare);
-        for (asked, told) in asked.branch(succeeded).iter().zip(told) {
-            if let (TxnOperation::Txn(asked), TxnResult::Txn(told)) = (asked, told) {
-                self.txn(path, asked, told.succeeded, &told.responses);
+        path.cursor.skip_compares(&request.compare);
+        for (request, response) in request.branch(succeeded).iter().zip(response) {
+            if let (TxnOperation::Txn(request), TxnResult::Txn(response)) = (request, response) {
+                self.txn(path, request, response.succeeded, &response.responses);
             } else {
-                self.txn_operation(path, asked, told);
+                self.txn_operation(path, request, response);
             }
         }
     }
 
-    fn txn_operation(&mut self, path: &mut Path<'_>, asked: &TxnOperation, told: &TxnResult) {
+    fn txn_operation(
+        &mut self,
+        path: &mut TxnWalk<'_>,
+        request: &TxnOperation,
+        response: &TxnResult,
+    ) {
         let (at, span) = (path.at, path.cursor.next_span());
-        let is_old = !path.written.iter().any(|written| written.meets(span));
-        match (asked, told) {
-            (TxnOperation::Range(asked), TxnResult::Range(told)) => {
-                if is_old && asked.revision.is_none() {
-                    self.range(at, span, (asked, told));
+        let is_unmodified = !path.written.iter().any(|written| written.overlaps(span));
+        match (request, response) {
+            (TxnOperation::Range(request), TxnResult::Range(response)) => {
+                if is_unmodified && request.revision.is_none() {
+                    self.range(at, span, (request, response));
                 }
             }
-            (TxnOperation::Put(asked), TxnResult::Put(told)) => {
+            (TxnOperation::Put(request), TxnResult::Put(response)) => {
                 self.put(at + 1, span);
-                if is_old && asked.prev_kv {
-                    self.list(at, span, (told.prev_kv.as_slice(), true), Shown::Pair);
+                if is_unmodified && request.prev_kv {
+                    self.record_kvs(at, span, (response.prev_kv.as_slice(), true), Shown::Complete);
                 }
                 path.written.push(span);
             }
-            (TxnOperation::DeleteRange(asked), TxnResult::DeleteRange(told)) => {
-                if told.deleted > 0 {
+            (TxnOperation::DeleteRange(request), TxnResult::DeleteRange(response)) => {
+                if response.deleted > 0 {
                     self.delete(at + 1, span);
                 }
-                if is_old && (asked.prev_kv || told.deleted == 0) {
-                    self.list(at, span, (&told.prev_kvs, true), Shown::Pair);
+                if is_unmodified && (request.prev_kv || response.deleted == 0) {
+                    self.record_kvs(at, span, (&response.prev_kvs, true), Shown::Complete);
                 }
                 path.written.push(span);
             }
@@ -242,28 +247,38 @@ impl<'c, 'h> FactCollector<'c, 'h> {
     }
 
     fn write(&mut self, write: &Write<'_>) {
-        let By::Operation(op) = write.by else { return };
+        let Source::Operation(op) = write.source else { return };
         let (revision, before) = (write.revision, write.revision - 1);
         let operation = &self.index.operations[op];
         let Some(exchange) = operation.exchange() else { return };
         match exchange {
-            Exchange::Put(asked, told) => {
+            Exchange::Put(request, response) => {
                 self.put(revision, write.span);
-                if asked.prev_kv {
-                    self.list(before, write.span, (told.prev_kv.as_slice(), true), Shown::Pair);
+                if request.prev_kv {
+                    self.record_kvs(
+                        before,
+                        write.span,
+                        (response.prev_kv.as_slice(), true),
+                        Shown::Complete,
+                    );
                 }
             }
-            Exchange::DeleteRange(asked, told) => {
+            Exchange::DeleteRange(request, response) => {
                 self.delete(revision, write.span);
-                if asked.prev_kv {
-                    self.list(before, write.span, (&told.prev_kvs, true), Shown::Pair);
+                if request.prev_kv {
+                    self.record_kvs(
+                        before,
+                        write.span,
+                        (&response.prev_kvs, true),
+                        Shown::Complete,
+                    );
                 } else if write.span.is_one() {
-                    self.note(before, write.span, |_| Some(Shown::Something));
+                    self.record(before, write.span, |_| Some(Shown::Exists));
                 }
             }
-            Exchange::Txn(asked, told) => {
-                let mut path = Path::new(self.index, before, op);
-                self.txn(&mut path, asked, told.succeeded, &told.responses);
+            Exchange::Txn(request, response) => {
+                let mut path = TxnWalk::new(self.index, before, op);
+                self.txn(&mut path, request, response.succeeded, &response.responses);
             }
             Exchange::Range(..)
             | Exchange::Compact(..)
@@ -276,42 +291,43 @@ impl<'c, 'h> FactCollector<'c, 'h> {
     }
 
     fn put(&mut self, revision: i64, span: Span) {
-        self.of(span).iter_mut().for_each(|known| known.puts.push(revision));
+        self.facts_mut(span).iter_mut().for_each(|known| known.puts.push(revision));
     }
 
     fn delete(&mut self, revision: i64, span: Span) {
-        self.of(span).iter_mut().for_each(|known| known.deletes.push(revision));
+        self.facts_mut(span).iter_mut().for_each(|known| known.deletes.push(revision));
     }
 
     /// Records a list of key-values and, if it is complete, that the span's other keys are absent.
     /// Entries of an unsorted list may be missed, but such a response is invalid in any state.
-    fn list(
+    fn record_kvs(
         &mut self,
         at: i64,
         span: Span,
-        (pairs, whole): (&[KeyValue], bool),
-        show: fn(Numbers) -> Shown,
+        (kvs, is_complete): (&[KeyValue], bool),
+        show: fn(KeyMetadata) -> Shown,
     ) {
         let keys = &self.index.keys;
-        self.note(at, span, |key| {
+        self.record(at, span, |key| {
             let bytes = keys.bytes(key);
-            match pairs.binary_search_by(|pair| (*pair.key).cmp(bytes)) {
-                Ok(place) => Some(show(Numbers::from(&pairs[place]))),
-                Err(_) => whole.then_some(Shown::Nothing),
+            match kvs.binary_search_by(|kv| (*kv.key).cmp(bytes)) {
+                Ok(position) => Some(show(KeyMetadata::from(&kvs[position]))),
+                Err(_) => is_complete.then_some(Shown::Absent),
             }
         });
     }
 
     /// Records a fact for each key of a span. Only the first fact after each gap is ever used, so
     /// the others are dropped.
-    fn note(&mut self, at: i64, span: Span, shown: impl Fn(KeyId) -> Option<Shown>) {
+    fn record(&mut self, at: i64, span: Span, shown: impl Fn(KeyId) -> Option<Shown>) {
         let gaps = self.uncertain.gaps_up_to(at);
-        for place in self.uncertain.places(span) {
-            let facts = &mut self.known[place].facts;
-            let news = facts.last().map_or(0, |last| last.gaps) < gaps && self.room > 0;
-            if let Some(shown) = news.then(|| shown(self.uncertain.keys[place])).flatten() {
+        for position in self.uncertain.positions(span) {
+            let facts = &mut self.known[position].facts;
+            let is_needed =
+                facts.last().map_or(0, |last| last.gaps) < gaps && self.remaining_capacity > 0;
+            if let Some(shown) = is_needed.then(|| shown(self.uncertain.keys[position])).flatten() {
                 facts.push(Fact { at, gaps, shown });
-                self.room -= 1;
+                self.remaining_capacity -= 1;
             }
         }
     }

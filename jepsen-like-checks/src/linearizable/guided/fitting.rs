@@ -20,43 +20,43 @@ use super::gaps::ClassId;
 /// For each gap that the search has reached, the classes that may fill it.
 pub(super) struct FittingClasses {
     classes: usize,
-    kept: Vec<Option<Vec<ClassId>>>,
+    cached: Vec<Option<Vec<ClassId>>>,
     /// Once this reaches 0, further gaps try all classes, which is slower but still correct.
-    room: usize,
+    remaining_capacity: usize,
 }
 
 /// The limit on cached class IDs (8 bytes each), summed over all gaps.
-const ROOM: usize = 4 << 20;
+const CAPACITY: usize = 4 << 20;
 
 /// The number of adjacent gaps that are cached at once.
 pub(super) const BLOCK: usize = 128;
 
 impl FittingClasses {
     pub(super) fn new(gaps: usize, classes: usize) -> Self {
-        Self { classes, kept: vec![None; gaps], room: ROOM }
+        Self { classes, cached: vec![None; gaps], remaining_capacity: CAPACITY }
     }
 
     /// Whether a gap is not cached yet, and capacity remains.
-    pub(super) fn are_wanted(&self, gap: usize) -> bool {
-        self.kept[gap].is_none() && self.room > 0
+    pub(super) fn should_cache(&self, gap: usize) -> bool {
+        self.cached[gap].is_none() && self.remaining_capacity > 0
     }
 
-    pub(super) fn are_known(&self, gap: usize) -> bool {
-        self.kept[gap].is_some()
+    pub(super) fn is_cached(&self, gap: usize) -> bool {
+        self.cached[gap].is_some()
     }
 
     /// Caches the classes of consecutive gaps, starting at `first`.
-    pub(super) fn keep(&mut self, first: usize, found: Vec<Vec<ClassId>>) {
-        for (kept, found) in self.kept[first..].iter_mut().zip(found) {
-            self.room = self.room.saturating_sub(found.len());
-            *kept = Some(found);
+    pub(super) fn insert(&mut self, first: usize, found: Vec<Vec<ClassId>>) {
+        for (cached, found) in self.cached[first..].iter_mut().zip(found) {
+            self.remaining_capacity = self.remaining_capacity.saturating_sub(found.len());
+            *cached = Some(found);
         }
     }
 
     /// Returns the classes to try at a gap, in order, or all classes if the gap is not cached.
     pub(super) fn of(&self, gap: usize) -> impl Iterator<Item = ClassId> {
-        let kept = self.kept[gap].as_deref();
-        let all = if kept.is_some() { 0..0 } else { 0..self.classes };
-        kept.into_iter().flatten().copied().chain(all)
+        let cached = self.cached[gap].as_deref();
+        let all = if cached.is_some() { 0..0 } else { 0..self.classes };
+        cached.into_iter().flatten().copied().chain(all)
     }
 }

@@ -23,7 +23,7 @@ use std::collections::HashMap;
 
 use super::super::Rejection;
 use super::diagnose;
-use super::index::{Change, HistoryIndex, LeaseChange, UnansweredWrite};
+use super::index::{Change, HistoryIndex, IndeterminateWrite, LeaseChange};
 use super::keys::{KeyId, Span};
 use super::order::Order;
 use crate::history::{
@@ -55,8 +55,8 @@ impl Class<'_> {
     /// enough for the later reserved gaps.
     pub(super) fn has_spare(&self, revision: i64, used: usize) -> bool {
         let later = self.reserved.partition_point(|gap| *gap <= revision);
-        let met = |(after, gap): (usize, &i64)| self.available(*gap) >= used + after + 2;
-        self.available(revision) > used && self.reserved[later..].iter().enumerate().all(met)
+        let is_covered = |(after, gap): (usize, &i64)| self.available(*gap) >= used + after + 2;
+        self.available(revision) > used && self.reserved[later..].iter().enumerate().all(is_covered)
     }
 }
 
@@ -85,37 +85,37 @@ pub(super) enum Detail {
 
 /// A key-value in a response that reveals what was put at a gap.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SeenPair<'h> {
+pub(super) struct ObservedKv<'h> {
     pub(super) detail: Detail,
-    pub(super) pair: &'h KeyValue,
+    pub(super) kv: &'h KeyValue,
     /// The key's ID, or `None` if no request puts it.
     pub(super) key: Option<KeyId>,
     pub(super) op: usize,
 }
 
-impl SeenPair<'_> {
+impl ObservedKv<'_> {
     /// Whether a write of a class can have put it.
     pub(super) fn fits(&self, class: &Class<'_>) -> bool {
-        let reached = self.key.is_some_and(|key| class.span.meets(Span::one(key)));
-        reached && self.may_be_of(class.change)
+        let reached = self.key.is_some_and(|key| class.span.overlaps(Span::one(key)));
+        reached && self.may_result_from(class.change)
     }
 
     /// Whether a change that covers the key can have written this key-value.
-    fn may_be_of(&self, change: Change<'_>) -> bool {
+    fn may_result_from(&self, change: Change<'_>) -> bool {
         match change {
             Change::Put { value, lease, .. } => {
-                (self.detail < Detail::WithoutValue || self.pair.lease == lease)
-                    && (self.detail < Detail::Whole || self.pair.value == *value)
+                (self.detail < Detail::WithoutValue || self.kv.lease == lease)
+                    && (self.detail < Detail::Whole || self.kv.value == *value)
             }
-            Change::KeepingPut(_) => true,
+            Change::PartialPut(_) => true,
             Change::Txn(txn) => self.is_put_in(txn),
-            Change::Delete(_) | Change::End(_) => false,
+            Change::Delete(_) | Change::RemoveLease(_) => false,
         }
     }
 
     fn is_put_in(&self, txn: &TxnRequest) -> bool {
         txn.operations().any(|operation| match operation {
-            TxnOperation::Put(put) => put.key == self.pair.key,
+            TxnOperation::Put(put) => put.key == self.kv.key,
             TxnOperation::Range(_) | TxnOperation::DeleteRange(_) | TxnOperation::Txn(_) => false,
         })
     }
@@ -126,7 +126,7 @@ pub(super) struct Gap<'h> {
     /// The index into `Gaps::gaps`.
     pub(super) number: usize,
     pub(super) revision: i64,
-    pub(super) seen_pair: Option<SeenPair<'h>>,
+    pub(super) observed: Option<ObservedKv<'h>>,
     /// The operation index and lease of each revocation that returned this revision.
     pub(super) revokes: Vec<(usize, Lease)>,
     /// Whether the observed key-value leaves only one class that can fill the gap.
@@ -160,24 +160,24 @@ impl<'h> Gaps<'h> {
             .filter_map(|(id, class)| depends_on_state(class.change).then_some(id))
             .collect();
         for gap in &mut self.gaps {
-            let Some(seen_pair) = gap.seen_pair else { continue };
+            let Some(observed) = gap.observed else { continue };
             let fits =
-                |class: &Class<'h>| seen_pair.fits(class) && class.available(gap.revision) > 0;
+                |class: &Class<'h>| observed.fits(class) && class.available(gap.revision) > 0;
             if state_dependent.iter().any(|id| fits(&self.classes[*id])) {
                 continue;
             }
             let Some(class) = self.classes.iter_mut().find(|class| fits(class)) else {
-                return Err(diagnose::no_writer(index, gap.revision, Some(seen_pair)));
+                return Err(diagnose::no_writer(index, gap.revision, Some(observed)));
             };
-            gap.determined = seen_pair.detail == Detail::Whole;
+            gap.determined = observed.detail == Detail::Whole;
             let pool = &mut self.pools[class.pool];
-            match seen_pair.detail {
+            match observed.detail {
                 Detail::Creation => {}
                 Detail::WithoutValue => pool.distinct = true,
                 Detail::Whole => class.reserved.push(gap.revision),
             }
             if class.available(gap.revision) < class.reserved.len() {
-                return Err(diagnose::no_writer(index, gap.revision, Some(seen_pair)));
+                return Err(diagnose::no_writer(index, gap.revision, Some(observed)));
             }
         }
         Ok(())
@@ -186,8 +186,8 @@ impl<'h> Gaps<'h> {
 
 fn depends_on_state(change: Change<'_>) -> bool {
     match change {
-        Change::Txn(_) | Change::KeepingPut(_) => true,
-        Change::Put { .. } | Change::Delete(_) | Change::End(_) => false,
+        Change::Txn(_) | Change::PartialPut(_) => true,
+        Change::Put { .. } | Change::Delete(_) | Change::RemoveLease(_) => false,
     }
 }
 
@@ -196,9 +196,9 @@ fn classes<'h>(index: &HistoryIndex<'h>, order: &Order) -> (Vec<Class<'h>>, Vec<
     let mut classes: Vec<Class<'h>> = Vec::new();
     let mut pool_numbers: HashMap<(Option<Change<'h>>, Span), PoolId> = HashMap::new();
     let mut pools: Vec<Pool> = Vec::new();
-    let distinct = index.operations.iter().any(|operation| looks_at_values(&operation.request));
-    for unanswered in &index.unanswered_writes {
-        let UnansweredWrite { op, change, span } = *unanswered;
+    let distinct = index.operations.iter().any(|operation| depends_on_values(&operation.request));
+    for write in &index.indeterminate_writes {
+        let IndeterminateWrite { op, change, span } = *write;
         let earliest = order.earliest(op);
         let conditional = !matches!(change, Change::Put { .. });
         if span.is_empty() {
@@ -220,7 +220,7 @@ fn classes<'h>(index: &HistoryIndex<'h>, order: &Order) -> (Vec<Class<'h>>, Vec<
 }
 
 /// Whether the effect of a request may depend on a stored value or lease.
-fn looks_at_values(request: &Request) -> bool {
+fn depends_on_values(request: &Request) -> bool {
     match request {
         Request::Put(put) => put.ignore_value || put.ignore_lease,
         Request::Txn(_) => true,
@@ -259,14 +259,14 @@ fn gaps<'h>(
             enough = true;
         }
         let number = gaps.len();
-        gaps.push(Gap { number, revision, seen_pair: None, revokes, determined: false });
+        gaps.push(Gap { number, revision, observed: None, revokes, determined: false });
         if !enough {
-            find_seen_pairs(index, &mut gaps);
-            let seen_pair = gaps.last().and_then(|gap| gap.seen_pair);
-            return Err(diagnose::no_writer(index, revision, seen_pair));
+            find_observed_kvs(index, &mut gaps);
+            let observed = gaps.last().and_then(|gap| gap.observed);
+            return Err(diagnose::no_writer(index, revision, observed));
         }
     }
-    find_seen_pairs(index, &mut gaps);
+    find_observed_kvs(index, &mut gaps);
     Ok(gaps)
 }
 
@@ -275,50 +275,55 @@ fn revokes(index: &HistoryIndex<'_>, revision: i64) -> Vec<(usize, Lease)> {
     let from = index.lease_changes.partition_point(|lease_change| lease_change.at < revision);
     let here =
         index.lease_changes[from..].iter().take_while(|lease_change| lease_change.at == revision);
-    let ends = here.filter(|lease_change| !lease_change.begins);
+    let ends = here.filter(|lease_change| !lease_change.is_grant);
     ends.map(|LeaseChange { op, lease, .. }| (*op, *lease)).collect()
 }
 
 /// Finds the key-values in responses that reveal what was written at the gaps.
-fn find_seen_pairs<'h>(index: &HistoryIndex<'h>, gaps: &mut [Gap<'h>]) {
+fn find_observed_kvs<'h>(index: &HistoryIndex<'h>, gaps: &mut [Gap<'h>]) {
     let Some(last) = gaps.last() else { return };
     // There may be a million key-values to look up, but there are few gaps.
     let mut is_gap = vec![false; usize::try_from(last.revision).unwrap_or(0) + 1];
     for gap in &*gaps {
         is_gap[usize::try_from(gap.revision).unwrap_or(0)] = true;
     }
-    let mut note = |revision: Revision, detail, pair: &'h KeyValue, op| {
-        let place = usize::try_from(revision.0).ok();
-        if place.and_then(|place| is_gap.get(place)) != Some(&true) {
+    let mut note = |revision: Revision, detail, kv: &'h KeyValue, op| {
+        let position = usize::try_from(revision.0).ok();
+        if position.and_then(|position| is_gap.get(position)) != Some(&true) {
             return;
         }
-        let place = gaps.partition_point(|gap| gap.revision < revision.0);
-        let known = &mut gaps[place].seen_pair;
+        let position = gaps.partition_point(|gap| gap.revision < revision.0);
+        let known = &mut gaps[position].observed;
         if known.is_none_or(|known| known.detail < detail) {
-            let key = index.keys.number(&pair.key);
-            *known = Some(SeenPair { detail, pair, key, op });
+            let key = index.keys.id(&kv.key);
+            *known = Some(ObservedKv { detail, kv, key, op });
         }
     };
     for (op, operation) in index.operations.iter().enumerate() {
-        each_shown(operation, &mut |pair, keys_only| {
+        for_each_kv(operation, &mut |kv, keys_only| {
             let whole = if keys_only { Detail::WithoutValue } else { Detail::Whole };
-            note(pair.mod_revision, whole, pair, op);
-            note(pair.create_revision, Detail::Creation, pair, op);
+            note(kv.mod_revision, whole, kv, op);
+            note(kv.create_revision, Detail::Creation, kv, op);
         });
     }
 }
 
 /// Visits each key-value in a response, with a flag that is true if its value was omitted.
-pub(super) fn each_shown<'h>(operation: &'h Operation, see: &mut impl FnMut(&'h KeyValue, bool)) {
+pub(super) fn for_each_kv<'h>(
+    operation: &'h Operation,
+    visit: &mut impl FnMut(&'h KeyValue, bool),
+) {
     let Some(exchange) = operation.exchange() else { return };
     match exchange {
-        Exchange::Put(_, told) => told.prev_kv.iter().for_each(|pair| see(pair, false)),
-        Exchange::DeleteRange(_, told) => told.prev_kvs.iter().for_each(|pair| see(pair, false)),
-        Exchange::Range(asked, told) => {
-            told.kvs.iter().for_each(|pair| see(pair, asked.keys_only));
+        Exchange::Put(_, response) => response.prev_kv.iter().for_each(|kv| visit(kv, false)),
+        Exchange::DeleteRange(_, response) => {
+            response.prev_kvs.iter().for_each(|kv| visit(kv, false));
         }
-        Exchange::Txn(asked, told) => {
-            each_shown_in(asked.branch(told.succeeded), &told.responses, see);
+        Exchange::Range(request, response) => {
+            response.kvs.iter().for_each(|kv| visit(kv, request.keys_only));
+        }
+        Exchange::Txn(request, response) => {
+            for_each_txn_kv(request.branch(response.succeeded), &response.responses, visit);
         }
         Exchange::Compact(..)
         | Exchange::LeaseGrant(..)
@@ -329,22 +334,24 @@ pub(super) fn each_shown<'h>(operation: &'h Operation, see: &mut impl FnMut(&'h 
     }
 }
 
-fn each_shown_in<'h>(
+fn for_each_txn_kv<'h>(
     branch: &'h [TxnOperation],
-    told: &'h [TxnResult],
-    see: &mut impl FnMut(&'h KeyValue, bool),
+    response: &'h [TxnResult],
+    visit: &mut impl FnMut(&'h KeyValue, bool),
 ) {
-    for (asked, told) in branch.iter().zip(told) {
-        match (asked, told) {
-            (_, TxnResult::Put(told)) => told.prev_kv.iter().for_each(|pair| see(pair, false)),
-            (_, TxnResult::DeleteRange(told)) => {
-                told.prev_kvs.iter().for_each(|pair| see(pair, false));
+    for (request, response) in branch.iter().zip(response) {
+        match (request, response) {
+            (_, TxnResult::Put(response)) => {
+                response.prev_kv.iter().for_each(|kv| visit(kv, false));
             }
-            (TxnOperation::Range(RangeRequest { keys_only, .. }), TxnResult::Range(told)) => {
-                told.kvs.iter().for_each(|pair| see(pair, *keys_only));
+            (_, TxnResult::DeleteRange(response)) => {
+                response.prev_kvs.iter().for_each(|kv| visit(kv, false));
             }
-            (TxnOperation::Txn(asked), TxnResult::Txn(told)) => {
-                each_shown_in(asked.branch(told.succeeded), &told.responses, see);
+            (TxnOperation::Range(RangeRequest { keys_only, .. }), TxnResult::Range(response)) => {
+                response.kvs.iter().for_each(|kv| visit(kv, *keys_only));
+            }
+            (TxnOperation::Txn(request), TxnResult::Txn(response)) => {
+                for_each_txn_kv(request.branch(response.succeeded), &response.responses, visit);
             }
             (_, TxnResult::Range(_) | TxnResult::Txn(_)) => {}
         }

@@ -2,7 +2,7 @@
 //!
 //! - `writes`: acknowledged changes, sorted by the revision that they created.
 //! - `observations`: responses that show some state, sorted by the revision of that state.
-//! - `unanswered_writes`: writes with an unknown outcome, which fill the remaining revisions.
+//! - `indeterminate_writes`: writes with an unknown outcome, which fill the remaining revisions.
 //! - `lease_changes`: successful grants and revocations, sorted by their header revision.
 //!
 //! A revocation does not report whether it deleted keys, so it may or may not have created its
@@ -16,7 +16,7 @@
 use super::super::known_leases::KnownLeases;
 use super::super::{OrderFault, Rejection, Witness};
 use super::keys::{KeyId, Keys, Span};
-use super::partial_index::{Names, PartialIndex};
+use super::partial_index::{LookupTables, PartialIndex};
 use super::passes::Passes;
 use super::role::Role;
 use super::txn_keys::TxnKeys;
@@ -38,15 +38,15 @@ pub(super) enum Change<'h> {
     /// A transaction: what it does depends on the state.
     Txn(&'h TxnRequest),
     /// A put with `ignore_value` or `ignore_lease`.
-    KeepingPut(&'h PutRequest),
+    PartialPut(&'h PutRequest),
     /// The revocation or expiration of a lease, which deletes its keys.
-    End(Lease),
+    RemoveLease(Lease),
 }
 
 /// The origin of a change. A `usize` is an index into the history's operations or lease
 /// expirations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum By {
+pub(super) enum Source {
     Operation(usize),
     /// A lease expiration that the history records.
     RecordedEnd(usize),
@@ -57,7 +57,7 @@ pub(super) enum By {
 /// A write that changed something at a known revision.
 pub(super) struct Write<'h> {
     pub(super) revision: i64,
-    pub(super) by: By,
+    pub(super) source: Source,
     pub(super) change: Change<'h>,
     pub(super) span: Span,
 }
@@ -67,19 +67,19 @@ pub(super) struct Observation<'h> {
     pub(super) at: i64,
     pub(super) op: usize,
     pub(super) span: Span,
-    pub(super) answer: Answer<'h>,
+    pub(super) exchange: ReadExchange<'h>,
 }
 
 /// A request that changed nothing, with its response.
 #[derive(Clone, Copy)]
-pub(super) enum Answer<'h> {
+pub(super) enum ReadExchange<'h> {
     Range(&'h RangeRequest, &'h RangeResponse),
     Delete(&'h DeleteRangeRequest, &'h DeleteRangeResponse),
     Txn(&'h TxnRequest, &'h TxnResponse),
 }
 
 /// A write whose outcome is unknown.
-pub(super) struct UnansweredWrite<'h> {
+pub(super) struct IndeterminateWrite<'h> {
     pub(super) op: usize,
     pub(super) change: Change<'h>,
     pub(super) span: Span,
@@ -91,7 +91,7 @@ pub(super) struct LeaseChange {
     pub(super) at: i64,
     pub(super) lease: Lease,
     pub(super) op: usize,
-    pub(super) begins: bool,
+    pub(super) is_grant: bool,
 }
 
 /// A history, sorted by revision.
@@ -105,12 +105,12 @@ pub(super) struct HistoryIndex<'h> {
     pub(super) txn_keys: TxnKeys,
     pub(super) writes: Vec<Write<'h>>,
     pub(super) observations: Vec<Observation<'h>>,
-    pub(super) unanswered_writes: Vec<UnansweredWrite<'h>>,
+    pub(super) indeterminate_writes: Vec<IndeterminateWrite<'h>>,
     pub(super) lease_changes: Vec<LeaseChange>,
     /// What each operation contributes.
     pub(super) roles: Vec<Role>,
     /// The operations whose error reveals something about the state.
-    pub(super) refused: Vec<(usize, Refused)>,
+    pub(super) rejected: Vec<(usize, Refused)>,
     /// Compaction requests.
     pub(super) compactions: Vec<usize>,
     /// Operations that grant, need or revoke a lease.
@@ -124,29 +124,29 @@ impl<'h> HistoryIndex<'h> {
     pub(super) fn new(history: &'h History, passes: Passes) -> Result<Self, Box<Rejection>> {
         let operations = history.operations();
         let (known_leases, keys) =
-            passes.two(|| KnownLeases::of(history), || Keys::new(operations));
-        let names = Names { known_leases: &known_leases, keys: &keys };
+            passes.join(|| KnownLeases::of(history), || Keys::new(operations));
+        let names = LookupTables { known_leases: &known_leases, keys: &keys };
         let half = operations.len() / 2;
-        let (mut sorted, rest) = passes.both(
-            || PartialIndex::sort(operations, 0..half, names),
-            || PartialIndex::sort(operations, half..operations.len(), names),
+        let (mut sorted, rest) = passes.try_join(
+            || PartialIndex::build(operations, 0..half, names),
+            || PartialIndex::build(operations, half..operations.len(), names),
         )?;
         sorted.append(rest);
         let lease_ends = history.lease_ends();
         for (number, end) in lease_ends.iter().enumerate() {
             sorted.add_lease_end(number, end)?;
         }
-        sorted.arrange();
+        sorted.sort_by_revision();
         let PartialIndex {
             txn_keys,
             writes,
             observations,
-            unanswered_writes,
+            indeterminate_writes,
             lease_changes,
             roles,
             ..
         } = sorted;
-        let PartialIndex { refused, compactions, lease_users, newest, .. } = sorted;
+        let PartialIndex { rejected, compactions, lease_users, newest, .. } = sorted;
         let index = Self {
             passes,
             operations,
@@ -156,28 +156,29 @@ impl<'h> HistoryIndex<'h> {
             txn_keys,
             writes,
             observations,
-            unanswered_writes,
+            indeterminate_writes,
             lease_changes,
             roles,
-            refused,
+            rejected,
             compactions,
             lease_users,
             newest,
         };
         match index.writes.windows(2).find(|pair| pair[0].revision == pair[1].revision) {
             Some(pair) => {
-                let (first, second) = (index.witness(pair[0].by), index.witness(pair[1].by));
+                let (first, second) =
+                    (index.witness(pair[0].source), index.witness(pair[1].source));
                 Err(OrderFault::DuplicateRevision(first, second).into())
             }
             None => Ok(index),
         }
     }
 
-    pub(super) fn witness(&self, by: By) -> Witness {
-        match by {
-            By::Operation(op) => Witness::from(&self.operations[op]),
-            By::RecordedEnd(number) => Witness::from(&self.lease_ends[number]),
-            By::AssumedEnd(lease) => {
+    pub(super) fn witness(&self, source: Source) -> Witness {
+        match source {
+            Source::Operation(op) => Witness::from(&self.operations[op]),
+            Source::RecordedEnd(number) => Witness::from(&self.lease_ends[number]),
+            Source::AssumedEnd(lease) => {
                 let granted =
                     self.known_leases.granted.iter().find(|(granted, _)| *granted == lease);
                 Witness {

@@ -38,7 +38,7 @@ impl Span {
     }
 
     /// Returns the smallest span that covers both.
-    pub(super) fn with(self, other: Self) -> Self {
+    pub(super) fn hull(self, other: Self) -> Self {
         match (self.is_empty(), other.is_empty()) {
             (true, _) => other,
             (_, true) => self,
@@ -46,7 +46,7 @@ impl Span {
         }
     }
 
-    pub(super) fn meets(self, other: Self) -> bool {
+    pub(super) fn overlaps(self, other: Self) -> bool {
         !self.is_empty() && !other.is_empty() && self.from < other.to && other.from < self.to
     }
 }
@@ -54,25 +54,25 @@ impl Span {
 /// The mapping between keys and their IDs.
 pub(super) struct Keys<'h> {
     sorted: Vec<&'h [u8]>,
-    numbers: FastMap<&'h [u8], KeyId>,
+    ids: FastMap<&'h [u8], KeyId>,
 }
 
 impl<'h> Keys<'h> {
     pub(super) fn new(operations: &'h [Operation]) -> Self {
-        let mut numbers = FastMap::default();
+        let mut ids = FastMap::default();
         for operation in operations {
             if !matches!(operation.outcome, Outcome::Refused { .. }) {
                 put_keys(&operation.request, &mut |key| {
-                    numbers.insert(key, 0);
+                    ids.insert(key, 0);
                 });
             }
         }
-        let mut sorted: Vec<&'h [u8]> = numbers.keys().copied().collect();
+        let mut sorted: Vec<&'h [u8]> = ids.keys().copied().collect();
         sorted.sort_unstable();
-        for (number, key) in sorted.iter().enumerate() {
-            numbers.insert(key, number);
+        for (id, key) in sorted.iter().enumerate() {
+            ids.insert(key, id);
         }
-        Self { sorted, numbers }
+        Self { sorted, ids }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -83,13 +83,13 @@ impl<'h> Keys<'h> {
         self.sorted[key]
     }
 
-    pub(super) fn number(&self, key: &[u8]) -> Option<KeyId> {
-        self.numbers.get(key).copied()
+    pub(super) fn id(&self, key: &[u8]) -> Option<KeyId> {
+        self.ids.get(key).copied()
     }
 
     pub(super) fn span(&self, range: KeyRange<'_>) -> Span {
         if let KeyRange::One(key) = range {
-            return self.number(key).map_or(Span::NONE, Span::one);
+            return self.id(key).map_or(Span::NONE, Span::one);
         }
         Span {
             from: self.sorted.partition_point(|key| *key < range.first()),
@@ -101,16 +101,16 @@ impl<'h> Keys<'h> {
     pub(super) fn hull(&self, txn: &TxnRequest) -> Span {
         let operations = txn.operations().filter_map(|operation| operation.keys());
         let compares = txn.compares().map(Compare::keys);
-        operations.chain(compares).fold(Span::NONE, |hull, keys| hull.with(self.span(keys)))
+        operations.chain(compares).fold(Span::NONE, |hull, keys| hull.hull(self.span(keys)))
     }
 }
 
 /// Visits the keys that a request may put.
-fn put_keys<'h>(request: &'h Request, see: &mut impl FnMut(&'h [u8])) {
+fn put_keys<'h>(request: &'h Request, visit: &mut impl FnMut(&'h [u8])) {
     match request {
-        Request::Put(put) if !put.key.is_empty() => see(&put.key),
+        Request::Put(put) if !put.key.is_empty() => visit(&put.key),
         Request::Txn(txn) => txn.operations().for_each(|operation| match operation {
-            TxnOperation::Put(put) => see(&put.key),
+            TxnOperation::Put(put) => visit(&put.key),
             TxnOperation::Range(_) | TxnOperation::DeleteRange(_) | TxnOperation::Txn(_) => {}
         }),
         Request::Put(_)

@@ -17,10 +17,10 @@
 //! - A lease has at least one possible state, or the history is illegal.
 //! - Revisions in the undo log never decrease.
 
-use super::answers::Mismatch;
 use super::fast_map::FastMap;
 use super::index::{HistoryIndex, LeaseChange};
 use super::order::Order;
+use super::responses::Mismatch;
 use crate::history::{Lease, Micros, Outcome, Request};
 use crate::linearizable::known_leases;
 
@@ -48,7 +48,7 @@ impl PossibleStates {
 
 /// A grant whose outcome is unknown.
 #[derive(Clone, Copy)]
-struct UnansweredGrant {
+struct IndeterminateGrant {
     /// The highest revision known to exist when it was invoked.
     revision: i64,
     invoked: Micros,
@@ -57,7 +57,7 @@ struct UnansweredGrant {
 /// The possible states of each lease at the replayed revision, with an undo log for backtracking.
 pub(super) struct LeaseStates {
     states: FastMap<Lease, PossibleStates>,
-    unanswered: FastMap<Lease, Vec<UnansweredGrant>>,
+    indeterminate_grants: FastMap<Lease, Vec<IndeterminateGrant>>,
     undo_log: Vec<(i64, Lease, PossibleStates)>,
     /// Whether the history records leases at all. If not, they never expire.
     recorded: bool,
@@ -65,11 +65,11 @@ pub(super) struct LeaseStates {
 
 /// The limit on the grants and revocations of one lease at one revision for which all orders are
 /// tried.
-const MOST: usize = 6;
+const MAX_PERMUTED: usize = 6;
 
 impl LeaseStates {
     pub(super) fn new(index: &HistoryIndex<'_>, order: &Order) -> Self {
-        let mut unanswered: FastMap<Lease, Vec<UnansweredGrant>> = FastMap::default();
+        let mut indeterminate_grants: FastMap<Lease, Vec<IndeterminateGrant>> = FastMap::default();
         for op in &index.lease_users {
             let operation = &index.operations[*op];
             let (Request::LeaseGrant(_), Outcome::Unknown { .. }) =
@@ -77,9 +77,10 @@ impl LeaseStates {
             else {
                 continue;
             };
-            let grant = UnansweredGrant { revision: order.floor(*op), invoked: operation.invoked };
+            let grant =
+                IndeterminateGrant { revision: order.floor(*op), invoked: operation.invoked };
             match known_leases::granted_by(operation) {
-                Some(lease) => unanswered.entry(lease).or_default().push(grant),
+                Some(lease) => indeterminate_grants.entry(lease).or_default().push(grant),
                 // It may have created any lease that appears in no other grant.
                 None => {
                     let first = index
@@ -87,7 +88,9 @@ impl LeaseStates {
                         .possibly_granted
                         .iter()
                         .filter(|(_, at)| *at == grant.invoked);
-                    first.for_each(|(lease, _)| unanswered.entry(*lease).or_default().push(grant));
+                    first.for_each(|(lease, _)| {
+                        indeterminate_grants.entry(*lease).or_default().push(grant);
+                    });
                 }
             }
         }
@@ -98,7 +101,7 @@ impl LeaseStates {
             .map(|lease| (*lease, PossibleStates::ALWAYS_ALIVE))
             .collect();
         let recorded = index.known_leases.always_alive.is_empty();
-        Self { states, unanswered, undo_log: Vec::new(), recorded }
+        Self { states, indeterminate_grants, undo_log: Vec::new(), recorded }
     }
 
     fn state(&self, lease: Lease) -> PossibleStates {
@@ -140,27 +143,28 @@ impl LeaseStates {
         &self,
         lease: Lease,
         state: PossibleStates,
-        (at, by): (i64, Micros),
+        (at, deadline): (i64, Micros),
         without_keys: bool,
     ) -> PossibleStates {
         let ended = if without_keys && self.recorded { state.alive } else { None };
         let state = state.or(PossibleStates { alive: None, dead: ended });
-        let grants = self.unanswered.get(&lease).map_or(&[][..], Vec::as_slice);
-        let available = |grant: &&UnansweredGrant| grant.revision <= at && grant.invoked <= by;
+        let grants = self.indeterminate_grants.get(&lease).map_or(&[][..], Vec::as_slice);
+        let available =
+            |grant: &&IndeterminateGrant| grant.revision <= at && grant.invoked <= deadline;
         let available = grants.iter().filter(available).count();
-        let born = state.dead.map(|taken| taken + 1).filter(|taken| *taken <= available);
-        state.or(PossibleStates { alive: born, dead: None })
+        let granted = state.dead.map(|taken| taken + 1).filter(|taken| *taken <= available);
+        state.or(PossibleStates { alive: granted, dead: None })
     }
 
     /// Returns the earliest revision after which an indeterminate grant of `lease` may take effect.
-    pub(super) fn first_unanswered(&self, lease: Lease) -> Option<i64> {
-        self.unanswered.get(&lease)?.iter().map(|grant| grant.revision).min()
+    pub(super) fn earliest_indeterminate_grant(&self, lease: Lease) -> Option<i64> {
+        self.indeterminate_grants.get(&lease)?.iter().map(|grant| grant.revision).min()
     }
 
     /// Whether a write at a revision can use a lease, whether it has keys or not.
     pub(super) fn can_use(&self, lease: Lease, revision: i64) -> bool {
-        let whenever = Micros(u64::MAX);
-        self.with_unrecorded(lease, self.state(lease), (revision - 1, whenever), true)
+        let no_deadline = Micros(u64::MAX);
+        self.with_unrecorded(lease, self.state(lease), (revision - 1, no_deadline), true)
             .alive
             .is_some()
     }
@@ -169,11 +173,11 @@ impl LeaseStates {
     pub(super) fn use_lease(
         &mut self,
         revision: i64,
-        by: Micros,
+        deadline: Micros,
         lease: Lease,
     ) -> Result<(), Mismatch<'static>> {
-        let state = self.with_unrecorded(lease, self.state(lease), (revision - 1, by), true);
-        let alive = Some(state.alive.ok_or(Mismatch::Dead(lease))?);
+        let state = self.with_unrecorded(lease, self.state(lease), (revision - 1, deadline), true);
+        let alive = Some(state.alive.ok_or(Mismatch::LeaseNotFound(lease))?);
         self.set(revision, lease, PossibleStates { alive, dead: None });
         Ok(())
     }
@@ -184,46 +188,48 @@ impl LeaseStates {
         revision: i64,
         lease: Lease,
     ) -> Result<(), Mismatch<'static>> {
-        let whenever = Micros(u64::MAX);
-        let state = self.with_unrecorded(lease, self.state(lease), (revision - 1, whenever), false);
-        let dead = Some(state.alive.ok_or(Mismatch::Dead(lease))?);
+        let no_deadline = Micros(u64::MAX);
+        let state =
+            self.with_unrecorded(lease, self.state(lease), (revision - 1, no_deadline), false);
+        let dead = Some(state.alive.ok_or(Mismatch::LeaseNotFound(lease))?);
         self.set(revision, lease, PossibleStates { alive: None, dead });
         Ok(())
     }
 
     /// Applies the grants and revocations of one lease between revision `at` and the next, each
     /// with its invocation and return time.
-    pub(super) fn change_behind(
+    pub(super) fn apply_changes(
         &mut self,
         at: i64,
         changes: &[(LeaseChange, Micros, Micros)],
         without_keys: bool,
     ) -> Result<(), Mismatch<'static>> {
-        let Some((LeaseChange { lease, begins, .. }, ..)) = changes.first().copied() else {
+        let Some((LeaseChange { lease, is_grant, .. }, ..)) = changes.first().copied() else {
             return Ok(());
         };
         let state = self.state(lease);
         if !without_keys {
             // The lease has keys, so it cannot be granted, and revoking it would create a revision.
-            return Err(if begins {
-                Mismatch::Alive(lease)
+            return Err(if is_grant {
+                Mismatch::LeaseExists(lease)
             } else {
                 Mismatch::NothingAttached(lease)
             });
         }
-        let after = if changes.len() > MOST {
-            self.one_group_after_the_other(state, at, changes.to_vec())
+        let after = if changes.len() > MAX_PERMUTED {
+            self.apply_in_groups(state, at, changes.to_vec())
         } else {
-            self.ordered(state, at, changes)
+            self.apply_in_any_order(state, at, changes)
         };
-        let wrong = if begins { Mismatch::Alive(lease) } else { Mismatch::Dead(lease) };
-        self.set(at, lease, after.ok_or(wrong)?);
+        let mismatch =
+            if is_grant { Mismatch::LeaseExists(lease) } else { Mismatch::LeaseNotFound(lease) };
+        self.set(at, lease, after.ok_or(mismatch)?);
         Ok(())
     }
 
-    /// Runs `ordered` on each group of concurrent changes, since only those can be reordered. After
-    /// a group that is still too large, any state is possible.
-    fn one_group_after_the_other(
+    /// Runs `apply_in_any_order` on each group of concurrent changes, since only those can be
+    /// reordered. After a group that is still too large, any state is possible.
+    fn apply_in_groups(
         &self,
         mut state: PossibleStates,
         at: i64,
@@ -236,26 +242,26 @@ impl LeaseStates {
             *invoked <= end
         });
         for group in groups {
-            state = match group.len() > MOST {
+            state = match group.len() > MAX_PERMUTED {
                 true => PossibleStates { alive: Some(0), dead: Some(0) },
-                false => self.ordered(state, at, group)?,
+                false => self.apply_in_any_order(state, at, group)?,
             };
         }
         Some(state)
     }
 
     /// Returns the states that the changes can reach in any order consistent with real time.
-    fn ordered(
+    fn apply_in_any_order(
         &self,
         state: PossibleStates,
         at: i64,
         changes: &[(LeaseChange, Micros, Micros)],
     ) -> Option<PossibleStates> {
         let mut all: Option<PossibleStates> = changes.is_empty().then_some(state);
-        for (place, (change, invoked, returned)) in changes.iter().enumerate() {
+        for (position, (change, invoked, returned)) in changes.iter().enumerate() {
             let first = changes.iter().all(|(_, _, other)| other >= invoked);
             let state = self.with_unrecorded(change.lease, state, (at, *returned), true);
-            let step = match change.begins {
+            let step = match change.is_grant {
                 true => PossibleStates { alive: state.dead, dead: None },
                 false => PossibleStates { alive: None, dead: state.alive },
             };
@@ -265,10 +271,10 @@ impl LeaseStates {
             let rest: Vec<_> = changes
                 .iter()
                 .enumerate()
-                .filter(|(at, _)| *at != place)
+                .filter(|(at, _)| *at != position)
                 .map(|(_, t)| *t)
                 .collect();
-            let after = self.ordered(step, at, &rest);
+            let after = self.apply_in_any_order(step, at, &rest);
             all = all.map_or(after, |all| Some(after.map_or(all, |after| all.or(after))));
         }
         all

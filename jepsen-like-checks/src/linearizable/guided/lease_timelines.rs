@@ -8,21 +8,21 @@
 //! `6w` is the write of revision 6, and `6a` is just after it, where grants and revocations occur.
 
 use super::fast_map::FastMap;
-use super::index::{By, Change, HistoryIndex};
+use super::index::{Change, HistoryIndex, Source};
 use super::lease_states::LeaseStates;
 use crate::history::Lease;
 use crate::linearizable::known_leases;
 
 /// A revision, and whether the position is after its write (`a` in the diagram).
-type Moment = (i64, bool);
+type Position = (i64, bool);
 
 /// The sorted positions at which one lease is used and granted.
 #[derive(Default)]
 struct Timeline {
-    needs: Vec<Moment>,
-    grants: Vec<Moment>,
+    uses: Vec<Position>,
+    grants: Vec<Position>,
     /// The earliest position at which an indeterminate grant may take effect.
-    unanswered: Option<Moment>,
+    earliest_indeterminate_grant: Option<Position>,
 }
 
 /// The timelines of all leases that can expire without a record.
@@ -35,33 +35,34 @@ impl LeaseTimelines {
             return Self(timelines);
         }
         for write in &index.writes {
-            let told = match write.by {
-                By::Operation(op) => index.operations[op].response(),
-                By::RecordedEnd(_) | By::AssumedEnd(_) => None,
+            let response = match write.source {
+                Source::Operation(op) => index.operations[op].response(),
+                Source::RecordedEnd(_) | Source::AssumedEnd(_) => None,
             };
             let mut need = |lease| {
-                timelines.entry(lease).or_default().needs.push((write.revision, false));
+                timelines.entry(lease).or_default().uses.push((write.revision, false));
             };
-            match (write.change, told) {
+            match (write.change, response) {
                 (Change::Put { lease, .. }, _) => lease.into_iter().for_each(need),
-                (Change::KeepingPut(put), _) => put.lease.into_iter().for_each(need),
-                (Change::End(lease), _) => need(lease),
-                (Change::Txn(txn), Some(told)) => {
-                    known_leases::used_by_txn(txn, told).into_iter().for_each(need);
+                (Change::PartialPut(put), _) => put.lease.into_iter().for_each(need),
+                (Change::RemoveLease(lease), _) => need(lease),
+                (Change::Txn(txn), Some(response)) => {
+                    known_leases::used_by_txn(txn, response).into_iter().for_each(need);
                 }
                 (Change::Txn(_), None) | (Change::Delete(_), _) => {}
             }
         }
         for lease_change in &index.lease_changes {
             let timeline = timelines.entry(lease_change.lease).or_default();
-            let moments =
-                if lease_change.begins { &mut timeline.grants } else { &mut timeline.needs };
-            moments.push((lease_change.at, true));
+            let positions =
+                if lease_change.is_grant { &mut timeline.grants } else { &mut timeline.uses };
+            positions.push((lease_change.at, true));
         }
         for (lease, timeline) in &mut timelines {
-            timeline.unanswered = lease_states.first_unanswered(*lease).map(|place| (place, true));
+            timeline.earliest_indeterminate_grant =
+                lease_states.earliest_indeterminate_grant(*lease).map(|revision| (revision, true));
             timeline.grants.sort_unstable();
-            timeline.needs.sort_unstable();
+            timeline.uses.sort_unstable();
         }
         Self(timelines)
     }
@@ -71,10 +72,10 @@ impl LeaseTimelines {
     pub(super) fn can_end(&self, lease: Lease, revision: i64) -> bool {
         let end = (revision, false);
         let Some(timeline) = self.0.get(&lease) else { return true };
-        let next = timeline.needs.partition_point(|need| *need <= end);
-        let Some(need) = timeline.needs.get(next) else { return true };
+        let next = timeline.uses.partition_point(|need| *need <= end);
+        let Some(need) = timeline.uses.get(next) else { return true };
         let grant = timeline.grants.get(timeline.grants.partition_point(|grant| *grant <= end));
-        timeline.unanswered.is_some_and(|first| first <= *need)
+        timeline.earliest_indeterminate_grant.is_some_and(|first| first <= *need)
             || grant.is_some_and(|grant| grant <= need)
     }
 }

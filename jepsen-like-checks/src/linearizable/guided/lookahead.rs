@@ -17,7 +17,7 @@ use super::gaps::Gaps;
 use super::index::{Change, HistoryIndex};
 use super::key_facts::{GapContext, KeyFacts};
 use super::keys::{KeyId, Span};
-use super::store_state::{Pair, StoreState};
+use super::store_state::{StoreState, StoredKv};
 use super::uncertain_keys::UncertainKeys;
 use crate::history::Lease;
 
@@ -40,36 +40,41 @@ pub(super) struct Lookahead {
     /// The recorded lease expirations, by revision.
     ends: Vec<(i64, Lease)>,
     /// Whether leases may expire without a record.
-    ending: bool,
+    leases_may_expire: bool,
     /// The facts of each uncertain key.
-    known: Vec<KeyFacts>,
+    facts: Vec<KeyFacts>,
 }
 
 /// Above this number of keys, `known_since` is not worth computing.
-const MANY: usize = 32;
+const MAX_KEYS_TO_SCAN: usize = 32;
 
 impl Lookahead {
     pub(super) fn new(index: &HistoryIndex<'_>, gaps: &Gaps<'_>) -> Self {
         let uncertain = UncertainKeys::new(index, gaps);
-        let known = fact_collector::collect(index, gaps, &uncertain);
+        let facts = fact_collector::collect(index, gaps, &uncertain);
         let ends = index.writes.iter().filter_map(|write| match write.change {
-            Change::End(lease) => Some((write.revision, lease)),
-            Change::Put { .. } | Change::Delete(_) | Change::Txn(_) | Change::KeepingPut(_) => None,
+            Change::RemoveLease(lease) => Some((write.revision, lease)),
+            Change::Put { .. } | Change::Delete(_) | Change::Txn(_) | Change::PartialPut(_) => None,
         });
-        let (ends, ending) = (ends.collect(), !index.known_leases.granted.is_empty());
-        Self { uncertain, ends, ending, known }
+        let (ends, leases_may_expire) = (ends.collect(), !index.known_leases.granted.is_empty());
+        Self { uncertain, ends, leases_may_expire, facts }
     }
 
-    fn of(&self, span: Span) -> &[KeyFacts] {
-        &self.known[self.uncertain.places(span)]
+    fn span_facts(&self, span: Span) -> &[KeyFacts] {
+        &self.facts[self.uncertain.positions(span)]
     }
 
     fn context(&self, gap: i64) -> GapContext<'_> {
-        GapContext { gap, hidden: &self.uncertain.hidden, ends: &self.ends, ending: self.ending }
+        GapContext {
+            gap,
+            hidden: &self.uncertain.hidden,
+            ends: &self.ends,
+            leases_may_expire: self.leases_may_expire,
+        }
     }
 
-    fn known(&self, key: KeyId) -> Option<&KeyFacts> {
-        self.of(Span::one(key)).first()
+    fn key_facts(&self, key: KeyId) -> Option<&KeyFacts> {
+        self.span_facts(Span::one(key)).first()
     }
 
     /// Returns the likelihood of a change at a gap. `state` is the state before the gap.
@@ -82,17 +87,21 @@ impl Lookahead {
         let context = self.context(gap);
         let span = match change {
             Change::Put { key, lease, .. } => {
-                let put = |known: &KeyFacts| known.put(context, state.get(key), lease);
-                return self.known(key).map_or(Likelihood::Possible, put);
+                let put = |facts: &KeyFacts| facts.put(context, state.get(key), lease);
+                return self.key_facts(key).map_or(Likelihood::Possible, put);
             }
             Change::Delete(span) => span,
-            Change::Txn(_) | Change::KeepingPut(_) | Change::End(_) => return Likelihood::Possible,
+            Change::Txn(_) | Change::PartialPut(_) | Change::RemoveLease(_) => {
+                return Likelihood::Possible;
+            }
         };
         // A delete must remove a key to create a revision. It is impossible if that is so for any
         // key, and otherwise needed if any key needs it.
         let mut best = Likelihood::Impossible;
-        for (key, pair) in state.list(span) {
-            match self.known(key).map_or(Likelihood::Possible, |known| known.delete(context, pair))
+        for (key, kv) in state.list(span) {
+            match self
+                .key_facts(key)
+                .map_or(Likelihood::Possible, |facts| facts.delete(context, kv))
             {
                 Likelihood::Impossible => return Likelihood::Impossible,
                 likelihood @ (Likelihood::Needed(_)
@@ -106,33 +115,33 @@ impl Lookahead {
     }
 
     /// Returns the likelihood that the lease with these keys was removed at a gap.
-    pub(super) fn end<'h>(
+    pub(super) fn removal_likelihood<'h>(
         &self,
         gap: i64,
-        keys: impl Iterator<Item = (KeyId, Pair<'h>)>,
+        keys: impl Iterator<Item = (KeyId, StoredKv<'h>)>,
     ) -> Likelihood {
-        self.all(keys.map(|(key, pair)| (key, Some(pair), None)), gap)
+        self.combined_likelihood(keys.map(|(key, kv)| (key, Some(kv), None)), gap)
     }
 
     /// Returns the likelihood of the change that was just applied to `state` at a gap.
-    pub(super) fn made(&self, state: &StoreState<'_>, gap: i64) -> Likelihood {
+    pub(super) fn applied_likelihood(&self, state: &StoreState<'_>, gap: i64) -> Likelihood {
         let changes = state.changes(gap);
-        self.all(changes.map(|(key, before)| (key, before, state.get(key))), gap)
+        self.combined_likelihood(changes.map(|(key, before)| (key, before, state.get(key))), gap)
     }
 
     /// Combines the likelihoods of `(key, before, after)` changes.
-    fn all<'h>(
+    fn combined_likelihood<'h>(
         &self,
-        changes: impl Iterator<Item = (KeyId, Option<Pair<'h>>, Option<Pair<'h>>)>,
+        changes: impl Iterator<Item = (KeyId, Option<StoredKv<'h>>, Option<StoredKv<'h>>)>,
         gap: i64,
     ) -> Likelihood {
         let context = self.context(gap);
         let mut best = Likelihood::Possible;
         for (key, before, after) in changes {
-            let Some(known) = self.known(key) else { continue };
+            let Some(facts) = self.key_facts(key) else { continue };
             let likelihood = match (before, after) {
-                (_, Some(pair)) => known.put(context, before, pair.lease),
-                (Some(pair), None) => known.delete(context, pair),
+                (_, Some(kv)) => facts.put(context, before, kv.lease),
+                (Some(kv), None) => facts.delete(context, kv),
                 (None, None) => Likelihood::Possible,
             };
             match likelihood {
@@ -147,16 +156,16 @@ impl Lookahead {
 
     /// Returns the minimum of `KeyFacts::known_since` over `keys`, or 0 if that is unknown.
     pub(super) fn known_since(&self, keys: Span, at: i64) -> i64 {
-        let known = self.of(keys);
+        let facts = self.span_facts(keys);
         // A conflict about many keys is rare.
-        if known.len() > MANY {
+        if facts.len() > MAX_KEYS_TO_SCAN {
             return 0;
         }
-        known.iter().map(|known| known.known_since(at)).min().unwrap_or(0)
+        facts.iter().map(|facts| facts.known_since(at)).min().unwrap_or(0)
     }
 
     /// Whether a response proves that at least one of `keys` was unchanged at a gap.
     pub(super) fn forbids(&self, gap: i64, keys: Span) -> bool {
-        self.of(keys).iter().any(|known| known.is_untouched(gap))
+        self.span_facts(keys).iter().any(|facts| facts.is_untouched(gap))
     }
 }

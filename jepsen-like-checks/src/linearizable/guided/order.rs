@@ -15,7 +15,7 @@
 //! no position; the sweep records its earliest possible revision.
 
 use super::super::{OrderFault, Rejection};
-use super::index::{By, HistoryIndex};
+use super::index::{HistoryIndex, Source};
 use super::role::Role;
 use crate::history::{Micros, Operation, Request, Revision};
 use crate::model::kv::Refused;
@@ -23,20 +23,20 @@ use crate::suffix_min::SuffixMin;
 
 /// A point in revision order: a revision's write, or just after it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct Position {
     revision: i64,
-    behind: bool,
+    after_write: bool,
 }
 
 /// The return of an operation or a recorded lease expiration, which proves that its position was
 /// reached.
 struct Return {
     at: Micros,
-    place: Place,
-    by: By,
+    position: Position,
+    source: Source,
 }
 
-struct Begin {
+struct Invocation {
     at: Micros,
     op: usize,
 }
@@ -71,58 +71,59 @@ impl Order {
     }
 
     /// Whether `revision` or a higher one was observed before the given time.
-    pub(super) fn is_seen_before(&self, revision: i64, begun: Micros) -> bool {
+    pub(super) fn is_seen_before(&self, revision: i64, invoked: Micros) -> bool {
         // Observing a higher revision proves that this one exists.
-        self.seen.from(&revision).is_some_and(|first| first < begun)
+        self.seen.from(&revision).is_some_and(|first| first < invoked)
     }
 }
 
 /// Checks that revisions and times agree on the order of all operations.
 pub(super) fn check(index: &HistoryIndex<'_>) -> Result<Order, Box<Rejection>> {
-    let (returns, begins) = index.passes.two(|| returns(index), || begins(index));
+    let (returns, invocations) = index.passes.join(|| returns(index), || sorted_invocations(index));
     let mut returned = returns.iter().peekable();
     let mut highest: Option<&Return> = None;
     // Indexed by operation, although the sweep is in chronological order.
     let mut floors = vec![1; index.operations.len()];
-    for begin in &begins {
-        while let Some(over) = returned.next_if(|over| over.at < begin.at) {
-            if highest.is_none_or(|highest| highest.place < over.place) {
-                highest = Some(over);
+    for invocation in &invocations {
+        while let Some(finished) = returned.next_if(|finished| finished.at < invocation.at) {
+            if highest.is_none_or(|highest| highest.position < finished.position) {
+                highest = Some(finished);
             }
         }
         let Some(highest) = highest else { continue };
-        check_place(index, highest, begin.op)?;
-        floors[begin.op] = highest.place.revision;
+        check_position(index, highest, invocation.op)?;
+        floors[invocation.op] = highest.position.revision;
     }
     // Both take a pass over everything, and few histories need them.
-    let revoked = index.lease_changes.iter().any(|lease_change| !lease_change.begins);
+    let revoked = index.lease_changes.iter().any(|lease_change| !lease_change.is_grant);
     let seen = if revoked { seen(&returns) } else { Vec::new() };
-    let asked = index.refused.iter().any(|(_, reason)| *reason == Refused::Compacted);
-    let ceilings = if asked { ceilings(index, &begins) } else { Vec::new() };
+    let has_compacted_error =
+        index.rejected.iter().any(|(_, reason)| *reason == Refused::Compacted);
+    let ceilings = if has_compacted_error { ceilings(index, &invocations) } else { Vec::new() };
     Ok(Order { floors, seen: SuffixMin::of(seen), ceilings: SuffixMin::of(ceilings) })
 }
 
 fn seen(returns: &[Return]) -> Vec<(i64, Micros)> {
     let mut seen: Vec<(i64, Micros)> = Vec::new();
-    for over in returns {
+    for finished in returns {
         // Only a new highest revision adds information.
-        if seen.last().is_none_or(|(highest, _)| *highest < over.place.revision) {
-            seen.push((over.place.revision, over.at));
+        if seen.last().is_none_or(|(highest, _)| *highest < finished.position.revision) {
+            seen.push((finished.position.revision, finished.at));
         }
     }
     seen
 }
 
-fn ceilings(index: &HistoryIndex<'_>, begins: &[Begin]) -> Vec<(Micros, i64)> {
-    let ceiling = |begin: &Begin| match index.roles[begin.op] {
-        Role::Write(revision) => Some((begin.at, revision - 1)),
-        Role::Read(revision) => Some((begin.at, revision)),
+fn ceilings(index: &HistoryIndex<'_>, invocations: &[Invocation]) -> Vec<(Micros, i64)> {
+    let ceiling = |invocation: &Invocation| match index.roles[invocation.op] {
+        Role::Write(revision) => Some((invocation.at, revision - 1)),
+        Role::Read(revision) => Some((invocation.at, revision)),
         Role::SerializableRead(_)
-        | Role::RefusedAsFuture(_)
-        | Role::UnansweredWrite
+        | Role::RejectedAsFuture(_)
+        | Role::IndeterminateWrite
         | Role::Irrelevant => None,
     };
-    begins.iter().filter_map(ceiling).collect()
+    invocations.iter().filter_map(ceiling).collect()
 }
 
 /// Returns the completed operations and recorded expirations in chronological order.
@@ -132,16 +133,21 @@ fn returns(index: &HistoryIndex<'_>) -> Vec<Return> {
         let role = index.roles[op];
         if let (Some(revision), Some(at)) = (role.revision(), operation.returned()) {
             // A revocation may have created its revision, in which case it is the write.
-            let makes = matches!(operation.request, Request::LeaseRevoke(_));
-            let behind = !(matches!(role, Role::Write(_)) || makes && !index.is_written(revision));
-            let by = By::Operation(op);
-            returns.push(Return { at, place: Place { revision, behind }, by });
+            let is_revoke = matches!(operation.request, Request::LeaseRevoke(_));
+            let after_write =
+                !(matches!(role, Role::Write(_)) || is_revoke && !index.is_written(revision));
+            let source = Source::Operation(op);
+            returns.push(Return { at, position: Position { revision, after_write }, source });
         }
     }
     for (number, end) in index.lease_ends.iter().enumerate() {
         if let Some(Revision(revision)) = end.revision {
-            let by = By::RecordedEnd(number);
-            returns.push(Return { at: end.at, place: Place { revision, behind: false }, by });
+            let source = Source::RecordedEnd(number);
+            returns.push(Return {
+                at: end.at,
+                position: Position { revision, after_write: false },
+                source,
+            });
         }
     }
     returns.sort_by_key(|end| end.at);
@@ -149,40 +155,41 @@ fn returns(index: &HistoryIndex<'_>) -> Vec<Return> {
 }
 
 /// Returns the invocations of all operations but serializable reads, in chronological order.
-fn begins(index: &HistoryIndex<'_>) -> Vec<Begin> {
+fn sorted_invocations(index: &HistoryIndex<'_>) -> Vec<Invocation> {
     let checked = index.roles.iter().map(|role| !matches!(role, Role::SerializableRead(_)));
     let all = index.operations.iter().enumerate().zip(checked);
-    let begin = |((op, operation), checked): ((usize, &Operation), bool)| {
-        checked.then_some(Begin { at: operation.invoked, op })
+    let invocation = |((op, operation), checked): ((usize, &Operation), bool)| {
+        checked.then_some(Invocation { at: operation.invoked, op })
     };
-    let mut begins: Vec<Begin> = all.filter_map(begin).collect();
-    begins.sort_by_key(|begin| begin.at);
-    begins
+    let mut invocations: Vec<Invocation> = all.filter_map(invocation).collect();
+    invocations.sort_by_key(|invocation| invocation.at);
+    invocations
 }
 
 /// Checks an operation against the highest position that had returned before its invocation.
-fn check_place(
+fn check_position(
     index: &HistoryIndex<'_>,
     highest: &Return,
     op: usize,
 ) -> Result<(), Box<Rejection>> {
-    let (earlier, later) = (|| index.witness(highest.by), || index.witness(By::Operation(op)));
+    let (earlier, later) =
+        (|| index.witness(highest.source), || index.witness(Source::Operation(op)));
     let fault = match index.roles[op] {
-        Role::Write(revision) if (Place { revision, behind: false }) < highest.place => {
-            if highest.place.behind {
+        Role::Write(revision) if (Position { revision, after_write: false }) < highest.position => {
+            if highest.position.after_write {
                 OrderFault::ReadFromFuture { read: earlier(), write: later() }
             } else {
                 OrderFault::WriteOrder { earlier: earlier(), later: later() }
             }
         }
-        Role::Read(revision) if (Place { revision, behind: true }) < highest.place => {
+        Role::Read(revision) if (Position { revision, after_write: true }) < highest.position => {
             OrderFault::StaleRead { earlier: earlier(), read: later() }
         }
-        Role::RefusedAsFuture(asked) if asked <= highest.place.revision => {
+        Role::RejectedAsFuture(requested) if requested <= highest.position.revision => {
             OrderFault::UnjustRefusal { earlier: earlier(), read: later() }
         }
-        Role::Write(_) | Role::Read(_) | Role::RefusedAsFuture(_) => return Ok(()),
-        Role::SerializableRead(_) | Role::UnansweredWrite | Role::Irrelevant => return Ok(()),
+        Role::Write(_) | Role::Read(_) | Role::RejectedAsFuture(_) => return Ok(()),
+        Role::SerializableRead(_) | Role::IndeterminateWrite | Role::Irrelevant => return Ok(()),
     };
     Err(fault.into())
 }

@@ -7,7 +7,9 @@ use std::ops::Range;
 
 use super::super::known_leases::{self, KnownLeases};
 use super::super::{OrderFault, Rejection, Witness};
-use super::index::{Answer, By, Change, LeaseChange, Observation, UnansweredWrite, Write};
+use super::index::{
+    Change, IndeterminateWrite, LeaseChange, Observation, ReadExchange, Source, Write,
+};
 use super::keys::{Keys, Span};
 use super::role::{Role, check_possible};
 use super::txn_keys::TxnKeys;
@@ -19,7 +21,7 @@ use crate::model::kv::Refused;
 
 /// The keys and leases of the whole history.
 #[derive(Clone, Copy)]
-pub(super) struct Names<'n, 'h> {
+pub(super) struct LookupTables<'n, 'h> {
     pub(super) known_leases: &'n KnownLeases,
     pub(super) keys: &'n Keys<'h>,
 }
@@ -30,10 +32,10 @@ pub(super) struct PartialIndex<'h> {
     pub(super) txn_keys: TxnKeys,
     pub(super) writes: Vec<Write<'h>>,
     pub(super) observations: Vec<Observation<'h>>,
-    pub(super) unanswered_writes: Vec<UnansweredWrite<'h>>,
+    pub(super) indeterminate_writes: Vec<IndeterminateWrite<'h>>,
     pub(super) lease_changes: Vec<LeaseChange>,
     pub(super) roles: Vec<Role>,
-    pub(super) refused: Vec<(usize, Refused)>,
+    pub(super) rejected: Vec<(usize, Refused)>,
     pub(super) compactions: Vec<usize>,
     pub(super) lease_users: Vec<usize>,
     pub(super) newest: i64,
@@ -41,10 +43,10 @@ pub(super) struct PartialIndex<'h> {
 
 impl<'h> PartialIndex<'h> {
     /// Indexes the operations in `part`, and rejects responses that are invalid in any state.
-    pub(super) fn sort(
+    pub(super) fn build(
         operations: &'h [Operation],
         part: Range<usize>,
-        names: Names<'_, 'h>,
+        tables: LookupTables<'_, 'h>,
     ) -> Result<Self, Box<Rejection>> {
         let size = part.len();
         let mut sorted = Self {
@@ -56,9 +58,9 @@ impl<'h> PartialIndex<'h> {
             ..Self::default()
         };
         for op in part {
-            sorted.add(op, &operations[op], names)?;
+            sorted.add(op, &operations[op], tables)?;
         }
-        sorted.arrange();
+        sorted.sort_by_revision();
         Ok(sorted)
     }
 
@@ -67,10 +69,10 @@ impl<'h> PartialIndex<'h> {
         self.txn_keys.append(next.txn_keys);
         self.writes.append(&mut next.writes);
         self.observations.append(&mut next.observations);
-        self.unanswered_writes.append(&mut next.unanswered_writes);
+        self.indeterminate_writes.append(&mut next.indeterminate_writes);
         self.lease_changes.append(&mut next.lease_changes);
         self.roles.append(&mut next.roles);
-        self.refused.append(&mut next.refused);
+        self.rejected.append(&mut next.rejected);
         self.compactions.append(&mut next.compactions);
         self.lease_users.append(&mut next.lease_users);
         self.newest = self.newest.max(next.newest);
@@ -78,7 +80,7 @@ impl<'h> PartialIndex<'h> {
 
     /// Sorts by revision, preserving history order for ties. This is fast after a merge, because
     /// both halves are already sorted.
-    pub(super) fn arrange(&mut self) {
+    pub(super) fn sort_by_revision(&mut self) {
         self.writes.sort_by_key(|write| write.revision);
         self.observations.sort_by_key(|observation| (observation.at, observation.op));
         self.lease_changes.sort_by_key(|change| (change.at, change.lease, change.op));
@@ -91,14 +93,14 @@ impl<'h> PartialIndex<'h> {
         end: &'h LeaseEnd,
     ) -> Result<(), Box<Rejection>> {
         let Some(revision) = end.revision else { return Ok(()) };
-        let by = By::RecordedEnd(number);
+        let source = Source::RecordedEnd(number);
         if revision.0 < 2 {
             let witness = Witness::from(end);
             return Err(OrderFault::RevisionOutOfRange(witness, Revision(2)).into());
         }
         self.newest = self.newest.max(revision.0);
-        let change = Change::End(end.lease);
-        self.writes.push(Write { revision: revision.0, by, change, span: Span::ALL });
+        let change = Change::RemoveLease(end.lease);
+        self.writes.push(Write { revision: revision.0, source, change, span: Span::ALL });
         Ok(())
     }
 
@@ -106,49 +108,49 @@ impl<'h> PartialIndex<'h> {
         &mut self,
         op: usize,
         operation: &'h Operation,
-        names: Names<'_, 'h>,
+        tables: LookupTables<'_, 'h>,
     ) -> Result<(), Box<Rejection>> {
-        let reason = names.known_leases.informative_refusal(operation);
+        let reason = tables.known_leases.informative_error(operation);
         let role = Role::of(operation, reason);
         self.roles.push(role);
-        self.refused.extend(reason.map(|reason| (op, reason)));
+        self.rejected.extend(reason.map(|reason| (op, reason)));
         self.note_kind(op, &operation.request);
         if let Some(revision) = role.revision() {
             check_possible(operation, role)?;
             self.newest = self.newest.max(revision);
         }
         self.txn_keys.begin();
-        if let Some(Exchange::Txn(asked, told)) = operation.exchange() {
-            self.txn_keys.add(names.keys, asked, told.succeeded, &told.responses);
+        if let Some(Exchange::Txn(requested, response)) = operation.exchange() {
+            self.txn_keys.add(tables.keys, requested, response.succeeded, &response.responses);
         }
         match role {
             Role::Write(revision) => {
                 let change = match &operation.request {
                     Request::Txn(txn) => Some((Change::Txn(txn), self.txn_keys.hull())),
-                    request => Self::change(names, request),
+                    request => Self::change(tables, request),
                 };
-                let by = By::Operation(op);
+                let source = Source::Operation(op);
                 self.writes.extend(change.map(|(change, span)| Write {
                     revision,
-                    by,
+                    source,
                     change,
                     span,
                 }));
-                self.add_observations((op, true), operation, revision - 1, names);
+                self.add_observations((op, true), operation, revision - 1, tables);
             }
             Role::Read(revision) | Role::SerializableRead(revision) => {
-                self.add_observations((op, false), operation, revision, names);
+                self.add_observations((op, false), operation, revision, tables);
                 self.add_lease_change(op, operation);
             }
-            Role::UnansweredWrite => {
-                let change = Self::change(names, &operation.request);
-                self.unanswered_writes.extend(change.map(|(change, span)| UnansweredWrite {
+            Role::IndeterminateWrite => {
+                let change = Self::change(tables, &operation.request);
+                self.indeterminate_writes.extend(change.map(|(change, span)| IndeterminateWrite {
                     op,
                     change,
                     span,
                 }));
             }
-            Role::RefusedAsFuture(_) | Role::Irrelevant => {}
+            Role::RejectedAsFuture(_) | Role::Irrelevant => {}
         }
         Ok(())
     }
@@ -166,13 +168,13 @@ impl<'h> PartialIndex<'h> {
     }
 
     fn add_lease_change(&mut self, op: usize, operation: &Operation) {
-        let (lease, begins) = match operation.exchange() {
-            Some(Exchange::LeaseGrant(_, told)) => (told.lease, true),
-            Some(Exchange::LeaseRevoke(asked, _)) => (asked.lease, false),
+        let (lease, is_grant) = match operation.exchange() {
+            Some(Exchange::LeaseGrant(_, reported)) => (reported.lease, true),
+            Some(Exchange::LeaseRevoke(request, _)) => (request.lease, false),
             Some(_) | None => return,
         };
         let at = operation.response().map_or(1, |response| response.revision().0);
-        self.lease_changes.push(LeaseChange { at, lease, op, begins });
+        self.lease_changes.push(LeaseChange { at, lease, op, is_grant });
     }
 
     /// Records the states that a response shows. `newest` applies where the request has no
@@ -182,27 +184,44 @@ impl<'h> PartialIndex<'h> {
         (op, wrote): (usize, bool),
         operation: &'h Operation,
         newest: i64,
-        names: Names<'_, 'h>,
+        tables: LookupTables<'_, 'h>,
     ) {
-        let mut observe =
-            |at: i64, span, answer| self.observations.push(Observation { at, op, span, answer });
+        let mut observe = |at: i64, span, reply| {
+            self.observations.push(Observation { at, op, span, exchange: reply });
+        };
         let Some(exchange) = operation.exchange() else { return };
         match exchange {
-            Exchange::Range(asked, told) => {
-                let at = asked.revision.map_or(newest, |revision| revision.0);
-                observe(at, names.keys.span(asked.keys()), Answer::Range(asked, told));
+            Exchange::Range(request, response) => {
+                let at = request.revision.map_or(newest, |revision| revision.0);
+                observe(
+                    at,
+                    tables.keys.span(request.keys()),
+                    ReadExchange::Range(request, response),
+                );
             }
-            Exchange::DeleteRange(asked, told) if !wrote => {
-                observe(newest, names.keys.span(asked.keys()), Answer::Delete(asked, told));
+            Exchange::DeleteRange(request, response) if !wrote => {
+                observe(
+                    newest,
+                    tables.keys.span(request.keys()),
+                    ReadExchange::Delete(request, response),
+                );
             }
-            Exchange::Txn(asked, told) => {
+            Exchange::Txn(request, response) => {
                 if !wrote {
-                    observe(newest, self.txn_keys.hull(), Answer::Txn(asked, told));
+                    observe(newest, self.txn_keys.hull(), ReadExchange::Txn(request, response));
                 }
-                let branch = asked.branch(told.succeeded);
-                old_ranges(branch, &told.responses, &mut |at, asked, told| {
-                    observe(at, names.keys.span(asked.keys()), Answer::Range(asked, told));
-                });
+                let branch = request.branch(response.succeeded);
+                for_each_historical_range(
+                    branch,
+                    &response.responses,
+                    &mut |at, request, response| {
+                        observe(
+                            at,
+                            tables.keys.span(request.keys()),
+                            ReadExchange::Range(request, response),
+                        );
+                    },
+                );
             }
             Exchange::Put(..)
             | Exchange::DeleteRange(..)
@@ -216,24 +235,24 @@ impl<'h> PartialIndex<'h> {
     }
 
     /// Returns a write's change and the keys that it covers, or `None` if it cannot have an effect.
-    fn change(names: Names<'_, 'h>, request: &'h Request) -> Option<(Change<'h>, Span)> {
+    fn change(tables: LookupTables<'_, 'h>, request: &'h Request) -> Option<(Change<'h>, Span)> {
         match request {
             Request::Put(put) => {
-                let key = names.keys.number(&put.key)?;
+                let key = tables.keys.id(&put.key)?;
                 let change = match put {
                     PutRequest { ignore_value: false, ignore_lease: false, .. } => {
                         Change::Put { key, value: &put.value, lease: put.lease }
                     }
-                    PutRequest { .. } => Change::KeepingPut(put),
+                    PutRequest { .. } => Change::PartialPut(put),
                 };
                 Some((change, Span::one(key)))
             }
             Request::DeleteRange(delete) if delete.key.is_empty() => None,
             Request::DeleteRange(delete) => {
-                let span = names.keys.span(delete.keys());
+                let span = tables.keys.span(delete.keys());
                 Some((Change::Delete(span), span))
             }
-            Request::Txn(txn) => Some((Change::Txn(txn), names.keys.hull(txn))),
+            Request::Txn(txn) => Some((Change::Txn(txn), tables.keys.hull(txn))),
             Request::Range(_)
             | Request::Compact(_)
             | Request::LeaseGrant(_)
@@ -246,20 +265,24 @@ impl<'h> PartialIndex<'h> {
 }
 
 /// Visits the range requests in a branch that specify a revision.
-fn old_ranges<'h>(
+fn for_each_historical_range<'h>(
     branch: &'h [TxnOperation],
-    told: &'h [TxnResult],
-    see: &mut impl FnMut(i64, &'h RangeRequest, &'h RangeResponse),
+    response: &'h [TxnResult],
+    visit: &mut impl FnMut(i64, &'h RangeRequest, &'h RangeResponse),
 ) {
-    for (asked, told) in branch.iter().zip(told) {
-        match (asked, told) {
-            (TxnOperation::Range(asked), TxnResult::Range(told)) => {
-                if let Some(revision) = asked.revision {
-                    see(revision.0, asked, told);
+    for (request, response) in branch.iter().zip(response) {
+        match (request, response) {
+            (TxnOperation::Range(request), TxnResult::Range(response)) => {
+                if let Some(revision) = request.revision {
+                    visit(revision.0, request, response);
                 }
             }
-            (TxnOperation::Txn(asked), TxnResult::Txn(told)) => {
-                old_ranges(asked.branch(told.succeeded), &told.responses, see);
+            (TxnOperation::Txn(request), TxnResult::Txn(response)) => {
+                for_each_historical_range(
+                    request.branch(response.succeeded),
+                    &response.responses,
+                    visit,
+                );
             }
             (
                 TxnOperation::Put(_)

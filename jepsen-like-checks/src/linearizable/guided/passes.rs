@@ -21,16 +21,16 @@ pub enum Passes {
 
 /// The number of operations at which a second thread pays off. The simulator's histories are far
 /// smaller, which matters because a second thread would make its runs nondeterministic.
-const LARGE: usize = 100_000;
+const PARALLEL_THRESHOLD: usize = 100_000;
 
 impl Passes {
     /// Chooses the mode for a history of the given size.
-    pub(super) fn suiting(operations: usize) -> Self {
-        if operations < LARGE { Self::InTurn } else { Self::AtOnce }
+    pub(super) fn for_size(operations: usize) -> Self {
+        if operations < PARALLEL_THRESHOLD { Self::InTurn } else { Self::AtOnce }
     }
 
     /// Runs two passes. If both fail, returns the error of the first.
-    pub(super) fn both<A: Send, B>(
+    pub(super) fn try_join<A: Send, B>(
         self,
         one: impl FnOnce() -> Result<A, Box<Rejection>> + Send,
         other: impl FnOnce() -> Result<B, Box<Rejection>>,
@@ -38,14 +38,14 @@ impl Passes {
         match self {
             Self::InTurn => Ok((one()?, other()?)),
             Self::AtOnce => {
-                let (one, other) = self.two(one, other);
+                let (one, other) = self.join(one, other);
                 Ok((one?, other?))
             }
         }
     }
 
     /// Runs two infallible passes.
-    pub(super) fn two<A: Send, B>(
+    pub(super) fn join<A: Send, B>(
         self,
         one: impl FnOnce() -> A + Send,
         other: impl FnOnce() -> B,
@@ -56,7 +56,7 @@ impl Passes {
                 let one = scope.spawn(one);
                 let other = other();
                 // Propagate a failed assertion with its original message.
-                let one = one.join().unwrap_or_else(|broken| std::panic::resume_unwind(broken));
+                let one = one.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
                 (one, other)
             }),
         }

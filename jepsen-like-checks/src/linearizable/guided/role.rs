@@ -6,7 +6,7 @@ use crate::history::{
     Exchange, Operation, Outcome, PutRequest, Request, Response, Revision, TxnOperation, TxnResult,
     changed,
 };
-use crate::model::kv::{MOST_TTL, Refused};
+use crate::model::kv::{MAX_TTL, Refused};
 use crate::model::txn;
 
 /// What an operation reveals about the order of revisions.
@@ -19,9 +19,9 @@ pub(super) enum Role {
     /// It observed this revision, which may have been stale.
     SerializableRead(i64),
     /// It failed because this revision did not exist yet.
-    RefusedAsFuture(i64),
+    RejectedAsFuture(i64),
     /// Its outcome is unknown, and it may have created a revision.
-    UnansweredWrite,
+    IndeterminateWrite,
     /// It reveals nothing about revisions, like a read without a response.
     Irrelevant,
 }
@@ -33,7 +33,7 @@ impl Role {
         match &operation.outcome {
             Outcome::Ok { response, .. } => {
                 let revision = response.revision().0;
-                if response.made().is_some() {
+                if response.written_revision().is_some() {
                     Self::Write(revision)
                 } else if request.is_serializable() {
                     Self::SerializableRead(revision)
@@ -42,18 +42,18 @@ impl Role {
                 }
             }
             Outcome::Refused { .. } => match (reason, request) {
-                (Some(Refused::FutureRevision), Request::Range(range)) => {
-                    range.revision.map_or(Self::Irrelevant, |asked| Self::RefusedAsFuture(asked.0))
-                }
+                (Some(Refused::FutureRevision), Request::Range(range)) => range
+                    .revision
+                    .map_or(Self::Irrelevant, |requested| Self::RejectedAsFuture(requested.0)),
                 (Some(Refused::FutureRevision), Request::Compact(compact)) => {
-                    Self::RefusedAsFuture(compact.revision.0)
+                    Self::RejectedAsFuture(compact.revision.0)
                 }
                 (Some(_) | None, _) => Self::Irrelevant,
             },
             Outcome::Unknown { .. } => match request {
-                Request::Put(_) | Request::DeleteRange(_) => Self::UnansweredWrite,
+                Request::Put(_) | Request::DeleteRange(_) => Self::IndeterminateWrite,
                 Request::Txn(txn) if !txn.is_read_only() && txn::check(txn).is_ok() => {
-                    Self::UnansweredWrite
+                    Self::IndeterminateWrite
                 }
                 // Grants and compactions create no revision. A revocation has the same effect as an
                 // expiration, which the search always considers.
@@ -75,43 +75,44 @@ impl Role {
             Self::Write(revision) | Self::Read(revision) | Self::SerializableRead(revision) => {
                 Some(revision)
             }
-            Self::RefusedAsFuture(_) | Self::UnansweredWrite | Self::Irrelevant => None,
+            Self::RejectedAsFuture(_) | Self::IndeterminateWrite | Self::Irrelevant => None,
         }
     }
 }
 
 /// Checks that some state can produce the operation's response.
 pub(super) fn check_possible(operation: &Operation, role: Role) -> Result<(), Box<Rejection>> {
-    let (revision, least) = match role {
+    let (revision, min_revision) = match role {
         Role::Write(revision) => (revision, 2),
         Role::Read(revision) | Role::SerializableRead(revision) => (revision, 1),
-        Role::RefusedAsFuture(_) | Role::UnansweredWrite | Role::Irrelevant => return Ok(()),
+        Role::RejectedAsFuture(_) | Role::IndeterminateWrite | Role::Irrelevant => return Ok(()),
     };
-    if revision < least {
+    if revision < min_revision {
         let witness = Witness::from(operation);
-        return Err(OrderFault::RevisionOutOfRange(witness, Revision(least)).into());
+        return Err(OrderFault::RevisionOutOfRange(witness, Revision(min_revision)).into());
     }
-    if let Some(reason) = forbidden(operation, revision) {
+    if let Some(reason) = required_error(operation, revision) {
         return Err(OrderFault::MustBeRefused(Witness::from(operation), reason).into());
     }
     match operation.exchange() {
-        Some(Exchange::Txn(asked, told))
-            if !is_shaped(asked.branch(told.succeeded), &told.responses) =>
+        Some(Exchange::Txn(requested, response))
+            if !shapes_match(requested.branch(response.succeeded), &response.responses) =>
         {
             Err(OrderFault::WrongShape(Witness::from(operation)).into())
         }
-        Some(Exchange::LeaseGrant(asked, told))
-            if told.ttl < asked.ttl.max(1)
-                || asked.lease.is_some_and(|lease| lease != told.lease) =>
+        Some(Exchange::LeaseGrant(requested, response))
+            if response.ttl < requested.ttl.max(1)
+                || requested.lease.is_some_and(|lease| lease != response.lease) =>
         {
-            Err(OrderFault::WrongGrant(Witness::from(operation), told.lease, told.ttl).into())
+            Err(OrderFault::WrongGrant(Witness::from(operation), response.lease, response.ttl)
+                .into())
         }
         Some(_) | None => Ok(()),
     }
 }
 
 /// Returns the error that a request must have received at `revision`, regardless of the state.
-fn forbidden(operation: &Operation, revision: i64) -> Option<Refused> {
+fn required_error(operation: &Operation, revision: i64) -> Option<Refused> {
     let request = &operation.request;
     if request.keys().is_some_and(|keys| keys.first().is_empty()) {
         return Some(Refused::EmptyKey);
@@ -125,17 +126,18 @@ fn forbidden(operation: &Operation, revision: i64) -> Option<Refused> {
         }
         Request::Range(range) => range
             .revision
-            .is_some_and(|asked| asked.0 > revision)
+            .is_some_and(|requested| requested.0 > revision)
             .then_some(Refused::FutureRevision),
         Request::Compact(compact) if compact.revision.0 < 0 => Some(Refused::Compacted),
         Request::Compact(compact) if compact.revision.0 > revision => Some(Refused::FutureRevision),
-        Request::LeaseGrant(grant) => (grant.ttl > MOST_TTL).then_some(Refused::TtlTooLarge),
+        Request::LeaseGrant(grant) => (grant.ttl > MAX_TTL).then_some(Refused::TtlTooLarge),
         Request::Txn(txn) => match (txn::check(txn), operation.response()) {
             (Err(reason), _) => Some(reason),
-            (Ok(()), Some(Response::Txn(told))) => {
-                let before = revision - i64::from(changed(&told.responses));
-                let branch = txn.branch(told.succeeded);
-                is_ahead(branch, &told.responses, before).then_some(Refused::FutureRevision)
+            (Ok(()), Some(Response::Txn(response))) => {
+                let before = revision - i64::from(changed(&response.responses));
+                let branch = txn.branch(response.succeeded);
+                reads_future_revision(branch, &response.responses, before)
+                    .then_some(Refused::FutureRevision)
             }
             (Ok(()), _) => None,
         },
@@ -150,25 +152,27 @@ fn forbidden(operation: &Operation, revision: i64) -> Option<Refused> {
 }
 
 /// Whether a range in the branch reads a revision above `before`.
-fn is_ahead(branch: &[TxnOperation], told: &[TxnResult], before: i64) -> bool {
-    branch.iter().zip(told).any(|(asked, told)| match (asked, told) {
-        (TxnOperation::Range(range), _) => range.revision.is_some_and(|asked| asked.0 > before),
-        (TxnOperation::Txn(asked), TxnResult::Txn(told)) => {
-            is_ahead(asked.branch(told.succeeded), &told.responses, before)
+fn reads_future_revision(branch: &[TxnOperation], response: &[TxnResult], before: i64) -> bool {
+    branch.iter().zip(response).any(|(requested, response)| match (requested, response) {
+        (TxnOperation::Range(range), _) => {
+            range.revision.is_some_and(|requested| requested.0 > before)
+        }
+        (TxnOperation::Txn(requested), TxnResult::Txn(response)) => {
+            reads_future_revision(requested.branch(response.succeeded), &response.responses, before)
         }
         (TxnOperation::Put(_) | TxnOperation::DeleteRange(_) | TxnOperation::Txn(_), _) => false,
     })
 }
 
 /// Whether there is one response for each operation of a branch, of the same kind.
-fn is_shaped(branch: &[TxnOperation], told: &[TxnResult]) -> bool {
-    branch.len() == told.len()
-        && branch.iter().zip(told).all(|(asked, told)| match (asked, told) {
+fn shapes_match(branch: &[TxnOperation], response: &[TxnResult]) -> bool {
+    branch.len() == response.len()
+        && branch.iter().zip(response).all(|(requested, response)| match (requested, response) {
             (TxnOperation::Put(_), TxnResult::Put(_))
             | (TxnOperation::Range(_), TxnResult::Range(_))
             | (TxnOperation::DeleteRange(_), TxnResult::DeleteRange(_)) => true,
-            (TxnOperation::Txn(asked), TxnResult::Txn(told)) => {
-                is_shaped(asked.branch(told.succeeded), &told.responses)
+            (TxnOperation::Txn(requested), TxnResult::Txn(response)) => {
+                shapes_match(requested.branch(response.succeeded), &response.responses)
             }
             (
                 TxnOperation::Put(_)

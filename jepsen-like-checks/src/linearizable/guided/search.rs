@@ -20,22 +20,22 @@
 //! - The search is complete: it reports a mismatch only if no placement exists.
 
 use super::super::Rejection;
-use super::answers::{self, Held, Mismatch};
 use super::candidate_writes::{Candidate, CandidateWrites};
 use super::conflict::Conflict;
 use super::diagnose::MismatchContext;
 use super::gaps::{Gap, Gaps};
-use super::index::{By, Change, HistoryIndex, LeaseChange};
+use super::index::{Change, HistoryIndex, LeaseChange, Source};
 use super::keys::Span;
 use super::lease_states::LeaseStates;
 use super::order::Order;
+use super::responses::{self, Mismatch, StoredEntry};
 use super::state_dependent;
 use super::store_state::StoreState;
 use super::watched::Watched;
 use crate::history::{KeyValue, Lease, Micros, Operation};
 use crate::linearizable::known_leases;
 
-pub(super) enum End {
+pub(super) enum SearchResult {
     /// All responses match. `took_effect` counts the indeterminate writes and unrecorded
     /// expirations that were placed.
     Agreed {
@@ -48,7 +48,7 @@ pub(super) enum End {
         closest: Box<Rejection>,
         tried: bool,
     },
-    Spent,
+    BudgetExhausted,
 }
 
 /// A backtracking point: a gap that several writes may have filled.
@@ -83,7 +83,7 @@ pub(super) struct Search<'c, 'h> {
     choices: Vec<Choice>,
     /// The revision and source of each gap filled so far. `chosen` has the corresponding
     /// candidates.
-    placed: Vec<(i64, By)>,
+    placed: Vec<(i64, Source)>,
     chosen: Vec<Candidate>,
     closest: Option<(i64, Box<Rejection>)>,
     tried: bool,
@@ -119,7 +119,7 @@ impl<'c, 'h> Search<'c, 'h> {
         }
     }
 
-    pub(super) fn run(mut self, budget: u64) -> End {
+    pub(super) fn run(mut self, budget: u64) -> SearchResult {
         let mut outcome = self.check_observations();
         while self.steps <= budget {
             match outcome {
@@ -131,18 +131,19 @@ impl<'c, 'h> Search<'c, 'h> {
                 }
             }
         }
-        End::Spent
+        SearchResult::BudgetExhausted
     }
 
-    fn agreed(self) -> End {
-        let told = |candidate: &&Candidate| !matches!(candidate, Candidate::Revoke { .. });
-        let took_effect = self.chosen.iter().filter(told).count();
-        End::Agreed { took_effect, steps: self.steps }
+    fn agreed(self) -> SearchResult {
+        let is_unacknowledged =
+            |candidate: &&Candidate| !matches!(candidate, Candidate::Revoke { .. });
+        let took_effect = self.chosen.iter().filter(is_unacknowledged).count();
+        SearchResult::Agreed { took_effect, steps: self.steps }
     }
 
-    fn disagreed(self) -> End {
+    fn disagreed(self) -> SearchResult {
         let (_, closest) = self.closest.expect("a search that fails has recorded a mismatch");
-        End::Disagreed { closest, tried: self.tried }
+        SearchResult::Disagreed { closest, tried: self.tried }
     }
 
     /// Checks the responses that show the current revision.
@@ -154,9 +155,9 @@ impl<'c, 'h> Search<'c, 'h> {
             .filter(|next| next.at == self.revision)
         {
             self.steps += 1;
-            let by = By::Operation(observation.op);
-            answers::check_observation(self.index, &mut self.state, observation).map_err(
-                |mismatch| self.note_mismatch(by, self.revision, observation.span, mismatch),
+            let by = Source::Operation(observation.op);
+            responses::check_observation(self.index, &mut self.state, observation).map_err(
+                |mismatch| self.record_mismatch(by, self.revision, observation.span, mismatch),
             )?;
             self.next_observation += 1;
         }
@@ -173,20 +174,21 @@ impl<'c, 'h> Search<'c, 'h> {
             .filter(|change| change.at == self.revision)
         {
             self.steps += 1;
-            let ours =
+            let is_same_lease =
                 |change: &&LeaseChange| change.at == self.revision && change.lease == first.lease;
-            let made = self.placed.last().filter(|(revision, _)| *revision == self.revision);
-            let all = index.lease_changes[self.next_lease_change..].iter().take_while(ours);
+            let filler = self.placed.last().filter(|(revision, _)| *revision == self.revision);
+            let all =
+                index.lease_changes[self.next_lease_change..].iter().take_while(is_same_lease);
             self.next_lease_change += all.clone().count();
             let changes: Vec<_> = all
-                .filter(|change| made.is_none_or(|(_, by)| *by != By::Operation(change.op)))
+                .filter(|change| filler.is_none_or(|(_, by)| *by != Source::Operation(change.op)))
                 .map(|change| (*change, self.invoked(change.op), self.returned(change.op)))
                 .collect();
             let without_keys = self.state.attached(first.lease).is_none();
-            let behind = self.lease_states.change_behind(self.revision, &changes, without_keys);
-            let by = By::Operation(changes.first().map_or(first.op, |(change, ..)| change.op));
-            behind
-                .map_err(|mismatch| self.note_mismatch(by, self.revision, Span::ALL, mismatch))?;
+            let result = self.lease_states.apply_changes(self.revision, &changes, without_keys);
+            let by = Source::Operation(changes.first().map_or(first.op, |(change, ..)| change.op));
+            result
+                .map_err(|mismatch| self.record_mismatch(by, self.revision, Span::ALL, mismatch))?;
         }
         Ok(())
     }
@@ -211,15 +213,15 @@ impl<'c, 'h> Search<'c, 'h> {
         let before = usize::try_from(self.revision - 2).unwrap_or(usize::MAX) - self.next_gap;
         let write = &self.index.writes[before];
         assert_eq!(write.revision, self.revision, "each revision has a write or is a gap");
-        let operation = match write.by {
-            By::Operation(op) => Some(&self.index.operations[op]),
-            By::RecordedEnd(_) | By::AssumedEnd(_) => None,
+        let operation = match write.source {
+            Source::Operation(op) => Some(&self.index.operations[op]),
+            Source::RecordedEnd(_) | Source::AssumedEnd(_) => None,
         };
         self.use_leases(write.change, operation).map_err(|mismatch| {
-            self.note_mismatch(write.by, self.revision - 1, write.span, mismatch)
+            self.record_mismatch(write.source, self.revision - 1, write.span, mismatch)
         })?;
-        answers::check_write(self.index, &mut self.state, write).map_err(|mismatch| {
-            self.note_mismatch(write.by, self.revision - 1, write.span, mismatch)
+        responses::check_write(self.index, &mut self.state, write).map_err(|mismatch| {
+            self.record_mismatch(write.source, self.revision - 1, write.span, mismatch)
         })
     }
 
@@ -233,12 +235,12 @@ impl<'c, 'h> Search<'c, 'h> {
         let use_lease = |lease| self.lease_states.use_lease(self.revision, by, lease);
         match change {
             Change::Put { lease, .. } => lease.map_or(Ok(()), use_lease),
-            Change::KeepingPut(put) => put.lease.map_or(Ok(()), use_lease),
-            Change::End(lease) => self.lease_states.end_lease(self.revision, lease),
+            Change::PartialPut(put) => put.lease.map_or(Ok(()), use_lease),
+            Change::RemoveLease(lease) => self.lease_states.end_lease(self.revision, lease),
             Change::Txn(txn) => {
                 let leases = operation.and_then(Operation::response);
-                let leases =
-                    leases.map_or_else(Vec::new, |told| known_leases::used_by_txn(txn, told));
+                let leases = leases
+                    .map_or_else(Vec::new, |response| known_leases::used_by_txn(txn, response));
                 leases.into_iter().try_for_each(use_lease)
             }
             Change::Delete(_) => Ok(()),
@@ -255,15 +257,22 @@ impl<'c, 'h> Search<'c, 'h> {
         options.sort_by_cached_key(|candidate| {
             let change = match *candidate {
                 Candidate::Write(class) => self.candidates.change(class),
-                Candidate::Revoke { lease, .. } | Candidate::Expiry(lease) => Change::End(lease),
+                Candidate::Revoke { lease, .. } | Candidate::Expiry(lease) => {
+                    Change::RemoveLease(lease)
+                }
             };
             self.watched.distance(self.index, &mut self.state, gap, change)
         });
         self.steps += self.gaps.classes.len() as u64;
         let Some(first) = options.first().copied() else {
-            self.note_mismatch(By::Operation(0), self.revision, Span::NONE, Mismatch::NoWriter);
+            self.record_mismatch(
+                Source::Operation(0),
+                self.revision,
+                Span::NONE,
+                Mismatch::NoWriter,
+            );
             let before = (&mut self.state, &self.lease_states);
-            return Err(self.candidates.why_no_others(before, gap, &[], None));
+            return Err(self.candidates.exclusion_conflict(before, gap, &[], None));
         };
         if !gap.determined {
             let (refuted_by, untouched) = (Conflict::default(), Vec::new());
@@ -275,21 +284,21 @@ impl<'c, 'h> Search<'c, 'h> {
     fn place(&mut self, candidate: Candidate) -> Result<(), Conflict> {
         let (by, change) = match candidate {
             Candidate::Write(class) => {
-                (By::Operation(self.candidates.take(class)), self.candidates.change(class))
+                (Source::Operation(self.candidates.take(class)), self.candidates.change(class))
             }
-            Candidate::Revoke { op, lease } => (By::Operation(op), Change::End(lease)),
-            Candidate::Expiry(lease) => (By::AssumedEnd(lease), Change::End(lease)),
+            Candidate::Revoke { op, lease } => (Source::Operation(op), Change::RemoveLease(lease)),
+            Candidate::Expiry(lease) => (Source::AssumedEnd(lease), Change::RemoveLease(lease)),
         };
         self.placed.push((self.revision, by));
         self.chosen.push(candidate);
-        self.apply_unanswered(change).map_err(|mismatch| {
-            self.note_mismatch(by, self.revision - 1, Span::ALL, mismatch);
+        self.apply_candidate(change).map_err(|mismatch| {
+            self.record_mismatch(by, self.revision - 1, Span::ALL, mismatch);
             Conflict::Everything
         })
     }
 
     /// Applies the change that fills a gap. There is no response to compare it with.
-    fn apply_unanswered(&mut self, change: Change<'h>) -> Result<(), Mismatch<'h>> {
+    fn apply_candidate(&mut self, change: Change<'h>) -> Result<(), Mismatch<'h>> {
         match change {
             Change::Txn(txn) => {
                 let leases =
@@ -298,19 +307,19 @@ impl<'c, 'h> Search<'c, 'h> {
                 if !self.state.has_changed(self.revision) {
                     return Err(Mismatch::NoWriter);
                 }
-                let whenever = Micros(u64::MAX);
+                let no_deadline = Micros(u64::MAX);
                 leases.into_iter().try_for_each(|lease| {
-                    self.lease_states.use_lease(self.revision, whenever, lease)
+                    self.lease_states.use_lease(self.revision, no_deadline, lease)
                 })
             }
-            Change::KeepingPut(put) => {
+            Change::PartialPut(put) => {
                 self.use_leases(change, None)?;
-                let key = self.index.keys.number(&put.key).ok_or(Mismatch::NoWriter)?;
+                let key = self.index.keys.id(&put.key).ok_or(Mismatch::NoWriter)?;
                 let change = state_dependent::resolve_put(key, self.state.get(key), put);
-                self.state.apply(self.revision, change.ok_or(Mismatch::NothingKept(key))?);
+                self.state.apply(self.revision, change.ok_or(Mismatch::KeyNotFound(key))?);
                 Ok(())
             }
-            Change::Put { .. } | Change::Delete(_) | Change::End(_) => {
+            Change::Put { .. } | Change::Delete(_) | Change::RemoveLease(_) => {
                 self.use_leases(change, None)?;
                 let touched = self.state.apply(self.revision, change);
                 assert!(touched > 0, "a write that changes nothing makes no revision");
@@ -373,8 +382,8 @@ impl<'c, 'h> Search<'c, 'h> {
         // Without an untouched conflict, a further option of any kind might have helped.
         let within = (!untouched.is_empty()).then_some(&refuted_by);
         let before = (&mut self.state, &self.lease_states);
-        let why = self.candidates.why_no_others(before, gap, &options, within);
-        refuted_by.append(why);
+        let conflict = self.candidates.exclusion_conflict(before, gap, &options, within);
+        refuted_by.append(conflict);
         refuted_by
     }
 
@@ -390,32 +399,42 @@ impl<'c, 'h> Search<'c, 'h> {
         self.lease_states.rewind(self.revision);
         while self.placed.pop_if(|(revision, _)| *revision >= self.revision).is_some() {
             match self.chosen.pop().expect("each placed write was chosen") {
-                Candidate::Write(class) => self.candidates.give_back(class),
+                Candidate::Write(class) => self.candidates.release(class),
                 Candidate::Revoke { .. } | Candidate::Expiry(_) => {}
             }
         }
     }
 
     /// Records the mismatch if it is the furthest so far, and returns its conflict set.
-    fn note_mismatch(&mut self, by: By, at: i64, span: Span, mismatch: Mismatch<'h>) -> Conflict {
+    fn record_mismatch(
+        &mut self,
+        source: Source,
+        at: i64,
+        span: Span,
+        mismatch: Mismatch<'h>,
+    ) -> Conflict {
         if self.closest.as_ref().is_none_or(|(furthest, _)| *furthest < self.revision) {
             let Self { index, ref state, ref placed, .. } = *self;
-            let context = MismatchContext { index, state, by, at, placed };
+            let context = MismatchContext { index, state, source, at, placed };
             self.closest = Some((self.revision, context.rejection(mismatch)));
         }
         let keys = match mismatch {
-            Mismatch::Pair(held, seen) | Mismatch::PrevKv(held, seen) => self.key_of(held, seen),
+            Mismatch::Kv(stored, seen) | Mismatch::PrevKv(stored, seen) => {
+                self.key_of(stored, seen)
+            }
             Mismatch::Count(..)
             | Mismatch::More(_)
             | Mismatch::Deleted(..)
             | Mismatch::Branch(_)
             | Mismatch::Header(..)
-            | Mismatch::NothingKept(_)
+            | Mismatch::KeyNotFound(_)
             | Mismatch::NoWriter => span,
             Mismatch::NothingAttached(lease) if self.state.attached(lease).is_none() => {
                 return Conflict::Everything;
             }
-            Mismatch::Dead(lease) | Mismatch::Alive(lease) | Mismatch::NothingAttached(lease) => {
+            Mismatch::LeaseNotFound(lease)
+            | Mismatch::LeaseExists(lease)
+            | Mismatch::NothingAttached(lease) => {
                 return self.lease_conflict(lease, at);
             }
         };
@@ -426,19 +445,19 @@ impl<'c, 'h> Search<'c, 'h> {
     /// it. Responses about revision `at` are not checked yet, so a choice there may have attached
     /// the key.
     fn lease_conflict(&self, lease: Lease, at: i64) -> Conflict {
-        let mut why = Conflict::on_lease(lease);
+        let mut conflict = Conflict::on_lease(lease);
         if let Some(key) = self.state.attached(lease).and_then(|keys| keys.first()) {
-            why.append(self.candidates.key_conflict(Span::one(*key), at));
+            conflict.append(self.candidates.key_conflict(Span::one(*key), at));
         }
-        why
+        conflict
     }
 
     /// Returns the key of a missing or unexpected key-value, or an empty span if no request puts
     /// it.
-    fn key_of(&self, held: Held<'h>, seen: Option<&'h KeyValue>) -> Span {
-        let number = match (held, seen) {
+    fn key_of(&self, stored: StoredEntry<'h>, seen: Option<&'h KeyValue>) -> Span {
+        let number = match (stored, seen) {
             (Some((key, _)), _) => Some(key),
-            (None, Some(seen)) => self.index.keys.number(&seen.key),
+            (None, Some(seen)) => self.index.keys.id(&seen.key),
             (None, None) => None,
         };
         number.map_or(Span::NONE, Span::one)

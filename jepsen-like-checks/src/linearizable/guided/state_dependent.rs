@@ -9,29 +9,33 @@
 
 use super::index::{Change, HistoryIndex};
 use super::keys::{KeyId, Span};
-use super::store_state::{Pair, StoreState};
+use super::store_state::{StoreState, StoredKv};
 use crate::history::{Compare, Comparison, Lease, PutRequest, Target, TxnOperation, TxnRequest};
 
 /// Resolves `ignore_value` and `ignore_lease`. Returns `None` if they are set and the key does not
 /// exist.
 pub(super) fn resolve_put<'h>(
     key: KeyId,
-    held: Option<Pair<'h>>,
-    asked: &'h PutRequest,
+    stored: Option<StoredKv<'h>>,
+    request: &'h PutRequest,
 ) -> Option<Change<'h>> {
-    let value = if asked.ignore_value { held?.value } else { &asked.value };
-    let lease = if asked.ignore_lease { held?.lease } else { asked.lease };
+    let value = if request.ignore_value { stored?.value } else { &request.value };
+    let lease = if request.ignore_lease { stored?.lease } else { request.lease };
     Some(Change::Put { key, value, lease })
 }
 
 /// Returns the branches that a transaction takes, in execution order.
-fn path(index: &HistoryIndex<'_>, state: &StoreState<'_>, txn: &TxnRequest) -> Vec<bool> {
+fn choose_branches(
+    index: &HistoryIndex<'_>,
+    state: &StoreState<'_>,
+    txn: &TxnRequest,
+) -> Vec<bool> {
     let mut path = Vec::with_capacity(1);
-    extend(index, state, txn, &mut path);
+    push_branches(index, state, txn, &mut path);
     path
 }
 
-fn extend(
+fn push_branches(
     index: &HistoryIndex<'_>,
     state: &StoreState<'_>,
     txn: &TxnRequest,
@@ -42,39 +46,37 @@ fn extend(
     path.push(succeeded);
     for operation in txn.branch(succeeded) {
         if let TxnOperation::Txn(nested) = operation {
-            extend(index, state, nested, path);
+            push_branches(index, state, nested, path);
         }
     }
 }
 
 /// Whether a compare of these keys holds.
 pub(super) fn compare_holds(state: &StoreState<'_>, compare: &Compare, keys: Span) -> bool {
-    let mut pairs = state.list(keys).peekable();
-    match pairs.peek() {
-        None => compare_pair(compare, None),
-        Some(_) => pairs.all(|(_, pair)| compare_pair(compare, Some(pair))),
+    let mut kvs = state.list(keys).peekable();
+    match kvs.peek() {
+        None => compare_kv(compare, None),
+        Some(_) => kvs.all(|(_, kv)| compare_kv(compare, Some(kv))),
     }
 }
 
 /// Evaluates a compare on one key. A missing key has zero in every field, but fails any value
 /// comparison (TX-5).
-fn compare_pair(compare: &Compare, pair: Option<Pair<'_>>) -> bool {
-    let (left, right) = match (&compare.target, pair) {
-        (Target::Value(value), Some(pair)) => {
-            return is_related(compare.result, pair.value.cmp(value));
+fn compare_kv(compare: &Compare, kv: Option<StoredKv<'_>>) -> bool {
+    let (left, right) = match (&compare.target, kv) {
+        (Target::Value(value), Some(kv)) => {
+            return satisfies(compare.result, kv.value.cmp(value));
         }
         (Target::Value(_), None) => return false,
-        (Target::Version(given), pair) => (pair.map_or(0, |pair| pair.version), *given),
-        (Target::CreateRevision(given), pair) => (pair.map_or(0, |pair| pair.created), given.0),
-        (Target::ModRevision(given), pair) => (pair.map_or(0, |pair| pair.modified), given.0),
-        (Target::Lease(given), pair) => {
-            (pair.and_then(|pair| pair.lease).map_or(0, Lease::id), *given)
-        }
+        (Target::Version(operand), kv) => (kv.map_or(0, |kv| kv.version), *operand),
+        (Target::CreateRevision(operand), kv) => (kv.map_or(0, |kv| kv.created), operand.0),
+        (Target::ModRevision(operand), kv) => (kv.map_or(0, |kv| kv.modified), operand.0),
+        (Target::Lease(operand), kv) => (kv.and_then(|kv| kv.lease).map_or(0, Lease::id), *operand),
     };
-    is_related(compare.result, left.cmp(&right))
+    satisfies(compare.result, left.cmp(&right))
 }
 
-fn is_related(result: Comparison, order: std::cmp::Ordering) -> bool {
+fn satisfies(result: Comparison, order: std::cmp::Ordering) -> bool {
     match result {
         Comparison::Equal => order.is_eq(),
         Comparison::NotEqual => order.is_ne(),
@@ -93,16 +95,16 @@ pub(super) fn apply<'h>(
 ) -> Option<Vec<Lease>> {
     let leases = match change {
         Change::Txn(txn) => apply_txn(index, state, revision, txn)?,
-        Change::KeepingPut(asked) => {
-            let key = index.keys.number(&asked.key)?;
-            state.apply(revision, resolve_put(key, state.get(key), asked)?);
-            asked.lease.into_iter().collect()
+        Change::PartialPut(request) => {
+            let key = index.keys.id(&request.key)?;
+            state.apply(revision, resolve_put(key, state.get(key), request)?);
+            request.lease.into_iter().collect()
         }
         Change::Put { lease, .. } => {
             state.apply(revision, change);
             lease.into_iter().collect()
         }
-        Change::Delete(_) | Change::End(_) => {
+        Change::Delete(_) | Change::RemoveLease(_) => {
             state.apply(revision, change);
             Vec::new()
         }
@@ -118,7 +120,7 @@ pub(super) fn apply_txn<'h>(
     revision: i64,
     txn: &'h TxnRequest,
 ) -> Option<Vec<Lease>> {
-    let path = path(index, state, txn);
+    let path = choose_branches(index, state, txn);
     let mut leases = Vec::new();
     let mut path = &path[..];
     run(index, state, revision, txn, &mut path, &mut leases).then_some(leases)
@@ -135,17 +137,17 @@ fn run<'h>(
     let (taken, rest) = path.split_first().expect("the path has each branch");
     *path = rest;
     txn.branch(*taken).iter().all(|operation| match operation {
-        TxnOperation::Put(asked) => {
-            let key = index.keys.number(&asked.key).expect("every key that may be put has an ID");
-            leases.extend(asked.lease);
-            let change = resolve_put(key, state.get(key), asked);
+        TxnOperation::Put(request) => {
+            let key = index.keys.id(&request.key).expect("every key that may be put has an ID");
+            leases.extend(request.lease);
+            let change = resolve_put(key, state.get(key), request);
             change.is_some_and(|change| state.apply(revision, change) > 0)
         }
         TxnOperation::DeleteRange(delete) => {
             state.apply(revision, Change::Delete(index.keys.span(delete.keys())));
             true
         }
-        TxnOperation::Range(range) => range.revision.is_none_or(|asked| asked.0 < revision),
+        TxnOperation::Range(range) => range.revision.is_none_or(|request| request.0 < revision),
         TxnOperation::Txn(nested) => run(index, state, revision, nested, path, leases),
     })
 }

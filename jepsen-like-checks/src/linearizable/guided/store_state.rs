@@ -23,7 +23,7 @@ use crate::history::{ByteString, KeyValue, Lease, Revision};
 
 /// The value and metadata of an existing key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Pair<'h> {
+pub(super) struct StoredKv<'h> {
     pub(super) value: &'h ByteString,
     pub(super) lease: Option<Lease>,
     pub(super) created: i64,
@@ -31,8 +31,8 @@ pub(super) struct Pair<'h> {
     pub(super) version: i64,
 }
 
-impl Pair<'_> {
-    pub(super) fn report(&self, key: &[u8]) -> KeyValue {
+impl StoredKv<'_> {
+    pub(super) fn to_key_value(self, key: &[u8]) -> KeyValue {
         KeyValue {
             key: ByteString::from(key),
             value: self.value.clone(),
@@ -48,12 +48,12 @@ impl Pair<'_> {
 struct Undo<'h> {
     revision: i64,
     key: KeyId,
-    before: Option<Pair<'h>>,
+    before: Option<StoredKv<'h>>,
 }
 
 /// The keyspace at one revision.
 pub(super) struct StoreState<'h> {
-    pairs: Vec<Option<Pair<'h>>>,
+    kvs: Vec<Option<StoredKv<'h>>>,
     live: Fenwick,
     /// The keys attached to each lease. Leases without keys are omitted.
     attached: BTreeMap<Lease, BTreeSet<KeyId>>,
@@ -64,15 +64,15 @@ impl<'h> StoreState<'h> {
     pub(super) fn new(index: &HistoryIndex<'h>) -> Self {
         let keys = index.keys.len();
         Self {
-            pairs: vec![None; keys],
+            kvs: vec![None; keys],
             live: Fenwick::new(keys),
             attached: BTreeMap::new(),
             undo_log: Vec::with_capacity(index.writes.len()),
         }
     }
 
-    pub(super) fn get(&self, key: KeyId) -> Option<Pair<'h>> {
-        self.pairs[key]
+    pub(super) fn get(&self, key: KeyId) -> Option<StoredKv<'h>> {
+        self.kvs[key]
     }
 
     /// Returns the number of existing keys in a span.
@@ -81,18 +81,18 @@ impl<'h> StoreState<'h> {
             return 0;
         }
         if span.is_one() {
-            return usize::from(self.pairs[span.from].is_some());
+            return usize::from(self.kvs[span.from].is_some());
         }
         self.live.before(span.to) - self.live.before(span.from)
     }
 
     /// Returns the existing keys of a span, in order.
-    pub(super) fn list(&self, span: Span) -> impl Iterator<Item = (KeyId, Pair<'h>)> {
+    pub(super) fn list(&self, span: Span) -> impl Iterator<Item = (KeyId, StoredKv<'h>)> {
         let one = span.is_one();
         let first = if one || span.is_empty() { 0 } else { self.live.before(span.from) };
         (first..first + self.count(span)).filter_map(move |rank| {
             let key = if one { span.from } else { self.live.nth(rank) };
-            self.pairs[key].map(|pair| (key, pair))
+            self.kvs[key].map(|kv| (key, kv))
         })
     }
 
@@ -100,24 +100,24 @@ impl<'h> StoreState<'h> {
     pub(super) fn apply(&mut self, revision: i64, change: Change<'h>) -> usize {
         match change {
             Change::Put { key, value, lease } => {
-                let before = self.pairs[key];
-                let created = before.map_or(revision, |pair| pair.created);
-                let version = before.map_or(0, |pair| pair.version) + 1;
-                let pair = Pair { value, lease, created, modified: revision, version };
-                self.set(revision, key, Some(pair));
+                let before = self.kvs[key];
+                let created = before.map_or(revision, |kv| kv.created);
+                let version = before.map_or(0, |kv| kv.version) + 1;
+                let kv = StoredKv { value, lease, created, modified: revision, version };
+                self.set(revision, key, Some(kv));
                 1
             }
             Change::Delete(span) => {
-                let doomed: Vec<KeyId> = self.list(span).map(|(key, _)| key).collect();
-                doomed.iter().for_each(|key| self.set(revision, *key, None));
-                doomed.len()
+                let deleted: Vec<KeyId> = self.list(span).map(|(key, _)| key).collect();
+                deleted.iter().for_each(|key| self.set(revision, *key, None));
+                deleted.len()
             }
-            Change::End(lease) => {
-                let doomed = self.attached.get(&lease).cloned().unwrap_or_default();
-                doomed.iter().for_each(|key| self.set(revision, *key, None));
-                doomed.len()
+            Change::RemoveLease(lease) => {
+                let deleted = self.attached.get(&lease).cloned().unwrap_or_default();
+                deleted.iter().for_each(|key| self.set(revision, *key, None));
+                deleted.len()
             }
-            Change::Txn(_) | Change::KeepingPut(_) => unreachable!("must be resolved first"),
+            Change::Txn(_) | Change::PartialPut(_) => unreachable!("must be resolved first"),
         }
     }
 
@@ -137,9 +137,12 @@ impl<'h> StoreState<'h> {
 
     /// Returns the keys changed at `revision`, which must be the latest, with their previous state.
     /// A key that was deleted and then put appears a second time, with `None`.
-    pub(super) fn changes(&self, revision: i64) -> impl Iterator<Item = (KeyId, Option<Pair<'h>>)> {
+    pub(super) fn changes(
+        &self,
+        revision: i64,
+    ) -> impl Iterator<Item = (KeyId, Option<StoredKv<'h>>)> {
         let newest = self.undo_log.iter().rev().take_while(move |undo| undo.revision == revision);
-        let is_own = move |pair: Pair<'_>| pair.modified == revision;
+        let is_own = move |kv: StoredKv<'_>| kv.modified == revision;
         newest
             .filter(move |undo| !undo.before.is_some_and(is_own))
             .map(|undo| (undo.key, undo.before))
@@ -158,22 +161,22 @@ impl<'h> StoreState<'h> {
         self.undo_log[from..].iter().find(|undo| undo.key == key).map(|undo| undo.revision)
     }
 
-    fn set(&mut self, revision: i64, key: KeyId, pair: Option<Pair<'h>>) {
+    fn set(&mut self, revision: i64, key: KeyId, kv: Option<StoredKv<'h>>) {
         assert!(
             self.undo_log.last().is_none_or(|last| last.revision <= revision),
             "undo log out of order at revision {revision}"
         );
-        let before = self.replace(key, pair);
+        let before = self.replace(key, kv);
         self.undo_log.push(Undo { revision, key, before });
     }
 
-    fn replace(&mut self, key: KeyId, pair: Option<Pair<'h>>) -> Option<Pair<'h>> {
-        let before = std::mem::replace(&mut self.pairs[key], pair);
-        let (old, new) = (before.and_then(|pair| pair.lease), pair.and_then(|pair| pair.lease));
+    fn replace(&mut self, key: KeyId, kv: Option<StoredKv<'h>>) -> Option<StoredKv<'h>> {
+        let before = std::mem::replace(&mut self.kvs[key], kv);
+        let (old, new) = (before.and_then(|kv| kv.lease), kv.and_then(|kv| kv.lease));
         if old != new {
             self.attach(key, old, new);
         }
-        match (before.is_some(), pair.is_some()) {
+        match (before.is_some(), kv.is_some()) {
             (false, true) => self.live.add(key),
             (true, false) => self.live.remove(key),
             (false, false) | (true, true) => {}

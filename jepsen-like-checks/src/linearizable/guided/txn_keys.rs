@@ -63,28 +63,28 @@ impl TxnKeys {
     pub(super) fn add(
         &mut self,
         keys: &Keys<'_>,
-        asked: &TxnRequest,
+        request: &TxnRequest,
         succeeded: bool,
-        told: &[TxnResult],
+        response: &[TxnResult],
     ) {
-        self.spans.extend(asked.compare.iter().map(|compare| keys.span(compare.keys())));
-        for (asked, told) in asked.branch(succeeded).iter().zip(told) {
-            if let (TxnOperation::Txn(asked), TxnResult::Txn(told)) = (asked, told) {
-                self.add(keys, asked, told.succeeded, &told.responses);
+        self.spans.extend(request.compare.iter().map(|compare| keys.span(compare.keys())));
+        for (request, response) in request.branch(succeeded).iter().zip(response) {
+            if let (TxnOperation::Txn(request), TxnResult::Txn(response)) = (request, response) {
+                self.add(keys, request, response.succeeded, &response.responses);
             } else {
-                self.spans.extend(asked.keys().map(|range| keys.span(range)));
+                self.spans.extend(request.keys().map(|range| keys.span(range)));
             }
         }
     }
 
     /// Returns a cursor over the spans of an operation.
-    pub(super) fn of(&self, op: usize) -> TxnKeyCursor<'_> {
+    pub(super) fn cursor(&self, op: usize) -> TxnKeyCursor<'_> {
         TxnKeyCursor(self.spans[self.first[op]..].iter())
     }
 
     /// Returns the smallest span that covers all keys of the last operation added.
     pub(super) fn hull(&self) -> Span {
         let newest = self.first.last().map_or(&[][..], |first| &self.spans[*first..]);
-        newest.iter().fold(Span::NONE, |hull, keys| hull.with(*keys))
+        newest.iter().fold(Span::NONE, |hull, keys| hull.hull(*keys))
     }
 }

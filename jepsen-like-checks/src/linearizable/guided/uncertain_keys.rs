@@ -37,7 +37,7 @@ impl UncertainKeys {
     }
 
     /// Returns the indexes in `keys` that a span covers.
-    pub(super) fn places(&self, span: Span) -> Range<usize> {
+    pub(super) fn positions(&self, span: Span) -> Range<usize> {
         let below = |key: KeyId| self.below[key.min(self.below.len() - 1)];
         let from = below(span.from);
         from..below(span.to).max(from)
@@ -51,10 +51,10 @@ impl UncertainKeys {
 
 /// Returns, for each ID in `0..=all`, how many of the sorted `keys` are below it.
 fn below(keys: &[KeyId], all: usize) -> Vec<usize> {
-    let mut place = 0;
+    let mut position = 0;
     let count = |number: KeyId| {
-        place += usize::from(keys.get(place).is_some_and(|key| *key < number));
-        place
+        position += usize::from(keys.get(position).is_some_and(|key| *key < number));
+        position
     };
     (0..=all).map(count).collect()
 }

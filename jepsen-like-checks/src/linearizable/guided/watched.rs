@@ -36,7 +36,7 @@ impl<'h> Watched<'h> {
         let messages = watches.iter().flat_map(|watch| &watch.messages);
         for event in messages.flat_map(|message| &message.events) {
             if let Ok(gap) = gaps.gaps.binary_search_by_key(&event.revision().0, |it| it.revision)
-                && let Some(key) = index.keys.number(&event.kv.key)
+                && let Some(key) = index.keys.id(&event.kv.key)
             {
                 events[gap].insert(key, event);
             }
@@ -62,9 +62,9 @@ impl<'h> Watched<'h> {
         for (key, _) in state.changes(gap.revision) {
             match (events.get(&key), state.get(key)) {
                 (Some(event), None) if event.kind == EventKind::Delete => explained += 1,
-                (Some(event), Some(pair)) if event.kind == EventKind::Put => {
+                (Some(event), Some(kv)) if event.kind == EventKind::Put => {
                     explained += 1;
-                    let is_same = *pair.value == event.kv.value && pair.lease == event.kv.lease;
+                    let is_same = *kv.value == event.kv.value && kv.lease == event.kv.lease;
                     distance.different += usize::from(!is_same);
                 }
                 (Some(_) | None, _) => distance.unwatched += 1,

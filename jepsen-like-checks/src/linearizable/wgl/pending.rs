@@ -55,11 +55,11 @@ pub(super) struct Pending<'h> {
     /// For each entry the node of its invocation and, if it has one, of its return.
     ends: Vec<(usize, Option<usize>)>,
     required: usize,
-    left: usize,
+    remaining: usize,
 }
 
 /// The head of the list of entries that must be placed.
-const ANSWERED: usize = 0;
+const REQUIRED: usize = 0;
 /// The head of the list of events that may never have happened.
 const OPTIONAL: usize = 1;
 
@@ -68,10 +68,10 @@ impl<'h> Pending<'h> {
         let required = entries.iter().filter(|entry| entry.returned.is_some()).count();
         let head = |at| Node { entry: usize::MAX, is_return: false, next: at, previous: at };
         let mut pending = Self {
-            nodes: vec![head(ANSWERED), head(OPTIONAL)],
-            ends: vec![(ANSWERED, None); entries.len()],
+            nodes: vec![head(REQUIRED), head(OPTIONAL)],
+            ends: vec![(REQUIRED, None); entries.len()],
             required,
-            left: required,
+            remaining: required,
             entries,
         };
         for (_, is_return, entry) in pending.events() {
@@ -93,8 +93,8 @@ impl<'h> Pending<'h> {
     }
 
     fn append(&mut self, entry: usize, is_return: bool) {
-        let answered = self.entries[entry].returned.is_some();
-        let head = if answered { ANSWERED } else { OPTIONAL };
+        let is_required = self.entries[entry].returned.is_some();
+        let head = if is_required { REQUIRED } else { OPTIONAL };
         let last = self.nodes[head].previous;
         let node = self.nodes.len();
         self.nodes.push(Node { entry, is_return, next: head, previous: last });
@@ -114,7 +114,7 @@ impl<'h> Pending<'h> {
 
     /// Whether all required entries are placed.
     pub(super) fn is_done(&self) -> bool {
-        self.left == 0
+        self.remaining == 0
     }
 
     pub(super) fn event(&self, entry: usize) -> Event<'h> {
@@ -128,7 +128,7 @@ impl<'h> Pending<'h> {
 
     /// Returns a cursor at the first candidate.
     pub(super) fn first(&self) -> Cursor {
-        self.skip_to_optional(self.nodes[ANSWERED].next)
+        self.skip_to_optional(self.nodes[REQUIRED].next)
     }
 
     /// Returns a cursor at the next candidate.
@@ -137,7 +137,7 @@ impl<'h> Pending<'h> {
     }
 
     /// Returns a cursor at a pending entry.
-    pub(super) fn place_of(&self, entry: usize) -> Cursor {
+    pub(super) fn cursor_at(&self, entry: usize) -> Cursor {
         Cursor(self.ends[entry].0)
     }
 
@@ -149,12 +149,12 @@ impl<'h> Pending<'h> {
     /// Returns the entry at the cursor, or `None` if there are no more candidates.
     pub(super) fn candidate(&self, cursor: Cursor) -> Option<usize> {
         let node = self.nodes[cursor.0];
-        if cursor.0 == OPTIONAL || cursor.0 == ANSWERED {
+        if cursor.0 == OPTIONAL || cursor.0 == REQUIRED {
             return None;
         }
-        let answered = self.entries[node.entry].returned.is_some();
+        let is_required = self.entries[node.entry].returned.is_some();
         let in_time = self.first_return_node().is_none_or(|limit| cursor.0 < limit);
-        (answered || in_time).then_some(node.entry)
+        (is_required || in_time).then_some(node.entry)
     }
 
     /// Returns the pending entry that returns first. Nothing invoked after that can precede it.
@@ -163,27 +163,27 @@ impl<'h> Pending<'h> {
     }
 
     fn first_return_node(&self) -> Option<usize> {
-        let mut node = self.nodes[ANSWERED].next;
-        while node != ANSWERED && !self.nodes[node].is_return {
+        let mut node = self.nodes[REQUIRED].next;
+        while node != REQUIRED && !self.nodes[node].is_return {
             node = self.nodes[node].next;
         }
-        (node != ANSWERED).then_some(node)
+        (node != REQUIRED).then_some(node)
     }
 
-    pub(super) fn take_out(&mut self, entry: usize) {
-        let (invocation, answer) = self.ends[entry];
+    pub(super) fn remove(&mut self, entry: usize) {
+        let (invocation, return_node) = self.ends[entry];
         self.unlink(invocation);
-        if let Some(answer) = answer {
-            self.unlink(answer);
-            self.left -= 1;
+        if let Some(return_node) = return_node {
+            self.unlink(return_node);
+            self.remaining -= 1;
         }
     }
 
-    pub(super) fn put_back(&mut self, entry: usize) {
-        let (invocation, answer) = self.ends[entry];
-        if let Some(answer) = answer {
-            self.relink(answer);
-            self.left += 1;
+    pub(super) fn restore(&mut self, entry: usize) {
+        let (invocation, return_node) = self.ends[entry];
+        if let Some(return_node) = return_node {
+            self.relink(return_node);
+            self.remaining += 1;
         }
         self.relink(invocation);
     }

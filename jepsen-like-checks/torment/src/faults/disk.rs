@@ -16,7 +16,7 @@ use rustix::process::getuid;
 use crate::platform::{mount_tmpfs, resize_tmpfs, unmount};
 
 /// The environment variable that marks the re-executed process.
-const MARK: &str = "QUORATE_TORMENT_OWN_MOUNTS";
+const IN_NAMESPACE_VAR: &str = "QUORATE_TORMENT_OWN_MOUNTS";
 /// The size of a disk that is not full, in bytes. It takes memory only as it is used.
 const SIZE: u64 = 1 << 30;
 /// How often to try shrinking a disk that is being written to.
@@ -26,8 +26,8 @@ const ATTEMPTS: usize = 50;
 ///
 /// # Errors
 /// The system does not allow it.
-pub fn own_mounts() -> Result<(), String> {
-    if env::var_os(MARK).is_some() {
+pub fn enter_mount_namespace() -> Result<(), String> {
+    if env::var_os(IN_NAMESPACE_VAR).is_some() {
         return Ok(());
     }
     let mut flags = vec!["--mount", "--propagation", "private"];
@@ -40,12 +40,12 @@ pub fn own_mounts() -> Result<(), String> {
     if !attempt.status.success() {
         return Err(String::from_utf8_lossy(&attempt.stderr).trim().to_owned());
     }
-    let ourselves = env::current_exe().map_err(|error| error.to_string())?;
+    let current_exe = env::current_exe().map_err(|error| error.to_string())?;
     let error = Command::new("unshare")
         .args(&flags)
-        .arg(ourselves)
+        .arg(current_exe)
         .args(env::args_os().skip(1))
-        .env(MARK, "1")
+        .env(IN_NAMESPACE_VAR, "1")
         .exec();
     Err(format!("cannot run `unshare`: {error}"))
 }
@@ -54,14 +54,14 @@ pub fn own_mounts() -> Result<(), String> {
 ///
 /// # Errors
 /// The system does not allow it.
-pub fn make(directory: &Path) -> io::Result<()> {
+pub fn create(directory: &Path) -> io::Result<()> {
     std::fs::create_dir_all(directory)?;
     mount_tmpfs(directory)?;
     free(directory)
 }
 
 /// Unmounts the tmpfs at `directory`, if there is one, discarding its contents.
-pub fn unmake(directory: &Path) {
+pub fn destroy(directory: &Path) {
     unmount(directory).ok();
 }
 

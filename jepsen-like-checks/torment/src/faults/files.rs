@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 /// A corruption, with the information needed to undo it.
 #[derive(Debug)]
-pub enum Damage {
+pub enum Corruption {
     /// One bit was inverted.
     Flipped {
         file: PathBuf,
@@ -28,26 +28,26 @@ pub enum Damage {
     },
 }
 
-impl Damage {
+impl Corruption {
     /// Flips one bit in a file under `data`, chosen by the given random number.
     ///
     /// # Errors
     /// No file has any content, or I/O fails.
-    pub fn flip(data: &Path, draw: u64) -> io::Result<Self> {
+    pub fn flip(data: &Path, random: u64) -> io::Result<Self> {
         let mut files = Vec::new();
         collect(data, &mut files)?;
         files.sort();
-        let index = |count: u64| usize::try_from(draw % count.max(1)).unwrap_or(0);
+        let index = |count: u64| usize::try_from(random % count.max(1)).unwrap_or(0);
         let Some(file) = files.get(index(files.len() as u64)) else {
             return Err(io::Error::other(format!("no non-empty file in {}", data.display())));
         };
-        let written = written(file)?;
+        let length = written_len(file)?;
         let flipped = Self::Flipped {
             file: file.clone(),
-            at: (draw >> 16) % written,
-            bit: u8::try_from(draw >> 8 & 7).expect("three bits"),
+            at: (random >> 16) % length,
+            bit: u8::try_from(random >> 8 & 7).expect("three bits"),
         };
-        flipped.turn()?;
+        flipped.toggle_bit()?;
         Ok(flipped)
     }
 
@@ -55,10 +55,10 @@ impl Damage {
     ///
     /// # Errors
     /// It cannot be moved.
-    pub fn replace(data: &Path, by: Option<&Path>) -> io::Result<Self> {
+    pub fn replace(data: &Path, replacement: Option<&Path>) -> io::Result<Self> {
         let aside = data.with_extension("aside");
         fs::rename(data, &aside)?;
-        if let Some(other) = by {
+        if let Some(other) = replacement {
             fs::rename(other, data)?;
         }
         Ok(Self::Replaced { data: data.to_owned(), aside })
@@ -80,7 +80,7 @@ impl Damage {
     /// The directory cannot be written.
     pub fn undo(self) -> io::Result<()> {
         match &self {
-            Self::Flipped { .. } => self.turn(),
+            Self::Flipped { .. } => self.toggle_bit(),
             Self::Replaced { data, aside } => {
                 remove(data)?;
                 fs::rename(aside, data)
@@ -88,7 +88,7 @@ impl Damage {
         }
     }
 
-    fn turn(&self) -> io::Result<()> {
+    fn toggle_bit(&self) -> io::Result<()> {
         let Self::Flipped { file, at, bit } = self else { return Ok(()) };
         let mut file = OpenOptions::new().read(true).write(true).open(file)?;
         let mut byte = [0];
@@ -105,7 +105,7 @@ fn collect(directory: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
         let path = entry?.path();
         if path.is_dir() {
             collect(&path, files)?;
-        } else if written(&path)? > 0 {
+        } else if written_len(&path)? > 0 {
             files.push(path);
         }
     }
@@ -113,7 +113,7 @@ fn collect(directory: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
 }
 
 /// Returns a file's length without the trailing zeros of preallocation.
-fn written(file: &Path) -> io::Result<u64> {
+fn written_len(file: &Path) -> io::Result<u64> {
     let bytes = fs::read(file)?;
     Ok(bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1))
 }

@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 use tokio::time::sleep;
 
-use super::{Stop, all_run, unstarted};
+use super::{RoundError, check_running, start_failed};
 use crate::cluster::Cluster;
 use crate::random::Random;
 
@@ -16,24 +16,24 @@ pub async fn migrate(
     command: &[String],
     random: &mut Random,
     report: impl Fn(String),
-) -> Result<(), Stop> {
+) -> Result<(), RoundError> {
     let count = cluster.members.len();
     let first = random.below(count);
     for replaced in 0..count {
         sleep(random.millis(500, 2500)).await;
-        all_run(cluster)?;
+        check_running(cluster)?;
         let member = &mut cluster.members[(first + replaced) % count];
         report(format!("migrate {}", member.name()));
         member.stop(*random.pick(&[Signal::KILL, Signal::TERM])).await?;
         member.replace_command([command, &["--migrate-from-etcd".to_owned()]].concat());
-        member.start().map_err(unstarted)?;
+        member.start().map_err(start_failed)?;
         for _ in 0..random.below(6) {
             sleep(random.millis(0, 150)).await;
-            all_run(cluster)?;
+            check_running(cluster)?;
             let member = &mut cluster.members[(first + random.below(replaced + 1)) % count];
             report(format!("kill {}", member.name()));
             member.stop(Signal::KILL).await?;
-            member.start().map_err(unstarted)?;
+            member.start().map_err(start_failed)?;
         }
     }
     Ok(())

@@ -15,9 +15,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The process group ID of each member, or 0 while it is not running.
 #[derive(Debug)]
-pub struct Groups(Box<[AtomicU32]>);
+pub struct ProcessGroups(Box<[AtomicU32]>);
 
-impl Groups {
+impl ProcessGroups {
     /// Creates the table with all members stopped.
     pub fn new(members: usize) -> Self {
         Self((0..members).map(|_| AtomicU32::new(0)).collect())
@@ -33,8 +33,8 @@ impl Groups {
         let socket = format!("socket:[{inode}]");
         let groups = || self.0.iter().map(|group| group.load(Ordering::SeqCst));
         // Nearly always the process that leads the group.
-        let leads = groups().position(|group| group != 0 && holds(group, &socket));
-        leads.or_else(|| {
+        let group_leader = groups().position(|group| group != 0 && holds(group, &socket));
+        group_leader.or_else(|| {
             let holder = processes().into_iter().find(|process| holds(*process, &socket))?;
             let group = group(holder)?;
             groups().position(|member| member == group)

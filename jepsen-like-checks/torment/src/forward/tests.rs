@@ -10,99 +10,99 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
 
-use super::{Forwarder, Groups, Rules};
+use super::{Forwarder, ProcessGroups, Rules};
 use crate::ports;
 
-const SOON: Duration = Duration::from_secs(10);
-const NOTHING: Duration = Duration::from_millis(150);
+const TIMEOUT: Duration = Duration::from_secs(10);
+const QUIET_PERIOD: Duration = Duration::from_millis(150);
 
-struct Ends {
+struct Fixture {
     forwarder: Forwarder,
     listener: TcpListener,
-    way: u16,
+    proxy_port: u16,
 }
 
 /// Starts a listener behind a proxy, and registers this process as member 0.
-async fn ends() -> Ends {
+async fn set_up() -> Fixture {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let groups = Groups::new(1);
+    let groups = ProcessGroups::new(1);
     groups.set(0, Some(u32::try_from(getpgrp().as_raw_nonzero().get()).unwrap()));
     let peer = listener.local_addr().unwrap().port();
-    let way = ports::row(None, 1).unwrap();
-    let forwarder = Forwarder::start(&[(way, peer)], Arc::new(groups)).await.unwrap();
-    Ends { forwarder, listener, way }
+    let proxy_port = ports::find_range(None, 1).unwrap();
+    let forwarder = Forwarder::start(&[(proxy_port, peer)], Arc::new(groups)).await.unwrap();
+    Fixture { forwarder, listener, proxy_port }
 }
 
-impl Ends {
+impl Fixture {
     async fn connect(&self) -> (TcpStream, TcpStream) {
-        let near = TcpStream::connect(("127.0.0.1", self.way)).await.unwrap();
-        let (far, _) = timeout(SOON, self.listener.accept()).await.unwrap().unwrap();
-        (near, far)
+        let client = TcpStream::connect(("127.0.0.1", self.proxy_port)).await.unwrap();
+        let (server, _) = timeout(TIMEOUT, self.listener.accept()).await.unwrap().unwrap();
+        (client, server)
     }
 }
 
-async fn hear(stream: &mut TcpStream, length: usize) -> Vec<u8> {
-    let mut heard = vec![0; length];
-    timeout(SOON, stream.read_exact(&mut heard)).await.unwrap().unwrap();
-    heard
+async fn receive(stream: &mut TcpStream, length: usize) -> Vec<u8> {
+    let mut received = vec![0; length];
+    timeout(TIMEOUT, stream.read_exact(&mut received)).await.unwrap().unwrap();
+    received
 }
 
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn bytes_arrive_in_order_in_both_directions_and_so_does_the_end() {
-    let ends = ends().await;
-    let (mut near, mut far) = ends.connect().await;
+async fn bytes_and_eof_are_relayed_in_order() {
+    let fixture = set_up().await;
+    let (mut client, mut server) = fixture.connect().await;
     let long: Vec<u8> = (0..3_000_000_u32).map(|n| n.to_le_bytes()[n as usize % 3]).collect();
-    let (sent, heard) = tokio::join!(near.write_all(&long), hear(&mut far, long.len()));
+    let (sent, received) = tokio::join!(client.write_all(&long), receive(&mut server, long.len()));
     sent.unwrap();
-    assert!(heard == long);
-    far.write_all(b"answer").await.unwrap();
-    assert_eq!(hear(&mut near, 6).await, b"answer");
-    near.shutdown().await.unwrap();
-    assert_eq!(timeout(SOON, far.read(&mut [0; 8])).await.unwrap().unwrap(), 0);
+    assert!(received == long);
+    server.write_all(b"answer").await.unwrap();
+    assert_eq!(receive(&mut client, 6).await, b"answer");
+    client.shutdown().await.unwrap();
+    assert_eq!(timeout(TIMEOUT, server.read(&mut [0; 8])).await.unwrap().unwrap(), 0);
 }
 
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn a_refused_link_ends_its_connections_and_takes_no_new_ones_until_it_is_mended() {
-    let ends = ends().await;
-    let (mut near, _far) = ends.connect().await;
-    ends.forwarder.obey(Rules { refused: [(0, 0)].into(), ..Rules::default() });
-    assert!(matches!(timeout(SOON, near.read(&mut [0; 8])).await.unwrap(), Ok(0) | Err(_)));
-    let mut late = TcpStream::connect(("127.0.0.1", ends.way)).await.unwrap();
-    assert!(matches!(timeout(SOON, late.read(&mut [0; 8])).await.unwrap(), Ok(0) | Err(_)));
-    assert!(timeout(NOTHING, ends.listener.accept()).await.is_err());
-    ends.forwarder.obey(Rules::default());
-    let (mut near, mut far) = ends.connect().await;
-    near.write_all(b"back").await.unwrap();
-    assert_eq!(hear(&mut far, 4).await, b"back");
+async fn a_blocked_link_closes_and_rejects_connections_until_it_is_restored() {
+    let fixture = set_up().await;
+    let (mut client, _server) = fixture.connect().await;
+    fixture.forwarder.set_rules(Rules { blocked: [(0, 0)].into(), ..Rules::default() });
+    assert!(matches!(timeout(TIMEOUT, client.read(&mut [0; 8])).await.unwrap(), Ok(0) | Err(_)));
+    let mut late = TcpStream::connect(("127.0.0.1", fixture.proxy_port)).await.unwrap();
+    assert!(matches!(timeout(TIMEOUT, late.read(&mut [0; 8])).await.unwrap(), Ok(0) | Err(_)));
+    assert!(timeout(QUIET_PERIOD, fixture.listener.accept()).await.is_err());
+    fixture.forwarder.set_rules(Rules::default());
+    let (mut client, mut server) = fixture.connect().await;
+    client.write_all(b"back").await.unwrap();
+    assert_eq!(receive(&mut server, 4).await, b"back");
 }
 
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn a_held_link_says_nothing_and_loses_nothing() {
-    let ends = ends().await;
-    let (mut near, mut far) = ends.connect().await;
-    ends.forwarder.obey(Rules { held: [(0, 0)].into(), ..Rules::default() });
-    near.write_all(b"later").await.unwrap();
-    assert!(timeout(NOTHING, far.read(&mut [0; 8])).await.is_err());
-    ends.forwarder.obey(Rules::default());
-    assert_eq!(hear(&mut far, 5).await, b"later");
+async fn a_stalled_link_buffers_data() {
+    let fixture = set_up().await;
+    let (mut client, mut server) = fixture.connect().await;
+    fixture.forwarder.set_rules(Rules { stalled: [(0, 0)].into(), ..Rules::default() });
+    client.write_all(b"later").await.unwrap();
+    assert!(timeout(QUIET_PERIOD, server.read(&mut [0; 8])).await.is_err());
+    fixture.forwarder.set_rules(Rules::default());
+    assert_eq!(receive(&mut server, 5).await, b"later");
 }
 
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn a_slow_link_delays_and_does_not_narrow() {
+async fn a_slow_link_adds_latency_without_limiting_throughput() {
     const DELAY: Duration = Duration::from_millis(200);
-    let ends = ends().await;
-    let (mut near, mut far) = ends.connect().await;
-    ends.forwarder.obey(Rules { slow: [(0, 0)].into(), delay: DELAY, ..Rules::default() });
+    let fixture = set_up().await;
+    let (mut client, mut server) = fixture.connect().await;
+    fixture.forwarder.set_rules(Rules { slow: [(0, 0)].into(), delay: DELAY, ..Rules::default() });
     let begin = Instant::now();
     for _ in 0..10 {
-        near.write_all(b"x").await.unwrap();
+        client.write_all(b"x").await.unwrap();
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    hear(&mut far, 10).await;
+    receive(&mut server, 10).await;
     assert!(begin.elapsed() >= DELAY);
     // One delay for all of them, not one for each.
     assert!(begin.elapsed() < 5 * DELAY, "{:?}", begin.elapsed());
@@ -110,13 +110,13 @@ async fn a_slow_link_delays_and_does_not_narrow() {
 
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn a_stranger_is_not_let_through() {
+async fn a_connection_from_a_non_member_is_dropped() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let peer = listener.local_addr().unwrap().port();
-    let way = ports::row(None, 1).unwrap();
-    let nobody = Arc::new(Groups::new(1));
-    let _forwarder = Forwarder::start(&[(way, peer)], nobody).await.unwrap();
-    let mut near = TcpStream::connect(("127.0.0.1", way)).await.unwrap();
-    assert!(matches!(timeout(SOON, near.read(&mut [0; 8])).await.unwrap(), Ok(0) | Err(_)));
-    assert!(timeout(NOTHING, listener.accept()).await.is_err());
+    let proxy_port = ports::find_range(None, 1).unwrap();
+    let no_members = Arc::new(ProcessGroups::new(1));
+    let _forwarder = Forwarder::start(&[(proxy_port, peer)], no_members).await.unwrap();
+    let mut client = TcpStream::connect(("127.0.0.1", proxy_port)).await.unwrap();
+    assert!(matches!(timeout(TIMEOUT, client.read(&mut [0; 8])).await.unwrap(), Ok(0) | Err(_)));
+    assert!(timeout(QUIET_PERIOD, listener.accept()).await.is_err());
 }

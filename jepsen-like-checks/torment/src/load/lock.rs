@@ -14,7 +14,7 @@ use quorate_checks::history::{
 };
 use tokio::time::sleep;
 
-use super::{Scene, delete, get, put, think, third};
+use super::{LoadContext, delete, get, keep_alive_interval, put, think};
 use crate::client::{Client, Reply};
 use crate::random::Random;
 
@@ -26,11 +26,11 @@ const TTL: i64 = 2;
 const PAUSE: u64 = 60;
 
 /// Runs the workload until the round stops.
-pub async fn work(scene: Scene, mut random: Random) {
-    let mut client = scene.client(random.fork());
-    while !scene.is_over() {
-        let ask = Request::LeaseGrant(LeaseGrantRequest { ttl: TTL, lease: None });
-        if let Reply::Ok(Response::LeaseGrant(granted)) = client.ask(ask).await {
+pub async fn run(context: LoadContext, mut random: Random) {
+    let mut client = context.client(random.fork());
+    while !context.is_stopping() {
+        let request = Request::LeaseGrant(LeaseGrantRequest { ttl: TTL, lease: None });
+        if let Reply::Ok(Response::LeaseGrant(granted)) = client.call(request).await {
             hold(&mut client, &mut random, granted.lease).await;
         }
         think(&mut random, PAUSE).await;
@@ -42,39 +42,43 @@ async fn hold(client: &mut Client, random: &mut Random, lease: Lease) {
     let mine = ByteString::from(format!("{}", lease.id()));
     let free = compare(LOCK, Target::CreateRevision(Revision(0)));
     let take = PutRequest { lease: Some(lease), ..put(LOCK, mine.clone()) };
-    let taken = change(client, free, vec![TxnOperation::Put(take)]).await;
+    let taken = run_if(client, free, vec![TxnOperation::Put(take)]).await;
     if taken == Some(true) {
         let held = compare(LOCK, Target::Value(mine));
-        count(client, held.clone()).await;
+        increment(client, held.clone()).await;
         if random.chance(20) {
-            sleep(third(TTL)).await;
-            client.ask(Request::LeaseKeepAlive(LeaseKeepAliveRequest { lease })).await;
-            count(client, held.clone()).await;
+            sleep(keep_alive_interval(TTL)).await;
+            client.call(Request::LeaseKeepAlive(LeaseKeepAliveRequest { lease })).await;
+            increment(client, held.clone()).await;
         }
         if random.chance(60) {
-            change(client, held, vec![TxnOperation::DeleteRange(delete(LOCK))]).await;
+            run_if(client, held, vec![TxnOperation::DeleteRange(delete(LOCK))]).await;
         }
     }
     // One time in ten, let the lease expire instead.
     if random.chance(90) {
-        client.ask(Request::LeaseRevoke(LeaseRevokeRequest { lease })).await;
+        client.call(Request::LeaseRevoke(LeaseRevokeRequest { lease })).await;
     }
 }
 
-async fn count(client: &mut Client, held: Compare) {
-    let Reply::Ok(Response::Range(seen)) = client.ask(get(COUNTER)).await else { return };
+async fn increment(client: &mut Client, held: Compare) {
+    let Reply::Ok(Response::Range(seen)) = client.call(get(COUNTER)).await else { return };
     let text = seen.kvs.first().map(|kv| String::from_utf8_lossy(&kv.value).into_owned());
-    let counted: u64 = text.and_then(|text| text.parse().ok()).unwrap_or(0);
-    let next = put(COUNTER, ByteString::from((counted + 1).to_string()));
-    change(client, held, vec![TxnOperation::Put(next)]).await;
+    let value: u64 = text.and_then(|text| text.parse().ok()).unwrap_or(0);
+    let next = put(COUNTER, ByteString::from((value + 1).to_string()));
+    run_if(client, held, vec![TxnOperation::Put(next)]).await;
 }
 
 /// Runs a conditional transaction. Returns whether the condition held, or `None` on an error.
-async fn change(client: &mut Client, if_so: Compare, then: Vec<TxnOperation>) -> Option<bool> {
-    let txn = TxnRequest { compare: vec![if_so], success: then, failure: Vec::new() };
-    match client.ask(Request::Txn(txn)).await {
-        Reply::Ok(Response::Txn(told)) => Some(told.succeeded),
-        Reply::Ok(_) | Reply::Refused | Reply::Lost => None,
+async fn run_if(
+    client: &mut Client,
+    condition: Compare,
+    operations: Vec<TxnOperation>,
+) -> Option<bool> {
+    let txn = TxnRequest { compare: vec![condition], success: operations, failure: Vec::new() };
+    match client.call(Request::Txn(txn)).await {
+        Reply::Ok(Response::Txn(response)) => Some(response.succeeded),
+        Reply::Ok(_) | Reply::Rejected | Reply::Unknown => None,
     }
 }
 

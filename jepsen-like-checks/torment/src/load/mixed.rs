@@ -8,7 +8,7 @@ use quorate_checks::history::{
     Request, Response, Revision, Target, TxnOperation, TxnRequest,
 };
 
-use super::{Scene, delete, get, put, think};
+use super::{LoadContext, delete, get, put, think};
 use crate::client::{Client, Reply};
 use crate::random::Random;
 
@@ -30,40 +30,41 @@ struct Mixed {
 }
 
 /// Runs the workload until the round stops.
-pub async fn work(scene: Scene, mut random: Random, compacts: bool) {
-    let client = scene.client(random.fork());
+pub async fn run(context: LoadContext, mut random: Random, compacts: bool) {
+    let client = context.client(random.fork());
     let mut this = Mixed { client, random, written: 0, newest: 1, leases: Vec::new(), compacts };
-    while !scene.is_over() {
-        this.one(&scene).await;
+    while !context.is_stopping() {
+        this.step(&context).await;
         think(&mut this.random, PAUSE).await;
     }
 }
 
 impl Mixed {
-    async fn one(&mut self, scene: &Scene) {
+    async fn step(&mut self, context: &LoadContext) {
         let key = *self.random.pick(&KEYS);
         match self.random.below(100) {
             0..30 => {
                 let put = self.put(key, None);
-                self.ask(Request::Put(put)).await;
+                self.call(Request::Put(put)).await;
             }
             30..52 => self.read(key).await,
             52..60 => {
                 let prev_kv = self.random.chance(50);
-                let ask = DeleteRangeRequest { prev_kv, ..delete(key) };
-                self.ask(Request::DeleteRange(ask)).await;
+                let request = DeleteRangeRequest { prev_kv, ..delete(key) };
+                self.call(Request::DeleteRange(request)).await;
             }
-            60..78 => self.swap(key).await,
+            60..78 => self.compare_and_swap(key).await,
             78..80 if self.compacts && self.newest > 100 => {
-                let revision = Revision(self.newest - self.back(90)).min(scene.journaled());
-                self.ask(Request::Compact(CompactRequest { revision, physical: false })).await;
+                let revision =
+                    Revision(self.newest - self.random_offset(90)).min(context.journaled());
+                self.call(Request::Compact(CompactRequest { revision, physical: false })).await;
             }
             _ => self.lease(key).await,
         }
     }
 
-    async fn ask(&mut self, request: Request) -> Reply {
-        let reply = self.client.ask(request).await;
+    async fn call(&mut self, request: Request) -> Reply {
+        let reply = self.client.call(request).await;
         if let Reply::Ok(response) = &reply {
             self.newest = self.newest.max(response.revision().0);
         }
@@ -75,20 +76,21 @@ impl Mixed {
         let all = self.random.chance(20);
         // Exclude the large values, because the history stores every response.
         let (key, range_end) = if all { ("k", "m") } else { (key, "") };
-        let past = self.newest > 10 && self.random.chance(15);
-        let ask = RangeRequest {
+        let is_historical = self.newest > 10 && self.random.chance(15);
+        let request = RangeRequest {
             key: key.into(),
             range_end: range_end.into(),
-            revision: past.then(|| Revision(self.newest - self.back(60).min(self.newest - 1))),
+            revision: is_historical
+                .then(|| Revision(self.newest - self.random_offset(60).min(self.newest - 1))),
             serializable: self.random.chance(25),
             ..Default::default()
         };
-        self.ask(Request::Range(ask)).await;
+        self.call(Request::Range(request)).await;
     }
 
     /// Reads a key, and writes it if its mod revision is unchanged.
-    async fn swap(&mut self, key: &str) {
-        let Reply::Ok(Response::Range(seen)) = self.ask(get(key)).await else { return };
+    async fn compare_and_swap(&mut self, key: &str) {
+        let Reply::Ok(Response::Range(seen)) = self.call(get(key)).await else { return };
         let modified = seen.kvs.first().map_or(Revision(0), |kv| kv.mod_revision);
         let other = *self.random.pick(&KEYS);
         let mut success = vec![
@@ -106,21 +108,21 @@ impl Mixed {
         };
         let range = RangeRequest { key: key.into(), ..Default::default() };
         let failure = vec![TxnOperation::Range(range)];
-        self.ask(Request::Txn(TxnRequest { compare: vec![compare], success, failure })).await;
+        self.call(Request::Txn(TxnRequest { compare: vec![compare], success, failure })).await;
     }
 
     async fn lease(&mut self, key: &str) {
         let draw = self.random.below(100);
-        let Some(lease) = self.known().filter(|_| draw >= 15) else {
+        let Some(lease) = self.pick_lease().filter(|_| draw >= 15) else {
             let ttl = 1 + i64::try_from(self.random.below(5)).unwrap_or(0);
-            let ask = Request::LeaseGrant(LeaseGrantRequest { ttl, lease: None });
-            if let Reply::Ok(Response::LeaseGrant(granted)) = self.ask(ask).await {
+            let request = Request::LeaseGrant(LeaseGrantRequest { ttl, lease: None });
+            if let Reply::Ok(Response::LeaseGrant(granted)) = self.call(request).await {
                 self.leases.push(granted.lease);
                 self.leases.drain(..self.leases.len().saturating_sub(LEASES));
             }
             return;
         };
-        let ask = match draw {
+        let request = match draw {
             15..50 => Request::Put(self.put(key, Some(lease))),
             50..75 => Request::LeaseKeepAlive(LeaseKeepAliveRequest { lease }),
             75..92 => Request::LeaseTimeToLive(LeaseTimeToLiveRequest { lease, keys: true }),
@@ -129,10 +131,10 @@ impl Mixed {
                 Request::LeaseRevoke(LeaseRevokeRequest { lease })
             }
         };
-        self.ask(ask).await;
+        self.call(request).await;
     }
 
-    fn known(&mut self) -> Option<Lease> {
+    fn pick_lease(&mut self) -> Option<Lease> {
         (!self.leases.is_empty()).then(|| *self.random.pick(&self.leases))
     }
 
@@ -146,7 +148,7 @@ impl Mixed {
         PutRequest { lease, prev_kv: self.random.chance(30), ..put(key, value.into()) }
     }
 
-    fn back(&mut self, most: usize) -> i64 {
-        i64::try_from(self.random.below(most)).unwrap_or(0)
+    fn random_offset(&mut self, max: usize) -> i64 {
+        i64::try_from(self.random.below(max)).unwrap_or(0)
     }
 }

@@ -18,8 +18,8 @@ use quorate_checks::history::{
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
-use super::{Scene, put, think};
-use crate::client::{Client, PATIENCE, Reply, connect};
+use super::{LoadContext, put, think};
+use crate::client::{Client, REQUEST_TIMEOUT, Reply, connect};
 use crate::random::Random;
 use crate::wire::locks::lock_client::LockClient;
 use crate::wire::locks::{LockRequest, UnlockRequest};
@@ -33,11 +33,11 @@ const TTL: i64 = 3;
 /// The longest pause between two steps, in milliseconds.
 const PAUSE: u64 = 60;
 /// A sleep that outlasts the lease, so that the holder loses its lock.
-const LONG: Duration = Duration::from_millis(4500);
+const SLEEP_PAST_TTL: Duration = Duration::from_millis(4500);
 
 /// A client that takes the lock again and again.
 struct Contender {
-    scene: Scene,
+    context: LoadContext,
     random: Random,
     client: Client,
 }
@@ -49,12 +49,12 @@ struct Call {
 }
 
 /// Runs the workload until the round stops.
-pub async fn work(scene: Scene, mut random: Random) {
-    let client = scene.client(random.fork());
-    let mut this = Contender { scene, random, client };
-    while !this.scene.is_over() {
-        let ask = Request::LeaseGrant(LeaseGrantRequest { ttl: TTL, lease: None });
-        if let Reply::Ok(Response::LeaseGrant(granted)) = this.client.ask(ask).await {
+pub async fn run(context: LoadContext, mut random: Random) {
+    let client = context.client(random.fork());
+    let mut this = Contender { context, random, client };
+    while !this.context.is_stopping() {
+        let body = Request::LeaseGrant(LeaseGrantRequest { ttl: TTL, lease: None });
+        if let Reply::Ok(Response::LeaseGrant(granted)) = this.client.call(body).await {
             this.contend(granted.lease).await;
         }
         think(&mut this.random, PAUSE).await;
@@ -66,14 +66,14 @@ impl Contender {
         let key = ByteString::from(format!("{NAME}/{:x}", lease.id()));
         if let Some(mut lock) = self.lock(&key, lease).await {
             self.use_lock(&mut lock).await;
-            self.scene.recorder.keep_lock(lock);
+            self.context.recorder.record_lock(lock);
             if self.random.chance(70) {
                 self.unlock(&key).await;
             }
         }
         // One time in ten, let the lease expire instead.
         if self.random.chance(90) {
-            self.client.ask(Request::LeaseRevoke(LeaseRevokeRequest { lease })).await;
+            self.client.call(Request::LeaseRevoke(LeaseRevokeRequest { lease })).await;
         }
     }
 
@@ -81,30 +81,30 @@ impl Contender {
     async fn lock(&mut self, key: &ByteString, lease: Lease) -> Option<HeldLock> {
         let channel = self.connect().await?;
         let client = self.client.id();
-        let invoked = self.scene.recorder.now();
-        let ask = LockRequest { name: NAME.into(), lease: lease.id() };
-        let mut request = tonic::Request::new(ask);
-        request.set_timeout(PATIENCE);
-        let told = timeout(PATIENCE, LockClient::new(channel).lock(request)).await;
-        let call = Call { invoked, returned: self.scene.recorder.now() };
-        let Ok(Ok(told)) = told else {
+        let invoked = self.context.recorder.now();
+        let body = LockRequest { name: NAME.into(), lease: lease.id() };
+        let mut request = tonic::Request::new(body);
+        request.set_timeout(REQUEST_TIMEOUT);
+        let response = timeout(REQUEST_TIMEOUT, LockClient::new(channel).lock(request)).await;
+        let call = Call { invoked, returned: self.context.recorder.now() };
+        let Ok(Ok(response)) = response else {
             // The service may have put the key, and may have deleted it again.
-            self.keep_put(key, lease, &call, None);
-            self.keep_delete(key, call.invoked);
+            self.record_put(key, lease, &call, None);
+            self.record_delete(key, call.invoked);
             return None;
         };
         let read = Request::Range(RangeRequest { key: key.clone(), ..RangeRequest::default() });
-        let created = match self.client.ask(read).await {
+        let created = match self.client.call(read).await {
             Reply::Ok(Response::Range(seen)) => seen.kvs.first().map(|kv| kv.create_revision),
-            Reply::Ok(_) | Reply::Refused | Reply::Lost => None,
+            Reply::Ok(_) | Reply::Rejected | Reply::Unknown => None,
         };
-        self.keep_put(key, lease, &call, created);
+        self.record_put(key, lease, &call, created);
         Some(HeldLock {
             client,
             key: key.clone(),
             lease,
             created: created?,
-            revision: revision(told.into_inner().header.as_ref()),
+            revision: revision(response.into_inner().header.as_ref()),
             invoked: call.invoked,
             returned: call.returned,
             operations: Vec::new(),
@@ -120,10 +120,10 @@ impl Contender {
                 success: vec![TxnOperation::Put(put(GUARDED, value.into()))],
                 failure: Vec::new(),
             };
-            let (number, _) = self.client.ask_numbered(Request::Txn(txn)).await;
+            let (number, _) = self.client.call_numbered(Request::Txn(txn)).await;
             lock.operations.extend(number);
             if self.random.chance(5) {
-                sleep(LONG).await;
+                sleep(SLEEP_PAST_TTL).await;
             }
             think(&mut self.random, PAUSE).await;
         }
@@ -131,24 +131,24 @@ impl Contender {
 
     async fn unlock(&mut self, key: &ByteString) {
         let Some(channel) = self.connect().await else { return };
-        let invoked = self.scene.recorder.now();
-        let ask = UnlockRequest { key: key.to_vec() };
+        let invoked = self.context.recorder.now();
+        let body = UnlockRequest { key: key.to_vec() };
         // Whatever the result, the delete is recorded as indeterminate.
-        let _ = timeout(PATIENCE, LockClient::new(channel).unlock(ask)).await;
-        self.keep_delete(key, invoked);
+        let _ = timeout(REQUEST_TIMEOUT, LockClient::new(channel).unlock(body)).await;
+        self.record_delete(key, invoked);
     }
 
     async fn connect(&mut self) -> Option<Channel> {
-        let place = self.random.below(self.scene.members.len());
-        connect(&self.scene.members[place]).await
+        let index = self.random.below(self.context.members.len());
+        connect(&self.context.members[index]).await
     }
 
     /// Records the put-if-absent that a `Lock` call performs. `created` is its revision, if known.
-    fn keep_put(&self, key: &ByteString, lease: Lease, call: &Call, created: Option<Revision>) {
-        let take = PutRequest { key: key.clone(), lease: Some(lease), ..PutRequest::default() };
+    fn record_put(&self, key: &ByteString, lease: Lease, call: &Call, created: Option<Revision>) {
+        let acquire = PutRequest { key: key.clone(), lease: Some(lease), ..PutRequest::default() };
         let request = Request::Txn(TxnRequest {
             compare: vec![compare(key, Revision(0))],
-            success: vec![TxnOperation::Put(take)],
+            success: vec![TxnOperation::Put(acquire)],
             failure: Vec::new(),
         });
         let outcome = match created {
@@ -162,21 +162,21 @@ impl Contender {
             },
             None => Outcome::Unknown { why: "a call for a lock".to_owned() },
         };
-        self.keep(call.invoked, request, outcome);
+        self.record(call.invoked, request, outcome);
     }
 
     /// Records that a call may delete the lock key.
-    fn keep_delete(&self, key: &ByteString, invoked: Micros) {
+    fn record_delete(&self, key: &ByteString, invoked: Micros) {
         let request = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
         let outcome = Outcome::Unknown { why: "a call that gives a lock back".to_owned() };
-        self.keep(invoked, Request::DeleteRange(request), outcome);
+        self.record(invoked, Request::DeleteRange(request), outcome);
     }
 
-    fn keep(&self, invoked: Micros, request: Request, outcome: Outcome) {
-        let recorder = &self.scene.recorder;
-        let (number, client) = (recorder.operation(), recorder.client());
+    fn record(&self, invoked: Micros, request: Request, outcome: Outcome) {
+        let recorder = &self.context.recorder;
+        let (number, client) = (recorder.next_operation(), recorder.next_client());
         let operation = Operation { number, client, endpoint: None, invoked, request, outcome };
-        recorder.keep(Record::Operation(operation));
+        recorder.record(Record::Operation(operation));
     }
 }
 

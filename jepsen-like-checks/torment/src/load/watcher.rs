@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::Scene;
+use super::LoadContext;
 use crate::client::connect;
 use crate::random::Random;
 use crate::wire::api::watch_client::WatchClient;
@@ -24,19 +24,19 @@ use crate::wire::{self, api};
 
 /// The key ranges, assigned to the watchers in turn.
 const RANGES: [(&str, &str); 4] = [("\0", "\0"), ("k0", ""), ("k1", "k4"), ("lock", "")];
-const PROGRESS: Duration = Duration::from_millis(500);
-const BEGINNING: Duration = Duration::from_secs(4);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the journal stays with one member.
 const JOURNAL_SESSION: Duration = Duration::from_secs(1);
-const REST: Duration = Duration::from_millis(50);
-const LARGEST: usize = 256 << 20;
+const RECONNECT_DELAY: Duration = Duration::from_millis(50);
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// Runs one watcher until the round stops.
-pub async fn work(scene: Scene, mut random: Random, place: usize) {
-    let (key, range_end) = RANGES[place % RANGES.len()];
-    let id = scene.recorder.client();
+pub async fn run(context: LoadContext, mut random: Random, index: usize) {
+    let (key, range_end) = RANGES[index % RANGES.len()];
+    let id = context.recorder.next_client();
     let mut next = None;
-    while !scene.is_over() {
+    while !context.is_stopping() {
         let request = WatchRequest {
             key: key.into(),
             range_end: range_end.into(),
@@ -46,11 +46,11 @@ pub async fn work(scene: Scene, mut random: Random, place: usize) {
             ..Default::default()
         };
         let until = Instant::now() + random.millis(1000, 12_000);
-        if let Some(watch) = listen(&scene, &mut random, id, request, until, |_| {}).await {
-            next = after(&watch).or(next);
-            scene.recorder.keep(Record::Watch(watch));
+        if let Some(watch) = listen(&context, &mut random, id, request, until, |_| {}).await {
+            next = resume_revision(&watch).or(next);
+            context.recorder.record(Record::Watch(watch));
         }
-        sleep(REST).await;
+        sleep(RECONNECT_DELAY).await;
     }
 }
 
@@ -58,101 +58,103 @@ pub async fn work(scene: Scene, mut random: Random, place: usize) {
 ///
 /// The other watchers lose events to compaction just when writes time out. Clients therefore compact
 /// only what the journal has received, and it changes members often so that it delays them little.
-pub async fn journal(scene: Scene, mut random: Random) {
-    let id = scene.recorder.client();
+pub async fn journal(context: LoadContext, mut random: Random) {
+    let id = context.recorder.next_client();
     let advance = |message: &WatchMessage| {
         let received = message.events.last().map(WatchEvent::revision);
         // A server with automatic compaction does not wait for the journal.
         if let Some(revision) = received.or(message.compact_revision) {
-            scene.journaled.fetch_max(revision.0, Ordering::SeqCst);
+            context.journaled.fetch_max(revision.0, Ordering::SeqCst);
         }
     };
-    while !scene.is_over() {
+    while !context.is_stopping() {
         let request = WatchRequest {
             key: "\0".into(),
             range_end: "\0".into(),
-            start_revision: Some(Revision(scene.journaled().0 + 1)),
+            start_revision: Some(Revision(context.journaled().0 + 1)),
             ..Default::default()
         };
         let until = Instant::now() + JOURNAL_SESSION;
-        if let Some(watch) = listen(&scene, &mut random, id, request, until, advance).await {
-            scene.recorder.keep(Record::Watch(watch));
+        if let Some(watch) = listen(&context, &mut random, id, request, until, advance).await {
+            context.recorder.record(Record::Watch(watch));
         }
-        sleep(REST).await;
+        sleep(RECONNECT_DELAY).await;
     }
 }
 
 /// Runs one watch on a random member until it ends. Returns `None` if the connection fails.
 async fn listen(
-    scene: &Scene,
+    context: &LoadContext,
     random: &mut Random,
     client: ClientId,
     request: WatchRequest,
     until: Instant,
     on_message: impl Fn(&WatchMessage),
 ) -> Option<Watch> {
-    let member = &scene.members[random.below(scene.members.len())];
+    let member = &context.members[random.below(context.members.len())];
     let channel = connect(member).await?;
-    let life = member.life();
-    let (asks, requests) = mpsc::channel(16);
-    let (number, stream) = scene.recorder.watch();
+    let incarnation = member.incarnation();
+    let (sender, requests) = mpsc::channel(16);
+    let (number, stream) = context.recorder.next_watch();
     let mut watch = Watch {
         number,
         client,
         stream,
         endpoint: None,
-        invoked: scene.recorder.now(),
+        invoked: context.recorder.now(),
         request,
         messages: Vec::new(),
         end: WatchEnd::Running,
     };
     let create = RequestUnion::CreateRequest(wire::watch(&watch.request));
     // This cannot fail, because the queue is empty.
-    asks.try_send(api::WatchRequest { request_union: Some(create) }).ok();
-    let mut client = WatchClient::new(channel).max_decoding_message_size(LARGEST);
-    let told = timeout(BEGINNING, client.watch(ReceiverStream::new(requests))).await;
-    let broken = |why: String| WatchEnd::Broken { at: scene.recorder.now(), why };
-    watch.end = match told {
-        Ok(Ok(told)) => hear(scene, &mut watch, until, told.into_inner(), &asks, on_message)
-            .await
-            .unwrap_or_else(broken),
+    sender.try_send(api::WatchRequest { request_union: Some(create) }).ok();
+    let mut client = WatchClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+    let responses = timeout(OPEN_TIMEOUT, client.watch(ReceiverStream::new(requests))).await;
+    let broken = |why: String| WatchEnd::Broken { at: context.recorder.now(), why };
+    watch.end = match responses {
+        Ok(Ok(responses)) => {
+            receive(context, &mut watch, until, responses.into_inner(), &sender, on_message)
+                .await
+                .unwrap_or_else(broken)
+        }
         Ok(Err(status)) => broken(format!("{:?}: {}", status.code(), status.message())),
-        Err(_) => WatchEnd::Dropped { at: scene.recorder.now() },
+        Err(_) => WatchEnd::Dropped { at: context.recorder.now() },
     };
-    watch.endpoint = (member.life() == life).then(|| member.endpoint(life));
+    watch.endpoint = (member.incarnation() == incarnation).then(|| member.endpoint(incarnation));
     Some(watch)
 }
 
 /// Records messages until the watch ends. Returns an error if the stream breaks.
-async fn hear(
-    scene: &Scene,
+async fn receive(
+    context: &LoadContext,
     watch: &mut Watch,
     until: Instant,
-    mut told: Streaming<api::WatchResponse>,
-    asks: &mpsc::Sender<api::WatchRequest>,
+    mut responses: Streaming<api::WatchResponse>,
+    sender: &mpsc::Sender<api::WatchRequest>,
     on_message: impl Fn(&WatchMessage),
 ) -> Result<WatchEnd, String> {
-    let mut question = Instant::now() + PROGRESS;
+    let mut next_tick = Instant::now() + PROGRESS_INTERVAL;
     loop {
         let message = tokio::select! {
-            message = told.message() => message,
-            () = sleep_until(question) => {
-                if question > until || scene.is_over() {
-                    return Ok(WatchEnd::Dropped { at: scene.recorder.now() });
+            message = responses.message() => message,
+            () = sleep_until(next_tick) => {
+                if next_tick > until || context.is_stopping() {
+                    return Ok(WatchEnd::Dropped { at: context.recorder.now() });
                 }
-                question += PROGRESS;
-                if !scene.asks_progress {
+                next_tick += PROGRESS_INTERVAL;
+                if !context.requests_progress {
                     continue;
                 }
                 let progress = RequestUnion::ProgressRequest(api::WatchProgressRequest {});
                 // If the queue is full, a progress request is already pending.
-                asks.try_send(api::WatchRequest { request_union: Some(progress) }).ok();
+                sender.try_send(api::WatchRequest { request_union: Some(progress) }).ok();
                 continue;
             }
         };
         let message = message.map_err(|s| format!("{:?}: {}", s.code(), s.message()))?;
         let message = message.ok_or_else(|| "the stream ended".to_owned())?;
-        let message = wire::watch_message(message, scene.recorder.now());
+        let message = wire::watch_message(message, context.recorder.now());
         let canceled = message.canceled;
         on_message(&message);
         watch.messages.push(message);
@@ -163,7 +165,7 @@ async fn hear(
 }
 
 /// Returns the revision at which to resume a watch, if any message determines it.
-fn after(watch: &Watch) -> Option<Revision> {
+fn resume_revision(watch: &Watch) -> Option<Revision> {
     let next = |revision: Revision| Revision(revision.0 + 1);
     watch.messages.iter().rev().find_map(|message: &WatchMessage| {
         if message.canceled {

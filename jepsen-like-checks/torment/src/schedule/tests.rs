@@ -4,22 +4,22 @@
 
 use std::collections::BTreeSet;
 
-use super::{Cut, Fault, Harm, Kind, Members, Schedule};
+use super::{Fault, Kind, Members, NetworkFault, Schedule, StorageFault};
 
 const ALL: &[Kind] =
     &[Kind::Kill, Kind::Pause, Kind::Cut, Kind::Disk, Kind::Flip, Kind::Wipe, Kind::Old];
 
 fn faults(schedule: &Schedule) -> impl Iterator<Item = &Fault> {
     schedule.steps.iter().flat_map(|step| {
-        [&step.fault].into_iter().chain(step.meanwhile.as_ref().map(|(_, fault, _)| fault))
+        [&step.fault].into_iter().chain(step.overlapping.as_ref().map(|(_, fault, _)| fault))
     })
 }
 
 #[test]
-fn a_seed_draws_the_same_schedule_every_time_and_another_seed_another() {
-    let schedules: Vec<Schedule> = (0..50).map(|seed| Schedule::draw(seed, ALL)).collect();
+fn the_seed_determines_the_schedule() {
+    let schedules: Vec<Schedule> = (0..50).map(|seed| Schedule::generate(seed, ALL)).collect();
     for (seed, schedule) in (0..).zip(&schedules) {
-        assert_eq!(*schedule, Schedule::draw(seed, ALL));
+        assert_eq!(*schedule, Schedule::generate(seed, ALL));
     }
     for two in schedules.windows(2) {
         assert_ne!(two[0].steps, two[1].steps);
@@ -27,11 +27,11 @@ fn a_seed_draws_the_same_schedule_every_time_and_another_seed_another() {
 }
 
 #[test]
-fn only_the_kinds_that_were_asked_for_are_drawn_and_all_of_them() {
+fn exactly_the_requested_kinds_are_generated() {
     for kinds in [&[Kind::Kill][..], &[Kind::Cut], &[Kind::Pause, Kind::Cut], ALL] {
         let drawn: BTreeSet<Kind> = (0..30)
             .flat_map(|seed| {
-                faults(&Schedule::draw(seed, kinds)).map(Fault::kind).collect::<Vec<_>>()
+                faults(&Schedule::generate(seed, kinds)).map(Fault::kind).collect::<Vec<_>>()
             })
             .collect();
         assert_eq!(drawn, kinds.iter().copied().collect());
@@ -39,61 +39,74 @@ fn only_the_kinds_that_were_asked_for_are_drawn_and_all_of_them() {
 }
 
 #[test]
-fn no_fault_names_a_member_that_does_not_exist_and_none_links_one_to_itself() {
+fn faults_refer_to_valid_members_and_links() {
     for seed in 0..300 {
-        let schedule = Schedule::draw(seed, ALL);
+        let schedule = Schedule::generate(seed, ALL);
         for fault in faults(&schedule) {
-            let places = match fault {
-                Fault::Kill(Members(who))
-                | Fault::Terminate(Members(who))
-                | Fault::Pause(Members(who)) => who.clone(),
-                Fault::Cut(Cut::OneWay(from, to) | Cut::HalfOpen(from, to)) => {
+            let indexes = match fault {
+                Fault::Kill(Members(targets))
+                | Fault::Terminate(Members(targets))
+                | Fault::Pause(Members(targets)) => targets.clone(),
+                Fault::Network(
+                    NetworkFault::OneWay(from, to) | NetworkFault::HalfOpen(from, to),
+                ) => {
                     assert_ne!(from, to);
                     vec![*from, *to]
                 }
-                Fault::Cut(Cut::Alone(one) | Cut::Silent(one) | Cut::Slow(one, _))
-                | Fault::Harm(
-                    Harm::Disk(one) | Harm::Flip(one, _) | Harm::Wipe(one, None) | Harm::Old(one),
+                Fault::Network(
+                    NetworkFault::Isolate(one)
+                    | NetworkFault::Stall(one)
+                    | NetworkFault::Slow(one, _),
+                )
+                | Fault::Storage(
+                    StorageFault::Disk(one)
+                    | StorageFault::Flip(one, _)
+                    | StorageFault::Wipe(one, None)
+                    | StorageFault::Old(one),
                 ) => vec![*one],
-                Fault::Harm(Harm::Wipe(one, Some(behind))) => {
-                    assert_ne!(one, behind);
-                    vec![*one, *behind]
+                Fault::Storage(StorageFault::Wipe(one, Some(lagging))) => {
+                    assert_ne!(one, lagging);
+                    vec![*one, *lagging]
                 }
             };
-            assert!(!places.is_empty());
-            assert!(places.iter().all(|place| *place < schedule.members), "{fault}");
+            assert!(!indexes.is_empty());
+            assert!(indexes.iter().all(|index| *index < schedule.members), "{fault}");
         }
     }
 }
 
 #[test]
-fn harm_hits_a_minority_alone() {
+fn a_storage_fault_affects_a_minority_and_overlaps_no_other_fault() {
     let mut seen = 0;
-    for schedule in (0..200).map(|seed| Schedule::draw(seed, ALL)) {
-        let harmed = schedule.steps.iter().filter(|step| matches!(step.fault, Fault::Harm(_)));
-        for step in harmed {
+    for schedule in (0..200).map(|seed| Schedule::generate(seed, ALL)) {
+        let storage_steps =
+            schedule.steps.iter().filter(|step| matches!(step.fault, Fault::Storage(_)));
+        for step in storage_steps {
             seen += 1;
-            assert!(schedule.members >= 3 && step.meanwhile.is_none(), "{step}");
+            assert!(schedule.members >= 3 && step.overlapping.is_none(), "{step}");
         }
     }
     assert!(seen > 100);
 }
 
 #[test]
-fn two_faults_at_once_leave_each_other_alone() {
+fn overlapping_faults_are_compatible() {
     let both = |seed| {
-        Schedule::draw(seed, ALL).steps.into_iter().filter_map(|step| {
-            let (_, other, _) = step.meanwhile?;
+        Schedule::generate(seed, ALL).steps.into_iter().filter_map(|step| {
+            let (_, other, _) = step.overlapping?;
             Some((step.fault, other))
         })
     };
     let pairs: Vec<(Fault, Fault)> = (0..100).flat_map(both).collect();
     assert!(pairs.len() > 100);
     for (one, other) in pairs {
-        assert!(one.goes_with(&other), "{one} and {other}");
+        assert!(one.can_overlap(&other), "{one} and {other}");
     }
     let kill = Fault::Kill(Members(vec![0, 1]));
-    assert!(!kill.goes_with(&Fault::Pause(Members(vec![1]))));
-    assert!(kill.goes_with(&Fault::Pause(Members(vec![2]))));
-    assert!(!Fault::Cut(Cut::Alone(0)).goes_with(&Fault::Cut(Cut::Silent(1))));
+    assert!(!kill.can_overlap(&Fault::Pause(Members(vec![1]))));
+    assert!(kill.can_overlap(&Fault::Pause(Members(vec![2]))));
+    assert!(
+        !Fault::Network(NetworkFault::Isolate(0))
+            .can_overlap(&Fault::Network(NetworkFault::Stall(1)))
+    );
 }

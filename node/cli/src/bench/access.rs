@@ -30,15 +30,16 @@ impl Access {
     }
 
     /// Authenticates as `name:password`.
-    pub async fn log_in(mut self, authority: &str, user: &str) -> Result<Self, String> {
+    pub async fn authenticate(mut self, authority: &str, user: &str) -> Result<Self, String> {
         let (name, password) = user.split_once(':').ok_or("--user: expected name:password")?;
         let (name, password) = (name.to_owned(), password.to_owned());
         let mut connection =
             Connection::open(authority, "/etcdserverpb.Auth/Authenticate", &self).await?;
-        let told = connection.call(frame(&AuthenticateRequest { name, password })).await;
-        let told = told.map_err(|failure| format!("--user: {failure}"))?;
-        let token = AuthenticateResponse::decode(told).map_err(|why| why.to_string())?.token;
-        self.token = Some(HeaderValue::try_from(token).map_err(|why| why.to_string())?);
+        let response = connection.call(frame(&AuthenticateRequest { name, password })).await;
+        let response = response.map_err(|failure| format!("--user: {failure}"))?;
+        let token =
+            AuthenticateResponse::decode(response).map_err(|error| error.to_string())?.token;
+        self.token = Some(HeaderValue::try_from(token).map_err(|error| error.to_string())?);
         Ok(self)
     }
 
@@ -48,7 +49,7 @@ impl Access {
     }
 
     /// Performs the TLS handshake, if TLS is enabled.
-    pub async fn begin(&self, socket: TcpStream, authority: &str) -> Result<Stream, String> {
+    pub async fn handshake(&self, socket: TcpStream, authority: &str) -> Result<Stream, String> {
         let Some(tls) = &self.tls else { return Ok(Stream::Tcp(socket)) };
         let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
         tls.connect(Stream::Tcp(socket), host.trim_matches(['[', ']'])).await

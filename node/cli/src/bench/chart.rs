@@ -20,7 +20,7 @@ pub struct Row<'a> {
 /// One chart, whose lines share an x-axis.
 pub struct Panel<'a> {
     /// The x-axis label.
-    pub of: &'a str,
+    pub x_label: &'a str,
     /// At most one line per entry of `COLOURS`.
     pub series: Vec<Series<'a>>,
 }
@@ -48,19 +48,19 @@ struct Decades(i32, i32);
 
 impl Decades {
     fn around(values: impl Iterator<Item = f64>) -> Self {
-        let (least, most) = values.fold((f64::MAX, f64::MIN_POSITIVE), |(least, most), value| {
-            (least.min(value), most.max(value))
+        let (min, max) = values.fold((f64::MAX, f64::MIN_POSITIVE), |(min, max), value| {
+            (min.min(value), max.max(value))
         });
-        let from = least.min(most).log10().floor() as i32;
-        Self(from, (most.log10().ceil() as i32).max(from + 1))
+        let from = min.min(max).log10().floor() as i32;
+        Self(from, (max.log10().ceil() as i32).max(from + 1))
     }
 
     /// Returns a value's position on the axis, from 0 to 1.
-    fn place(self, value: f64) -> f64 {
+    fn position(self, value: f64) -> f64 {
         (value.log10() - f64::from(self.0)) / f64::from(self.1 - self.0)
     }
 
-    fn marks(self) -> impl Iterator<Item = f64> {
+    fn ticks(self) -> impl Iterator<Item = f64> {
         (self.0..=self.1).map(|power| 10_f64.powi(power))
     }
 }
@@ -82,7 +82,8 @@ pub fn draw(rows: &[Row<'_>]) -> String {
 }
 
 fn draw_row(svg: &mut String, row: &Row<'_>, top: f64) {
-    let points = || row.panels.iter().flat_map(|panel| &panel.series).flat_map(|of| &of.points);
+    let points =
+        || row.panels.iter().flat_map(|panel| &panel.series).flat_map(|series| &series.points);
     let values = Decades::around(points().map(|(_, value)| *value));
     let middle = top + PANEL.1 / 2.0;
     let _ = writeln!(
@@ -90,9 +91,9 @@ fn draw_row(svg: &mut String, row: &Row<'_>, top: f64) {
         "<text transform=\"translate(12 {middle:.0}) rotate(-90)\" text-anchor=\"middle\">{}</text>",
         row.unit
     );
-    for mark in values.marks() {
-        let y = top + PANEL.1 * (1.0 - values.place(mark));
-        text(svg, (LEFT - 6.0, y + 4.0), "end", &decimal(mark));
+    for tick in values.ticks() {
+        let y = top + PANEL.1 * (1.0 - values.position(tick));
+        text(svg, (LEFT - 6.0, y + 4.0), "end", &decimal(tick));
     }
     for (number, panel) in row.panels.iter().enumerate() {
         draw_panel(svg, panel, values, (LEFT + number as f64 * (PANEL.0 + GAP.0), top));
@@ -103,18 +104,18 @@ fn draw_panel(svg: &mut String, panel: &Panel<'_>, values: Decades, (left, top):
     let (right, bottom) = (left + PANEL.0, top + PANEL.1);
     let counts = panel.series.iter().flat_map(|series| &series.points).map(|(count, _)| *count);
     let counts = Decades::around(counts);
-    let x = |count: f64| left + PANEL.0 * counts.place(count);
-    let y = |value: f64| bottom - PANEL.1 * values.place(value);
+    let x = |count: f64| left + PANEL.0 * counts.position(count);
+    let y = |value: f64| bottom - PANEL.1 * values.position(value);
     let mut grid = String::new();
-    for at in values.marks().map(y) {
+    for at in values.ticks().map(y) {
         let _ = write!(grid, "M{left:.0} {at:.1}H{right:.0}"); // Cannot fail, as below.
     }
-    for mark in counts.marks() {
-        let _ = write!(grid, "M{:.1} {top:.0}V{bottom:.0}", x(mark));
-        text(svg, (x(mark), bottom + 14.0), "middle", &decimal(mark));
+    for tick in counts.ticks() {
+        let _ = write!(grid, "M{:.1} {top:.0}V{bottom:.0}", x(tick));
+        text(svg, (x(tick), bottom + 14.0), "middle", &decimal(tick));
     }
     let _ = writeln!(svg, "<path d=\"{grid}\" stroke=\"{GREY}\" stroke-opacity=\".3\"/>");
-    text(svg, ((left + right) / 2.0, bottom + 28.0), "middle", panel.of);
+    text(svg, ((left + right) / 2.0, bottom + 28.0), "middle", panel.x_label);
     let mut names = String::new();
     for (series, colour) in panel.series.iter().zip(COLOURS) {
         let _ = write!(names, "<tspan fill=\"{colour}\">{}</tspan>  ", series.name);
@@ -141,12 +142,12 @@ fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, content: &str) {
 
 /// Formats large powers of ten with an exponent, such as 10⁴, and other numbers in full.
 pub fn decimal(number: f64) -> String {
-    const RAISED: [char; 10] = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
+    const SUPERSCRIPTS: [char; 10] = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
     let power = number.log10().round();
     if !(4.0..10.0).contains(&power) || 10_f64.powf(power) != number {
         return number.to_string();
     }
-    format!("10{}", RAISED[power as usize])
+    format!("10{}", SUPERSCRIPTS[power as usize])
 }
 
 #[cfg(test)]
@@ -160,9 +161,9 @@ mod tests {
     }
 
     #[test]
-    fn a_level_cost_is_a_level_line() {
+    fn constant_cost_is_a_horizontal_line() {
         let points = vec![(10.0, 10.0), (1000.0, 10.0)];
-        let panel = Panel { of: "keys", series: vec![Series { name: "put", points }] };
+        let panel = Panel { x_label: "keys", series: vec![Series { name: "put", points }] };
         let svg = draw(&[Row { unit: "us", panels: vec![panel] }]);
         let (top, bottom) = (GAP.1, GAP.1 + PANEL.1);
         assert!(svg.contains(&format!("M60.0 {bottom:.1}L240.0 {bottom:.1}")), "{svg}");

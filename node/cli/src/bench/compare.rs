@@ -17,7 +17,7 @@ use serde::Deserialize;
 const OURS: &str = "quorate";
 const THEIRS: &str = "etcd";
 /// The server without a store (`echo.rs`), which measures the cost of gRPC alone.
-const FLOOR: &str = "echo";
+const BASELINE: &str = "echo";
 
 #[derive(Deserialize)]
 struct Line {
@@ -80,12 +80,12 @@ pub fn tables(lines: &str) -> Result<String, String> {
     let mut all = Vec::new();
     for (number, line) in lines.lines().enumerate() {
         let parsed = serde_json::from_str::<Line>(line);
-        all.push(parsed.map_err(|why| format!("line {}: {why}", number + 1))?);
+        all.push(parsed.map_err(|error| format!("line {}: {error}", number + 1))?);
     }
     let mut text = String::new();
     let loads: Vec<Load<'_>> = all.iter().filter_map(Line::load).collect();
     write_loads(&mut text, &loads)
-        .and_then(|()| write_floor(&mut text, &loads))
+        .and_then(|()| write_baseline(&mut text, &loads))
         .and_then(|()| write_others(&mut text, &all))
         .and_then(|()| write_figures(&mut text, &all))
         .map_err(|_| "cannot format a table".to_owned())?;
@@ -106,7 +106,7 @@ impl Line {
 }
 
 fn write_loads(text: &mut String, lines: &[Load<'_>]) -> fmt::Result {
-    let rows = rows(lines, |store| store != FLOOR);
+    let rows = rows(lines, |store| store != BASELINE);
     if rows.is_empty() {
         return Ok(());
     }
@@ -115,14 +115,14 @@ fn write_loads(text: &mut String, lines: &[Load<'_>]) -> fmt::Result {
     writeln!(text, "|---|---|---:|---:|---:|---:|---:|---:|")?;
     for ((members, load, clients), lines) in rows {
         let figures: [Figure; 5] = [ops, cpu, p50, p99, rss];
-        let cells = figures.map(|figure| versus(|store| of(&lines, store, figure)));
+        let cells = figures.map(|figure| versus(|store| samples(&lines, store, figure)));
         writeln!(text, "| {members} | {load} | {clients} | {} |", cells.join(" | "))?;
     }
     writeln!(text, "\nEach cell: {OURS} / {THEIRS} (their ratio).\n")
 }
 
-fn write_floor(text: &mut String, lines: &[Load<'_>]) -> fmt::Result {
-    let rows = rows(lines, |store| store == FLOOR);
+fn write_baseline(text: &mut String, lines: &[Load<'_>]) -> fmt::Result {
+    let rows = rows(lines, |store| store == BASELINE);
     if rows.is_empty() {
         return Ok(());
     }
@@ -134,7 +134,7 @@ fn write_floor(text: &mut String, lines: &[Load<'_>]) -> fmt::Result {
     for ((_, load, clients), lines) in rows {
         let load = load.split(' ').next().unwrap_or(load);
         let figures: [Figure; 3] = [ops, cpu, p50];
-        let cells = figures.map(|figure| shown(median(of(&lines, FLOOR, figure))));
+        let cells = figures.map(|figure| format_value(median(samples(&lines, BASELINE, figure))));
         writeln!(text, "| {load} | {clients} | {} |", cells.join(" | "))?;
     }
     writeln!(text)
@@ -153,12 +153,12 @@ fn write_others(text: &mut String, lines: &[Line]) -> fmt::Result {
         ("Time from a lagging member's start to its first response under load, s", caught_up),
     ];
     for (title, figure) in figures {
-        let of = |store: &str| -> Vec<f64> {
+        let samples_of = |store: &str| -> Vec<f64> {
             let lines = lines.iter().filter(|line| line.store == store);
             lines.filter_map(|line| figure(&line.kind)).collect()
         };
-        if !(of(OURS).is_empty() && of(THEIRS).is_empty()) {
-            writeln!(text, "{title}: {}.\n", versus(of))?;
+        if !(samples_of(OURS).is_empty() && samples_of(THEIRS).is_empty()) {
+            writeln!(text, "{title}: {}.\n", versus(samples_of))?;
         }
     }
     Ok(())
@@ -239,17 +239,17 @@ fn caught_up(kind: &Kind) -> Option<f64> {
 }
 
 /// Returns a measurement from every run of one store.
-fn of(lines: &[&Load<'_>], store: &str, figure: Figure) -> Vec<f64> {
+fn samples(lines: &[&Load<'_>], store: &str, figure: Figure) -> Vec<f64> {
     lines.iter().filter(|line| line.store == store).map(|line| figure(line.run)).collect()
 }
 
-fn versus(of: impl Fn(&str) -> Vec<f64>) -> String {
-    let (ours, theirs) = (median(of(OURS)), median(of(THEIRS)));
+fn versus(samples_of: impl Fn(&str) -> Vec<f64>) -> String {
+    let (ours, theirs) = (median(samples_of(OURS)), median(samples_of(THEIRS)));
     let ratio = match (ours, theirs) {
         (Some(ours), Some(theirs)) if theirs > 0.0 => format!(" ({:.2})", ours / theirs),
         _ => String::new(),
     };
-    format!("{} / {}{ratio}", shown(ours), shown(theirs))
+    format!("{} / {}{ratio}", format_value(ours), format_value(theirs))
 }
 
 /// Returns the median, or `None` if there are no values.
@@ -264,7 +264,7 @@ pub fn median(mut values: Vec<f64>) -> Option<f64> {
 }
 
 /// Formats a value with three digits, or more if its integer part needs them.
-pub fn shown(value: Option<f64>) -> String {
+pub fn format_value(value: Option<f64>) -> String {
     match value {
         None => "-".to_owned(),
         Some(value) if value < 10.0 => format!("{value:.2}"),

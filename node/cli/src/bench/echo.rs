@@ -27,7 +27,7 @@ pub async fn serve(listen: SocketAddr, value_size: usize) -> Result<(), String> 
         .max_concurrent_streams(u32::MAX)
         .serve(listen, KvServer::new(echo))
         .await
-        .map_err(|why| format!("cannot serve on {listen}: {}", crate::bench::with_causes(&why)))
+        .map_err(|error| format!("cannot serve on {listen}: {}", crate::bench::with_causes(&error)))
 }
 
 fn header() -> Option<ResponseHeader> {
@@ -44,7 +44,7 @@ impl Kv for Echo {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
-        let pair = KeyValue {
+        let kv = KeyValue {
             key: request.into_inner().key,
             value: self.value.clone(),
             create_revision: 1_000_000,
@@ -53,6 +53,6 @@ impl Kv for Echo {
             lease: 0,
         };
         let header = header();
-        Ok(Response::new(RangeResponse { header, kvs: vec![pair], more: false, count: 1 }))
+        Ok(Response::new(RangeResponse { header, kvs: vec![kv], more: false, count: 1 }))
     }
 }

@@ -14,10 +14,10 @@ use std::fmt::Write as _;
 use serde::Deserialize;
 
 use super::chart::{self, Panel, Row, Series};
-use super::compare::{median, shown};
+use super::compare::{format_value, median};
 
 /// Memory growth below this is indistinguishable from noise.
-const LEAST: f64 = 1024.0;
+const MIN_GROWTH_KIB: f64 = 1024.0;
 
 #[derive(Deserialize)]
 struct Line {
@@ -41,7 +41,7 @@ struct Server {
 
 /// One measurement as a function of the object count.
 struct Curve {
-    of: String,
+    object_kind: String,
     name: String,
     /// All samples for each count.
     values: BTreeMap<u64, Vec<f64>>,
@@ -52,10 +52,10 @@ pub fn table_and_chart(lines: &str) -> Result<(String, String), String> {
     let mut all = Vec::new();
     for (number, line) in lines.lines().enumerate() {
         let parsed = serde_json::from_str::<Line>(line);
-        all.push(parsed.map_err(|why| format!("line {}: {why}", number + 1))?);
+        all.push(parsed.map_err(|error| format!("line {}: {error}", number + 1))?);
     }
     let costs = curves(&all, |line| Some((line.run.load.clone(), line.run.server.cpu_us_per_op)));
-    let memory = curves(&all, |line| Some(("memory".to_owned(), line.bytes_of_one()?)));
+    let memory = curves(&all, |line| Some(("memory".to_owned(), line.bytes_per_object()?)));
     let rows = [
         Row { unit: "us of CPU per operation", panels: panels(&costs) },
         Row { unit: "bytes of memory each", panels: panels(&memory) },
@@ -64,9 +64,9 @@ pub fn table_and_chart(lines: &str) -> Result<(String, String), String> {
 }
 
 impl Line {
-    fn bytes_of_one(&self) -> Option<f64> {
-        let taken = self.run.server.before_kib - self.base_kib?;
-        (taken >= LEAST).then_some(taken * 1024.0 / self.count as f64)
+    fn bytes_per_object(&self) -> Option<f64> {
+        let growth = self.run.server.before_kib - self.base_kib?;
+        (growth >= MIN_GROWTH_KIB).then_some(growth * 1024.0 / self.count as f64)
     }
 }
 
@@ -82,10 +82,11 @@ fn curves(lines: &[Line], figure: impl Fn(&Line) -> Option<(String, f64)>) -> Ve
     let mut curves: Vec<Curve> = Vec::new();
     for line in lines {
         let Some((name, value)) = figure(line) else { continue };
-        let known = curves.iter().position(|curve| curve.of == line.of && curve.name == name);
+        let known =
+            curves.iter().position(|curve| curve.object_kind == line.of && curve.name == name);
         let at = known.unwrap_or(curves.len());
         if known.is_none() {
-            curves.push(Curve { of: line.of.clone(), name, values: BTreeMap::new() });
+            curves.push(Curve { object_kind: line.of.clone(), name, values: BTreeMap::new() });
         }
         curves[at].values.entry(line.count).or_default().push(value);
     }
@@ -98,9 +99,9 @@ fn panels(curves: &[Curve]) -> Vec<Panel<'_>> {
     for curve in curves {
         let points = curve.points().map(|(count, value)| (count as f64, value)).collect();
         let series = Series { name: &curve.name, points };
-        match panels.iter_mut().find(|panel| panel.of == curve.of) {
+        match panels.iter_mut().find(|panel| panel.x_label == curve.object_kind) {
             Some(panel) => panel.series.push(series),
-            None => panels.push(Panel { of: &curve.of, series: vec![series] }),
+            None => panels.push(Panel { x_label: &curve.object_kind, series: vec![series] }),
         }
     }
     panels
@@ -118,10 +119,10 @@ fn table(costs: &[Curve], memory: &[Curve]) -> String {
     line(&format!("\n|---|---|{}\n", "---:|".repeat(counts.len())));
     let units = costs.iter().map(|curve| (curve, "us")).chain(memory.iter().map(|of| (of, "B")));
     for (curve, unit) in units {
-        let _ = write!(text, "| {} | {}, {unit} |", curve.of, curve.name); // Cannot fail.
+        let _ = write!(text, "| {} | {}, {unit} |", curve.object_kind, curve.name); // Cannot fail.
         for count in &counts {
             let value = curve.points().find(|(at, _)| at == count);
-            let cell = value.map(|(_, value)| shown(Some(value)));
+            let cell = value.map(|(_, value)| format_value(Some(value)));
             let _ = write!(text, " {}|", cell.map_or(String::new(), |cell| cell + " "));
         }
         text.push('\n');
@@ -133,9 +134,9 @@ fn table(costs: &[Curve], memory: &[Curve]) -> String {
 mod tests {
     use super::*;
 
-    fn line(of: &str, count: u64, load: &str, cpu: f64, kib: u64) -> String {
+    fn line(curve: &str, count: u64, load: &str, cpu: f64, kib: u64) -> String {
         format!(
-            r#"{{"of":"{of}","count":{count},"base_kib":1000,"run":{{"load":"{load}","clients":1,"server":{{"cpu_us_per_op":{cpu},"before_kib":{kib}}}}}}}"#
+            r#"{{"of":"{curve}","count":{count},"base_kib":1000,"run":{{"load":"{load}","clients":1,"server":{{"cpu_us_per_op":{cpu},"before_kib":{kib}}}}}}}"#
         )
     }
 
@@ -156,6 +157,6 @@ mod tests {
                         | leases | memory, B | | 512 |\n";
         assert_eq!(table, expected);
         assert!(chart.contains("keep-alive"), "{chart}");
-        assert!(table_and_chart("x").err().is_some_and(|why| why.starts_with("line 1: ")));
+        assert!(table_and_chart("x").err().is_some_and(|error| error.starts_with("line 1: ")));
     }
 }

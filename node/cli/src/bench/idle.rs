@@ -18,8 +18,8 @@ pub async fn open(
     let mut open = Vec::with_capacity(count as usize);
     for authority in endpoints.iter().cycle().take(count as usize) {
         let mut connection = Connection::open(authority, kind.path(), access).await?;
-        let answer = connection.call(read.clone()).await;
-        answer.map_err(|why| format!("idle connection {}: {why}", open.len() + 1))?;
+        let response = connection.call(read.clone()).await;
+        response.map_err(|error| format!("idle connection {}: {error}", open.len() + 1))?;
         open.push(connection);
     }
     Ok(open)
@@ -37,14 +37,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_has_made_a_call_and_stays_open() {
+    async fn idle_connections_stay_usable() {
         let address = free_address();
         let server = tokio::spawn(echo::serve(address, 7));
         let endpoints = [address.to_string()];
         let idle = loop {
             match open(&endpoints, &Access::default(), 3).await {
                 Ok(idle) => break idle,
-                Err(why) => assert!(!server.is_finished(), "{why}"),
+                Err(error) => assert!(!server.is_finished(), "{error}"),
             }
             tokio::task::yield_now().await;
         };

@@ -11,7 +11,7 @@ use quorate_core::api::etcdserverpb::{
 use tokio::task::JoinSet;
 
 use super::access::Access;
-use super::load::{Outcome, PROGRESS_INTERVAL, Progress, STALL, Tally};
+use super::load::{Outcome, PROGRESS_INTERVAL, Progress, STALL_TIMEOUT, Tally};
 use super::pace::{self, Rate};
 use super::wire::{Connection, Failure, Incoming, Outgoing, frame};
 
@@ -50,7 +50,7 @@ struct RunState {
     start: Instant,
     rate: Rate,
     total: u64,
-    drawn: AtomicU64,
+    next_ticket: AtomicU64,
     done: AtomicU64,
 }
 
@@ -74,23 +74,26 @@ impl KeepAliveLoad {
     /// Runs `total` renewals.
     pub async fn run(self, leases: Leases, show: Progress) -> Result<Outcome, String> {
         let start = Instant::now();
-        let (drawn, done) = (AtomicU64::new(0), AtomicU64::new(0));
-        let run = Arc::new(RunState { start, rate: self.rate, total: self.total, drawn, done });
+        let (next_ticket, done) = (AtomicU64::new(0), AtomicU64::new(0));
+        let run =
+            Arc::new(RunState { start, rate: self.rate, total: self.total, next_ticket, done });
         let mut clients = JoinSet::new();
         for lease in leases.0 {
             clients.spawn(renew(Arc::clone(&run), lease));
         }
-        let (mut tally, mut seen) = (Tally::new(), (0, Instant::now()));
+        let (mut tally, mut last_progress) = (Tally::new(), (0, Instant::now()));
         loop {
             match tokio::time::timeout(PROGRESS_INTERVAL, clients.join_next()).await {
-                Ok(Some(of_one)) => tally.add(&of_one.expect("a client does not panic")),
+                Ok(Some(client_tally)) => {
+                    tally.add(&client_tally.expect("a client does not panic"));
+                }
                 Ok(None) => break,
                 Err(_) => {
                     let done = run.done.load(Ordering::Relaxed);
-                    if done != seen.0 {
-                        seen = (done, Instant::now());
-                    } else if seen.1.elapsed() >= STALL {
-                        return Err(format!("no renewal for {} s", STALL.as_secs()));
+                    if done != last_progress.0 {
+                        last_progress = (done, Instant::now());
+                    } else if last_progress.1.elapsed() >= STALL_TIMEOUT {
+                        return Err(format!("no renewal for {} s", STALL_TIMEOUT.as_secs()));
                     }
                     show(done);
                 }
@@ -108,7 +111,7 @@ impl Lease {
     ) -> Result<Self, Failure> {
         let granted = grants.call(frame(&LeaseGrantRequest { ttl, id: 0 })).await?;
         let granted = LeaseGrantResponse::decode(granted);
-        let granted = granted.map_err(|why| Failure::Refused(why.to_string()))?;
+        let granted = granted.map_err(|error| Failure::Rejected(error.to_string()))?;
         let (outgoing, incoming) = streams.stream().await?;
         Ok(Self { id: granted.id, outgoing, incoming })
     }
@@ -116,22 +119,22 @@ impl Lease {
     /// Renews the lease. Returns whether it still exists.
     async fn renew(&mut self) -> Result<bool, Failure> {
         self.outgoing.send(frame(&LeaseKeepAliveRequest { id: self.id }))?;
-        let answer = LeaseKeepAliveResponse::decode(self.incoming.next().await?);
-        Ok(answer.is_ok_and(|answer| answer.id == self.id && answer.ttl > 0))
+        let response = LeaseKeepAliveResponse::decode(self.incoming.next().await?);
+        Ok(response.is_ok_and(|response| response.id == self.id && response.ttl > 0))
     }
 }
 
 async fn renew(run: Arc<RunState>, mut lease: Lease) -> Tally {
     let mut tally = Tally::new();
-    while let ticket = run.drawn.fetch_add(1, Ordering::Relaxed)
+    while let ticket = run.next_ticket.fetch_add(1, Ordering::Relaxed)
         && ticket < run.total
     {
         let since = pace::due(run.start, run.rate, ticket).await;
         match lease.renew().await {
-            Ok(true) => tally.answered(since.elapsed()),
-            Ok(false) => tally.failed("the lease expired".to_owned()),
+            Ok(true) => tally.record_response(since.elapsed()),
+            Ok(false) => tally.record_failure("the lease expired".to_owned()),
             Err(failure) => {
-                tally.failed(failure.to_string());
+                tally.record_failure(failure.to_string());
                 break;
             }
         }

@@ -65,14 +65,14 @@ pub struct Outcome {
 pub type Progress = Box<dyn Fn(u64) + Send>;
 
 /// The run fails if no client gets a response for this long.
-pub const STALL: Duration = Duration::from_secs(30);
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often progress is checked and shown.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 struct RunState {
     plan: CallLoad,
     start: Instant,
-    drawn: AtomicU64,
+    next_ticket: AtomicU64,
     done: AtomicU64,
 }
 
@@ -96,7 +96,7 @@ impl CallLoad {
         let run = Arc::new(RunState {
             plan: self,
             start,
-            drawn: AtomicU64::new(0),
+            next_ticket: AtomicU64::new(0),
             done: AtomicU64::new(0),
         });
         let mut clients = JoinSet::new();
@@ -106,12 +106,14 @@ impl CallLoad {
             clients.spawn(client(Arc::clone(&run), connection, number as u64));
         }
         let mut tally = Tally::new();
-        let mut seen = (0, Instant::now());
+        let mut last_progress = (0, Instant::now());
         loop {
             match tokio::time::timeout(PROGRESS_INTERVAL, clients.join_next()).await {
-                Ok(Some(of_one)) => tally.add(&of_one.expect("a client does not panic")),
+                Ok(Some(client_tally)) => {
+                    tally.add(&client_tally.expect("a client does not panic"));
+                }
                 Ok(None) => break,
-                Err(_) => seen = run.check_progress(seen)?,
+                Err(_) => last_progress = run.check_progress(last_progress)?,
             }
             show(run.done.load(Ordering::Relaxed));
         }
@@ -126,10 +128,10 @@ impl RunState {
         if done != count {
             return Ok((done, Instant::now()));
         }
-        if since.elapsed() < STALL {
+        if since.elapsed() < STALL_TIMEOUT {
             return Ok((count, since));
         }
-        Err(format!("no response for {} s, after {done} responses", STALL.as_secs()))
+        Err(format!("no response for {} s, after {done} responses", STALL_TIMEOUT.as_secs()))
     }
 }
 
@@ -150,12 +152,12 @@ impl Tally {
     }
 
     /// Records the latency of a response.
-    pub fn answered(&mut self, latency: Duration) {
+    pub fn record_response(&mut self, latency: Duration) {
         self.latencies += u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
     }
 
     /// Counts a failure.
-    pub fn failed(&mut self, text: String) {
+    pub fn record_failure(&mut self, text: String) {
         *self.errors.entry(text).or_default() += 1;
     }
 }
@@ -165,23 +167,23 @@ async fn client(run: Arc<RunState>, mut connection: Connection, number: u64) -> 
     let mut requests = Requests::new(plan.kind, plan.keys, number);
     let mut tally = Tally::new();
     loop {
-        let ticket = run.drawn.fetch_add(1, Ordering::Relaxed);
+        let ticket = run.next_ticket.fetch_add(1, Ordering::Relaxed);
         if ticket >= plan.total {
             return tally;
         }
         let since = pace::due(run.start, run.plan.rate, ticket).await;
         match connection.call_keeping(requests.frame(ticket), plan.kind.needed_bytes()).await {
-            Ok(answer) => {
-                tally.answered(since.elapsed());
-                match plan.kind.found(answer) {
+            Ok(response) => {
+                tally.record_response(since.elapsed());
+                match plan.kind.found(response) {
                     Some(true) => {}
                     Some(false) => tally.absent += 1,
-                    None => tally.failed("cannot decode the response".to_owned()),
+                    None => tally.record_failure("cannot decode the response".to_owned()),
                 }
             }
-            Err(Failure::Refused(text)) => tally.failed(text),
+            Err(Failure::Rejected(text)) => tally.record_failure(text),
             Err(Failure::Broken(text)) => {
-                tally.failed(text);
+                tally.record_failure(text);
                 return tally;
             }
         }

@@ -195,10 +195,10 @@ pub fn run(args: &[OsString]) -> ExitCode {
     let args = command_line::normalize(&Cli::command(), args);
     let cli = match Cli::try_parse_from(std::iter::once(program).chain(args)) {
         Ok(cli) => cli,
-        Err(refusal) => {
+        Err(rejection) => {
             // Help goes to stdout with code 0, and errors to stderr with code 2.
-            let code = refusal.exit_code();
-            return match refusal.print() {
+            let code = rejection.exit_code();
+            return match rejection.print() {
                 Ok(()) => ExitCode::from(u8::try_from(code).unwrap_or(1)),
                 Err(_) => ExitCode::FAILURE,
             };
@@ -206,19 +206,19 @@ pub fn run(args: &[OsString]) -> ExitCode {
     };
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(why) => return complain(&format!("cannot start threads: {why}")),
+        Err(error) => return report_error(&format!("cannot start threads: {error}")),
     };
     match runtime.block_on(cli.command.run()) {
         Ok(code) => code,
-        Err(text) => complain(&text),
+        Err(text) => report_error(&text),
     }
 }
 
 /// Reads and parses a file. Errors include its path.
-fn of_lines<T>(path: &Path, make: impl Fn(&str) -> Result<T, String>) -> Result<T, String> {
-    let named = |why| format!("{}: {why}", path.display());
-    let lines = fs::read_to_string(path).map_err(|why| named(why.to_string()))?;
-    make(&lines).map_err(named)
+fn parse_file<T>(path: &Path, parse: impl Fn(&str) -> Result<T, String>) -> Result<T, String> {
+    let with_path = |error| format!("{}: {error}", path.display());
+    let lines = fs::read_to_string(path).map_err(|error| with_path(error.to_string()))?;
+    parse(&lines).map_err(with_path)
 }
 
 /// Writes to stdout, ignoring errors.
@@ -226,7 +226,7 @@ fn write_stdout(text: &str) {
     let _ = stdout().write_all(text.as_bytes());
 }
 
-fn complain(text: &str) -> ExitCode {
+fn report_error(text: &str) -> ExitCode {
     to_stderr!("quorate bench: {text}");
     ExitCode::FAILURE
 }
@@ -252,22 +252,22 @@ impl Command {
             Self::Lease { load, ttl, grant: true } => (load, Kind::Grant { ttl }),
             Self::Lease { load, ttl, grant: false } => {
                 let _idle = load.prepare().await?;
-                return load.tell(measure_keep_alives(&load, ttl).await?);
+                return load.print_summary(measure_keep_alives(&load, ttl).await?);
             }
             Self::Watch { load, val_size, watchers, streams } => {
                 let _idle = load.prepare().await?;
                 let plan = load.watch_load(val_size as usize, watchers, streams).await?;
-                return load.tell(measure_watch(plan, &load.pid).await?);
+                return load.print_summary(measure_watch(plan, &load.pid).await?);
             }
             Self::Compare { results } => {
-                write_stdout(&of_lines(&results, compare::tables)?);
+                write_stdout(&parse_file(&results, compare::tables)?);
                 return Ok(ExitCode::SUCCESS);
             }
             Self::Growth { results, chart } => {
-                let (table, drawing) = of_lines(&results, growth::table_and_chart)?;
+                let (table, svg) = parse_file(&results, growth::table_and_chart)?;
                 if let Some(path) = chart {
-                    let failed = |why| format!("{}: {why}", path.display());
-                    fs::write(&path, drawing).map_err(failed)?;
+                    let failed = |error| format!("{}: {error}", path.display());
+                    fs::write(&path, svg).map_err(failed)?;
                 }
                 write_stdout(&table);
                 return Ok(ExitCode::SUCCESS);
@@ -277,7 +277,7 @@ impl Command {
             }
         };
         let _idle = load.prepare().await?;
-        load.tell(measure(load.call_load(kind).await?, &load.pid).await?)
+        load.print_summary(measure(load.call_load(kind).await?, &load.pid).await?)
     }
 }
 
@@ -312,7 +312,7 @@ impl LoadArgs {
     async fn access(&self) -> Result<Access, String> {
         let access = Access::new(self.tls)?;
         match &self.user {
-            Some(user) => access.log_in(&self.endpoints[0], user).await,
+            Some(user) => access.authenticate(&self.endpoints[0], user).await,
             None => Ok(access),
         }
     }
@@ -363,7 +363,7 @@ impl LoadArgs {
         Keys { size, space, sequential: self.sequential_keys }
     }
 
-    fn tell(&self, mut summary: Summary) -> Result<ExitCode, String> {
+    fn print_summary(&self, mut summary: Summary) -> Result<ExitCode, String> {
         if let Some(title) = &self.title {
             summary.rename(title);
         }
@@ -450,7 +450,7 @@ async fn measure_run(
     let outcome = run.await?;
     let client = Span { before: before.0, after: Usage::of(&own)? };
     // If the server died under load, the rest of the result is still valid.
-    let after = Usage::of(pids).inspect_err(|why| to_stderr!("quorate bench: {why}")).ok();
+    let after = Usage::of(pids).inspect_err(|error| to_stderr!("quorate bench: {error}")).ok();
     let server = after.map(|after| Span { before: before.1, after });
     Ok(Summary::new(title, &outcome, &client, server.filter(|_| !pids.is_empty()).as_ref()))
 }

@@ -20,9 +20,9 @@ impl Usage {
     pub fn of(pids: &[u32]) -> Result<Self, String> {
         let mut sum = Self::default();
         for pid in pids {
-            let gone = |why| format!("--pid {pid}: cannot read /proc/{pid}: {why}");
-            let stat = procfs::read(&format!("{pid}/stat")).map_err(gone)?;
-            let status = procfs::read(&format!("{pid}/status")).map_err(gone)?;
+            let read_error = |error| format!("--pid {pid}: cannot read /proc/{pid}: {error}");
+            let stat = procfs::read(&format!("{pid}/stat")).map_err(read_error)?;
+            let status = procfs::read(&format!("{pid}/status")).map_err(read_error)?;
             let cpu =
                 cpu(&stat).ok_or_else(|| format!("--pid {pid}: cannot parse the stat file"))?;
             sum.cpu += cpu;

@@ -186,10 +186,10 @@ fn chart(latencies: &Histogram<u64>) -> String {
         (from, end) = (end, end * 2);
     }
     let first = rows.iter().position(|(_, count)| *count > 0).unwrap_or(rows.len());
-    let most = rows.iter().map(|(_, count)| *count).max().unwrap_or(0).max(1);
+    let max_count = rows.iter().map(|(_, count)| *count).max().unwrap_or(0).max(1);
     let mut text = String::new();
     for (end, count) in &rows[first..] {
-        let bar = "#".repeat((count * WIDTH).div_ceil(most) as usize);
+        let bar = "#".repeat((count * WIDTH).div_ceil(max_count) as usize);
         let share = *count as f64 * 100.0 / latencies.len() as f64;
         let below = Micros(*end).to_string();
         writeln!(text, "  < {below:>9} {share:>6.2}% {bar}").expect("a String takes any text");

@@ -15,7 +15,7 @@ use quorate_core::api::etcdserverpb::{
 use super::wire::{PREFIX, frame};
 
 /// The number of offsets in the random block at which a value may start.
-const SPREAD: usize = 4096;
+const VALUE_OFFSETS: usize = 4096;
 
 /// The method under load and its options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,16 +90,18 @@ impl Kind {
     }
 
     /// Returns whether the response has the expected result, or `None` if it cannot be decoded.
-    pub fn found(self, answer: Bytes) -> Option<bool> {
+    pub fn found(self, response: Bytes) -> Option<bool> {
         match self {
-            Self::Put { .. } => PutResponse::decode(answer).ok().map(|_| true),
+            Self::Put { .. } => PutResponse::decode(response).ok().map(|_| true),
             Self::Range { .. } => {
-                RangeResponse::decode(answer).ok().map(|answer| !answer.kvs.is_empty())
+                RangeResponse::decode(response).ok().map(|response| !response.kvs.is_empty())
             }
             // Decoding it would cost more than serving it.
-            Self::Everything => Some(answer.len() > PREFIX),
-            Self::Txn { .. } => TxnResponse::decode(answer).ok().map(|answer| answer.succeeded),
-            Self::Grant { .. } => LeaseGrantResponse::decode(answer).ok().map(|it| it.id != 0),
+            Self::Everything => Some(response.len() > PREFIX),
+            Self::Txn { .. } => {
+                TxnResponse::decode(response).ok().map(|response| response.succeeded)
+            }
+            Self::Grant { .. } => LeaseGrantResponse::decode(response).ok().map(|it| it.id != 0),
         }
     }
 
@@ -149,7 +151,7 @@ impl Requests {
     pub fn new(kind: Kind, keys: Keys, client: u64) -> Self {
         // Hash the seed, since sequences that start close together soon overlap.
         let mut random = Random(Random(client).next());
-        let block = kind.value_size().unwrap_or(0) + SPREAD;
+        let block = kind.value_size().unwrap_or(0) + VALUE_OFFSETS;
         let values = (0..block).map(|_| random.next() as u8).collect();
         let template = kind.template(keys.size);
         Self { kind, keys, template, values, buffer: BytesMut::new(), random }
@@ -183,7 +185,7 @@ impl Requests {
             target_union: Some(TargetUnion::Version(-1)),
             range_end: Bytes::new(),
         };
-        let from = choice as usize % SPREAD;
+        let from = choice as usize % VALUE_OFFSETS;
         let value = Bytes::copy_from_slice(&self.values[from..from + value_size]);
         let put = |n| PutRequest { key: key(n), value: value.clone(), ..PutRequest::default() };
         let success = (0..puts as u64).map(|n| RequestOp { request: Some(Op::RequestPut(put(n))) });
@@ -201,7 +203,7 @@ impl Requests {
         write_decimal(&mut self.buffer[key_at..key_at + self.keys.size], choice % self.keys.space);
         let size = self.kind.value_size().unwrap_or(0);
         let value_at = self.buffer.len() - size;
-        let from = self.random.next() as usize % SPREAD;
+        let from = self.random.next() as usize % VALUE_OFFSETS;
         self.buffer[value_at..].copy_from_slice(&self.values[from..from + size]);
         self.buffer.split().freeze()
     }

@@ -22,7 +22,7 @@ use quorate_core::api::etcdserverpb::{
 use tokio::task::JoinSet;
 
 use super::access::Access;
-use super::load::{Outcome, PROGRESS_INTERVAL, Progress, STALL, Tally};
+use super::load::{Outcome, PROGRESS_INTERVAL, Progress, STALL_TIMEOUT, Tally};
 use super::pace::{self, Rate};
 use super::request::{Keys, write_decimal};
 use super::wire::{Connection, Failure, Incoming, Outgoing, frame};
@@ -30,7 +30,7 @@ use super::wire::{Connection, Failure, Incoming, Outgoing, frame};
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const PUT: &str = "/etcdserverpb.KV/Put";
 /// Each value starts with the time of its put, in microseconds since the start of the run.
-const STAMP: usize = 12;
+const TIMESTAMP_DIGITS: usize = 12;
 /// Field numbers on the way from a `WatchResponse` to the value of an event.
 const EVENTS: u64 = 11;
 const EVENT_KV: u64 = 2;
@@ -73,7 +73,7 @@ struct Connected {
 struct RunState {
     plan: WatchLoad,
     start: Instant,
-    drawn: AtomicU64,
+    next_ticket: AtomicU64,
     delivered: AtomicU64,
 }
 
@@ -112,10 +112,10 @@ impl WatchLoad {
             missing += 1;
         }
         while missing > 0 {
-            let answer = WatchResponse::decode(incoming.next().await?);
-            let created = answer.is_ok_and(|answer| answer.created && !answer.canceled);
+            let response = WatchResponse::decode(incoming.next().await?);
+            let created = response.is_ok_and(|response| response.created && !response.canceled);
             if !created {
-                return Err(Failure::Refused("cannot create a watcher".to_owned()));
+                return Err(Failure::Rejected("cannot create a watcher".to_owned()));
             }
             missing -= 1;
         }
@@ -131,7 +131,7 @@ impl WatchLoad {
         let run = Arc::new(RunState {
             plan: self,
             start: Instant::now(),
-            drawn: AtomicU64::new(0),
+            next_ticket: AtomicU64::new(0),
             delivered: AtomicU64::new(0),
         });
         let mut tasks = JoinSet::new();
@@ -141,7 +141,7 @@ impl WatchLoad {
         for (_, connection) in (0..run.plan.writers).zip(writers.iter().cycle()) {
             tasks.spawn(write(Arc::clone(&run), connection.clone()));
         }
-        let tally = run.follow(&mut tasks, &show).await?;
+        let tally = run.join_all(&mut tasks, &show).await?;
         Ok(Outcome { tally, elapsed: run.start.elapsed() })
     }
 
@@ -154,19 +154,19 @@ impl WatchLoad {
 
 impl RunState {
     /// Waits for all tasks. The watchers' tasks exit after the last event.
-    async fn follow(&self, tasks: &mut JoinSet<Tally>, show: &Progress) -> Result<Tally, String> {
+    async fn join_all(&self, tasks: &mut JoinSet<Tally>, show: &Progress) -> Result<Tally, String> {
         let mut tally = Tally::new();
-        let mut seen = (0, Instant::now());
+        let mut last_progress = (0, Instant::now());
         loop {
             match tokio::time::timeout(PROGRESS_INTERVAL, tasks.join_next()).await {
-                Ok(Some(of_one)) => tally.add(&of_one.expect("a task does not panic")),
+                Ok(Some(task_tally)) => tally.add(&task_tally.expect("a task does not panic")),
                 Ok(None) => return Ok(tally),
                 Err(_) => {
                     let delivered = self.delivered.load(Ordering::Relaxed);
-                    if delivered != seen.0 {
-                        seen = (delivered, Instant::now());
-                    } else if seen.1.elapsed() >= STALL {
-                        let (all, wait) = (self.plan.events(), STALL.as_secs());
+                    if delivered != last_progress.0 {
+                        last_progress = (delivered, Instant::now());
+                    } else if last_progress.1.elapsed() >= STALL_TIMEOUT {
+                        let (all, wait) = (self.plan.events(), STALL_TIMEOUT.as_secs());
                         return Err(format!(
                             "no event for {wait} s, after {delivered} of {all} events"
                         ));
@@ -181,18 +181,21 @@ impl RunState {
 async fn write(run: Arc<RunState>, mut connection: Connection) -> Tally {
     let (plan, all, mut tally) = (&run.plan, run.plan.events(), Tally::new());
     loop {
-        let ticket = run.drawn.fetch_add(1, Ordering::Relaxed);
+        let ticket = run.next_ticket.fetch_add(1, Ordering::Relaxed);
         // With more keys than watchers, the last puts may produce no events.
         if ticket >= plan.puts || run.delivered.load(Ordering::Relaxed) >= all {
             return tally;
         }
-        let mut value = vec![b'0'; plan.value_size.max(STAMP)];
+        let mut value = vec![b'0'; plan.value_size.max(TIMESTAMP_DIGITS)];
         let due = pace::due(run.start, plan.rate, ticket).await.duration_since(run.start);
-        write_decimal(&mut value[..STAMP], u64::try_from(due.as_micros()).unwrap_or(u64::MAX));
+        write_decimal(
+            &mut value[..TIMESTAMP_DIGITS],
+            u64::try_from(due.as_micros()).unwrap_or(u64::MAX),
+        );
         let put =
             PutRequest { key: plan.key(ticket), value: value.into(), ..PutRequest::default() };
         if let Err(failure) = connection.call(frame(&put)).await {
-            tally.failed(failure.to_string());
+            tally.record_failure(failure.to_string());
         }
     }
 }
@@ -205,7 +208,7 @@ async fn listen(run: Arc<RunState>, mut stream: Connected) -> Tally {
         let message = match tokio::time::timeout(PROGRESS_INTERVAL, stream.incoming.next()).await {
             Ok(Ok(message)) => message,
             Ok(Err(failure)) => {
-                tally.failed(failure.to_string());
+                tally.record_failure(failure.to_string());
                 break;
             }
             Err(_) => {
@@ -216,7 +219,7 @@ async fn listen(run: Arc<RunState>, mut stream: Connected) -> Tally {
         let now = run.start.elapsed();
         let stamps = stamps(&message);
         for stamp in &stamps {
-            tally.answered(now.saturating_sub(Duration::from_micros(*stamp)));
+            tally.record_response(now.saturating_sub(Duration::from_micros(*stamp)));
         }
         let count = stamps.len() as u64;
         delivered = run.delivered.fetch_add(count, Ordering::Relaxed) + count;
@@ -233,9 +236,9 @@ fn stamps(message: &[u8]) -> Vec<u64> {
 
 fn stamp(event: &[u8]) -> Option<u64> {
     let inner = |bytes, wanted| Fields(bytes).find(|(field, _)| *field == wanted);
-    let (_, pair) = inner(event, EVENT_KV)?;
-    let (_, value) = inner(pair, KV_VALUE)?;
-    std::str::from_utf8(value.get(..STAMP)?).ok()?.parse().ok()
+    let (_, kv) = inner(event, EVENT_KV)?;
+    let (_, value) = inner(kv, KV_VALUE)?;
+    std::str::from_utf8(value.get(..TIMESTAMP_DIGITS)?).ok()?.parse().ok()
 }
 
 /// The length-delimited fields of a message, by number. Ends early where it is malformed.
@@ -283,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn every_put_is_told_to_those_who_watch_its_key() {
+    fn expects_one_event_per_put_and_matching_watcher() {
         assert_eq!(plan(1000, 7, 1).events(), 7000);
         // Keys 0 and 1 have two watchers each, key 2 has one.
         assert_eq!(plan(5, 3, 3).events(), 5);

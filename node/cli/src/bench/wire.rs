@@ -29,7 +29,7 @@ const WINDOW: u32 = 16 << 20;
 #[derive(Debug)]
 pub enum Failure {
     /// The call failed, but the connection is still usable.
-    Refused(String),
+    Rejected(String),
     /// The connection is broken.
     Broken(String),
 }
@@ -44,21 +44,21 @@ pub struct Connection {
 impl Connection {
     /// Connects to `authority` (host:port) for calls of the one method `path`.
     pub async fn open(authority: &str, path: &str, access: &Access) -> Result<Self, String> {
-        let failed = |why: &dyn fmt::Display| format!("cannot connect to {authority}: {why}");
-        let head = head(authority, path, access).map_err(|why| failed(&why))?;
+        let failed = |error: &dyn fmt::Display| format!("cannot connect to {authority}: {error}");
+        let head = head(authority, path, access).map_err(|error| failed(&error))?;
         let dialled = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(authority)).await;
         let socket = match dialled {
-            Ok(connected) => connected.map_err(|why| failed(&why))?,
+            Ok(connected) => connected.map_err(|error| failed(&error))?,
             Err(_) => return Err(failed(&"timed out waiting for a response")),
         };
-        socket.set_nodelay(true).map_err(|why| failed(&why))?;
-        let socket = access.begin(socket, authority).await.map_err(|why| failed(&why))?;
+        socket.set_nodelay(true).map_err(|error| failed(&error))?;
+        let socket = access.handshake(socket, authority).await.map_err(|error| failed(&error))?;
         let (requests, connection) = h2::client::Builder::new()
             .initial_window_size(WINDOW)
             .initial_connection_window_size(WINDOW)
             .handshake(socket)
             .await
-            .map_err(|why| failed(&why))?;
+            .map_err(|error| failed(&error))?;
         // If the connection fails, the calls on it return the same error.
         tokio::spawn(connection);
         Ok(Self { requests, head })
@@ -72,9 +72,9 @@ impl Connection {
     /// Like `call`, but discards the rest of the response once `bytes` have been received.
     pub async fn call_keeping(&mut self, frame: Bytes, bytes: usize) -> Result<Bytes, Failure> {
         poll_fn(|cx| self.requests.poll_ready(cx)).await?;
-        let (answer, mut body) = self.requests.send_request(self.head.clone(), false)?;
+        let (response, mut body) = self.requests.send_request(self.head.clone(), false)?;
         body.send_data(frame, true)?;
-        let (head, mut body) = answer.await?.into_parts();
+        let (head, mut body) = response.await?.into_parts();
         let (mut message, mut received) = (Chunks::default(), 0);
         while let Some(chunk) = body.data().await {
             let chunk = chunk?;
@@ -86,18 +86,21 @@ impl Connection {
             }
         }
         match body.trailers().await? {
-            Some(trailers) => accepted(&trailers)?,
+            Some(trailers) => check_status(&trailers)?,
             // A response without a body has its status in the headers.
-            None => accepted(&head.headers)?,
+            None => check_status(&head.headers)?,
         }
-        unwrapped(message.take(), received)
+        strip_prefix(message.take(), received)
     }
 
     /// Opens a stream in both directions.
     pub async fn stream(&mut self) -> Result<(Outgoing, Incoming), Failure> {
         poll_fn(|cx| self.requests.poll_ready(cx)).await?;
-        let (answer, body) = self.requests.send_request(self.head.clone(), false)?;
-        Ok((Outgoing { body }, Incoming { state: Reading::Head(answer), waiting: BytesMut::new() }))
+        let (response, body) = self.requests.send_request(self.head.clone(), false)?;
+        Ok((
+            Outgoing { body },
+            Incoming { state: Reading::Head(response), buffer: BytesMut::new() },
+        ))
     }
 }
 
@@ -110,7 +113,7 @@ pub struct Outgoing {
 pub struct Incoming {
     state: Reading,
     /// Received bytes that have not been returned yet.
-    waiting: BytesMut,
+    buffer: BytesMut,
 }
 
 enum Reading {
@@ -129,19 +132,19 @@ impl Incoming {
     /// Returns the next message. The end of the stream is an error, since no workload expects it.
     pub async fn next(&mut self) -> Result<Bytes, Failure> {
         loop {
-            if let Some(message) = self.whole() {
+            if let Some(message) = self.take_message() {
                 return Ok(message);
             }
             let chunk = match &mut self.state {
-                Reading::Head(answer) => {
-                    let body = answer.await?.into_body();
+                Reading::Head(response) => {
+                    let body = response.await?.into_body();
                     self.state = Reading::Body(body);
                     continue;
                 }
                 Reading::Body(body) => {
                     let Some(chunk) = body.data().await else {
                         let trailers = body.trailers().await?.unwrap_or_default();
-                        accepted(&trailers)?;
+                        check_status(&trailers)?;
                         return Err(Failure::Broken("the stream ended".to_owned()));
                     };
                     let chunk = chunk?;
@@ -149,19 +152,19 @@ impl Incoming {
                     chunk
                 }
             };
-            self.waiting.extend_from_slice(&chunk);
+            self.buffer.extend_from_slice(&chunk);
         }
     }
 
     /// Takes a complete message from the buffer, if there is one.
-    fn whole(&mut self) -> Option<Bytes> {
-        let length = self.waiting.get(1..PREFIX)?;
+    fn take_message(&mut self) -> Option<Bytes> {
+        let length = self.buffer.get(1..PREFIX)?;
         let length = u32::from_be_bytes(length.try_into().ok()?) as usize;
-        if self.waiting.len() < PREFIX + length {
+        if self.buffer.len() < PREFIX + length {
             return None;
         }
-        self.waiting.advance(PREFIX);
-        Some(self.waiting.split_to(length).freeze())
+        self.buffer.advance(PREFIX);
+        Some(self.buffer.split_to(length).freeze())
     }
 }
 
@@ -201,15 +204,19 @@ pub fn frame(message: &impl Message) -> Bytes {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Refused(text) | Self::Broken(text)) = self;
+        let (Self::Rejected(text) | Self::Broken(text)) = self;
         f.write_str(text)
     }
 }
 
 impl From<h2::Error> for Failure {
-    fn from(why: h2::Error) -> Self {
+    fn from(error: h2::Error) -> Self {
         // A stream that was reset says nothing about the connection.
-        if why.is_reset() { Self::Refused(why.to_string()) } else { Self::Broken(why.to_string()) }
+        if error.is_reset() {
+            Self::Rejected(error.to_string())
+        } else {
+            Self::Broken(error.to_string())
+        }
     }
 }
 
@@ -229,20 +236,20 @@ fn head(authority: &str, path: &str, access: &Access) -> Result<Request<()>, htt
     Ok(head)
 }
 
-fn accepted(headers: &HeaderMap) -> Result<(), Failure> {
+fn check_status(headers: &HeaderMap) -> Result<(), Failure> {
     match headers.get("grpc-status").map(|code| code.as_bytes()) {
         Some(b"0") => Ok(()),
         Some(code) => {
             let code = String::from_utf8_lossy(code);
             let message = headers.get("grpc-message").map_or(&b""[..], |text| text.as_bytes());
-            Err(Failure::Refused(format!("{} (code {code})", plain(message))))
+            Err(Failure::Rejected(format!("{} (code {code})", percent_decode(message))))
         }
-        None => Err(Failure::Refused("the response has no gRPC status".to_owned())),
+        None => Err(Failure::Rejected("the response has no gRPC status".to_owned())),
     }
 }
 
 /// Decodes the percent encoding of a gRPC message. A percent sign without two digits stays.
-fn plain(mut encoded: &[u8]) -> String {
+fn percent_decode(mut encoded: &[u8]) -> String {
     let mut plain = Vec::with_capacity(encoded.len());
     while let Some((first, rest)) = encoded.split_first() {
         let code = rest.get(..2).and_then(|digits| std::str::from_utf8(digits).ok());
@@ -261,15 +268,15 @@ fn plain(mut encoded: &[u8]) -> String {
 }
 
 /// Validates and removes the gRPC prefix. `received` includes any discarded bytes.
-fn unwrapped(mut message: Bytes, received: usize) -> Result<Bytes, Failure> {
+fn strip_prefix(mut message: Bytes, received: usize) -> Result<Bytes, Failure> {
     if message.len() < PREFIX {
-        return Err(Failure::Refused("the response has no message".to_owned()));
+        return Err(Failure::Rejected("the response has no message".to_owned()));
     }
     if message.get_u8() != 0 {
-        return Err(Failure::Refused("compressed responses are not supported".to_owned()));
+        return Err(Failure::Rejected("compressed responses are not supported".to_owned()));
     }
     if message.get_u32() as usize != received - PREFIX {
-        return Err(Failure::Refused("the response has the wrong length".to_owned()));
+        return Err(Failure::Rejected("the response has the wrong length".to_owned()));
     }
     Ok(message)
 }
@@ -279,8 +286,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_freed_of_their_encoding() {
-        assert_eq!(plain(b"etcdserver:%20too%20large%21"), "etcdserver: too large!");
-        assert_eq!(plain(b"100%, 5%zz %4"), "100%, 5%zz %4");
+    fn status_messages_are_percent_decoded() {
+        assert_eq!(percent_decode(b"etcdserver:%20too%20large%21"), "etcdserver: too large!");
+        assert_eq!(percent_decode(b"100%, 5%zz %4"), "100%, 5%zz %4");
     }
 }

@@ -4,7 +4,7 @@
 use std::io::Write;
 use std::time::Instant;
 
-use quorate_client::client::{Client, Repeat};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_common::{go, to_stderr};
@@ -15,7 +15,7 @@ use super::endpoint;
 use super::flags::Flags;
 use super::print::Printer;
 use super::settings::Settings;
-use super::user::texts;
+use super::user::string_args;
 
 /// `alarm list`
 pub async fn list(
@@ -23,9 +23,9 @@ pub async fn list(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [] = texts(args, "alarm list command accepts no arguments")?;
+    let [] = string_args(args, "alarm list command accepts no arguments")?;
     let client = Client::new(settings)?;
-    printer.alarms(&ask(&client, AlarmRequest::default()).await?)
+    printer.alarms(&send(&client, AlarmRequest::default()).await?)
 }
 
 /// `alarm disarm`
@@ -36,23 +36,23 @@ pub async fn disarm(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [] = texts(args, "alarm disarm command accepts no arguments")?;
+    let [] = string_args(args, "alarm disarm command accepts no arguments")?;
     let client = Client::new(settings)?;
     let mut disarmed = AlarmResponse::default();
-    for alarm in ask(&client, AlarmRequest::default()).await?.alarms {
+    for alarm in send(&client, AlarmRequest::default()).await?.alarms {
         let action = AlarmAction::Deactivate.into();
         let request = AlarmRequest { action, member_id: alarm.member_id, alarm: alarm.alarm };
-        disarmed.alarms.extend(ask(&client, request).await?.alarms);
+        disarmed.alarms.extend(send(&client, request).await?.alarms);
     }
     printer.alarms(&disarmed)
 }
 
-async fn ask(client: &Client, request: AlarmRequest) -> Result<AlarmResponse, Failure> {
+async fn send(client: &Client, request: AlarmRequest) -> Result<AlarmResponse, Failure> {
     // Disarming an alarm is idempotent.
-    let answer = client.call(Repeat::Harmless, |channel| async move {
+    let response = client.call(RetryPolicy::Harmless, |channel| async move {
         MaintenanceClient::new(channel).alarm(request).await
     });
-    answer.await
+    response.await
 }
 
 /// `defrag`
@@ -64,13 +64,13 @@ pub async fn defragment(
     let mut failed = false;
     for endpoint in endpoint::endpoints(flags, settings).await? {
         let begin = Instant::now();
-        let answer = Client::to(std::slice::from_ref(&endpoint), settings)?
-            .call(Repeat::Never, |channel| async move {
+        let response = Client::to(std::slice::from_ref(&endpoint), settings)?
+            .call(RetryPolicy::Never, |channel| async move {
                 MaintenanceClient::new(channel).defragment(DefragmentRequest {}).await
             })
             .await;
         let took = go::duration(begin.elapsed());
-        match answer {
+        match response {
             Ok(_) => printer
                 .line(&format!("Finished defragmenting etcd member[{endpoint}]. took {took}"))?,
             Err(Failure { text, .. }) => {

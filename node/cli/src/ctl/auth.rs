@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use quorate_client::client::{Client, Repeat};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::Failure;
 use quorate_common::grpc::stubs::etcdserverpb::auth_client::AuthClient;
 use quorate_core::api::etcdserverpb::{
@@ -12,7 +12,7 @@ use quorate_core::api::etcdserverpb::{
 
 use super::print::Printer;
 use super::settings::Settings;
-use super::user::texts;
+use super::user::string_args;
 
 /// The error for enabling authentication when no user could disable it again.
 const NO_ROOT_ROLE: &str = "etcdserver: root user does not have root role";
@@ -28,34 +28,34 @@ pub async fn enable(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [] = texts(args, "auth enable command does not accept any arguments")?;
+    let [] = string_args(args, "auth enable command does not accept any arguments")?;
     let client = Client::new(settings)?;
-    match ask_enable(&client).await {
+    match send_enable(&client).await {
         Err(failure) if failure.text == NO_ROOT_ROLE => {
             grant_root(&client).await?;
-            ask_enable(&client).await?;
+            send_enable(&client).await?;
         }
-        answer => answer?,
+        response => response?,
     }
     printer.line("Authentication Enabled")
 }
 
-async fn ask_enable(client: &Client) -> Result<(), Failure> {
-    let answer = client.call(Repeat::Never, |channel| async move {
+async fn send_enable(client: &Client) -> Result<(), Failure> {
+    let response = client.call(RetryPolicy::Never, |channel| async move {
         AuthClient::new(channel).auth_enable(AuthEnableRequest {}).await
     });
-    answer.await.map(drop)
+    response.await.map(drop)
 }
 
 async fn grant_root(client: &Client) -> Result<(), Failure> {
     client
-        .call(Repeat::Never, |channel| async move {
+        .call(RetryPolicy::Never, |channel| async move {
             let request = AuthRoleAddRequest { name: ROOT.to_owned() };
             AuthClient::new(channel).role_add(request).await
         })
         .await?;
     client
-        .call(Repeat::Never, |channel| async move {
+        .call(RetryPolicy::Never, |channel| async move {
             let request = AuthUserGrantRoleRequest { user: ROOT.to_owned(), role: ROOT.to_owned() };
             AuthClient::new(channel).user_grant_role(request).await
         })
@@ -69,9 +69,9 @@ pub async fn disable(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [] = texts(args, "auth disable command does not accept any arguments")?;
+    let [] = string_args(args, "auth disable command does not accept any arguments")?;
     Client::new(settings)?
-        .call(Repeat::Never, |channel| async move {
+        .call(RetryPolicy::Never, |channel| async move {
             AuthClient::new(channel).auth_disable(AuthDisableRequest {}).await
         })
         .await?;
@@ -84,11 +84,11 @@ pub async fn status(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [] = texts(args, "auth status command does not accept any arguments")?;
-    let answer = Client::new(settings)?
-        .call(Repeat::Harmless, |channel| async move {
+    let [] = string_args(args, "auth status command does not accept any arguments")?;
+    let response = Client::new(settings)?
+        .call(RetryPolicy::Harmless, |channel| async move {
             AuthClient::new(channel).auth_status(AuthStatusRequest {}).await
         })
         .await?;
-    printer.auth_status(&answer)
+    printer.auth_status(&response)
 }

@@ -20,7 +20,7 @@ pub async fn cluster_health(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     // A serializable member list works even without a quorum.
-    let members = member::ask(settings, false).await?.members;
+    let members = member::fetch_members(settings, false).await?.members;
     let mut healthy = 0;
     for member in &members {
         let id = NodeId(member.id);
@@ -38,8 +38,8 @@ pub async fn cluster_health(
                     is_healthy = true;
                     break;
                 }
-                Some(why) => {
-                    printer.line(&format!("member {id} is unhealthy on {url}: {why}"))?;
+                Some(error) => {
+                    printer.line(&format!("member {id} is unhealthy on {url}: {error}"))?;
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! `compaction`: discards the history before a revision.
 
-use quorate_client::client::{Client, Repeat};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
@@ -25,10 +25,13 @@ pub async fn compaction(
         return Err(Failure::new(Exit::Arguments, "compaction command needs 1 argument"));
     };
     let revision = go::parse_decimal(&String::from_utf8_lossy(revision))
-        .map_err(|why| Failure::new(Exit::Error, why))?;
+        .map_err(|error| Failure::new(Exit::Error, error))?;
     let request = CompactionRequest { revision, physical: flags.bool("physical") };
     Client::new(settings)?
-        .call(Repeat::Never, |channel| async move { KvClient::new(channel).compact(request).await })
+        .call(
+            RetryPolicy::Never,
+            |channel| async move { KvClient::new(channel).compact(request).await },
+        )
         .await?;
     // This output is the same in every format.
     printer.line(&format!("compacted revision {revision}"))

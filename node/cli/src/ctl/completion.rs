@@ -13,7 +13,7 @@ use super::command::{COMMANDS, Command};
 use super::flags::{Flag, Kind};
 use super::settings::GLOBAL;
 use super::{usage, write_stdout};
-use crate::invocation::called;
+use crate::invocation::display_name;
 use crate::{bench, utl};
 
 /// The supported shells.
@@ -35,12 +35,12 @@ const VALUES: [(&str, &[&str]); 5] = [
 
 /// `completion <shell>`
 pub fn completion(command: &Command, args: &[Vec<u8>]) -> Result<(), Failure> {
-    let shell = shell(args).map_err(|why| {
+    let shell = shell(args).map_err(|error| {
         write_stdout(&usage::of_command(command));
-        Failure::new(Exit::Error, why + "\n")
+        Failure::new(Exit::Error, error + "\n")
     })?;
-    let name = called("etcdctl", "quorate");
-    let mut described = if name == "etcdctl" {
+    let name = display_name("etcdctl", "quorate");
+    let mut definition = if name == "etcdctl" {
         client(name)
     } else {
         let server = quorate_server::internal::command().name(name);
@@ -49,7 +49,7 @@ pub fn completion(command: &Command, args: &[Vec<u8>]) -> Result<(), Failure> {
         server.subcommands(others)
     };
     let mut script = Vec::new();
-    generate(shell, &mut described, name, &mut script);
+    generate(shell, &mut definition, name, &mut script);
     write_stdout(&String::from_utf8_lossy(&script));
     Ok(())
 }
@@ -84,13 +84,13 @@ fn client(name: &'static str) -> clap::Command {
 
 fn describe(command: &Command) -> clap::Command {
     let word = command.words[command.words.len() - 1];
-    let described =
+    let definition =
         clap::Command::new(word).about(command.summary).args(command.flags.iter().map(argument));
     if word == "completion" {
         let shells = PossibleValuesParser::new(SHELLS.map(|(name, _)| name));
-        return described.arg(Arg::new("shell").value_parser(shells));
+        return definition.arg(Arg::new("shell").value_parser(shells));
     }
-    described
+    definition
 }
 
 fn argument(flag: &'static Flag) -> Arg {

@@ -17,7 +17,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_client::client::{Client, Repeat, revision};
+use quorate_client::client::{Client, RetryPolicy, revision};
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::watchers::Watchers;
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
@@ -37,10 +37,10 @@ use super::{keep_alive, kv, watch};
 /// The error of a command that was interrupted while it waited.
 pub const CANCELED: &str = "context canceled";
 
-const NO_LEASE: &str = "etcdserver: requested lease not found";
+const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
 
 /// The timeout for revoking a lease that is presumed expired.
-const LAST_TRY: Duration = Duration::from_millis(500);
+const EXPIRED_REVOKE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A client that competes for a lock or for leadership.
 pub struct Contender<'a> {
@@ -82,7 +82,7 @@ impl<'a> Contender<'a> {
     pub async fn new(client: &'a Client, name: &[u8], ttl: i64) -> Result<Self, Failure> {
         let request = LeaseGrantRequest { ttl, id: 0 };
         // Retrying is safe, because a duplicate lease just expires.
-        let granted = client.call(Repeat::Harmless, |channel| async move {
+        let granted = client.call(RetryPolicy::Harmless, |channel| async move {
             LeaseClient::new(channel).lease_grant(request).await
         });
         let granted = granted.await?;
@@ -95,28 +95,29 @@ impl<'a> Contender<'a> {
     /// Keeps the lease alive, and returns once it is lost.
     pub async fn expired(&self) {
         // Only the callback can cause an error.
-        let _ = keep_alive::until_gone(self.client, self.lease, Some(self.ttl), |_| Ok(())).await;
+        let _ =
+            keep_alive::renew_until_lost(self.client, self.lease, Some(self.ttl), |_| Ok(())).await;
         self.has_expired.set(true);
     }
 
     /// Creates the key, and waits until it is the oldest. Returns the revision at which that was
     /// observed, or `None` if the key has been deleted.
     pub async fn wait_first(&self, value: &[u8]) -> Result<Option<i64>, Failure> {
-        let answer = self.create(value).await?;
-        let seen = revision(answer.header);
-        let created = first_created(answer.responses.first()).unwrap_or(seen);
-        if first_created(answer.responses.last()).is_none_or(|oldest| oldest == created) {
+        let response = self.create(value).await?;
+        let seen = revision(response.header);
+        let created = first_created(response.responses.first()).unwrap_or(seen);
+        if first_created(response.responses.last()).is_none_or(|oldest| oldest == created) {
             return Ok(Some(seen));
         }
         while let Some((key, revision)) = self.predecessor(created).await? {
             self.wait_deleted(key, revision + 1).await?;
         }
-        let own = self.pair().await?;
+        let own = self.read_own_key().await?;
         Ok((!own.kvs.is_empty()).then_some(revision(own.header)))
     }
 
     /// Reads its own key.
-    pub async fn pair(&self) -> Result<RangeResponse, Failure> {
+    pub async fn read_own_key(&self) -> Result<RangeResponse, Failure> {
         kv::range(self.client, RangeRequest { key: self.key.clone(), ..RangeRequest::default() })
             .await
     }
@@ -125,13 +126,13 @@ impl<'a> Contender<'a> {
     /// instead.
     pub async fn leave(&self) -> Result<(), Failure> {
         let request = LeaseRevokeRequest { id: self.lease };
-        let revoked = self.client.call(Repeat::Harmless, |channel| async move {
+        let revoked = self.client.call(RetryPolicy::Harmless, |channel| async move {
             LeaseClient::new(channel).lease_revoke(request).await
         });
         // Exit quickly after expiry: scripts assume that a running process is still first.
-        let patience = if self.has_expired.get() { LAST_TRY } else { self.ttl };
-        match tokio::time::timeout(patience, revoked).await {
-            Ok(Err(failure)) if failure.text != NO_LEASE => Err(failure),
+        let timeout = if self.has_expired.get() { EXPIRED_REVOKE_TIMEOUT } else { self.ttl };
+        match tokio::time::timeout(timeout, revoked).await {
+            Ok(Err(failure)) if failure.text != LEASE_NOT_FOUND => Err(failure),
             Ok(Ok(_) | Err(_)) | Err(_) => Ok(()),
         }
     }
@@ -159,33 +160,34 @@ impl<'a> Contender<'a> {
             success: vec![operation(Request::RequestPut(put)), oldest.clone()],
             failure: vec![operation(Request::RequestRange(own)), oldest],
         };
-        let answer = self.client.call(Repeat::Harmless, |channel| {
+        let response = self.client.call(RetryPolicy::Harmless, |channel| {
             let request = request.clone();
             async move { KvClient::new(channel).txn(request).await }
         });
-        answer.await
+        response.await
     }
 
     /// Returns the newest key older than `created`, and the revision of that read.
     async fn predecessor(&self, created: i64) -> Result<Option<(Bytes, i64)>, Failure> {
         let request = by_creation(&self.prefix, SortOrder::Descend, created - 1);
-        let answer = kv::range(self.client, request).await?;
-        let seen = revision(answer.header);
-        Ok(answer.kvs.into_iter().next().map(|pair| (pair.key, seen)))
+        let response = kv::range(self.client, request).await?;
+        let seen = revision(response.header);
+        Ok(response.kvs.into_iter().next().map(|kv| (kv.key, seen)))
     }
 
     async fn wait_deleted(&self, key: Bytes, start_revision: i64) -> Result<(), Failure> {
         let request = WatchCreateRequest { key, start_revision, ..WatchCreateRequest::default() };
         let mut watchers = Watchers::lasting(self.client.clone(), request);
         loop {
-            let answer = watchers.next().await.answer;
-            let is_deleted = answer.events.iter().any(|event| event.r#type() == EventType::Delete);
+            let response = watchers.next().await.answer;
+            let is_deleted =
+                response.events.iter().any(|event| event.r#type() == EventType::Delete);
             // After a compaction, the caller must read again.
-            if is_deleted || answer.compact_revision != 0 {
+            if is_deleted || response.compact_revision != 0 {
                 return Ok(());
             }
-            if answer.canceled {
-                return Err(Failure::new(Exit::Error, watch::reason(&answer)));
+            if response.canceled {
+                return Err(Failure::new(Exit::Error, watch::reason(&response)));
             }
         }
     }
@@ -194,7 +196,7 @@ impl<'a> Contender<'a> {
 /// Returns the create revision of the first key in a range response.
 fn first_created(part: Option<&ResponseOp>) -> Option<i64> {
     match part?.response.as_ref()? {
-        Response::ResponseRange(range) => range.kvs.first().map(|pair| pair.create_revision),
+        Response::ResponseRange(range) => range.kvs.first().map(|kv| kv.create_revision),
         Response::ResponsePut(_) | Response::ResponseDeleteRange(_) | Response::ResponseTxn(_) => {
             None
         }

@@ -3,7 +3,7 @@
 //! Difference from etcd: if `--insecure-discovery=false` excludes all of them, etcdctl falls back
 //! to `--endpoints`, which defaults to localhost. Quorate fails.
 
-use quorate_client::dns::{Domain, Record, Whom, server_of};
+use quorate_client::dns::{Domain, Record, SrvService, server_of};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::to_stderr;
 
@@ -12,21 +12,21 @@ use super::settings::Settings;
 
 /// Returns the discovery domain, if one is set.
 pub fn domain(flags: &Flags) -> Result<Option<Domain>, Failure> {
-    let wrong = |why| Failure::new(Exit::Arguments, why);
+    let invalid = |reason| Failure::new(Exit::Arguments, reason);
     let [name, suffix, server] =
         ["discovery-srv", "discovery-srv-name", "discovery-dns"].map(|name| flags.text(name));
     if name.is_empty() {
         return Ok(None);
     }
-    let server = (!server.is_empty()).then(|| server_of(server)).transpose().map_err(wrong)?;
-    Domain::new(name, suffix, server).map(Some).map_err(wrong)
+    let server = (!server.is_empty()).then(|| server_of(server)).transpose().map_err(invalid)?;
+    Domain::new(name, suffix, server).map(Some).map_err(invalid)
 }
 
 /// Replaces the endpoints in `settings` with discovered ones, if a domain is set.
 pub async fn find_endpoints(settings: &mut Settings, flags: &Flags) -> Result<(), Failure> {
     let Some(domain) = domain(flags)? else { return Ok(()) };
-    let failed = |why| Failure::new(Exit::Error, format!("--discovery-srv: {why}"));
-    let records = domain.records(Whom::Clients).await.map_err(failed)?;
+    let failed = |reason| Failure::new(Exit::Error, format!("--discovery-srv: {reason}"));
+    let records = domain.records(SrvService::Clients).await.map_err(failed)?;
     let (plain, secure): (Vec<Record>, Vec<Record>) =
         records.into_iter().partition(|record| !record.is_secure);
     let mut endpoints: Vec<String> = secure.iter().map(Record::url).collect();
@@ -38,12 +38,12 @@ pub async fn find_endpoints(settings: &mut Settings, flags: &Flags) -> Result<()
         }
     }
     if endpoints.is_empty() {
-        let services = domain.services(Whom::Clients);
-        let why = format!(
+        let services = domain.services(SrvService::Clients);
+        let reason = format!(
             "{services} list no TLS endpoint; set --insecure-discovery to accept plaintext \
              endpoints"
         );
-        return Err(failed(why));
+        return Err(failed(reason));
     }
     settings.client.endpoints = endpoints;
     Ok(())

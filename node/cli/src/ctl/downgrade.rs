@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use quorate_client::client::{Client, Repeat};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_core::api::etcdserverpb::DowngradeRequest;
@@ -24,8 +24,8 @@ pub async fn downgrade(
         DowngradeAction::Validate | DowngradeAction::Enable => target(args)?,
     };
     let request = DowngradeRequest { action: action.into(), version };
-    let answer = Client::new(settings)?
-        .call(Repeat::Never, |channel| {
+    let response = Client::new(settings)?
+        .call(RetryPolicy::Never, |channel| {
             let request = request.clone();
             async move { MaintenanceClient::new(channel).downgrade(request).await }
         })
@@ -35,15 +35,15 @@ pub async fn downgrade(
         DowngradeAction::Enable => "enable",
         DowngradeAction::Cancel => "cancel",
     };
-    printer.downgrade(name, &answer)
+    printer.downgrade(name, &response)
 }
 
 fn target(args: &[Vec<u8>]) -> Result<String, Failure> {
-    let wrong = |text| Err(Failure::new(Exit::Arguments, text));
+    let invalid = |text| Err(Failure::new(Exit::Arguments, text));
     match args {
-        [] => wrong("TARGET_VERSION not provided"),
-        [target] if target.is_empty() => wrong("target version not provided"),
+        [] => invalid("TARGET_VERSION not provided"),
+        [target] if target.is_empty() => invalid("target version not provided"),
         [target] => Ok(String::from_utf8_lossy(target).into_owned()),
-        _ => wrong("too many arguments"),
+        _ => invalid("too many arguments"),
     }
 }

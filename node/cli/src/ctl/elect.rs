@@ -42,7 +42,7 @@ pub async fn elect(
         ([name, proposal], false) => {
             let client = Client::with_given_timeout(settings)?;
             let contender = Contender::new(&client, name, TTL).await?;
-            let led = lead(&contender, proposal, printer).await;
+            let led = campaign(&contender, proposal, printer).await;
             let left = contender.leave().await;
             led.and(left)
         }
@@ -61,7 +61,7 @@ pub async fn elect(
     }
 }
 
-async fn lead(
+async fn campaign(
     contender: &Contender<'_>,
     proposal: &[u8],
     printer: &mut Printer<impl Write>,
@@ -69,20 +69,20 @@ async fn lead(
     let failed = |text: &str| Failure::new(Exit::Error, text);
     let expired = || failed("elect: session expired");
     let mut signal = pin!(wait_for_signal());
-    let mut gone = pin!(contender.expired());
+    let mut lease_lost = pin!(contender.expired());
     let win = async {
         contender.wait_first(proposal).await?.ok_or_else(expired)?;
-        contender.pair().await
+        contender.read_own_key().await
     };
-    let pair = tokio::select! {
+    let kv = tokio::select! {
         won = win => won?,
         _ = &mut signal => return Err(failed(CANCELED)),
-        () = &mut gone => return Err(expired()),
+        () = &mut lease_lost => return Err(expired()),
     };
-    printer.get(&pair, false)?;
+    printer.get(&kv, false)?;
     tokio::select! {
         _ = &mut signal => Ok(()),
-        () = &mut gone => Err(expired()),
+        () = &mut lease_lost => Err(expired()),
     }
 }
 
@@ -103,10 +103,12 @@ async fn listen(
         let key = leader.kvs[0].key.clone();
         let mut changes = watch(client, (key, Bytes::new()), revision(leader.header) + 1);
         'leads: loop {
-            let answer = next(&mut changes).await?;
-            for event in &answer.events {
+            let response = next(&mut changes).await?;
+            for event in &response.events {
                 match (event.r#type(), &event.kv) {
-                    (EventType::Put, Some(pair)) => printer.get(&shown(&answer, pair), false)?,
+                    (EventType::Put, Some(kv)) => {
+                        printer.get(&as_range_response(&response, kv), false)?;
+                    }
                     (EventType::Delete, _) | (_, None) => break 'leads,
                 }
             }
@@ -122,12 +124,12 @@ async fn first_candidate(
 ) -> Result<RangeResponse, Failure> {
     let mut candidates = watch(client, kv::prefix(prefix), start);
     loop {
-        let answer = next(&mut candidates).await?;
-        let mut puts = answer.events.iter().filter(|event| event.r#type() == EventType::Put);
-        if let Some(pair) = puts.find_map(|event| event.kv.as_ref()) {
-            let mut leader = shown(&answer, pair);
+        let response = next(&mut candidates).await?;
+        let mut puts = response.events.iter().filter(|event| event.r#type() == EventType::Put);
+        if let Some(kv) = puts.find_map(|event| event.kv.as_ref()) {
+            let mut leader = as_range_response(&response, kv);
             // Later changes may have come in the same message.
-            leader.header.iter_mut().for_each(|header| header.revision = pair.mod_revision);
+            leader.header.iter_mut().for_each(|header| header.revision = kv.mod_revision);
             return Ok(leader);
         }
     }
@@ -140,14 +142,14 @@ fn watch(client: &Client, (key, range_end): (Bytes, Bytes), start_revision: i64)
 }
 
 async fn next(watchers: &mut Watchers) -> Result<WatchResponse, Failure> {
-    let answer = watchers.next().await.answer;
-    if answer.canceled {
+    let response = watchers.next().await.answer;
+    if response.canceled {
         return Err(Failure::new(Exit::Error, "elect: observer lost"));
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Presents a watch event's key-value as a range response.
-fn shown(answer: &WatchResponse, pair: &KeyValue) -> RangeResponse {
-    RangeResponse { header: answer.header, kvs: vec![pair.clone()], ..RangeResponse::default() }
+fn as_range_response(response: &WatchResponse, kv: &KeyValue) -> RangeResponse {
+    RangeResponse { header: response.header, kvs: vec![kv.clone()], ..RangeResponse::default() }
 }

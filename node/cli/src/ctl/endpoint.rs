@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use quorate_client::client::{Client, Repeat};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
 use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -66,7 +66,7 @@ pub async fn status(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    log_in(settings).await?;
+    authenticate(settings).await?;
     let mut list = Vec::new();
     let mut failed = false;
     for endpoint in endpoints(flags, settings).await? {
@@ -90,13 +90,13 @@ pub async fn health(
 ) -> Result<(), Failure> {
     let endpoints = endpoints(flags, settings).await?;
     // Check concurrently, since each unresponsive endpoint takes the full timeout.
-    let mut asked = JoinSet::new();
-    for (place, endpoint) in endpoints.into_iter().enumerate() {
+    let mut checks = JoinSet::new();
+    for (index, endpoint) in endpoints.into_iter().enumerate() {
         let settings = settings.clone();
-        asked.spawn(async move { (place, health_of(endpoint, &settings).await) });
+        checks.spawn(async move { (index, health_of(endpoint, &settings).await) });
     }
-    let mut list = asked.join_all().await;
-    list.sort_by_key(|(place, _)| *place);
+    let mut list = checks.join_all().await;
+    list.sort_by_key(|(index, _)| *index);
     let list: Vec<_> = list.into_iter().map(|(_, health)| health).collect();
     printer.endpoint_health(&list)?;
     if settings.format == Format::Simple {
@@ -118,7 +118,7 @@ pub async fn hash_kv(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    log_in(settings).await?;
+    authenticate(settings).await?;
     let mut list = Vec::new();
     let mut failed = Ok(());
     for endpoint in endpoints(flags, settings).await? {
@@ -135,14 +135,17 @@ pub async fn hash_kv(
 }
 
 /// Authenticates up front, so that bad credentials fail the command once, not once per endpoint.
-async fn log_in(settings: &Settings) -> Result<(), Failure> {
+async fn authenticate(settings: &Settings) -> Result<(), Failure> {
     if settings.login.is_some() {
-        log_in_at(&settings.endpoints, settings).await?;
+        authenticated_client(&settings.endpoints, settings).await?;
     }
     Ok(())
 }
 
-async fn log_in_at(endpoints: &[String], settings: &Settings) -> Result<Client, Failure> {
+async fn authenticated_client(
+    endpoints: &[String],
+    settings: &Settings,
+) -> Result<Client, Failure> {
     let client = Client::to(endpoints, settings)?;
     client.log_in().await?;
     Ok(client)
@@ -153,14 +156,14 @@ pub async fn endpoints(flags: &Flags, settings: &Settings) -> Result<Vec<String>
     if !flags.bool("cluster") {
         return Ok(settings.endpoints.clone());
     }
-    let answer = member::ask(settings, true).await.map_err(|failure| {
-        let why = failure.text;
+    let response = member::fetch_members(settings, true).await.map_err(|failure| {
+        let reason = failure.text;
         Failure::new(
             Exit::Error,
-            format!("failed to fetch endpoints from etcd cluster member list: {why}"),
+            format!("failed to fetch endpoints from etcd cluster member list: {reason}"),
         )
     })?;
-    Ok(answer.members.into_iter().flat_map(|member| member.client_ur_ls).collect())
+    Ok(response.members.into_iter().flat_map(|member| member.client_ur_ls).collect())
 }
 
 async fn hash_of(
@@ -169,7 +172,7 @@ async fn hash_of(
     settings: &Settings,
 ) -> Result<HashKvResponse, Failure> {
     Client::to(&[endpoint.to_owned()], settings)?
-        .call(Repeat::Harmless, |channel| async move {
+        .call(RetryPolicy::Harmless, |channel| async move {
             MaintenanceClient::new(channel).hash_kv(HashKvRequest { revision }).await
         })
         .await
@@ -178,7 +181,7 @@ async fn hash_of(
 /// Fetches the status of one endpoint.
 pub async fn status_of(endpoint: &str, settings: &Settings) -> Result<StatusResponse, Failure> {
     Client::to(&[endpoint.to_owned()], settings)?
-        .call(Repeat::Harmless, |channel| async move {
+        .call(RetryPolicy::Harmless, |channel| async move {
             MaintenanceClient::new(channel).status(StatusRequest {}).await
         })
         .await
@@ -187,7 +190,7 @@ pub async fn status_of(endpoint: &str, settings: &Settings) -> Result<StatusResp
 /// Checks the health of one endpoint.
 pub async fn health_of(endpoint: String, settings: &Settings) -> EndpointHealth {
     let mut start = Instant::now();
-    let error = match log_in_at(std::slice::from_ref(&endpoint), settings).await {
+    let error = match authenticated_client(std::slice::from_ref(&endpoint), settings).await {
         Ok(client) => {
             // Exclude authentication, which takes much longer than the check.
             start = Instant::now();
@@ -201,7 +204,7 @@ pub async fn health_of(endpoint: String, settings: &Settings) -> EndpointHealth 
 /// A member is healthy if it can read through a quorum and no alarm is raised.
 async fn check_health(client: &Client) -> Result<(), String> {
     let read = client
-        .call(Repeat::Harmless, |channel| async move {
+        .call(RetryPolicy::Harmless, |channel| async move {
             let request = RangeRequest { key: PROBE.into(), ..RangeRequest::default() };
             KvClient::new(channel).range(request).await
         })
@@ -213,17 +216,17 @@ async fn check_health(client: &Client) -> Result<(), String> {
         Err(failure) => return Err(failure.text),
     }
     let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
-    let answer = client
-        .call(Repeat::Harmless, |channel| async move {
+    let response = client
+        .call(RetryPolicy::Harmless, |channel| async move {
             MaintenanceClient::new(channel).alarm(request).await
         })
         .await
         .map_err(|failure| format!("Unable to fetch the alarm list: {}", failure.text))?;
-    if answer.alarms.is_empty() {
+    if response.alarms.is_empty() {
         return Ok(());
     }
     let mut text = "Active Alarm(s): ".to_owned();
-    for alarm in &answer.alarms {
+    for alarm in &response.alarms {
         text.push_str(alarm_name(alarm.alarm));
         text.push(' ');
     }

@@ -35,23 +35,23 @@ pub fn find(args: &[OsString]) -> (Found, Vec<OsString>) {
     let before = Flags::new(before_command());
     let mut rest = args.to_vec();
     let mut group = None;
-    let mut place = 0;
-    while let Some(arg) = rest.get(place) {
+    let mut index = 0;
+    while let Some(arg) = rest.get(index) {
         let text = arg.to_string_lossy().into_owned();
         if text == "--" {
             break;
         }
         if text.len() > 1 && text.starts_with('-') {
-            place += if before.takes_next(&text) { 2 } else { 1 };
+            index += if before.takes_next(&text) { 2 } else { 1 };
             continue;
         }
         if group.is_none() && text == "help" {
-            rest.remove(place);
+            rest.remove(index);
             rest.push("--help".into());
             continue;
         }
-        rest.remove(place);
-        match (named(group, &text), group) {
+        rest.remove(index);
+        match (resolve(group, &text), group) {
             (Found::Group(word), None) => group = word,
             (found, _) => return (found, rest),
         }
@@ -60,7 +60,7 @@ pub fn find(args: &[OsString]) -> (Found, Vec<OsString>) {
 }
 
 /// Resolves a name or its abbreviation, within `group` if there is one.
-fn named(group: Option<&'static str>, text: &str) -> Found {
+fn resolve(group: Option<&'static str>, text: &str) -> Found {
     let depth = usize::from(group.is_some());
     let mut candidates: Vec<&'static Command> = COMMANDS
         .iter()
@@ -88,7 +88,7 @@ fn named(group: Option<&'static str>, text: &str) -> Found {
 }
 
 /// Suggests a top-level command within an edit distance of two.
-pub fn near(word: &str) -> Option<&'static str> {
+pub fn suggest(word: &str) -> Option<&'static str> {
     COMMANDS.iter().map(|command| command.words[0]).find(|name| distance(word, name) <= 2)
 }
 
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_found_by_any_clear_beginning_and_behind_flags() {
+    fn commands_may_be_abbreviated_and_follow_flags() {
         let table: [(&[&str], &str, &[&str]); 11] = [
             (&["get", "k"], "get", &["k"]),
             (&["g", "put"], "get", &["put"]),
@@ -141,6 +141,6 @@ mod tests {
             assert_eq!(found(args), (expected.to_owned(), rest), "{args:?}");
         }
         assert_eq!(found(&["gett"]).0, "unknown gett");
-        assert_eq!((near("gett"), near("nonsense")), (Some("get"), None));
+        assert_eq!((suggest("gett"), suggest("nonsense")), (Some("get"), None));
     }
 }

@@ -53,11 +53,11 @@ pub struct Flags {
 
 /// Why parsing stopped.
 #[derive(PartialEq, Eq, Debug)]
-pub enum Refused {
+pub enum ParseError {
     /// `-h` or `--help`.
     Help,
     /// The arguments are invalid.
-    Bad(String),
+    Invalid(String),
 }
 
 impl Flag {
@@ -105,24 +105,24 @@ impl Flags {
     }
 
     /// Parses the flags, and returns the positional arguments.
-    pub fn parse(&mut self, args: &[OsString]) -> Result<Vec<Vec<u8>>, Refused> {
-        let mut others = Vec::new();
+    pub fn parse(&mut self, args: &[OsString]) -> Result<Vec<Vec<u8>>, ParseError> {
+        let mut positional = Vec::new();
         let mut args = args.iter().map(|arg| arg.as_bytes());
         while let Some(arg) = args.next() {
             match arg {
                 b"--" => {
-                    self.before_dashes = Some(others.len());
-                    others.extend(args.map(<[u8]>::to_vec));
+                    self.before_dashes = Some(positional.len());
+                    positional.extend(args.map(<[u8]>::to_vec));
                     break;
                 }
                 [b'-', b'-', long @ ..] => self.take_long(long, &mut args)?,
                 [b'-', letters @ ..] if !letters.is_empty() => {
-                    self.take_letters(&text(letters), &mut args)?;
+                    self.take_short(&text(letters), &mut args)?;
                 }
-                other => others.push(other.to_vec()),
+                other => positional.push(other.to_vec()),
             }
         }
-        Ok(others)
+        Ok(positional)
     }
 
     /// Returns the number of positional arguments before `--`, if that was present.
@@ -194,29 +194,29 @@ impl Flags {
         &mut self,
         long: &[u8],
         rest: &mut impl Iterator<Item = &'a [u8]>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ParseError> {
         let mut parts = long.splitn(2, |byte| *byte == b'=');
         let (name, value) = (parts.next().map(text).unwrap_or_default(), parts.next());
         if name.is_empty() || name.starts_with('-') {
             // Omit the value, as it may be secret: `---password=secret`.
             let shown = if name.is_empty() { text(long) } else { name };
-            return Err(Refused::Bad(format!("bad flag syntax: --{shown}")));
+            return Err(ParseError::Invalid(format!("bad flag syntax: --{shown}")));
         }
         let Some(flag) = self.known.iter().copied().find(|flag| flag.name == name) else {
             return Err(unknown(name == "help", || format!("unknown flag: --{name}")));
         };
         let missing = || format!("flag needs an argument: --{name}");
-        let value = value_of(flag, value, rest).ok_or_else(|| Refused::Bad(missing()))?;
-        self.store_or_refuse(flag, value)
+        let value = value_of(flag, value, rest).ok_or_else(|| ParseError::Invalid(missing()))?;
+        self.store_argument(flag, value)
     }
 
     /// Parses `-w json`, `-w=json` or `-wjson`. Booleans may precede it in the same argument:
     /// `-dwjson`.
-    fn take_letters<'a>(
+    fn take_short<'a>(
         &mut self,
         letters: &str,
         rest: &mut impl Iterator<Item = &'a [u8]>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ParseError> {
         let mut left = letters;
         while let Some(letter) = left.chars().next() {
             left = &left[letter.len_utf8()..];
@@ -234,8 +234,9 @@ impl Flags {
             };
             let is_last = value.is_some() || flag.kind != Kind::Bool;
             let missing = || format!("flag needs an argument: '{letter}' in -{letters}");
-            let value = value_of(flag, value, rest).ok_or_else(|| Refused::Bad(missing()))?;
-            self.store_or_refuse(flag, value)?;
+            let value =
+                value_of(flag, value, rest).ok_or_else(|| ParseError::Invalid(missing()))?;
+            self.store_argument(flag, value)?;
             if is_last {
                 break;
             }
@@ -243,11 +244,13 @@ impl Flags {
         Ok(())
     }
 
-    fn store_or_refuse(&mut self, flag: &'static Flag, value: &[u8]) -> Result<(), Refused> {
-        self.store(flag, value).map_err(|why| {
+    fn store_argument(&mut self, flag: &'static Flag, value: &[u8]) -> Result<(), ParseError> {
+        self.store(flag, value).map_err(|reason| {
             let letter = flag.short.map_or(String::new(), |letter| format!("-{letter}, "));
             let (name, value) = (flag.name, quoted(value));
-            Refused::Bad(format!("invalid argument {value}for \"{letter}--{name}\" flag: {why}"))
+            ParseError::Invalid(format!(
+                "invalid argument {value}for \"{letter}--{name}\" flag: {reason}"
+            ))
         })
     }
 
@@ -276,8 +279,8 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-fn unknown(asks_for_help: bool, text: impl FnOnce() -> String) -> Refused {
-    if asks_for_help { Refused::Help } else { Refused::Bad(text()) }
+fn unknown(asks_for_help: bool, text: impl FnOnce() -> String) -> ParseError {
+    if asks_for_help { ParseError::Help } else { ParseError::Invalid(text()) }
 }
 
 /// Quotes a rejected value, followed by a space. A value that is not UTF-8 is omitted, because it
@@ -306,26 +309,26 @@ mod tests {
         Flag::switch("debug", "").short('d'),
     ];
 
-    fn parse(args: &[&str]) -> Result<(Flags, Vec<String>), Refused> {
+    fn parse(args: &[&str]) -> Result<(Flags, Vec<String>), ParseError> {
         let args: Vec<OsString> = args.iter().map(OsString::from).collect();
         let mut flags = Flags::new(FLAGS.iter().collect());
-        let others = flags.parse(&args)?;
-        Ok((flags, others.iter().map(|other| text(other)).collect()))
+        let positional = flags.parse(&args)?;
+        Ok((flags, positional.iter().map(|other| text(other)).collect()))
     }
 
-    fn refusal(args: &[&str]) -> String {
+    fn parse_error(args: &[&str]) -> String {
         match parse(args) {
-            Err(Refused::Bad(text)) => text,
-            Err(Refused::Help) => "help".to_owned(),
+            Err(ParseError::Invalid(text)) => text,
+            Err(ParseError::Help) => "help".to_owned(),
             Ok(_) => "taken".to_owned(),
         }
     }
 
     #[test]
     fn flags_may_stand_anywhere_and_two_dashes_end_them() {
-        let (flags, others) =
+        let (flags, positional) =
             parse(&["k", "--rev", "0x10", "--prefix", "-dwjson", "-", "--", "--rev"]).unwrap();
-        assert_eq!(others, ["k", "-", "--rev"]);
+        assert_eq!(positional, ["k", "-", "--rev"]);
         assert_eq!(flags.before_dashes(), Some(2));
         assert_eq!((flags.int("rev"), flags.bool("prefix"), flags.bool("debug")), (16, true, true));
         assert_eq!(flags.text("write-out"), "json");
@@ -334,14 +337,14 @@ mod tests {
 
     #[test]
     fn a_list_grows_and_a_switch_needs_the_equals_sign() {
-        let (flags, others) =
+        let (flags, positional) =
             parse(&["--endpoints", "b,c", "--endpoints=d", "--prefix=false", "true"]).unwrap();
         assert_eq!(flags.list("endpoints"), ["b", "c", "d"]);
-        assert_eq!((flags.bool("prefix"), others), (false, vec!["true".to_owned()]));
+        assert_eq!((flags.bool("prefix"), positional), (false, vec!["true".to_owned()]));
     }
 
     #[test]
-    fn refusals_read_like_etcdctl() {
+    fn errors_match_etcdctl() {
         let invalid = "strconv.ParseBool: parsing \"x\": invalid syntax";
         let table = [
             (vec!["--zz"], "unknown flag: --zz".to_owned()),
@@ -353,18 +356,18 @@ mod tests {
             (vec!["--rev", "1", "-h"], "help".to_owned()),
         ];
         for (args, expected) in table {
-            assert_eq!(refusal(&args), expected);
+            assert_eq!(parse_error(&args), expected);
         }
     }
 
     #[test]
-    fn only_a_key_may_be_no_text() {
+    fn only_bytes_flags_accept_invalid_utf8() {
         use std::os::unix::ffi::OsStringExt;
         static KEY: Flag = Flag::new("key", Kind::Bytes, "", "");
         let mut flags = Flags::new(FLAGS.iter().chain([&KEY]).collect());
         let mut parse = |arg: &[u8]| flags.parse(&[OsString::from_vec(arg.to_vec())]);
-        let refused = "invalid argument for \"-w, --write-out\" flag: not valid UTF-8";
-        assert_eq!(parse(b"--write-out=p\xe4ss"), Err(Refused::Bad(refused.to_owned())));
+        let message = "invalid argument for \"-w, --write-out\" flag: not valid UTF-8";
+        assert_eq!(parse(b"--write-out=p\xe4ss"), Err(ParseError::Invalid(message.to_owned())));
         assert_eq!(parse(b"--key=\xff="), Ok(Vec::new()));
         assert_eq!(flags.bytes("key"), b"\xff=");
     }

@@ -47,7 +47,7 @@ pub async fn keep_alive(
     if flags.bool("once") {
         return renew_once(Renewer::new(&client, id), printer).await;
     }
-    until_gone(&client, id, None, |answer| printer.lease_keep_alive(answer)).await?;
+    renew_until_lost(&client, id, None, |response| printer.lease_keep_alive(response)).await?;
     printer.lease_gone(id)
 }
 
@@ -55,16 +55,16 @@ async fn renew_once(
     mut renewer: Renewer<'_>,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let answer = renewer
+    let response = renewer
         .client
         .in_time(renewer.renew())
         .await
-        .and_then(|answer| answer.map_err(|status| refusal(&status)));
-    let answer = answer.map_err(lease::unreachable_cluster)?;
-    if answer.ttl <= 0 {
+        .and_then(|response| response.map_err(|status| refusal(&status)));
+    let response = response.map_err(lease::as_connection_error)?;
+    if response.ttl <= 0 {
         return Err(Failure::new(Exit::Connection, "etcdserver: requested lease not found"));
     }
-    printer.lease_keep_alive(&answer)
+    printer.lease_keep_alive(&response)
 }
 
 /// Renews a lease periodically, and passes each response to `show`. Returns `Ok` once the lease is
@@ -72,34 +72,34 @@ async fn renew_once(
 ///
 /// `granted` is the TTL of a lease that was just granted. Without it, the first response has no
 /// deadline.
-pub async fn until_gone(
+pub async fn renew_until_lost(
     client: &Client,
     id: i64,
     granted: Option<Duration>,
     mut show: impl FnMut(&LeaseKeepAliveResponse) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let mut renewer = Renewer::new(client, id);
-    let mut deadline = granted.and_then(|ttl| renewer.lives_for(ttl));
+    let mut deadline = granted.and_then(|ttl| renewer.reset_deadline(ttl));
     loop {
         let renewal = renewer.renew();
-        let answer = match deadline {
+        let response = match deadline {
             None => renewal.await,
             Some(deadline) => match tokio::time::timeout_at(deadline, renewal).await {
-                Ok(answer) => answer,
+                Ok(response) => response,
                 Err(_) => return Ok(()),
             },
         };
-        let Some((answer, ttl)) = answer.ok().and_then(with_ttl) else { return Ok(()) };
-        deadline = renewer.lives_for(ttl);
-        show(&answer)?;
+        let Some((response, ttl)) = response.ok().and_then(with_ttl) else { return Ok(()) };
+        deadline = renewer.reset_deadline(ttl);
+        show(&response)?;
         tokio::time::sleep(ttl / 3).await;
     }
 }
 
 /// Pairs a response with its TTL. Returns `None` if the lease no longer exists.
-fn with_ttl(answer: LeaseKeepAliveResponse) -> Option<(LeaseKeepAliveResponse, Duration)> {
-    let seconds = u64::try_from(answer.ttl).ok().filter(|seconds| *seconds > 0)?;
-    Some((answer, Duration::from_secs(seconds)))
+fn with_ttl(response: LeaseKeepAliveResponse) -> Option<(LeaseKeepAliveResponse, Duration)> {
+    let seconds = u64::try_from(response.ttl).ok().filter(|seconds| *seconds > 0)?;
+    Some((response, Duration::from_secs(seconds)))
 }
 
 /// Renews a lease, on a stream that is opened when it is needed.
@@ -107,63 +107,63 @@ struct Renewer<'a> {
     client: &'a Client,
     id: i64,
     /// The index of the endpoint to try next.
-    place: usize,
+    endpoint: usize,
     stream: Option<Stream>,
     /// How long to wait for a response, if there are other endpoints. Pings detect a dead machine
     /// too late for a short TTL.
-    patience: Option<Duration>,
+    failover_timeout: Option<Duration>,
     /// Whether the token was rejected since the last response.
-    is_refused: bool,
+    token_rejected: bool,
 }
 
 struct Stream {
     requests: UnboundedSender<LeaseKeepAliveRequest>,
-    answers: Streaming<LeaseKeepAliveResponse>,
+    responses: Streaming<LeaseKeepAliveResponse>,
 }
 
 impl<'a> Renewer<'a> {
     fn new(client: &'a Client, id: i64) -> Self {
-        let (place, patience) = (client.place(), client.patience());
-        Self { client, id, place, stream: None, patience, is_refused: false }
+        let (endpoint, failover_timeout) = (client.current_endpoint(), client.failover_timeout());
+        Self { client, id, endpoint, stream: None, failover_timeout, token_rejected: false }
     }
 
     /// Adapts the failover timeout to a fresh TTL, and returns the lease's deadline.
-    fn lives_for(&mut self, ttl: Duration) -> Option<Instant> {
-        self.patience = self.patience.map(|_| ttl / 4);
+    fn reset_deadline(&mut self, ttl: Duration) -> Option<Instant> {
+        self.failover_timeout = self.failover_timeout.map(|_| ttl / 4);
         Instant::now().checked_add(ttl)
     }
 
     /// Renews the lease, failing over until it gets a response or a permanent error.
     async fn renew(&mut self) -> Result<LeaseKeepAliveResponse, Status> {
-        let mut silences = 0;
+        let mut timeouts = 0;
         loop {
-            let attempt = match self.patience {
-                Some(patience) => {
+            let attempt = match self.failover_timeout {
+                Some(failover_timeout) => {
                     // Increase the timeout after each round, since all endpoints may be slow.
-                    let rounds = u32::try_from(silences / self.client.endpoints()).unwrap_or(0);
-                    let limit = patience.saturating_mul(rounds + 1);
+                    let rounds = u32::try_from(timeouts / self.client.endpoints()).unwrap_or(0);
+                    let limit = failover_timeout.saturating_mul(rounds + 1);
                     let attempt = tokio::time::timeout(limit, self.attempt()).await;
-                    silences += usize::from(attempt.is_err());
+                    timeouts += usize::from(attempt.is_err());
                     attempt.unwrap_or(Ok(None))
                 }
                 None => self.attempt().await,
             };
             match attempt {
-                Ok(Some(answer)) => {
-                    self.is_refused = false;
-                    return Ok(answer);
+                Ok(Some(response)) => {
+                    self.token_rejected = false;
+                    return Ok(response);
                 }
                 Err(status)
-                    if !self.is_refused && self.client.drop_refused_token(status.message()) =>
+                    if !self.token_rejected && self.client.drop_refused_token(status.message()) =>
                 {
-                    self.is_refused = true;
+                    self.token_rejected = true;
                     self.stream = None;
                 }
                 Err(status) if !self.client.is_transient(&status) => return Err(status),
                 // The connection broke or timed out, or the server closed the stream.
                 Ok(None) | Err(_) => {
                     self.stream = None;
-                    self.place += 1;
+                    self.endpoint += 1;
                     tokio::time::sleep(client::PAUSE).await;
                 }
             }
@@ -180,20 +180,20 @@ impl<'a> Renewer<'a> {
             }
             None => self.open(request).await?,
         };
-        let answer = stream.answers.message().await?;
+        let response = stream.responses.message().await?;
         self.stream = Some(stream);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Opens a stream with its first request queued, because some servers send nothing until they
     /// get one.
     async fn open(&mut self, first: LeaseKeepAliveRequest) -> Result<Stream, Status> {
-        let Connected { channel, place } = self.client.connect(self.place).await?;
-        self.place = place;
+        let Connected { channel, place: endpoint } = self.client.connect(self.endpoint).await?;
+        self.endpoint = endpoint;
         let (requests, outgoing) = unbounded_channel();
         let _ = requests.send(first);
         let outgoing = client::with_leader(UnboundedReceiverStream::new(outgoing));
-        let answers = LeaseClient::new(channel).lease_keep_alive(outgoing).await?.into_inner();
-        Ok(Stream { requests, answers })
+        let responses = LeaseClient::new(channel).lease_keep_alive(outgoing).await?.into_inner();
+        Ok(Stream { requests, responses })
     }
 }

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_client::client::{Client, Repeat};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::status::error_text;
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
@@ -78,15 +78,15 @@ pub async fn put(
         std::io::stdin().lock().read_to_end(&mut value).ok().map(|_| value)
     })?;
     let client = Client::new(settings)?;
-    let answer = client
-        .call(Repeat::Never, |channel| {
+    let response = client
+        .call(RetryPolicy::Never, |channel| {
             let request = request.clone();
             async move {
                 KvClient::new(channel).max_decoding_message_size(usize::MAX).put(request).await
             }
         })
         .await?;
-    printer.put(&answer)
+    printer.put(&response)
 }
 
 /// `get <key> [<range_end>]`
@@ -98,16 +98,16 @@ pub async fn get(
 ) -> Result<(), Failure> {
     let request = get_request(flags, args)?;
     if flags.bool("stream") {
-        return get_in_pages(flags, &request, settings, printer).await;
+        return get_streamed(flags, &request, settings, printer).await;
     }
-    let answer = range(&Client::new(settings)?, request).await?;
+    let response = range(&Client::new(settings)?, request).await?;
     let value_only = prints_values_only(flags, settings)?;
-    printer.get(&answer, value_only)
+    printer.get(&response, value_only)
 }
 
 /// Runs `get --stream`. The simple format prints each chunk as it arrives, and the others need the
 /// complete response. The timeout applies per chunk.
-async fn get_in_pages(
+async fn get_streamed(
     flags: &Flags,
     request: &RangeRequest,
     settings: &Settings,
@@ -115,13 +115,13 @@ async fn get_in_pages(
 ) -> Result<(), Failure> {
     let client = Client::new(settings)?;
     let mut pages = client
-        .call(Repeat::of_read(request.serializable), |channel| async move {
+        .call(RetryPolicy::of_read(request.serializable), |channel| async move {
             let mut service = KvClient::new(channel).max_decoding_message_size(usize::MAX);
             service.range_stream(request.clone()).await
         })
         .await?;
     let value_only = prints_values_only(flags, settings)?;
-    let mut answer = RangeResponse::default();
+    let mut response = RangeResponse::default();
     loop {
         let page = client.in_time(pages.message()).await?;
         let page = page.map_err(|status| Failure::new(Exit::Error, error_text(&status)))?;
@@ -131,21 +131,21 @@ async fn get_in_pages(
             continue;
         }
         // Only the last chunk has the fields other than `kvs`.
-        let mut kvs = answer.kvs;
+        let mut kvs = response.kvs;
         kvs.extend(page.kvs);
-        answer = RangeResponse { kvs, ..page };
+        response = RangeResponse { kvs, ..page };
     }
-    if settings.format == Format::Simple { Ok(()) } else { printer.get(&answer, value_only) }
+    if settings.format == Format::Simple { Ok(()) } else { printer.get(&response, value_only) }
 }
 
 /// Returns `--print-value-only`, and rejects flags that the output format does not support.
 fn prints_values_only(flags: &Flags, settings: &Settings) -> Result<bool, Failure> {
     if flags.bool("count-only") && settings.format != Format::Fields {
-        return Err(bad("--count-only is only for `--write-out=fields`"));
+        return Err(invalid_argument("--count-only is only for `--write-out=fields`"));
     }
     let value_only = flags.bool("print-value-only");
     if value_only && settings.format != Format::Simple {
-        return Err(bad("print-value-only is only for `--write-out=simple`"));
+        return Err(invalid_argument("print-value-only is only for `--write-out=simple`"));
     }
     Ok(value_only)
 }
@@ -170,8 +170,8 @@ pub async fn del(
         tokio::time::sleep(DELETE_PAUSE).await;
     }
     let client = Client::new(settings)?;
-    let answer = client
-        .call(Repeat::Never, |channel| {
+    let response = client
+        .call(RetryPolicy::Never, |channel| {
             let request = request.clone();
             async move {
                 KvClient::new(channel)
@@ -181,19 +181,19 @@ pub async fn del(
             }
         })
         .await?;
-    printer.del(&answer)
+    printer.del(&response)
 }
 
 /// Reads keys.
 pub async fn range(client: &Client, request: RangeRequest) -> Result<RangeResponse, Failure> {
-    let answer =
-        client.call(Repeat::of_read(request.serializable), |channel| {
+    let response =
+        client.call(RetryPolicy::of_read(request.serializable), |channel| {
             let request = request.clone();
             async move {
                 KvClient::new(channel).max_decoding_message_size(usize::MAX).range(request).await
             }
         });
-    answer.await
+    response.await
 }
 
 pub fn put_request(
@@ -201,19 +201,23 @@ pub fn put_request(
     args: &[Vec<u8>],
     stdin: impl FnOnce() -> Option<Vec<u8>>,
 ) -> Result<PutRequest, Failure> {
-    let missing = || bad("put command needs 1 argument and input from stdin or 2 arguments");
+    let missing =
+        || invalid_argument("put command needs 1 argument and input from stdin or 2 arguments");
     let ignore_value = flags.bool("ignore-value");
     let (key, value) = match args {
         [] => return Err(missing()),
         [_, _, ..] if ignore_value => {
-            return Err(bad("put command needs only 1 argument when 'ignore-value' is set"));
+            return Err(invalid_argument(
+                "put command needs only 1 argument when 'ignore-value' is set",
+            ));
         }
         [key] if ignore_value => (key, Vec::new()),
         [key] => (key, stdin().filter(|value| !value.is_empty()).ok_or_else(missing)?),
         [key, value, ..] => (key, value.clone()),
     };
-    let lease = go::parse_hex(flags.text("lease"))
-        .map_err(|why| bad(&format!("bad lease ID ({why}), expecting ID in Hex")))?;
+    let lease = go::parse_hex(flags.text("lease")).map_err(|error| {
+        invalid_argument(&format!("bad lease ID ({error}), expecting ID in Hex"))
+    })?;
     Ok(PutRequest {
         key: Bytes::copy_from_slice(key),
         value: value.into(),
@@ -227,12 +231,12 @@ pub fn put_request(
 pub fn get_request(flags: &Flags, args: &[Vec<u8>]) -> Result<RangeRequest, Failure> {
     if args.is_empty() {
         let text = "get command needs one argument as key and an optional argument as range_end";
-        return Err(bad(text));
+        return Err(invalid_argument(text));
     }
     check_range_flags(flags)?;
     if flags.bool("keys-only") && flags.bool("count-only") {
         let text = "`--keys-only` and `--count-only` cannot be set at the same time, choose one";
-        return Err(bad(text));
+        return Err(invalid_argument(text));
     }
     let serializable = is_serializable(flags)?;
     let (key, range_end) = key_range(flags, args)?;
@@ -256,7 +260,7 @@ pub fn get_request(flags: &Flags, args: &[Vec<u8>]) -> Result<RangeRequest, Fail
 pub fn del_request(flags: &Flags, args: &[Vec<u8>]) -> Result<DeleteRangeRequest, Failure> {
     if !(1..=2).contains(&args.len()) {
         let text = "del command needs one argument as key and an optional argument as range_end";
-        return Err(bad(text));
+        return Err(invalid_argument(text));
     }
     check_range_flags(flags)?;
     let (key, range_end) = key_range(flags, args)?;
@@ -266,7 +270,7 @@ pub fn del_request(flags: &Flags, args: &[Vec<u8>]) -> Result<DeleteRangeRequest
 fn check_range_flags(flags: &Flags) -> Result<(), Failure> {
     if flags.bool("prefix") && flags.bool("from-key") {
         let text = "`--prefix` and `--from-key` cannot be set at the same time, choose one";
-        return Err(bad(text));
+        return Err(invalid_argument(text));
     }
     Ok(())
 }
@@ -291,7 +295,7 @@ fn key_range(flags: &Flags, args: &[Vec<u8>]) -> Result<(Bytes, Bytes), Failure>
         [_, _, ..] if open => {
             let text = "too many arguments, only accept one argument when `--prefix` or \
                         `--from-key` is set";
-            return Err(bad(text));
+            return Err(invalid_argument(text));
         }
         [key, end, ..] => (key.as_slice(), end.clone()),
         [key] if flags.bool("prefix") => return Ok(prefix(key)),
@@ -306,11 +310,11 @@ fn key_range(flags: &Flags, args: &[Vec<u8>]) -> Result<(Bytes, Bytes), Failure>
 /// Returns the key and range end that match all keys with this prefix.
 pub fn prefix(key: &[u8]) -> (Bytes, Bytes) {
     let first = if key.is_empty() { ZERO } else { key };
-    (Bytes::copy_from_slice(first), behind_prefix(key).into())
+    (Bytes::copy_from_slice(first), prefix_end(key).into())
 }
 
 /// Returns the first key after all keys with `prefix`.
-fn behind_prefix(prefix: &[u8]) -> Vec<u8> {
+fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     match prefix.iter().rposition(|byte| *byte < 0xff) {
         Some(last) => {
             let mut end = prefix[..=last].to_vec();
@@ -341,7 +345,7 @@ fn sort_target(text: &str) -> Result<SortTarget, Failure> {
     }
 }
 
-fn bad(text: &str) -> Failure {
+fn invalid_argument(text: &str) -> Failure {
     Failure::new(Exit::Arguments, text)
 }
 
@@ -352,13 +356,13 @@ mod tests {
     fn parse(known: &'static [Flag], args: &[&str]) -> (Flags, Vec<Vec<u8>>) {
         let mut flags = Flags::new(known.iter().collect());
         let args: Vec<_> = args.iter().map(std::ffi::OsString::from).collect();
-        let others = flags.parse(&args).expect("known flags");
-        (flags, others)
+        let positional = flags.parse(&args).expect("known flags");
+        (flags, positional)
     }
 
     fn range(args: &[&str]) -> Result<(Vec<u8>, Vec<u8>), Failure> {
-        let (flags, others) = parse(&GET, args);
-        get_request(&flags, &others).map(|it| (it.key.to_vec(), it.range_end.to_vec()))
+        let (flags, positional) = parse(&GET, args);
+        get_request(&flags, &positional).map(|it| (it.key.to_vec(), it.range_end.to_vec()))
     }
 
     #[test]
@@ -375,8 +379,8 @@ mod tests {
         for (args, key, end) in table {
             assert_eq!(range(args), Ok((key.into(), end.into())), "{args:?}");
         }
-        assert_eq!(behind_prefix(b"a\xff\xff"), b"b");
-        assert_eq!(behind_prefix(b"\xff"), b"\0");
+        assert_eq!(prefix_end(b"a\xff\xff"), b"b");
+        assert_eq!(prefix_end(b"\xff"), b"\0");
     }
 
     #[test]
@@ -398,8 +402,8 @@ mod tests {
     #[test]
     fn the_value_of_a_put_may_come_from_stdin() {
         let request = |args: &[&str], stdin: Option<&str>| {
-            let (flags, others) = parse(&PUT, args);
-            put_request(&flags, &others, || stdin.map(Into::into))
+            let (flags, positional) = parse(&PUT, args);
+            put_request(&flags, &positional, || stdin.map(Into::into))
         };
         assert_eq!(request(&["k"], Some("v\n")).unwrap().value, "v\n");
         assert_eq!(request(&["k", "v", "ignored"], None).unwrap().value, "v");

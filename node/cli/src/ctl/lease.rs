@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use quorate_client::client::{Client, Repeat};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
 use quorate_common::grpc::stubs::etcdserverpb::lease_client::LeaseClient;
@@ -25,20 +25,20 @@ pub async fn grant(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let [ttl] = args else {
-        return Err(bad("lease grant command needs TTL argument"));
+        return Err(invalid_argument("lease grant command needs TTL argument"));
     };
     let ttl = go::parse_decimal(&String::from_utf8_lossy(ttl))
-        .map_err(|why| bad(&format!("bad TTL ({why})")))?;
+        .map_err(|error| invalid_argument(&format!("bad TTL ({error})")))?;
     let request = LeaseGrantRequest { ttl, id: 0 };
-    let answer = Client::new(settings)?
-        .call(Repeat::Never, |channel| async move {
+    let response = Client::new(settings)?
+        .call(RetryPolicy::Never, |channel| async move {
             LeaseClient::new(channel).lease_grant(request).await
         })
         .await
-        .map_err(|why| {
-            Failure::new(Exit::Error, format!("failed to grant lease ({})", why.text))
+        .map_err(|error| {
+            Failure::new(Exit::Error, format!("failed to grant lease ({})", error.text))
         })?;
-    printer.lease_grant(&answer)
+    printer.lease_grant(&response)
 }
 
 /// `lease revoke <id>`
@@ -49,15 +49,15 @@ pub async fn revoke(
 ) -> Result<(), Failure> {
     let id = id(args, "lease revoke command needs 1 argument")?;
     let request = LeaseRevokeRequest { id };
-    let answer = Client::new(settings)?
-        .call(Repeat::Never, |channel| async move {
+    let response = Client::new(settings)?
+        .call(RetryPolicy::Never, |channel| async move {
             LeaseClient::new(channel).lease_revoke(request).await
         })
         .await
-        .map_err(|why| {
-            Failure::new(Exit::Error, format!("failed to revoke lease ({})", why.text))
+        .map_err(|error| {
+            Failure::new(Exit::Error, format!("failed to revoke lease ({})", error.text))
         })?;
-    printer.lease_revoke(id, &answer)
+    printer.lease_revoke(id, &response)
 }
 
 /// `lease timetolive <id>`
@@ -69,45 +69,46 @@ pub async fn time_to_live(
 ) -> Result<(), Failure> {
     let id = id(args, "lease timetolive command needs lease ID as argument")?;
     let request = LeaseTimeToLiveRequest { id, keys: flags.bool("keys") };
-    let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Harmless, |channel| async move {
+    let response = Client::with_given_timeout(settings)?
+        .call(RetryPolicy::Harmless, |channel| async move {
             LeaseClient::new(channel)
                 .max_decoding_message_size(usize::MAX)
                 .lease_time_to_live(request)
                 .await
         })
         .await
-        .map_err(unreachable_cluster)?;
-    printer.lease_time_to_live(&answer, request.keys)
+        .map_err(as_connection_error)?;
+    printer.lease_time_to_live(&response, request.keys)
 }
 
 /// `lease list`
 pub async fn list(settings: &Settings, printer: &mut Printer<impl Write>) -> Result<(), Failure> {
-    let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Local, |channel| async move {
+    let response = Client::with_given_timeout(settings)?
+        .call(RetryPolicy::Local, |channel| async move {
             LeaseClient::new(channel)
                 .max_decoding_message_size(usize::MAX)
                 .lease_leases(LeaseLeasesRequest {})
                 .await
         })
         .await
-        .map_err(unreachable_cluster)?;
-    printer.lease_list(&answer)
+        .map_err(as_connection_error)?;
+    printer.lease_list(&response)
 }
 
 /// Parses the only argument as a lease ID.
 pub fn id(args: &[Vec<u8>], missing: &str) -> Result<i64, Failure> {
-    let [id] = args else { return Err(bad(missing)) };
-    go::parse_hex(&String::from_utf8_lossy(id))
-        .map_err(|why| bad(&format!("bad lease ID arg ({why}), expecting ID in Hex")))
+    let [id] = args else { return Err(invalid_argument(missing)) };
+    go::parse_hex(&String::from_utf8_lossy(id)).map_err(|error| {
+        invalid_argument(&format!("bad lease ID arg ({error}), expecting ID in Hex"))
+    })
 }
 
 /// Sets the exit code to that of a connection error, which etcdctl uses for any failure of these
 /// commands.
-pub fn unreachable_cluster(failure: Failure) -> Failure {
+pub fn as_connection_error(failure: Failure) -> Failure {
     Failure { exit: Exit::Connection, ..failure }
 }
 
-fn bad(text: &str) -> Failure {
+fn invalid_argument(text: &str) -> Failure {
     Failure::new(Exit::Arguments, text)
 }

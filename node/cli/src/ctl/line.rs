@@ -18,7 +18,7 @@ use quorate_common::text_file::BYTE_ORDER_MARK;
 /// Reads one line, without its newline. An unterminated line is treated as EOF.
 pub fn read(input: &mut impl BufRead) -> Result<Vec<u8>, String> {
     let mut line = Vec::new();
-    input.read_until(b'\n', &mut line).map_err(|why| why.to_string())?;
+    input.read_until(b'\n', &mut line).map_err(|error| error.to_string())?;
     if line.starts_with(BYTE_ORDER_MARK.as_bytes()) {
         line.drain(..BYTE_ORDER_MARK.len());
     }
@@ -32,26 +32,26 @@ pub fn read(input: &mut impl BufRead) -> Result<Vec<u8>, String> {
 pub fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
     let mut words = Vec::new();
     let mut rest = line;
-    while let Some((first, behind)) = rest.split_first() {
+    while let Some((first, tail)) = rest.split_first() {
         let closed = match first {
-            b'"' => closing_double(behind),
-            b'\'' => behind.iter().position(|byte| *byte == b'\''),
+            b'"' => closing_double(tail),
+            b'\'' => tail.iter().position(|byte| *byte == b'\''),
             _ => None,
         };
         rest = match (first, closed) {
             (b'"', Some(length)) => {
-                let (quoted, behind) = rest.split_at(length + 2);
+                let (quoted, tail) = rest.split_at(length + 2);
                 let bad = || format!("invalid syntax: {}", String::from_utf8_lossy(line));
                 let word = go::unquote(quoted).ok_or_else(|| Failure::new(Exit::Input, bad()))?;
                 words.push(word.0);
-                behind
+                tail
             }
             (_, Some(length)) => {
-                words.push(behind[..length].to_vec());
-                &behind[length + 1..]
+                words.push(tail[..length].to_vec());
+                &tail[length + 1..]
             }
-            (b'"' | b'\'', None) => behind,
-            (first, None) if first.is_ascii_whitespace() => behind,
+            (b'"' | b'\'', None) => tail,
+            (first, None) if first.is_ascii_whitespace() => tail,
             (_, None) => {
                 let length = rest.iter().position(u8::is_ascii_whitespace).unwrap_or(rest.len());
                 words.push(rest[..length].to_vec());
@@ -64,12 +64,12 @@ pub fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
 
 /// Returns the index of the first unescaped double quote.
 fn closing_double(text: &[u8]) -> Option<usize> {
-    let mut place = 0;
+    let mut index = 0;
     loop {
-        match text.get(place)? {
-            b'"' => return Some(place),
-            b'\\' => place += 2,
-            _ => place += 1,
+        match text.get(index)? {
+            b'"' => return Some(index),
+            b'\\' => index += 2,
+            _ => index += 1,
         }
     }
 }
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_has_an_end_and_no_byte_order_mark() {
+    fn read_strips_byte_order_mark_and_requires_newline() {
         let mut input = "\u{feff}one\n\ntwo".as_bytes();
         assert_eq!(read(&mut input), Ok(b"one".to_vec()));
         assert_eq!(read(&mut input), Ok(Vec::new()));

@@ -73,23 +73,23 @@ async fn hold(
 ) -> Result<(), Failure> {
     let mut signal = pin!(wait_for_signal());
     let mut expired = pin!(contender.expired());
-    let (revision, pair) = tokio::select! {
-        won = win(contender) => won?,
+    let (revision, own_key) = tokio::select! {
+        acquired = acquire(contender) => acquired?,
         _ = &mut signal => return Err(failed(CANCELED)),
         () = &mut expired => return Err(failed(EXPIRED)),
     };
     if let Some((name, args)) = program.split_first() {
         let mut program = pin!(program::run(command(name, args, contender, revision)));
-        let end = tokio::select! {
-            end = &mut program => end,
+        let result = tokio::select! {
+            result = &mut program => result,
             () = &mut expired => {
                 log("warn", "the lock has expired while the command runs: others can acquire it");
                 program.await
             }
         };
-        return end.map_err(failure);
+        return result.map_err(failure);
     }
-    printer.get(&pair, false)?;
+    printer.get(&own_key, false)?;
     tokio::select! {
         _ = &mut signal => Ok(()),
         () = &mut expired => Err(failed(EXPIRED)),
@@ -97,14 +97,14 @@ async fn hold(
 }
 
 /// Waits for the lock. Returns the revision at which it was acquired, and the lock's key.
-async fn win(contender: &Contender<'_>) -> Result<(i64, RangeResponse), Failure> {
+async fn acquire(contender: &Contender<'_>) -> Result<(i64, RangeResponse), Failure> {
     let revision = contender.wait_first(b"").await?;
     let revision = revision.ok_or_else(|| failed("mutex: session is expired"))?;
-    let pair = contender.pair().await?;
-    if pair.kvs.is_empty() {
+    let own_key = contender.read_own_key().await?;
+    if own_key.kvs.is_empty() {
         return Err(failed("lock lost on init"));
     }
-    Ok((revision, pair))
+    Ok((revision, own_key))
 }
 
 fn failed(text: &str) -> Failure {
@@ -123,6 +123,6 @@ fn command(name: &[u8], args: &[Vec<u8>], contender: &Contender<'_>, revision: i
 }
 
 /// Propagates the command's exit code.
-fn failure(Failed { code, why }: Failed) -> Failure {
-    Failure::new(code.map_or(Exit::Error, Exit::Program), why)
+fn failure(Failed { code, reason }: Failed) -> Failure {
+    Failure::new(code.map_or(Exit::Error, Exit::Program), reason)
 }

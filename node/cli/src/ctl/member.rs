@@ -5,7 +5,7 @@
 
 use std::io::Write;
 
-use quorate_client::client::{Client, Repeat};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
 use quorate_common::grpc::stubs::etcdserverpb::cluster_client::ClusterClient;
@@ -45,7 +45,7 @@ pub async fn add(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let (name, peer_ur_ls) = named(flags, args, "member name not provided")?;
+    let (name, peer_ur_ls) = name_and_peer_urls(flags, args, "member name not provided")?;
     // The server's error would not name the invalid URL.
     let is_url = |url: &&String| {
         ["http://", "https://", "unix:", "unixs:"].iter().any(|scheme| url.starts_with(scheme))
@@ -55,14 +55,14 @@ pub async fn add(
         return Err(Failure::new(Exit::Error, text));
     }
     let is_learner = flags.bool("learner");
-    let answer = Client::new(settings)?
-        .call(Repeat::Never, |channel| {
+    let response = Client::new(settings)?
+        .call(RetryPolicy::Never, |channel| {
             let request = MemberAddRequest { peer_ur_ls: peer_ur_ls.clone(), is_learner };
             async move { ClusterClient::new(channel).member_add(request).await }
         })
         .await?;
-    let as_before = flags.list("peer-urls").is_empty();
-    printer.member_add(&name, as_before, &answer)
+    let is_v2_syntax = flags.list("peer-urls").is_empty();
+    printer.member_add(&name, is_v2_syntax, &response)
 }
 
 /// `member remove <memberID>`
@@ -71,14 +71,14 @@ pub async fn remove(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [id] = args else { return Err(bad("member ID is not provided")) };
+    let [id] = args else { return Err(invalid_argument("member ID is not provided")) };
     let id = member_id(&text(id)?)?;
-    let answer = Client::new(settings)?
-        .call(Repeat::Never, |channel| async move {
+    let response = Client::new(settings)?
+        .call(RetryPolicy::Never, |channel| async move {
             ClusterClient::new(channel).member_remove(MemberRemoveRequest { id }).await
         })
         .await?;
-    printer.member_changed("removed from", id, answer.header.as_ref(), &answer)
+    printer.member_changed("removed from", id, response.header.as_ref(), &response)
 }
 
 /// `member update <memberID>`
@@ -88,15 +88,15 @@ pub async fn update(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let (id, peer_ur_ls) = named(flags, args, "member ID is not provided")?;
+    let (id, peer_ur_ls) = name_and_peer_urls(flags, args, "member ID is not provided")?;
     let id = member_id(&id)?;
-    let answer = Client::new(settings)?
-        .call(Repeat::Never, |channel| {
+    let response = Client::new(settings)?
+        .call(RetryPolicy::Never, |channel| {
             let request = MemberUpdateRequest { id, peer_ur_ls: peer_ur_ls.clone() };
             async move { ClusterClient::new(channel).member_update(request).await }
         })
         .await?;
-    printer.member_changed("updated in", id, answer.header.as_ref(), &answer)
+    printer.member_changed("updated in", id, response.header.as_ref(), &response)
 }
 
 /// `member promote <memberID>`
@@ -105,39 +105,47 @@ pub async fn promote(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [id] = args else { return Err(bad("member ID is not provided")) };
+    let [id] = args else { return Err(invalid_argument("member ID is not provided")) };
     let id = member_id(&text(id)?)?;
-    let answer = Client::new(settings)?
-        .call(Repeat::Never, |channel| async move {
+    let response = Client::new(settings)?
+        .call(RetryPolicy::Never, |channel| async move {
             ClusterClient::new(channel).member_promote(MemberPromoteRequest { id }).await
         })
         .await?;
-    printer.member_changed("promoted in", id, answer.header.as_ref(), &answer)
+    printer.member_changed("promoted in", id, response.header.as_ref(), &response)
 }
 
 /// Returns the name or ID, and the peer URLs from `--peer-urls` or the second argument.
-fn named(flags: &Flags, args: &[Vec<u8>], missing: &str) -> Result<(String, Vec<String>), Failure> {
-    let Some((first, others)) = args.split_first() else { return Err(bad(missing)) };
+fn name_and_peer_urls(
+    flags: &Flags,
+    args: &[Vec<u8>],
+    missing: &str,
+) -> Result<(String, Vec<String>), Failure> {
+    let Some((first, others)) = args.split_first() else { return Err(invalid_argument(missing)) };
     let mut urls = flags.list("peer-urls");
     if let Some(more) = others.first().filter(|_| !urls.is_empty() || others.len() > 1) {
-        return Err(bad(&format!("too many arguments, did you mean --peer-urls={}", text(more)?)));
+        return Err(invalid_argument(&format!(
+            "too many arguments, did you mean --peer-urls={}",
+            text(more)?
+        )));
     }
     for other in others {
         urls.extend(text(other)?.split(',').map(str::to_owned));
     }
     urls.retain(|url| !url.is_empty());
     if urls.is_empty() {
-        return Err(bad("member peer urls not provided"));
+        return Err(invalid_argument("member peer urls not provided"));
     }
     Ok((text(first)?, urls))
 }
 
 fn member_id(text: &str) -> Result<u64, Failure> {
-    go::parse_unsigned_hex(text)
-        .map_err(|why| bad(&format!("bad member ID arg ({why}), expecting ID in Hex")))
+    go::parse_unsigned_hex(text).map_err(|error| {
+        invalid_argument(&format!("bad member ID arg ({error}), expecting ID in Hex"))
+    })
 }
 
-fn bad(text: &str) -> Failure {
+fn invalid_argument(text: &str) -> Failure {
     Failure::new(Exit::Arguments, text)
 }
 
@@ -148,14 +156,17 @@ pub async fn list(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let linearizable = !kv::is_serializable(flags)?;
-    let answer = ask(settings, linearizable).await?;
-    printer.member_list(&answer)
+    let response = fetch_members(settings, linearizable).await?;
+    printer.member_list(&response)
 }
 
 /// Fetches the member list.
-pub async fn ask(settings: &Settings, linearizable: bool) -> Result<MemberListResponse, Failure> {
+pub async fn fetch_members(
+    settings: &Settings,
+    linearizable: bool,
+) -> Result<MemberListResponse, Failure> {
     Client::new(settings)?
-        .call(Repeat::of_read(!linearizable), |channel| async move {
+        .call(RetryPolicy::of_read(!linearizable), |channel| async move {
             ClusterClient::new(channel).member_list(MemberListRequest { linearizable }).await
         })
         .await
@@ -170,23 +181,26 @@ pub async fn move_leader(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let [target] = args else {
-        return Err(bad("move-leader command needs 1 argument"));
+        return Err(invalid_argument("move-leader command needs 1 argument"));
     };
-    let target_id =
-        go::parse_unsigned_hex(&String::from_utf8_lossy(target)).map_err(|why| bad(&why))?;
+    let target_id = go::parse_unsigned_hex(&String::from_utf8_lossy(target))
+        .map_err(|error| invalid_argument(&error))?;
     for endpoint in &settings.endpoints {
         let status = endpoint::status_of(endpoint, settings).await?;
         let id = status.header.map_or(0, |header| header.member_id);
         if id != status.leader {
             continue;
         }
-        let answer = Client::to(std::slice::from_ref(endpoint), settings)?
-            .call(Repeat::Never, |channel| async move {
+        let response = Client::to(std::slice::from_ref(endpoint), settings)?
+            .call(RetryPolicy::Never, |channel| async move {
                 let request = MoveLeaderRequest { target_id };
                 MaintenanceClient::new(channel).move_leader(request).await
             })
             .await?;
-        return printer.move_leader(id, target_id, &answer);
+        return printer.move_leader(id, target_id, &response);
     }
-    Err(bad(&format!("no leader endpoint given at [{}]", settings.endpoints.join(" "))))
+    Err(invalid_argument(&format!(
+        "no leader endpoint given at [{}]",
+        settings.endpoints.join(" ")
+    )))
 }

@@ -37,7 +37,7 @@ use quorate_core::api::mvccpb::{Event, KeyValue};
 use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::settings::Settings;
-use super::user::texts;
+use super::user::string_args;
 use super::{kv, watch};
 
 /// The flags of `make-mirror`.
@@ -61,13 +61,13 @@ pub static FLAGS: [Flag; 11] = [
 ];
 
 /// How often the count of copied keys is shown.
-const TOLD_EVERY: Duration = Duration::from_secs(30);
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 /// How many keys are read at once.
-const PAGE: i64 = 1000;
+const PAGE_SIZE: i64 = 1000;
 /// The default limit of a member for the operations in a transaction.
-const PUTS: usize = 128;
+const MAX_BATCH_PUTS: usize = 128;
 /// The size limit for the keys and values of a transaction with more than one put.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// `make-mirror <destination>`
 pub async fn make_mirror(
@@ -76,9 +76,9 @@ pub async fn make_mirror(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [endpoint] = texts(args, "make-mirror takes one destination argument")?;
+    let [endpoint] = string_args(args, "make-mirror takes one destination argument")?;
     let prefix = flags.bytes("prefix");
-    let copies = match (flags.bool("no-dest-prefix"), flags.bytes("dest-prefix")) {
+    let dest_prefix = match (flags.bool("no-dest-prefix"), flags.bytes("dest-prefix")) {
         (true, []) => &[],
         (true, _) => {
             let text = "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, \
@@ -93,27 +93,30 @@ pub async fn make_mirror(
     let destination = Client::with_given_timeout(&destination)?;
     let source = Client::with_given_timeout(settings)?;
     let copied = Cell::new(0);
-    let most_operations = match usize::try_from(flags.int("max-txn-ops")) {
+    let max_txn_ops = match usize::try_from(flags.int("max-txn-ops")) {
         Ok(0) | Err(_) => usize::MAX,
-        Ok(most) => most,
+        Ok(max) => max,
     };
     let mut mirror = Mirror {
         source,
         prefix,
         destination: Destination { client: destination, channel: None },
-        copies,
-        most_operations,
+        dest_prefix,
+        max_txn_ops,
         copied: &copied,
     };
     tokio::select! {
-        end = mirror.run(flags.int("rev")) => end,
-        end = tell(&copied, printer) => end,
+        result = mirror.run(flags.int("rev")) => result,
+        result = report_progress(&copied, printer) => result,
     }
 }
 
-async fn tell(copied: &Cell<u64>, printer: &mut Printer<impl Write>) -> Result<(), Failure> {
+async fn report_progress(
+    copied: &Cell<u64>,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
     loop {
-        tokio::time::sleep(TOLD_EVERY).await;
+        tokio::time::sleep(REPORT_INTERVAL).await;
         printer.line(&copied.get().to_string())?;
     }
 }
@@ -124,8 +127,8 @@ struct Mirror<'a> {
     prefix: &'a [u8],
     destination: Destination,
     /// Replaces `prefix` at the destination.
-    copies: &'a [u8],
-    most_operations: usize,
+    dest_prefix: &'a [u8],
+    max_txn_ops: usize,
     /// How many puts and deletes were copied.
     copied: &'a Cell<u64>,
 }
@@ -145,18 +148,23 @@ impl Mirror<'_> {
         let mut revision = 0;
         loop {
             let range_end = range_end.clone();
-            let request =
-                RangeRequest { key, range_end, limit: PAGE, revision, ..RangeRequest::default() };
+            let request = RangeRequest {
+                key,
+                range_end,
+                limit: PAGE_SIZE,
+                revision,
+                ..RangeRequest::default()
+            };
             let page = kv::range(&self.source, request).await?;
             if revision == 0 {
                 revision = client::revision(page.header);
             }
             let mut rest = page.kvs.as_slice();
             while !rest.is_empty() {
-                let (puts, behind) = rest.split_at(together(rest, self.most_operations));
-                let puts = puts.iter().map(|pair| self.put(pair)).collect();
+                let (puts, tail) = rest.split_at(batch_len(rest, self.max_txn_ops));
+                let puts = puts.iter().map(|kv| self.put(kv)).collect();
                 self.write(puts).await?;
-                rest = behind;
+                rest = tail;
             }
             match page.kvs.last() {
                 Some(last) if page.more => key = [&last.key, kv::ZERO].concat().into(),
@@ -171,20 +179,20 @@ impl Mirror<'_> {
             WatchCreateRequest { key, range_end, start_revision, ..WatchCreateRequest::default() };
         let mut changes = Watchers::lasting(self.source.clone(), request);
         loop {
-            let answer = changes.next().await.answer;
-            if answer.canceled {
-                if answer.compact_revision != 0 {
+            let response = changes.next().await.answer;
+            if response.canceled {
+                if response.compact_revision != 0 {
                     log(
                         "warn",
                         "the source compacted revisions that were not mirrored yet: start again \
                          without --rev to copy all keys first",
                     );
                 }
-                return Err(Failure::new(Exit::Error, watch::reason(&answer)));
+                return Err(Failure::new(Exit::Error, watch::reason(&response)));
             }
-            let most = self.most_operations;
-            let revisions = answer.events.chunk_by(|a, b| revision_of(a) == revision_of(b));
-            for events in revisions.flat_map(|events| events.chunks(most)) {
+            let max = self.max_txn_ops;
+            let revisions = response.events.chunk_by(|a, b| revision_of(a) == revision_of(b));
+            for events in revisions.flat_map(|events| events.chunks(max)) {
                 let changes = events.iter().filter_map(|event| self.change(event)).collect();
                 self.write(changes).await?;
             }
@@ -199,11 +207,11 @@ impl Mirror<'_> {
     }
 
     fn change(&self, event: &Event) -> Option<RequestOp> {
-        let pair = event.kv.as_ref()?;
+        let kv = event.kv.as_ref()?;
         Some(match event.r#type() {
-            EventType::Put => self.put(pair),
+            EventType::Put => self.put(kv),
             EventType::Delete => {
-                let key = self.key(pair);
+                let key = self.key(kv);
                 let request = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
                 RequestOp { request: Some(Request::RequestDeleteRange(request)) }
             }
@@ -211,30 +219,30 @@ impl Mirror<'_> {
     }
 
     /// Builds a put without the lease, which does not exist at the destination.
-    fn put(&self, pair: &KeyValue) -> RequestOp {
-        let (key, value) = (self.key(pair), pair.value.clone());
+    fn put(&self, kv: &KeyValue) -> RequestOp {
+        let (key, value) = (self.key(kv), kv.value.clone());
         let request = PutRequest { key, value, ..PutRequest::default() };
         RequestOp { request: Some(Request::RequestPut(request)) }
     }
 
     /// Returns the destination key.
-    fn key(&self, pair: &KeyValue) -> Bytes {
-        [self.copies, &pair.key[self.prefix.len()..]].concat().into()
+    fn key(&self, kv: &KeyValue) -> Bytes {
+        [self.dest_prefix, &kv.key[self.prefix.len()..]].concat().into()
     }
 }
 
 /// Returns how many of the leading key-values fit in one transaction, and at least one.
-fn together(pairs: &[KeyValue], most: usize) -> usize {
+fn batch_len(kvs: &[KeyValue], max: usize) -> usize {
     let mut bytes = 0;
-    let fit = pairs.iter().take_while(|pair| {
-        bytes += pair.key.len() + pair.value.len();
-        bytes <= MOST_BYTES
+    let fit = kvs.iter().take_while(|kv| {
+        bytes += kv.key.len() + kv.value.len();
+        bytes <= MAX_BATCH_BYTES
     });
-    fit.count().clamp(1, most.min(PUTS))
+    fit.count().clamp(1, max.min(MAX_BATCH_PUTS))
 }
 
 fn revision_of(event: &Event) -> Option<i64> {
-    event.kv.as_ref().map(|pair| pair.mod_revision)
+    event.kv.as_ref().map(|kv| kv.mod_revision)
 }
 
 /// The destination cluster. Writes reuse one connection until it fails.
@@ -245,7 +253,7 @@ struct Destination {
 
 impl Destination {
     async fn write(&mut self, request: TxnRequest) -> Result<(), Failure> {
-        let mut is_refused = false;
+        let mut token_rejected = false;
         loop {
             let channel = match self.channel.take() {
                 Some(channel) => channel,
@@ -259,8 +267,10 @@ impl Destination {
                     self.channel = Some(channel);
                     return Ok(());
                 }
-                Err(status) if !is_refused && self.client.drop_refused_token(status.message()) => {
-                    is_refused = true;
+                Err(status)
+                    if !token_rejected && self.client.drop_refused_token(status.message()) =>
+                {
+                    token_rejected = true;
                 }
                 // A member reports an exceeded deadline if it had no leader.
                 Err(status)
@@ -280,22 +290,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_pairs_go_alone_and_small_ones_together() {
-        let pairs = |sizes: &[usize]| {
-            let pair =
+    fn batches_are_limited_by_size_and_count() {
+        let kvs = |sizes: &[usize]| {
+            let kv =
                 |size: &usize| KeyValue { value: vec![0; *size].into(), ..KeyValue::default() };
-            sizes.iter().map(pair).collect::<Vec<_>>()
+            sizes.iter().map(kv).collect::<Vec<_>>()
         };
-        let half = MOST_BYTES / 2;
+        let half = MAX_BATCH_BYTES / 2;
         let table: [(&[usize], usize, usize); 5] = [
             (&[half, half, half], 99, 2),
             (&[3 * half, 1], 99, 1),
             (&[1, 3 * half], 99, 1),
-            (&[1; 200], usize::MAX, PUTS),
+            (&[1; 200], usize::MAX, MAX_BATCH_PUTS),
             (&[1; 200], 7, 7),
         ];
-        for (sizes, most, expected) in table {
-            assert_eq!(together(&pairs(sizes), most), expected, "{most}");
+        for (sizes, max, expected) in table {
+            assert_eq!(batch_len(&kvs(sizes), max), expected, "{max}");
         }
     }
 }

@@ -48,36 +48,37 @@ use quorate_core::api::etcdserverpb::downgrade_request::DowngradeAction;
 
 use self::command::{Action, COMMANDS, Command};
 use self::find::Found;
-use self::flags::{Flags, Refused};
+use self::flags::{Flags, ParseError};
 use self::print::Printer;
 use self::settings::{GLOBAL, Settings};
-use crate::invocation::{called, finish};
+use crate::invocation::{display_name, finish};
 
 /// Runs `quorate ctl` with the arguments after those two words.
 pub fn run(args: &[OsString]) -> ExitCode {
     let (found, args) = find::find(args);
     match found {
-        Found::Command(command) => finish(perform(command, &args)),
-        Found::Group(word) => finish(explain(word, &args)),
+        Found::Command(command) => finish(run_command(command, &args)),
+        Found::Group(word) => finish(print_group_help(word, &args)),
         Found::Unknown(word) => {
-            let near = find::near(&word)
-                .map_or(String::new(), |near| format!("\nDid you mean this?\n\t{near}\n\n"));
-            let program = called("etcdctl", "quorate ctl");
+            let suggestion = find::suggest(&word).map_or(String::new(), |suggestion| {
+                format!("\nDid you mean this?\n\t{suggestion}\n\n")
+            });
+            let program = display_name("etcdctl", "quorate ctl");
             to_stderr!("Error: unknown command \"{word}\" for \"etcdctl\"");
-            to_stderr!("{near}Run '{program} --help' for usage.");
+            to_stderr!("{suggestion}Run '{program} --help' for usage.");
             ExitCode::from(Exit::Error.code())
         }
     }
 }
 
 /// Prints the help for a command group, or the top-level help if `word` is `None`.
-fn explain(word: Option<&'static str>, args: &[OsString]) -> Result<(), Failure> {
+fn print_group_help(word: Option<&'static str>, args: &[OsString]) -> Result<(), Failure> {
     let mut flags = Flags::new(find::before_command());
     let parsed = flags.parse(args);
     write_stdout(&usage::of_group(word, &COMMANDS));
     match parsed {
-        Err(Refused::Bad(text)) => Err(Failure::new(Exit::Error, text + "\n")),
-        Ok(_) | Err(Refused::Help) => Ok(()),
+        Err(ParseError::Invalid(text)) => Err(Failure::new(Exit::Error, text + "\n")),
+        Ok(_) | Err(ParseError::Help) => Ok(()),
     }
 }
 
@@ -86,15 +87,15 @@ fn write_stdout(text: &str) {
     let _ = std::io::stdout().write_all(text.as_bytes());
 }
 
-fn perform(command: &'static Command, args: &[OsString]) -> Result<(), Failure> {
+fn run_command(command: &'static Command, args: &[OsString]) -> Result<(), Failure> {
     let mut flags = Flags::new(GLOBAL.iter().chain(command.flags).collect());
-    let others = match flags.parse(args) {
-        Ok(others) => others,
-        Err(Refused::Help) => {
+    let positional = match flags.parse(args) {
+        Ok(positional) => positional,
+        Err(ParseError::Help) => {
             write_stdout(&usage::of_command(command));
             return Ok(());
         }
-        Err(Refused::Bad(text)) => {
+        Err(ParseError::Invalid(text)) => {
             write_stdout(&usage::of_command(command));
             return Err(Failure::new(Exit::Error, text + "\n"));
         }
@@ -105,16 +106,16 @@ fn perform(command: &'static Command, args: &[OsString]) -> Result<(), Failure> 
         return Ok(());
     }
     if let Action::Completion = command.action {
-        return completion::completion(command, &others);
+        return completion::completion(command, &positional);
     }
     let mut settings = Settings::new(&mut flags, std::env::vars_os())?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|why| Failure::new(Exit::Error, why.to_string()))?;
+        .map_err(|error| Failure::new(Exit::Error, error.to_string()))?;
     runtime.block_on(async {
         discovery::find_endpoints(&mut settings, &flags).await?;
-        execute(command.action, &flags, &others, &settings).await
+        execute(command.action, &flags, &positional, &settings).await
     })
 }
 
@@ -173,9 +174,9 @@ async fn execute(
         Action::RoleRevokePermission => {
             role::revoke_permission(flags, args, settings, printer).await
         }
-        Action::SnapshotRestore => snapshot::on_file("restore", flags, args, settings),
+        Action::SnapshotRestore => snapshot::delegate_to_utl("restore", flags, args, settings),
         Action::SnapshotSave => snapshot::save(args, settings, printer).await,
-        Action::SnapshotStatus => snapshot::on_file("status", flags, args, settings),
+        Action::SnapshotStatus => snapshot::delegate_to_utl("status", flags, args, settings),
         Action::Txn => txn::txn(flags, args, settings, printer).await,
         Action::Usage => quota_usage::usage(flags, args, settings, printer).await,
         Action::UserAdd => user::add(flags, args, settings, printer).await,

@@ -14,31 +14,31 @@ pub struct Failed {
     /// The exit code, or 255 after a signal. `None` if the process did not start.
     pub code: Option<u8>,
     /// The message, in Go's wording.
-    pub why: String,
+    pub reason: String,
 }
 
 /// Runs a command to completion, without blocking the runtime.
 pub async fn run(mut command: Command) -> Result<(), Failed> {
     let name = command.get_program().to_owned();
     let status = tokio::task::spawn_blocking(move || command.status()).await;
-    let why = match status {
+    let reason = match status {
         Ok(Ok(status)) if status.success() => return Ok(()),
-        Ok(Ok(status)) => return Err(ended(status)),
-        Ok(Err(why)) => not_started(&name, &why),
-        Err(why) => why.to_string(),
+        Ok(Ok(status)) => return Err(exit_failure(status)),
+        Ok(Err(reason)) => not_started(&name, &reason),
+        Err(reason) => reason.to_string(),
     };
-    Err(Failed { code: None, why })
+    Err(Failed { code: None, reason })
 }
 
-fn ended(status: ExitStatus) -> Failed {
+fn exit_failure(status: ExitStatus) -> Failed {
     if let Some(code) = status.code() {
         // The system keeps the lowest byte only.
-        return Failed { code: u8::try_from(code).ok(), why: format!("exit status {code}") };
+        return Failed { code: u8::try_from(code).ok(), reason: format!("exit status {code}") };
     }
     let signal = status.signal().unwrap_or_default();
     let name = signal_name(signal).map_or_else(|| format!("signal {signal}"), str::to_owned);
     let core = if status.core_dumped() { " (core dumped)" } else { "" };
-    Failed { code: Some(u8::MAX), why: format!("signal: {name}{core}") }
+    Failed { code: Some(u8::MAX), reason: format!("signal: {name}{core}") }
 }
 
 /// Returns Go's name for a fatal signal whose number is the same on every Unix.
@@ -59,9 +59,9 @@ fn signal_name(signal: i32) -> Option<&'static str> {
     })
 }
 
-fn not_started(name: &OsStr, why: &io::Error) -> String {
+fn not_started(name: &OsStr, reason: &io::Error) -> String {
     let is_path = name.as_bytes().contains(&b'/');
-    match why.kind() {
+    match reason.kind() {
         ErrorKind::NotFound if !is_path => {
             format!("exec: {}: executable file not found in $PATH", go::quote(name.as_bytes()))
         }
@@ -69,7 +69,7 @@ fn not_started(name: &OsStr, why: &io::Error) -> String {
             let text = match kind {
                 ErrorKind::NotFound => "no such file or directory".to_owned(),
                 ErrorKind::PermissionDenied => "permission denied".to_owned(),
-                _ => why.to_string(),
+                _ => reason.to_string(),
             };
             format!("fork/exec {}: {text}", name.to_string_lossy())
         }
@@ -81,18 +81,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn ends_are_told_as_go_tells_them() {
+    async fn failures_are_worded_as_in_go() {
         let table = [
             ("exit 7", Some(7), "exit status 7"),
             ("kill -TERM $$", Some(255), "signal: terminated"),
         ];
-        for (script, code, why) in table {
+        for (script, code, reason) in table {
             let mut command = Command::new("sh");
             command.args(["-c", script]);
-            let failed = Failed { code, why: why.to_owned() };
+            let failed = Failed { code, reason: reason.to_owned() };
             assert_eq!(run(command).await, Err(failed), "{script}");
         }
         let failed = run(Command::new("/no/such")).await.unwrap_err();
-        assert_eq!(failed.why, "fork/exec /no/such: no such file or directory");
+        assert_eq!(failed.reason, "fork/exec /no/such: no such file or directory");
     }
 }

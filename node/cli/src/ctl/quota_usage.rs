@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use quorate_client::client::{Client, Repeat};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::grpc::stubs::quoratepb::UsageRequest;
 use quorate_common::grpc::stubs::quoratepb::keyspace_client::KeyspaceClient;
@@ -34,7 +34,7 @@ pub async fn usage(
 ) -> Result<(), Failure> {
     let request = &request(flags, args)?;
     let client = Client::new(settings)?;
-    let response = client.call(Repeat::Local, |channel| async move {
+    let response = client.call(RetryPolicy::Local, |channel| async move {
         match KeyspaceClient::new(channel).usage(request.clone()).await {
             Err(status) if status.code() == Code::Unimplemented => Ok(tonic::Response::new(None)),
             response => response.map(|response| response.map(Some)),

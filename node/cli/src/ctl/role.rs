@@ -6,7 +6,7 @@
 use std::io::Write;
 
 use bytes::Bytes;
-use quorate_client::client::{Client, Repeat};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::grpc::stubs::etcdserverpb::auth_client::AuthClient;
 use quorate_core::api::authpb::Permission;
@@ -20,7 +20,7 @@ use super::flags::{Flag, Flags};
 use super::kv;
 use super::print::Printer;
 use super::settings::Settings;
-use super::user::{self, texts};
+use super::user::{self, string_args};
 
 /// The flags of `role grant-permission` and `role revoke-permission`.
 pub static RANGE: [Flag; 2] = [
@@ -34,14 +34,14 @@ pub async fn add(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [name] = texts(args, "role add command requires role name as its argument")?;
-    let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Never, |channel| {
+    let [name] = string_args(args, "role add command requires role name as its argument")?;
+    let response = Client::with_given_timeout(settings)?
+        .call(RetryPolicy::Never, |channel| {
             let request = AuthRoleAddRequest { name: name.clone() };
             async move { AuthClient::new(channel).role_add(request).await }
         })
         .await?;
-    printer.changed(format!("Role {name} created").as_bytes(), answer.header.as_ref())
+    printer.auth_changed(format!("Role {name} created").as_bytes(), response.header.as_ref())
 }
 
 /// `role delete <name>`
@@ -50,14 +50,14 @@ pub async fn delete(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [role] = texts(args, "role delete command requires role name as its argument")?;
-    let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Never, |channel| {
+    let [role] = string_args(args, "role delete command requires role name as its argument")?;
+    let response = Client::with_given_timeout(settings)?
+        .call(RetryPolicy::Never, |channel| {
             let request = AuthRoleDeleteRequest { role: role.clone() };
             async move { AuthClient::new(channel).role_delete(request).await }
         })
         .await?;
-    printer.changed(format!("Role {role} deleted").as_bytes(), answer.header.as_ref())
+    printer.auth_changed(format!("Role {role} deleted").as_bytes(), response.header.as_ref())
 }
 
 /// `role get <name>`
@@ -66,19 +66,19 @@ pub async fn get(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [role] = texts(args, "role get command requires role name as its argument")?;
+    let [role] = string_args(args, "role get command requires role name as its argument")?;
     let request = AuthRoleGetRequest { role };
-    let answer = ask(&Client::with_given_timeout(settings)?, &request).await?;
-    printer.role_get(&request.role, &answer)
+    let response = fetch_role(&Client::with_given_timeout(settings)?, &request).await?;
+    printer.role_get(&request.role, &response)
 }
 
 /// Fetches a role's permissions.
-pub async fn ask(
+pub async fn fetch_role(
     client: &Client,
     request: &AuthRoleGetRequest,
 ) -> Result<AuthRoleGetResponse, Failure> {
     client
-        .call(Repeat::Harmless, |channel| {
+        .call(RetryPolicy::Harmless, |channel| {
             let request = request.clone();
             async move {
                 AuthClient::new(channel)
@@ -96,13 +96,13 @@ pub async fn list(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [] = texts(args, "role list command requires no arguments")?;
-    let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Harmless, |channel| async move {
+    let [] = string_args(args, "role list command requires no arguments")?;
+    let response = Client::with_given_timeout(settings)?
+        .call(RetryPolicy::Harmless, |channel| async move {
             AuthClient::new(channel).role_list(AuthRoleListRequest {}).await
         })
         .await?;
-    printer.role_list(&answer)
+    printer.role_list(&response)
 }
 
 /// `role grant-permission <name> read|write|readwrite <key> [<range_end>]`
@@ -115,7 +115,7 @@ pub async fn grant_permission(
     let [name, kind, key, ends @ ..] = args else {
         let text = "role grant command requires role name, permission type, and key [endkey] as \
                     its argument";
-        return Err(bad(text));
+        return Err(invalid_argument(text));
     };
     let perm_type = permission_type(&String::from_utf8_lossy(kind))?.into();
     let (key, range_end) = key_range(flags, key, ends.first())?;
@@ -123,13 +123,14 @@ pub async fn grant_permission(
         name: user::text(name)?,
         perm: Some(Permission { perm_type, key, range_end }),
     };
-    let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Never, |channel| {
+    let response = Client::with_given_timeout(settings)?
+        .call(RetryPolicy::Never, |channel| {
             let request = request.clone();
             async move { AuthClient::new(channel).role_grant_permission(request).await }
         })
         .await?;
-    printer.changed(format!("Role {} updated", request.name).as_bytes(), answer.header.as_ref())
+    printer
+        .auth_changed(format!("Role {} updated", request.name).as_bytes(), response.header.as_ref())
 }
 
 /// `role revoke-permission <name> <key> [<range_end>]`
@@ -142,24 +143,24 @@ pub async fn revoke_permission(
     let [role, typed_key, ends @ ..] = args else {
         let text =
             "role revoke-permission command requires role name and key [endkey] as its argument";
-        return Err(bad(text));
+        return Err(invalid_argument(text));
     };
     let (key, range_end) = key_range(flags, typed_key, ends.first())?;
     let request = AuthRoleRevokePermissionRequest { role: user::text(role)?, key, range_end };
-    let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Never, |channel| {
+    let response = Client::with_given_timeout(settings)?
+        .call(RetryPolicy::Never, |channel| {
             let request = request.clone();
             async move { AuthClient::new(channel).role_revoke_permission(request).await }
         })
         .await?;
     // An empty key is sent as a zero byte, but shown as it was typed.
-    let what = match &*request.range_end {
+    let target = match &*request.range_end {
         [] => [b"key ", typed_key.as_slice()].concat(),
         end => [b"range ", range(typed_key, end).as_slice()].concat(),
     };
     let role = format!(" is revoked from role {}", request.role);
-    let line = [b"Permission of ", what.as_slice(), role.as_bytes()].concat();
-    printer.changed(&line, answer.header.as_ref())
+    let line = [b"Permission of ", target.as_slice(), role.as_bytes()].concat();
+    printer.auth_changed(&line, response.header.as_ref())
 }
 
 /// Formats a key range.
@@ -172,7 +173,7 @@ pub fn range(key: &[u8], end: &[u8]) -> Vec<u8> {
 
 fn permission_type(text: &str) -> Result<Type, Failure> {
     Type::from_str_name(&text.to_uppercase())
-        .ok_or_else(|| bad(&format!("invalid permission type: {text}")))
+        .ok_or_else(|| invalid_argument(&format!("invalid permission type: {text}")))
 }
 
 /// Returns the key and range end for a request. As in etcdctl, the end is ignored if the key is
@@ -181,10 +182,14 @@ fn key_range(flags: &Flags, key: &[u8], end: Option<&Vec<u8>>) -> Result<(Bytes,
     let (prefix, from_key) = (flags.bool("prefix"), flags.bool("from-key"));
     let end = end.filter(|_| !key.is_empty());
     let range_end = match end {
-        Some(_) if prefix => return Err(bad("unexpected endkey argument with --prefix flag")),
-        Some(_) if from_key => return Err(bad("unexpected endkey argument with --from-key flag")),
+        Some(_) if prefix => {
+            return Err(invalid_argument("unexpected endkey argument with --prefix flag"));
+        }
+        Some(_) if from_key => {
+            return Err(invalid_argument("unexpected endkey argument with --from-key flag"));
+        }
         None if prefix && from_key => {
-            return Err(bad("--from-key and --prefix flags are mutually exclusive"));
+            return Err(invalid_argument("--from-key and --prefix flags are mutually exclusive"));
         }
         None if prefix => return Ok(kv::prefix(key)),
         None if from_key => kv::ZERO,
@@ -195,7 +200,7 @@ fn key_range(flags: &Flags, key: &[u8], end: Option<&Vec<u8>>) -> Result<(Bytes,
     Ok((Bytes::copy_from_slice(key), Bytes::copy_from_slice(range_end)))
 }
 
-fn bad(text: &str) -> Failure {
+fn invalid_argument(text: &str) -> Failure {
     Failure::new(Exit::Arguments, text)
 }
 
@@ -231,13 +236,13 @@ mod tests {
             ("a --from-key --prefix", "--from-key and --prefix flags are mutually exclusive"),
             (" --from-key --prefix", "--from-key and --prefix flags are mutually exclusive"),
         ] {
-            assert_eq!(range_of(line), Err(bad(text)), "{line}");
+            assert_eq!(range_of(line), Err(invalid_argument(text)), "{line}");
         }
     }
 
     #[test]
-    fn types_in_any_case() {
+    fn permission_type_is_case_insensitive() {
         assert_eq!(permission_type("ReadWrite"), Ok(Type::Readwrite));
-        assert_eq!(permission_type("rw"), Err(bad("invalid permission type: rw")));
+        assert_eq!(permission_type("rw"), Err(invalid_argument("invalid permission type: rw")));
     }
 }

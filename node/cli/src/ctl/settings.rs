@@ -92,7 +92,7 @@ impl Settings {
         take_variables(flags, variables)?;
         if flags.bool("debug") {
             for flag in &GLOBAL {
-                to_stderr!("{}={}", variable(flag.name), shown(flag, flags.text(flag.name)));
+                to_stderr!("{}={}", variable(flag.name), redacted(flag, flags.text(flag.name)));
             }
         }
         for name in SIZE_LIMITS.into_iter().filter(|name| flags.int(name) != 0) {
@@ -133,7 +133,7 @@ impl Settings {
 }
 
 /// Returns a flag's value with any password removed.
-fn shown<'a>(flag: &Flag, value: &'a str) -> &'a str {
+fn redacted<'a>(flag: &Flag, value: &'a str) -> &'a str {
     match flag.name {
         "password" if !value.is_empty() => "(hidden)",
         "user" => value.split(':').next().unwrap_or_default(),
@@ -143,21 +143,20 @@ fn shown<'a>(flag: &Flag, value: &'a str) -> &'a str {
 
 /// Returns the TLS options from the flags with this prefix, and whether endpoints without a scheme
 /// use TLS.
-fn transport(flags: &Flags, beginning: &str) -> Result<(Options, bool), Failure> {
-    let text = |name| flags.text(&format!("{beginning}{name}"));
+fn transport(flags: &Flags, prefix: &str) -> Result<(Options, bool), Failure> {
+    let text = |name| flags.text(&format!("{prefix}{name}"));
     let file = |name| Some(text(name)).filter(|path| !path.is_empty()).map(PathBuf::from);
     let own = match (file("cert"), file("key")) {
         (Some(certificate), Some(key)) => Some(Pair { certificate, key }),
         (None, None) => None,
         (Some(_), None) | (None, Some(_)) => {
-            let text = format!("--{beginning}cert and --{beginning}key must be given together");
+            let text = format!("--{prefix}cert and --{prefix}key must be given together");
             return Err(Failure::new(Exit::Error, text));
         }
     };
     let trusted = file("cacert");
-    let is_secure = own.is_some()
-        || trusted.is_some()
-        || !flags.bool(&format!("{beginning}insecure-transport"));
+    let is_secure =
+        own.is_some() || trusted.is_some() || !flags.bool(&format!("{prefix}insecure-transport"));
     Ok((Options { own, trusted, ..Options::default() }, is_secure))
 }
 
@@ -188,10 +187,13 @@ fn take_variables(
             return Err(Failure::silent(Exit::Error));
         }
         if !value.is_empty() {
-            flags.set(flag.name, value).map_err(|why| {
+            flags.set(flag.name, value).map_err(|reason| {
                 Failure::new(
                     Exit::Arguments,
-                    format!("invalid value {}for {name}: {why}", crate::ctl::flags::quoted(value)),
+                    format!(
+                        "invalid value {}for {name}: {reason}",
+                        crate::ctl::flags::quoted(value)
+                    ),
                 )
             })?;
         }
@@ -217,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_stands_in_for_a_flag() {
+    fn environment_variable_sets_a_flag() {
         let variables = [("ETCDCTL_ENDPOINTS", "a:1,b:2"), ("ETCDCTL_API", "3"), ("OTHER", "x")];
         let settings = settings(&["-w", "json"], &variables).unwrap();
         assert_eq!(settings.endpoints, ["a:1", "b:2"]);
@@ -225,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_with_its_variable_is_refused_even_when_that_is_empty() {
+    fn flag_conflicts_with_its_variable_even_if_empty() {
         let failure = settings(&["--hex"], &[("ETCDCTL_HEX", "")]).unwrap_err();
         assert_eq!(failure, Failure::silent(Exit::Error));
     }
@@ -238,8 +240,8 @@ mod tests {
         assert!(text.contains("\"root\"") && !text.contains("secret"), "{text}");
         let [password, user] = ["password", "user"]
             .map(|name| GLOBAL.iter().find(|flag| flag.name == name).expect("a global flag"));
-        assert_eq!((shown(password, ""), shown(password, "secret")), ("", "(hidden)"));
-        assert_eq!((shown(user, "root"), shown(user, "root:secret")), ("root", "root"));
+        assert_eq!((redacted(password, ""), redacted(password, "secret")), ("", "(hidden)"));
+        assert_eq!((redacted(user, "root"), redacted(user, "root:secret")), ("root", "root"));
     }
 
     #[test]

@@ -25,8 +25,8 @@ use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::progress;
 use super::settings::Settings;
-use super::user::texts;
-use crate::partial_file::Draft;
+use super::user::string_args;
+use crate::partial_file::PartialFile;
 use crate::utl;
 
 /// `snapshot save <file>`
@@ -35,7 +35,7 @@ pub async fn save(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [path] = texts(args, "snapshot save expects one argument <filename>")?;
+    let [path] = string_args(args, "snapshot save expects one argument <filename>")?;
     if settings.endpoints.len() > 1 {
         let all = settings.endpoints.join(" ");
         return Err(Failure::new(
@@ -44,16 +44,16 @@ pub async fn save(
         ));
     }
     let client = Client::new(settings)?;
-    let mut draft = Draft::create(Path::new(&path))?;
+    let mut file = PartialFile::create(Path::new(&path))?;
     let version = tokio::select! {
-        version = receive(&client, settings, &mut draft) => version?,
+        version = receive(&client, settings, &mut file) => version?,
         // Exit normally, so that the partial file is removed, but with the signal's usual exit
         // code.
         Ok(signal) = wait_for_signal() => {
             return Err(Failure::silent(if signal == "SIGINT" { Exit::CtrlC } else { Exit::Terminated }));
         }
     };
-    draft.finish()?;
+    file.finish()?;
     printer.line(&format!("Snapshot saved at {path}"))?;
     printer.line(&format!("Server version {version}"))
 }
@@ -62,23 +62,23 @@ pub async fn save(
 async fn receive(
     client: &Client,
     settings: &Settings,
-    draft: &mut Draft,
+    file: &mut PartialFile,
 ) -> Result<String, Failure> {
     let mut member = MaintenanceClient::new(connect(client, &settings.endpoints).await?);
-    let pieces = client.in_time(member.snapshot(SnapshotRequest {})).await?;
-    let mut pieces: Streaming<SnapshotResponse> =
-        pieces.map_err(|status| refusal(&status))?.into_inner();
+    let chunks = client.in_time(member.snapshot(SnapshotRequest {})).await?;
+    let mut chunks: Streaming<SnapshotResponse> =
+        chunks.map_err(|status| refusal(&status))?.into_inner();
     let progress = progress::bar(0, "{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta}");
     let (mut sum, mut version, mut last) = (Context::new(&SHA256), String::new(), Bytes::new());
-    let ended = |status| Failure::new(Exit::Interrupted, error_text(&status));
-    while let Some(piece) = pieces.message().await.map_err(ended)? {
+    let interrupted = |status| Failure::new(Exit::Interrupted, error_text(&status));
+    while let Some(chunk) = chunks.message().await.map_err(interrupted)? {
         // The last chunk is the checksum of the preceding ones.
         sum.update(&last);
-        last = piece.blob;
-        draft.write(&last)?;
+        last = chunk.blob;
+        file.write(&last)?;
         progress.inc(last.len() as u64);
-        progress.set_length(progress.position() + piece.remaining_bytes);
-        version = piece.version;
+        progress.set_length(progress.position() + chunk.remaining_bytes);
+        version = chunk.version;
     }
     progress.finish_and_clear();
     if last.len() != SHA256_OUTPUT_LEN || sum.finish().as_ref() != last {
@@ -93,12 +93,12 @@ async fn receive(
 /// Connects to the only endpoint. The error names it, since it may be a default that the user did
 /// not choose.
 async fn connect(client: &Client, endpoints: &[String]) -> Result<UserChannel, Failure> {
-    let why = match client.in_time(client.connect(0)).await {
+    let reason = match client.in_time(client.connect(0)).await {
         Ok(Ok(connected)) => return Ok(connected.channel),
         Ok(Err(status)) => error_text(&status),
-        Err(late) => late.into_text(),
+        Err(timeout) => timeout.into_text(),
     };
-    Err(Failure::new(Exit::Connection, format!("{}: {why}", endpoints.concat())))
+    Err(Failure::new(Exit::Connection, format!("{}: {reason}", endpoints.concat())))
 }
 
 /// The flags of `snapshot restore`, which are those of etcdutl.
@@ -126,16 +126,16 @@ pub static RESTORE: [Flag; 10] = [
 ];
 
 /// Delegates `snapshot status` and `snapshot restore` to `utl`. etcd 3.5 moved them to etcdutl.
-pub fn on_file(
-    word: &str,
+pub fn delegate_to_utl(
+    subcommand: &str,
     flags: &Flags,
     args: &[Vec<u8>],
     settings: &Settings,
 ) -> Result<(), Failure> {
-    let given = RESTORE.iter().filter(|flag| word == "restore" && flags.is_given(flag.name));
+    let given = RESTORE.iter().filter(|flag| subcommand == "restore" && flags.is_given(flag.name));
     let given = given.map(|flag| format!("--{}={}", flag.name, flags.text(flag.name)).into());
     let format = format!("--write-out={}", settings.format.name());
     let files = args.iter().map(|file| OsString::from_vec(file.clone()));
-    let line = ["snapshot".into(), word.into(), format.into()].into_iter().chain(given);
-    utl::carry_out(line.chain(["--".into()]).chain(files))
+    let line = ["snapshot".into(), subcommand.into(), format.into()].into_iter().chain(given);
+    utl::execute(line.chain(["--".into()]).chain(files))
 }

@@ -20,7 +20,7 @@ use std::ffi::OsString;
 use std::io::{BufRead, Write};
 use std::os::unix::ffi::OsStringExt;
 
-use quorate_client::client::{Client, Repeat};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
@@ -56,16 +56,16 @@ pub async fn txn(
         false => Ok(()),
     })?;
     let only_reads = request.success.iter().chain(&request.failure).all(is_read);
-    let repeat = if only_reads { Repeat::Harmless } else { Repeat::Never };
-    let answer = client
-        .call(repeat, |channel| {
+    let retry = if only_reads { RetryPolicy::Harmless } else { RetryPolicy::Never };
+    let response = client
+        .call(retry, |channel| {
             let request = request.clone();
             async move {
                 KvClient::new(channel).max_decoding_message_size(usize::MAX).txn(request).await
             }
         })
         .await?;
-    printer.txn(&answer)
+    printer.txn(&response)
 }
 
 fn is_read(operation: &RequestOp) -> bool {
@@ -92,7 +92,7 @@ fn read_list<Item>(
 ) -> Result<Vec<Item>, Failure> {
     let mut list = Vec::new();
     loop {
-        let line = line::read(input).map_err(|why| Failure::new(Exit::Input, why))?;
+        let line = line::read(input).map_err(|error| Failure::new(Exit::Input, error))?;
         match line.trim_ascii() {
             [] => return Ok(list),
             line => list.push(parse(line)?),
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_names_the_line_and_how_far_it_could_be_read() {
+    fn error_quotes_the_line_and_the_parsed_parts() {
         let table = [
             ("x", "malformed comparison: x"),
             ("c(a) > \"0\"", "malformed comparison: c(a) > \"0\"; got c(\"\")  \"\""),
@@ -255,8 +255,8 @@ mod tests {
         let request = request.unwrap();
         assert_eq!(titles.len(), 3);
         assert_eq!((request.compare.len(), request.success.len()), (1, 2));
-        let cut = read(&mut &b"\n\nput a b"[..], |_| Ok(())).unwrap_err();
-        assert_eq!(cut, Failure::new(Exit::Input, "EOF"));
+        let truncated = read(&mut &b"\n\nput a b"[..], |_| Ok(())).unwrap_err();
+        assert_eq!(truncated, Failure::new(Exit::Input, "EOF"));
     }
 
     #[test]

@@ -8,23 +8,23 @@ use super::api_version;
 use super::command::Command;
 use super::flags::{Flag, Kind};
 use super::settings::GLOBAL;
-use crate::invocation::called;
+use crate::invocation::display_name;
 
 /// Returns the help for one command.
 pub fn of_command(command: &Command) -> String {
     let name = command.words.join(" ");
-    let mut page = format!("NAME:\n\t{name} - {}\n\n", command.summary);
+    let mut help = format!("NAME:\n\t{name} - {}\n\n", command.summary);
     let (program, arguments) = (program(), command.arguments);
-    page.push_str(&format!("USAGE:\n\t{program} {name}{arguments} [flags]\n\n"));
-    push_flags(&mut page, "OPTIONS", command.flags);
-    push_flags(&mut page, "GLOBAL OPTIONS", &GLOBAL);
-    page
+    help.push_str(&format!("USAGE:\n\t{program} {name}{arguments} [flags]\n\n"));
+    push_flags(&mut help, "OPTIONS", command.flags);
+    push_flags(&mut help, "GLOBAL OPTIONS", &GLOBAL);
+    help
 }
 
 /// Returns the help for a command group such as `lease`, or the top-level help.
 pub fn of_group(word: Option<&str>, commands: &[Command]) -> String {
     let (api, program) = (api_version(), program());
-    let mut page = match word {
+    let mut help = match word {
         Some(word) => format!("NAME:\n\t{word}\n\nUSAGE:\n\t{program} {word} <subcommand>\n\n"),
         None => format!(
             "NAME:\n\t{program} - a client for Quorate and etcd\n\nUSAGE:\n\t{program} [flags]\n\n\
@@ -32,25 +32,25 @@ pub fn of_group(word: Option<&str>, commands: &[Command]) -> String {
             version::ETCD
         ),
     };
-    page.push_str(&format!("API VERSION:\n\t{api}\n\nCOMMANDS:\n"));
+    help.push_str(&format!("API VERSION:\n\t{api}\n\nCOMMANDS:\n"));
     for command in commands.iter().filter(|it| word.is_none_or(|word| it.words[0] == word)) {
         let words = if word.is_some() { &command.words[1..] } else { command.words };
-        push(&mut page, format_args!("\t{:<24}{}\n", words.join(" "), command.summary));
+        push(&mut help, format_args!("\t{:<24}{}\n", words.join(" "), command.summary));
     }
-    page.push('\n');
-    push_flags(&mut page, "GLOBAL OPTIONS", &GLOBAL);
-    page
+    help.push('\n');
+    push_flags(&mut help, "GLOBAL OPTIONS", &GLOBAL);
+    help
 }
 
 fn program() -> &'static str {
-    called("etcdctl", "quorate ctl")
+    display_name("etcdctl", "quorate ctl")
 }
 
-fn push_flags(page: &mut String, title: &str, flags: &[Flag]) {
+fn push_flags(help: &mut String, title: &str, flags: &[Flag]) {
     if flags.is_empty() {
         return;
     }
-    push(page, format_args!("{title}:\n"));
+    push(help, format_args!("{title}:\n"));
     for flag in flags {
         let letter = flag.short.map_or("    ".to_owned(), |letter| format!("-{letter}, "));
         let default = match flag.kind {
@@ -60,11 +60,11 @@ fn push_flags(page: &mut String, title: &str, flags: &[Flag]) {
             Kind::Int | Kind::Unsigned | Kind::Duration => format!("={}", flag.default),
         };
         let form = format!("{letter}--{}{default}", flag.name);
-        push(page, format_args!("  {form:<40}{}\n", flag.help));
+        push(help, format_args!("  {form:<40}{}\n", flag.help));
     }
-    page.push('\n');
+    help.push('\n');
 }
 
-fn push(page: &mut String, text: std::fmt::Arguments<'_>) {
-    page.write_fmt(text).expect("a String takes any text");
+fn push(help: &mut String, text: std::fmt::Arguments<'_>) {
+    help.write_fmt(text).expect("a String takes any text");
 }

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use quorate_client::client::{Client, Repeat};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::{Exit, Failure};
 use quorate_client::password::{self, Password};
 use quorate_common::grpc::stubs::etcdserverpb::auth_client::AuthClient;
@@ -46,16 +46,16 @@ pub async fn add(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [name] = texts(args, "user add command requires user name as its argument")?;
+    let [name] = string_args(args, "user add command requires user name as its argument")?;
     let request = add_request(flags, &name, |name| new_password(flags, name))?;
-    let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Never, |channel| {
+    let response = Client::with_given_timeout(settings)?
+        .call(RetryPolicy::Never, |channel| {
             let request = request.clone();
             async move { AuthClient::new(channel).user_add(request).await }
         })
         .await?;
     let line = format!("User {} created", request.name);
-    printer.changed(line.as_bytes(), answer.header.as_ref())
+    printer.auth_changed(line.as_bytes(), response.header.as_ref())
 }
 
 /// `user delete <name>`
@@ -64,14 +64,14 @@ pub async fn delete(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [name] = texts(args, "user delete command requires user name as its argument")?;
-    let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Never, |channel| {
+    let [name] = string_args(args, "user delete command requires user name as its argument")?;
+    let response = Client::with_given_timeout(settings)?
+        .call(RetryPolicy::Never, |channel| {
             let request = AuthUserDeleteRequest { name: name.clone() };
             async move { AuthClient::new(channel).user_delete(request).await }
         })
         .await?;
-    printer.changed(format!("User {name} deleted").as_bytes(), answer.header.as_ref())
+    printer.auth_changed(format!("User {name} deleted").as_bytes(), response.header.as_ref())
 }
 
 /// `user get <name>`
@@ -81,23 +81,23 @@ pub async fn get(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [name] = texts(args, "user get command requires user name as its argument")?;
+    let [name] = string_args(args, "user get command requires user name as its argument")?;
     let client = Client::with_given_timeout(settings)?;
-    let answer = client
-        .call(Repeat::Harmless, |channel| {
+    let response = client
+        .call(RetryPolicy::Harmless, |channel| {
             let request = AuthUserGetRequest { name: name.clone() };
             async move { AuthClient::new(channel).user_get(request).await }
         })
         .await?;
     if !flags.bool("detail") {
-        return printer.user_get(&name, &answer);
+        return printer.user_get(&name, &response);
     }
     // Only the roles follow `--write-out`. The lines around them are the same in every format.
     printer.line(&format!("User: {name}"))?;
-    for role in answer.roles {
+    for role in response.roles {
         printer.line("")?;
         let request = AuthRoleGetRequest { role };
-        printer.role_get(&request.role, &role::ask(&client, &request).await?)?;
+        printer.role_get(&request.role, &role::fetch_role(&client, &request).await?)?;
     }
     Ok(())
 }
@@ -108,13 +108,13 @@ pub async fn list(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [] = texts(args, "user list command requires no arguments")?;
-    let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Harmless, |channel| async move {
+    let [] = string_args(args, "user list command requires no arguments")?;
+    let response = Client::with_given_timeout(settings)?
+        .call(RetryPolicy::Harmless, |channel| async move {
             AuthClient::new(channel).user_list(AuthUserListRequest {}).await
         })
         .await?;
-    printer.user_list(&answer)
+    printer.user_list(&response)
 }
 
 /// `user passwd <name>`
@@ -124,10 +124,10 @@ pub async fn passwd(
     settings: &Settings,
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
-    let [name] = texts(args, "user passwd command requires user name as its argument")?;
+    let [name] = string_args(args, "user passwd command requires user name as its argument")?;
     let password = new_password(flags, &name)?;
-    let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Never, |channel| {
+    let response = Client::with_given_timeout(settings)?
+        .call(RetryPolicy::Never, |channel| {
             let request = AuthUserChangePasswordRequest {
                 name: name.clone(),
                 password: password.text().to_owned(),
@@ -136,7 +136,7 @@ pub async fn passwd(
             async move { AuthClient::new(channel).user_change_password(request).await }
         })
         .await?;
-    printer.changed(b"Password updated", answer.header.as_ref())
+    printer.auth_changed(b"Password updated", response.header.as_ref())
 }
 
 /// `user grant-role <name> <role>`
@@ -146,15 +146,15 @@ pub async fn grant_role(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let missing = "user grant command requires user name and role name as its argument";
-    let [user, role] = texts(args, missing)?;
-    let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Never, |channel| {
+    let [user, role] = string_args(args, missing)?;
+    let response = Client::with_given_timeout(settings)?
+        .call(RetryPolicy::Never, |channel| {
             let request = AuthUserGrantRoleRequest { user: user.clone(), role: role.clone() };
             async move { AuthClient::new(channel).user_grant_role(request).await }
         })
         .await?;
     let line = format!("Role {role} is granted to user {user}");
-    printer.changed(line.as_bytes(), answer.header.as_ref())
+    printer.auth_changed(line.as_bytes(), response.header.as_ref())
 }
 
 /// `user revoke-role <name> <role>`
@@ -164,30 +164,30 @@ pub async fn revoke_role(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let missing = "user revoke-role requires user name and role name as its argument";
-    let [name, role] = texts(args, missing)?;
-    let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Never, |channel| {
+    let [name, role] = string_args(args, missing)?;
+    let response = Client::with_given_timeout(settings)?
+        .call(RetryPolicy::Never, |channel| {
             let request = AuthUserRevokeRoleRequest { name: name.clone(), role: role.clone() };
             async move { AuthClient::new(channel).user_revoke_role(request).await }
         })
         .await?;
     let line = format!("Role {role} is revoked from user {name}");
-    printer.changed(line.as_bytes(), answer.header.as_ref())
+    printer.auth_changed(line.as_bytes(), response.header.as_ref())
 }
 
 /// Converts exactly `COUNT` arguments to strings. Any other number fails with the message
 /// `missing`.
-pub fn texts<const COUNT: usize>(
+pub fn string_args<const COUNT: usize>(
     args: &[Vec<u8>],
     missing: &str,
 ) -> Result<[String; COUNT], Failure> {
     let texts: Result<Vec<_>, _> = args.iter().map(|arg| text(arg)).collect();
-    texts?.try_into().map_err(|_| bad(missing))
+    texts?.try_into().map_err(|_| invalid_argument(missing))
 }
 
 /// Converts an argument to a string.
 pub fn text(arg: &[u8]) -> Result<String, Failure> {
-    String::from_utf8(arg.to_vec()).map_err(|_| bad("a name is not valid UTF-8"))
+    String::from_utf8(arg.to_vec()).map_err(|_| invalid_argument("a name is not valid UTF-8"))
 }
 
 /// Builds the request for a new user. The password comes from a flag, from `name:password`, or from
@@ -195,16 +195,16 @@ pub fn text(arg: &[u8]) -> Result<String, Failure> {
 fn add_request(
     flags: &Flags,
     argument: &str,
-    ask: impl FnOnce(&str) -> Result<Password, Failure>,
+    prompt: impl FnOnce(&str) -> Result<Password, Failure>,
 ) -> Result<AuthUserAddRequest, Failure> {
     let no_password = flags.bool("no-password");
     let given = flags.text("new-user-password");
     let (name, password) = match argument.split_once(':') {
         _ if no_password => (argument, Password::new("")),
         _ if !given.is_empty() => (argument, Password::new(given)),
-        Some(("", _)) => return Err(bad("empty user name is not allowed")),
+        Some(("", _)) => return Err(invalid_argument("empty user name is not allowed")),
         Some((name, password)) => (name, Password::new(password)),
-        None => (argument, ask(argument)?),
+        None => (argument, prompt(argument)?),
     };
     Ok(AuthUserAddRequest {
         name: name.to_owned(),
@@ -222,7 +222,7 @@ fn new_password(flags: &Flags, user: &str) -> Result<Password, Failure> {
     }
 }
 
-fn bad(text: &str) -> Failure {
+fn invalid_argument(text: &str) -> Failure {
     Failure::new(Exit::Arguments, text)
 }
 
@@ -235,7 +235,7 @@ mod tests {
         let request = |line: &str| {
             let mut flags = Flags::new(ADD.iter().collect());
             let args: Vec<_> = line.split(' ').map(std::ffi::OsString::from).collect();
-            let [name] = texts(&flags.parse(&args).expect("known flags"), "").unwrap();
+            let [name] = string_args(&flags.parse(&args).expect("known flags"), "").unwrap();
             let request = add_request(&flags, &name, |name| Ok(Password::new(&name.repeat(2))))?;
             let no_password = request.options.is_some_and(|options| options.no_password);
             Ok((request.name, request.password, no_password))
@@ -252,14 +252,17 @@ mod tests {
             let expected = (name.to_owned(), password.to_owned(), no_password);
             assert_eq!(request(line), Ok(expected), "{line}");
         }
-        assert_eq!(request(":b"), Err(bad("empty user name is not allowed")));
+        assert_eq!(request(":b"), Err(invalid_argument("empty user name is not allowed")));
     }
 
     #[test]
     fn names_are_counted_and_must_be_text() {
         let args = [b"a".to_vec(), b"b".to_vec()];
-        assert_eq!(texts(&args, "two"), Ok(["a".to_owned(), "b".to_owned()]));
-        assert_eq!(texts::<1>(&args, "one"), Err(bad("one")));
-        assert_eq!(texts::<1>(&[b"\xff".to_vec()], "one"), Err(bad("a name is not valid UTF-8")));
+        assert_eq!(string_args(&args, "two"), Ok(["a".to_owned(), "b".to_owned()]));
+        assert_eq!(string_args::<1>(&args, "one"), Err(invalid_argument("one")));
+        assert_eq!(
+            string_args::<1>(&[b"\xff".to_vec()], "one"),
+            Err(invalid_argument("a name is not valid UTF-8"))
+        );
     }
 }

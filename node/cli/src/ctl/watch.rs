@@ -15,13 +15,13 @@ use std::process::{Command, Stdio};
 use bytes::Bytes;
 use quorate_client::client::{self, Client};
 use quorate_client::failure::{Exit, Failure};
-use quorate_client::watchers::{News, Watchers};
+use quorate_client::watchers::{WatchUpdate, Watchers};
 use quorate_common::{go, to_stderr};
 use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use quorate_core::api::mvccpb::Event;
 use tokio::sync::mpsc::{Receiver, channel};
 
-use super::flags::{Flag, Flags, Kind, Refused};
+use super::flags::{Flag, Flags, Kind, ParseError};
 use super::print::Printer;
 use super::settings::Settings;
 use super::{kv, line, program};
@@ -55,10 +55,10 @@ pub async fn watch(
         return session.execute_lines(typed_lines()).await;
     }
     let arguments = Arguments::new(flags, args, &session.variables)?;
-    session.start(arguments.request(flags).map_err(bad)?, arguments.program);
+    session.start(arguments.request(flags).map_err(invalid_argument)?, arguments.program);
     loop {
-        let news = session.watchers.next().await;
-        if session.show(news).await? {
+        let update = session.watchers.next().await;
+        if session.show(update).await? {
             return Err(Failure::new(Exit::Interrupted, "watch is canceled by the server"));
         }
     }
@@ -77,7 +77,7 @@ impl Variables {
         if key.is_empty() && !end.is_empty() {
             let end = go::quote(&end);
             let text = format!("ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END={end}");
-            return Err(bad(&text));
+            return Err(invalid_argument(&text));
         }
         Ok(Self { key, end })
     }
@@ -92,21 +92,25 @@ struct Arguments {
 impl Arguments {
     fn new(flags: &Flags, args: &[Vec<u8>], variables: &Variables) -> Result<Self, Failure> {
         let (keys, program) = match flags.before_dashes() {
-            Some(place) => args.split_at(place),
+            Some(index) => args.split_at(index),
             None => (args, [].as_slice()),
         };
         if flags.before_dashes().is_some() && program.is_empty() {
-            return Err(bad("bad number of arguments (found separator --, but no commands)"));
+            return Err(invalid_argument(
+                "bad number of arguments (found separator --, but no commands)",
+            ));
         }
         let mut keys = keys.to_vec();
         if !variables.key.is_empty() {
             if !keys.is_empty() {
-                return Err(bad("bad number of arguments (found conflicting environment key)"));
+                return Err(invalid_argument(
+                    "bad number of arguments (found conflicting environment key)",
+                ));
             }
             keys.push(variables.key.clone());
             keys.extend(Some(variables.end.clone()).filter(|end| !end.is_empty()));
         } else if keys.is_empty() && program.is_empty() {
-            return Err(bad("bad number of arguments"));
+            return Err(invalid_argument("bad number of arguments"));
         }
         let program = program.iter().cloned().map(OsString::from_vec).collect();
         Ok(Self { keys, program })
@@ -157,13 +161,13 @@ impl<W: Write> Session<'_, W> {
             tokio::select! {
                 line = lines.recv() => match line {
                     Some(Ok(line)) => self.execute(&line)?,
-                    Some(Err(why)) => {
-                        let text = format!("error reading watch request line: {why}");
+                    Some(Err(error)) => {
+                        let text = format!("error reading watch request line: {error}");
                         return Err(Failure::new(Exit::Input, text));
                     }
                     None => unreachable!("the reader sends an error before it exits"),
                 },
-                news = self.watchers.next() => drop(self.show(news).await?),
+                update = self.watchers.next() => drop(self.show(update).await?),
             }
         }
     }
@@ -185,8 +189,8 @@ impl<W: Write> Session<'_, W> {
                 to_stderr!("Invalid command {shown} (command type or key is not provided)");
             }
             b"watch" => {
-                if let Err(why) = self.execute_watch(args)? {
-                    to_stderr!("Invalid command {shown} ({why})");
+                if let Err(error) = self.execute_watch(args)? {
+                    to_stderr!("Invalid command {shown} ({error})");
                 }
             }
             b"progress" => self.watchers.ask_progress(),
@@ -198,9 +202,9 @@ impl<W: Write> Session<'_, W> {
     fn execute_watch(&mut self, args: &[Vec<u8>]) -> Result<Result<(), &'static str>, Failure> {
         let mut flags = Flags::new(FLAGS.iter().collect());
         let args: Vec<_> = args.iter().cloned().map(OsString::from_vec).collect();
-        let args = flags.parse(&args).map_err(|refused| match refused {
-            Refused::Help => bad("pflag: help requested"),
-            Refused::Bad(text) => bad(&text),
+        let args = flags.parse(&args).map_err(|error| match error {
+            ParseError::Help => invalid_argument("pflag: help requested"),
+            ParseError::Invalid(text) => invalid_argument(&text),
         })?;
         let arguments = Arguments::new(&flags, &args, &self.variables)?;
         Ok(arguments.request(&flags).map(|request| self.start(request, arguments.program)))
@@ -208,37 +212,37 @@ impl<W: Write> Session<'_, W> {
 
     /// Prints a response, and runs the command for each event. Returns whether the watcher was
     /// canceled.
-    async fn show(&mut self, news: News) -> Result<bool, Failure> {
-        let News { watcher, answer } = news;
-        if answer.canceled {
-            to_stderr!("watch was canceled ({})", reason(&answer));
+    async fn show(&mut self, update: WatchUpdate) -> Result<bool, Failure> {
+        let WatchUpdate { watcher, answer: response } = update;
+        if response.canceled {
+            to_stderr!("watch was canceled ({})", reason(&response));
         }
-        self.printer.watch(&answer)?;
+        self.printer.watch(&response)?;
         let program = &self.programs[watcher];
         if let Some((name, args)) = program.split_first() {
-            let revision = client::revision(answer.header);
-            for event in &answer.events {
+            let revision = client::revision(response.header);
+            for event in &response.events {
                 let command = command(name, args, revision, event);
                 run(command, program).await?;
             }
         }
-        Ok(answer.canceled)
+        Ok(response.canceled)
     }
 }
 
 /// Returns the reason that a watch was canceled.
-pub fn reason(answer: &WatchResponse) -> &str {
-    if answer.compact_revision != 0 {
+pub fn reason(response: &WatchResponse) -> &str {
+    if response.compact_revision != 0 {
         COMPACTED
-    } else if answer.cancel_reason.is_empty() {
+    } else if response.cancel_reason.is_empty() {
         FUTURE
     } else {
-        &answer.cancel_reason
+        &response.cancel_reason
     }
 }
 
 fn command(name: &OsStr, args: &[OsString], revision: i64, event: &Event) -> Command {
-    let pair = event.kv.clone().unwrap_or_default();
+    let kv = event.kv.clone().unwrap_or_default();
     let quoted = |bytes: &[u8]| go::quote(bytes);
     let mut command = Command::new(name);
     command
@@ -246,16 +250,16 @@ fn command(name: &OsStr, args: &[OsString], revision: i64, event: &Event) -> Com
         .stdin(Stdio::null())
         .env("ETCD_WATCH_REVISION", revision.to_string())
         .env("ETCD_WATCH_EVENT_TYPE", quoted(event.r#type().as_str_name().as_bytes()))
-        .env("ETCD_WATCH_KEY", quoted(&pair.key))
-        .env("ETCD_WATCH_VALUE", quoted(&pair.value));
+        .env("ETCD_WATCH_KEY", quoted(&kv.key))
+        .env("ETCD_WATCH_VALUE", quoted(&kv.value));
     command
 }
 
 /// Runs a command to completion. Its failure stops the watch.
 async fn run(command: Command, words: &[OsString]) -> Result<(), Failure> {
-    let Err(program::Failed { why, .. }) = program::run(command).await else { return Ok(()) };
+    let Err(program::Failed { reason, .. }) = program::run(command).await else { return Ok(()) };
     let words: Vec<_> = words.iter().map(|word| go::quote(word.as_bytes())).collect();
-    to_stderr!("command [{}] error ({why})", words.join(" "));
+    to_stderr!("command [{}] error ({reason})", words.join(" "));
     Err(Failure::silent(Exit::Error))
 }
 
@@ -275,7 +279,7 @@ fn typed_lines() -> Receiver<Result<Vec<u8>, String>> {
     typed
 }
 
-fn bad(text: &str) -> Failure {
+fn invalid_argument(text: &str) -> Failure {
     Failure::new(Exit::Arguments, text)
 }
 

@@ -13,8 +13,8 @@ use quorate_core::store::ReadAt;
 use super::failed;
 
 /// A database's size is a multiple of this, so the file size reveals whether a checksum follows.
-const UNIT: u64 = 512;
-const PIECE: usize = 1 << 20;
+const DATABASE_ALIGNMENT: u64 = 512;
+const HASH_CHUNK_BYTES: usize = 1 << 20;
 
 /// An open backup file.
 #[derive(Debug)]
@@ -26,12 +26,15 @@ pub struct BackupFile {
 impl BackupFile {
     /// Opens a backup, which must be a regular file.
     pub fn open(path: &Path) -> Result<Self, Failure> {
-        let wrong = |why: &dyn std::fmt::Display| failed(format!("open {}: {why}", path.display()));
-        let file = File::open(path).map_err(|error| wrong(&error))?;
+        let open_error =
+            |reason: &dyn std::fmt::Display| failed(format!("open {}: {reason}", path.display()));
+        let file = File::open(path).map_err(|error| open_error(&error))?;
         if file.metadata().is_ok_and(|metadata| !metadata.is_file()) {
-            return Err(wrong(&"not a regular file; expected a backup written by `snapshot save`"));
+            return Err(open_error(
+                &"not a regular file; expected a backup written by `snapshot save`",
+            ));
         }
-        Self::new(file).map_err(|error| wrong(&error))
+        Self::new(file).map_err(|error| open_error(&error))
     }
 
     /// Wraps an open file.
@@ -41,13 +44,20 @@ impl BackupFile {
     }
 
     /// Verifies the checksum, if the file has one.
-    pub fn check_if_sealed(&self) -> Result<(), Failure> {
-        if self.size % UNIT == SHA256_OUTPUT_LEN as u64 { self.check() } else { Ok(()) }
+    pub fn verify_checksum_if_present(&self) -> Result<(), Failure> {
+        if self.size % DATABASE_ALIGNMENT == SHA256_OUTPUT_LEN as u64 {
+            self.verify_checksum()
+        } else {
+            Ok(())
+        }
     }
 
     /// Verifies the checksum, and fails if there is none.
-    pub fn check(&self) -> Result<(), Failure> {
-        let Some(end) = self.size.checked_sub(SHA256_OUTPUT_LEN as u64).filter(|it| it % UNIT == 0)
+    pub fn verify_checksum(&self) -> Result<(), Failure> {
+        let Some(end) = self
+            .size
+            .checked_sub(SHA256_OUTPUT_LEN as u64)
+            .filter(|it| it % DATABASE_ALIGNMENT == 0)
         else {
             return Err(failed(
                 "snapshot missing hash but --skip-hash-check=false: the file is truncated, or is \
@@ -56,7 +66,8 @@ impl BackupFile {
         };
         let (mut sum, mut at) = (Context::new(&SHA256), 0);
         while at < end {
-            let length = usize::try_from(end - at).unwrap_or(PIECE).min(PIECE);
+            let length =
+                usize::try_from(end - at).unwrap_or(HASH_CHUNK_BYTES).min(HASH_CHUNK_BYTES);
             sum.update(&self.read_at(at, length).map_err(failed)?);
             at += length as u64;
         }

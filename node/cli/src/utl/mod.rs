@@ -31,16 +31,17 @@ use quorate_server::internal::{abort, run_tool};
 
 use self::backup::BackupFile;
 use self::flags::{Command, Line, Snapshot};
-use crate::invocation::{called, finish};
+pub use crate::compat::utl::*;
+use crate::invocation::{display_name, finish};
 
-const STEP: usize = 100_000;
+const HASH_BATCH_RECORDS: usize = 100_000;
 
 /// Runs `quorate utl` with the arguments after those two words.
 pub fn run(args: &[OsString]) -> ExitCode {
-    let program = OsString::from(called("etcdutl", "quorate utl"));
+    let program = OsString::from(display_name("etcdutl", "quorate utl"));
     let args = command_line::normalize(&command(), args);
     match Line::try_parse_from(std::iter::once(program).chain(args)) {
-        Ok(line) => finish(perform(line)),
+        Ok(line) => finish(run_command(line)),
         Err(error) => {
             // Ignore a closed stdout.
             let _ = error.print();
@@ -55,13 +56,13 @@ pub fn command() -> clap::Command {
 }
 
 /// Runs a command that `ctl` delegates.
-pub fn carry_out(line: impl IntoIterator<Item = OsString>) -> Result<(), Failure> {
-    let program = OsString::from(called("etcdctl", "quorate ctl"));
+pub fn execute(line: impl IntoIterator<Item = OsString>) -> Result<(), Failure> {
+    let program = OsString::from(display_name("etcdctl", "quorate ctl"));
     let line = Line::try_parse_from([program].into_iter().chain(line));
-    line.map_err(|error| Failure::new(Exit::Arguments, error.to_string())).and_then(perform)
+    line.map_err(|error| Failure::new(Exit::Arguments, error.to_string())).and_then(run_command)
 }
 
-fn perform(line: Line) -> Result<(), Failure> {
+fn run_command(line: Line) -> Result<(), Failure> {
     // `ctl` calls this with stdout locked, so its one command that prints must stay on this thread.
     if matches!(line.command, Command::Snapshot(Snapshot::Status { .. })) {
         return dispatch(line);
@@ -73,9 +74,9 @@ fn dispatch(line: Line) -> Result<(), Failure> {
     let format = print::format(&line.write_out)?;
     match line.command {
         Command::Snapshot(Snapshot::Status { files }) => {
-            let [file] = one(files, "snapshot status requires exactly one argument")?;
+            let [file] = expect_args(files, "snapshot status requires exactly one argument")?;
             let database = Database::open(BackupFile::open(&file)?).map_err(failed)?;
-            BackupFile::open(&file)?.check_if_sealed()?;
+            BackupFile::open(&file)?.verify_checksum_if_present()?;
             print::status(&Summary::read(&database).map_err(failed)?, format)
         }
         Command::Snapshot(Snapshot::Restore(flags)) => restore::restore(flags),
@@ -87,7 +88,7 @@ fn dispatch(line: Line) -> Result<(), Failure> {
             without_auth,
             files,
         }) => {
-            let [file] = one(files, "snapshot save expects one argument <filename>")?;
+            let [file] = expect_args(files, "snapshot save expects one argument <filename>")?;
             if salvage {
                 return offline::salvage(&data_dir, wal_dir.as_deref(), without_auth, &file);
             }
@@ -102,7 +103,7 @@ fn dispatch(line: Line) -> Result<(), Failure> {
                 Store::open_backup_or(database, Restoration::default(), abort).map_err(failed)?;
             let mut cursor = None;
             loop {
-                let step = store.hash_kv(rev, cursor.take(), STEP);
+                let step = store.hash_kv(rev, cursor.take(), HASH_BATCH_RECORDS);
                 match step.map_err(failed)? {
                     HashStep::Done(hash) => return print::hash(&hash, format),
                     HashStep::More(more) => cursor = Some(more),
@@ -124,10 +125,10 @@ fn dispatch(line: Line) -> Result<(), Failure> {
     }
 }
 
-fn one<T, const N: usize>(arguments: Vec<T>, wrong: &str) -> Result<[T; N], Failure> {
-    arguments.try_into().map_err(|_| Failure::new(Exit::Arguments, wrong))
+fn expect_args<T, const N: usize>(arguments: Vec<T>, message: &str) -> Result<[T; N], Failure> {
+    arguments.try_into().map_err(|_| Failure::new(Exit::Arguments, message))
 }
 
-fn failed(why: impl std::fmt::Display) -> Failure {
-    Failure::new(Exit::Error, why.to_string())
+fn failed(error: impl std::fmt::Display) -> Failure {
+    Failure::new(Exit::Error, error.to_string())
 }

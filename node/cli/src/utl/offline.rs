@@ -14,7 +14,7 @@ use quorate_core::store::{BackupStep, Database, Restoration, Store};
 use quorate_core::types::LogId;
 use quorate_server::internal::etcd::{self, Etcd};
 use quorate_server::internal::{
-    DRAFT, DataDir, Founders, Salvage, Target, abort, defragment_stopped, read_stopped,
+    DRAFT, DataDir, InitialCluster, Salvage, Target, abort, defragment_stopped, read_stopped,
     read_without_log, salvage_stopped,
 };
 
@@ -22,10 +22,10 @@ use super::backup::BackupFile;
 use super::failed;
 use super::migration_steps::steps;
 use super::ownership::write_as_owner_of;
-use crate::partial_file::Draft;
+use crate::partial_file::PartialFile;
 
 /// The bytes of records written per step.
-const STEP: usize = 2 << 20;
+const BACKUP_STEP_BYTES: usize = 2 << 20;
 /// The exit code of a salvage that saved an incomplete backup. etcdctl uses the lower ones.
 const INCOMPLETE: Exit = Exit::Program(7);
 
@@ -44,11 +44,11 @@ fn print_log_end(last: LogId) {
 }
 
 fn read(data: &Path, wal: Option<&Path>) -> Result<(LogId, Store), String> {
-    if etcd::is_here(data)? {
+    if etcd::is_data_dir(data)? {
         return etcd::read(data, wal).map(|etcd| (etcd.last, etcd.store));
     }
-    let (store, promised) = read_stopped(&open(data, wal)?).map_err(|why| {
-        format!("{why}; if only the WAL is unusable, use --without-log to save the backend alone")
+    let (store, promised) = read_stopped(&open(data, wal)?).map_err(|error| {
+        format!("{error}; if only the WAL is unusable, use --without-log to save the backend alone")
     })?;
     if store.applied() == LogId::default() {
         to_stderr!(
@@ -70,7 +70,7 @@ fn read(data: &Path, wal: Option<&Path>) -> Result<(LogId, Store), String> {
 /// `snapshot save --without-log`: saves only the backend, which lacks the last few seconds of
 /// writes.
 pub fn save_without_log(data: &Path, path: &Path) -> Result<(), Failure> {
-    if etcd::is_here(data).map_err(failed)? {
+    if etcd::is_data_dir(data).map_err(failed)? {
         return Err(failed(
             "--without-log requires a Quorate data directory; for etcd, restore member/snap/db \
              with --skip-hash-check",
@@ -89,7 +89,7 @@ pub fn salvage(
     without_auth: bool,
     path: &Path,
 ) -> Result<(), Failure> {
-    if etcd::is_here(data).map_err(failed)? {
+    if etcd::is_data_dir(data).map_err(failed)? {
         return Err(failed(
             "--salvage requires a Quorate data directory; for etcd, omit the flag, or, if its WAL \
              is corrupted, restore member/snap/db with --skip-hash-check",
@@ -138,9 +138,9 @@ pub fn salvage(
 }
 
 fn save_store(store: &Store, path: &Path) -> Result<(), Failure> {
-    let mut draft = Draft::create(path)?;
-    write(store, &mut draft)?;
-    draft.finish()?;
+    let mut output = PartialFile::create(path)?;
+    write(store, &mut output)?;
+    output.finish()?;
     // The backup is complete, even if stdout is closed or full.
     let _ = writeln!(io::stdout(), "Snapshot saved at {}", path.display());
     Ok(())
@@ -148,7 +148,7 @@ fn save_store(store: &Store, path: &Path) -> Result<(), Failure> {
 
 /// `migrate`: converts the data directory of a single-member etcd cluster.
 pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Result<(), Failure> {
-    if !etcd::is_here(data).map_err(failed)? {
+    if !etcd::is_data_dir(data).map_err(failed)? {
         return Err(failed(format!(
             "{0} is not an etcd data directory: {0}/member/snap/db does not exist",
             data.display()
@@ -169,11 +169,11 @@ pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Re
     let urls: Result<Vec<Url>, _> = member.peer_urls.iter().map(|url| url.parse()).collect();
     let urls = urls.map_err(|error| failed(format!("peer URL of member {name}: {error}")))?;
     let all = BTreeMap::from([(name.clone(), urls.clone())]);
-    let founders = Founders { name, urls: &urls, all: &all, token };
+    let initial_members = InitialCluster { name, urls: &urls, all: &all, token };
     write_as_owner_of(if target.data.exists() { &target.data } else { data });
     let store = target.undo_on_failure(|| {
-        let store = begin_anew(&store, founders.members(), &target.data)?;
-        target.make(&founders, &store).map(|_| store).map_err(failed)
+        let store = restore_as_new_cluster(&store, initial_members.members(), &target.data)?;
+        target.create(&initial_members, &store).map(|_| store).map_err(failed)
     })?;
     to_stderr!(
         "migrated {} keys at revision {} as member {name}: start it with --data-dir {}",
@@ -186,29 +186,33 @@ pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Re
 
 /// Builds the initial store of a new cluster, by restoring a temporary backup in the new data
 /// directory.
-fn begin_anew(store: &Store, members: Vec<Member>, data: &Path) -> Result<Store, Failure> {
+fn restore_as_new_cluster(
+    store: &Store,
+    members: Vec<Member>,
+    data: &Path,
+) -> Result<Store, Failure> {
     let unfinished = data.join(DRAFT);
-    let made = make_directory(&unfinished);
-    made.map_err(|error| failed(format!("cannot write {}: {error}", unfinished.display())))?;
-    let mut draft = Draft::create(&unfinished.join("backup"))?;
-    write(store, &mut draft)?;
-    let file = draft.reopen()?;
+    let created = make_directory(&unfinished);
+    created.map_err(|error| failed(format!("cannot write {}: {error}", unfinished.display())))?;
+    let mut output = PartialFile::create(&unfinished.join("backup"))?;
+    write(store, &mut output)?;
+    let file = output.reopen()?;
     let database = Database::open(BackupFile::new(file).map_err(failed)?).map_err(failed)?;
     Store::open_backup_or(database, Restoration { members, bump: None }, abort).map_err(failed)
 }
 
 /// Writes a backup, and its checksum.
-fn write(store: &Store, draft: &mut Draft) -> Result<(), Failure> {
+fn write(store: &Store, output: &mut PartialFile) -> Result<(), Failure> {
     let (mut backup, mut sum) = (store.back_up(), Context::new(&SHA256));
     loop {
-        match backup.step(store, STEP) {
+        match backup.step(store, BACKUP_STEP_BYTES) {
             BackupStep::Counting => {}
             BackupStep::Part(bytes, _) => {
                 sum.update(&bytes);
-                draft.write(&bytes)?;
+                output.write(&bytes)?;
             }
             BackupStep::Replaced => unreachable!("an offline store is never replaced"),
-            BackupStep::Done => return draft.write(sum.finish().as_ref()),
+            BackupStep::Done => return output.write(sum.finish().as_ref()),
         }
     }
 }
@@ -219,8 +223,8 @@ pub fn defragment(data: &Path) -> Result<(), Failure> {
     let locked = require_member(data)
         .and_then(|()| DataDir::open(data, None).map_err(|error| error.to_string()));
     let merged = locked.and_then(|data| defragment_stopped(&data));
-    merged.map_err(|why| {
-        failed(format!("Failed to defragment etcd data[{}] ({why})", data.display()))
+    merged.map_err(|reason| {
+        failed(format!("Failed to defragment etcd data[{}] ({reason})", data.display()))
     })
 }
 
@@ -232,8 +236,8 @@ fn open(data: &Path, wal: Option<&Path>) -> Result<DataDir, String> {
 
 fn require_member(data: &Path) -> Result<(), String> {
     let member = data.join("member");
-    let is_there = member.try_exists().map_err(|error| format!("{}: {error}", member.display()))?;
-    if !is_there {
+    let exists = member.try_exists().map_err(|error| format!("{}: {error}", member.display()))?;
+    if !exists {
         return Err(format!(
             "{} is not a data directory: it has no \"member\" subdirectory",
             data.display()

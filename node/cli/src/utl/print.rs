@@ -6,7 +6,7 @@ use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
 use quorate_core::store::{KvHash, Summary};
 
-use crate::output::{Format, framed};
+use crate::output::{Format, render_table};
 
 /// Parses `--write-out`.
 pub fn format(name: &str) -> Result<Format, Failure> {
@@ -30,7 +30,7 @@ pub fn status(summary: &Summary, format: Format) -> Result<(), Failure> {
         ),
         Format::Table => {
             let titles = ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"];
-            return write(&framed(titles, std::iter::once(cells)));
+            return write(&render_table(titles, std::iter::once(cells)));
         }
         Format::Protobuf => return Err(unsupported()),
     };
@@ -51,7 +51,7 @@ pub fn hash(hash: &KvHash, format: Format) -> Result<(), Failure> {
         ),
         Format::Table => {
             let titles = ["HASH", "HASH REVISION", "COMPACT REVISION"];
-            return write(&framed(titles, std::iter::once(cells)));
+            return write(&render_table(titles, std::iter::once(cells)));
         }
         Format::Protobuf => return Err(unsupported()),
     };
@@ -60,7 +60,8 @@ pub fn hash(hash: &KvHash, format: Format) -> Result<(), Failure> {
 
 fn write(text: &[u8]) -> Result<(), Failure> {
     let written = std::io::stdout().write_all(text);
-    written.map_err(|why| Failure::new(Exit::Output, format!("cannot write the response: {why}")))
+    written
+        .map_err(|error| Failure::new(Exit::Output, format!("cannot write the response: {error}")))
 }
 
 fn unsupported() -> Failure {

@@ -8,16 +8,16 @@ use quorate_client::failure::{Exit, Failure};
 use quorate_common::to_stderr;
 use quorate_common::url::Url;
 use quorate_core::store::{Database, Restoration, Store};
-use quorate_server::internal::{Founders, Target, abort, founders_of};
+use quorate_server::internal::{InitialCluster, Target, abort, parse_initial_cluster};
 
 use super::backup::BackupFile;
 use super::flags::Restore;
 use super::ownership::write_as_owner_of;
-use super::{failed, one};
+use super::{expect_args, failed};
 
 /// Restores a member.
 pub fn restore(flags: Restore) -> Result<(), Failure> {
-    let [file] = one(flags.files, "snapshot restore requires exactly one argument")?;
+    let [file] = expect_args(flags.files, "snapshot restore requires exactly one argument")?;
     if flags.mark_compacted != (flags.bump_revision > 0) {
         return Err(Failure::new(
             Exit::Arguments,
@@ -27,28 +27,29 @@ pub fn restore(flags: Restore) -> Result<(), Failure> {
     let urls: Result<Vec<Url>, String> = flags
         .initial_advertise_peer_urls
         .iter()
-        .map(|url| url.parse().map_err(|why| format!("--initial-advertise-peer-urls: {why}")))
+        .map(|url| url.parse().map_err(|error| format!("--initial-advertise-peer-urls: {error}")))
         .collect();
-    let (urls, all) = (urls.map_err(failed)?, founders_of(&flags.initial_cluster).map_err(failed)?);
+    let (urls, all) =
+        (urls.map_err(failed)?, parse_initial_cluster(&flags.initial_cluster).map_err(failed)?);
     let (name, token) = (&flags.name, &flags.initial_cluster_token);
-    let founders = Founders { name, urls: &urls, all: &all, token };
-    founders.check().map_err(failed)?;
+    let initial_members = InitialCluster { name, urls: &urls, all: &all, token };
+    initial_members.check().map_err(failed)?;
     let data = flags.data_dir.unwrap_or_else(|| PathBuf::from(format!("{name}.etcd")));
     let target = Target { data, wal: flags.wal_dir };
     target.check().map_err(failed)?;
-    let wrong = |why| failed(format!("{}: {why}", file.display()));
+    let file_error = |error| failed(format!("{}: {error}", file.display()));
     // Open it first, because "not a database" is a more useful error than a missing checksum.
-    let database = Database::open(BackupFile::open(&file)?).map_err(wrong)?;
+    let database = Database::open(BackupFile::open(&file)?).map_err(file_error)?;
     if !flags.skip_hash_check {
-        BackupFile::open(&file)?.check()?;
+        BackupFile::open(&file)?.verify_checksum()?;
     }
     let bump = (flags.bump_revision > 0).then(|| {
         i64::try_from(flags.bump_revision).map_err(|_| failed("--bump-revision is too large"))
     });
-    let restoration = Restoration { members: founders.members(), bump: bump.transpose()? };
-    let store = Store::open_backup_or(database, restoration, abort).map_err(wrong)?;
+    let restoration = Restoration { members: initial_members.members(), bump: bump.transpose()? };
+    let store = Store::open_backup_or(database, restoration, abort).map_err(file_error)?;
     write_as_owner_of(&target.data);
-    target.make(&founders, &store).map_err(failed)?;
+    target.create(&initial_members, &store).map_err(failed)?;
     let wal = target.wal.as_ref().map(|wal| format!(" --wal-dir {}", wal.display()));
     to_stderr!(
         "restored {} keys at revision {} for member {name}: start it with --data-dir {}{}",

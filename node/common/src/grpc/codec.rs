@@ -11,12 +11,12 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 /// Initial size of a request buffer, which grows as needed.
-const RECEIVE: usize = 512;
+const DECODE_BUFFER_BYTES: usize = 512;
 /// Initial size of a response buffer, enough for the frame header. The rest is reserved once the
 /// message size is known.
-const SEND: usize = 8;
+const ENCODE_BUFFER_BYTES: usize = 8;
 /// Number of bytes of streamed responses to batch before sending.
-const GATHER: usize = 32 * 1024;
+const YIELD_THRESHOLD: usize = 32 * 1024;
 
 /// The codec of all services; `build.rs` puts it into the generated code.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ impl<T: Message> Encoder for Encode<T> {
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(SEND, GATHER)
+        BufferSettings::new(ENCODE_BUFFER_BYTES, YIELD_THRESHOLD)
     }
 }
 
@@ -87,6 +87,6 @@ impl<U: Message + Default> Decoder for Decode<U> {
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(RECEIVE, GATHER)
+        BufferSettings::new(DECODE_BUFFER_BYTES, YIELD_THRESHOLD)
     }
 }

@@ -12,7 +12,7 @@ pub const PREFIX: usize = 5;
 pub struct Messages {
     prefix: [u8; PREFIX],
     /// Bytes received of the current message, including the prefix.
-    size: usize,
+    received: usize,
     /// Number of messages whose prefix has been received.
     pub count: u64,
 }
@@ -21,30 +21,30 @@ impl Messages {
     /// Consumes a chunk. Returns the length of the last message whose prefix ends in it, if any.
     #[inline]
     pub fn add(&mut self, mut bytes: &[u8]) -> Option<usize> {
-        let mut begun = None;
+        let mut last_length = None;
         while !bytes.is_empty() {
             if self.is_whole() {
-                self.size = 0;
+                self.received = 0;
             }
-            let end = if self.size < PREFIX { PREFIX } else { PREFIX + self.length() };
-            let (now, rest) = bytes.split_at(bytes.len().min(end - self.size));
-            if self.size < PREFIX {
-                self.prefix[self.size..self.size + now.len()].copy_from_slice(now);
-                if self.size + now.len() == PREFIX {
-                    begun = Some(self.length());
+            let end = if self.received < PREFIX { PREFIX } else { PREFIX + self.length() };
+            let (head, rest) = bytes.split_at(bytes.len().min(end - self.received));
+            if self.received < PREFIX {
+                self.prefix[self.received..self.received + head.len()].copy_from_slice(head);
+                if self.received + head.len() == PREFIX {
+                    last_length = Some(self.length());
                     self.count += 1;
                 }
             }
-            self.size += now.len();
+            self.received += head.len();
             bytes = rest;
         }
-        begun
+        last_length
     }
 
     /// Returns whether the current message is complete.
     #[inline]
     pub fn is_whole(&self) -> bool {
-        self.size >= PREFIX && self.size == PREFIX + self.length()
+        self.received >= PREFIX && self.received == PREFIX + self.length()
     }
 
     /// Returns the length of the current message, excluding the prefix.
@@ -60,16 +60,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_message_is_found_however_the_stream_is_cut() {
+    fn finds_message_boundaries_for_any_chunk_size() {
         let stream = [&[0, 0, 0, 0, 3][..], b"abc", &[0, 0, 0, 0, 0], &[0, 0, 0, 1, 0], b"begun"];
         let stream = stream.concat();
-        for piece in 1..=stream.len() {
+        for chunk_size in 1..=stream.len() {
             let mut messages = Messages::default();
-            let begun = stream.chunks(piece).filter_map(|bytes| messages.add(bytes));
-            let begun = begun.collect::<Vec<_>>();
-            assert_eq!(begun.last(), Some(&256), "in pieces of {piece}");
-            assert_eq!((messages.size, messages.count), (PREFIX + 5, 3));
-            assert!(piece > 1 || begun == [3, 0, 256]);
+            let lengths = stream.chunks(chunk_size).filter_map(|bytes| messages.add(bytes));
+            let lengths = lengths.collect::<Vec<_>>();
+            assert_eq!(lengths.last(), Some(&256), "in pieces of {chunk_size}");
+            assert_eq!((messages.received, messages.count), (PREFIX + 5, 3));
+            assert!(chunk_size > 1 || lengths == [3, 0, 256]);
         }
     }
 }

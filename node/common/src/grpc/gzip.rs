@@ -12,7 +12,7 @@ use futures_util::stream::{BoxStream, StreamExt, try_unfold};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use quorate_core::api::Unavailable;
-use quorate_core::limits::{RECEIVING_TIME, Receiving};
+use quorate_core::limits::{LargeRequests, RECEIVING_TIME};
 use tonic::Status;
 
 use super::framing::PREFIX;
@@ -65,7 +65,7 @@ impl Reader {
         }
         // A large message must not wait for admission while it is in memory, so it reserves the
         // maximum before it is read.
-        let (is_compressed, is_large) = (flag == 1, Receiving::counts(length));
+        let (is_compressed, is_large) = (flag == 1, LargeRequests::is_large(length));
         self.share.enter(if is_compressed && is_large { limit } else { length }).await?;
         let payload = tokio::select! {
             biased;

@@ -64,7 +64,7 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
 pub fn correct_too_large(headers: &mut HeaderMap, limit: usize) -> GrpcCode {
     const GRPC_MESSAGE: &str = "grpc-message";
     let message = headers.get(GRPC_MESSAGE).and_then(|text| text.to_str().ok());
-    let Some(size) = message.and_then(too_large) else { return GrpcCode::OutOfRange };
+    let Some(size) = message.and_then(parse_oversized_length) else { return GrpcCode::OutOfRange };
     let text =
         format!("grpc:%20received%20message%20larger%20than%20max%20({size}%20vs.%20{limit})");
     if let Ok(text) = HeaderValue::try_from(text) {
@@ -75,7 +75,7 @@ pub fn correct_too_large(headers: &mut HeaderMap, limit: usize) -> GrpcCode {
     GrpcCode::ResourceExhausted
 }
 
-fn too_large(message: &str) -> Option<u64> {
+fn parse_oversized_length(message: &str) -> Option<u64> {
     let rest =
         message.strip_prefix("Error,%20decoded%20message%20length%20too%20large:%20found%20")?;
     rest.split('%').next()?.parse().ok()

@@ -19,7 +19,9 @@ use futures_util::stream::{BoxStream, StreamExt};
 use http::{HeaderMap, HeaderName};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use quorate_core::api::Unavailable;
-use quorate_core::limits::{RECEIVING_BYTES, RECEIVING_TIME, Receiving, Room, Ticket};
+use quorate_core::limits::{
+    LargeRequestAdmission, LargeRequests, RECEIVING_BYTES, RECEIVING_TIME, Ticket,
+};
 use quorate_core::types::Ticks;
 use tokio::time::{Sleep, sleep};
 use tonic::Status;
@@ -28,21 +30,22 @@ use super::framing::{Messages, PREFIX};
 use super::gzip;
 use super::protocol::status;
 use crate::clock::TICK;
+pub use crate::compat::grpc_request_body::*;
 use crate::metrics::values::Counter;
 
 static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// The memory budget shared by the large requests of all clients.
 #[derive(Clone)]
-pub struct AllReceived(Arc<Mutex<Receiving>>);
+pub struct RequestBudget(Arc<Mutex<LargeRequests>>);
 
 /// One request's reservation in the budget. Dropping the last clone releases it.
 #[derive(Clone)]
-pub struct Share(Arc<Taken>);
+pub struct Share(Arc<ShareInner>);
 
-struct Taken {
+struct ShareInner {
     ticket: Mutex<Option<Ticket>>,
-    all: AllReceived,
+    budget: RequestBudget,
 }
 
 /// Where the messages of a request come from.
@@ -65,7 +68,7 @@ pub trait Transcoded: Send {
 }
 
 /// The body of one request.
-pub struct Received {
+pub struct RequestBody {
     body: Source,
     messages: Messages,
     /// Whether the method accepts more than one message.
@@ -76,12 +79,12 @@ pub struct Received {
     /// The maximum message size. Larger messages are not decoded, so they reserve no memory.
     limit: usize,
     /// A chunk that `only_message` read but did not consume.
-    seen: Option<Bytes>,
+    peeked: Option<Bytes>,
     /// A chunk whose message is waiting for admission.
     held: Option<(Bytes, Waiting)>,
     /// The deadline for receiving the current large message. For a unary call it also covers the
     /// end of the request.
-    due: Option<Pin<Box<Sleep>>>,
+    deadline: Option<Pin<Box<Sleep>>>,
 }
 
 struct Waiting {
@@ -90,13 +93,13 @@ struct Waiting {
     time: Ticks,
 }
 
-impl Default for AllReceived {
+impl Default for RequestBudget {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(Receiving::new(RECEIVING_BYTES))))
+        Self(Arc::new(Mutex::new(LargeRequests::new(RECEIVING_BYTES))))
     }
 }
 
-impl AllReceived {
+impl RequestBudget {
     /// Wraps `body` in admission control. The caller must keep the returned share until it
     /// responds.
     ///
@@ -109,7 +112,7 @@ impl AllReceived {
         limit: usize,
         takes_stream: bool,
         counter: Option<Arc<Counter>>,
-    ) -> (Received, Share) {
+    ) -> (RequestBody, Share) {
         let share = self.share();
         let body = match body {
             Source::Grpc(body) if headers.get(&ENCODING).is_some_and(|name| name == "gzip") => {
@@ -122,26 +125,26 @@ impl AllReceived {
             }
             Source::Grpc(_) | Source::Gzip(_) => body,
         };
-        let received = Received {
+        let received = RequestBody {
             body,
             messages: Messages::default(),
             takes_stream,
             counter,
             share: share.clone(),
             limit,
-            seen: None,
+            peeked: None,
             held: None,
-            due: None,
+            deadline: None,
         };
         (received, share)
     }
 
     /// Returns an empty reservation, for a request that is read without `receive`.
     pub fn share(&self) -> Share {
-        Share(Arc::new(Taken { ticket: Mutex::default(), all: self.clone() }))
+        Share(Arc::new(ShareInner { ticket: Mutex::default(), budget: self.clone() }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Receiving> {
+    fn lock(&self) -> MutexGuard<'_, LargeRequests> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -149,7 +152,7 @@ impl AllReceived {
 impl Share {
     /// Releases the reserved memory.
     pub fn leave(&self) {
-        self.0.leave();
+        self.0.release();
     }
 
     /// Releases the previous reservation, and waits until `bytes` are reserved for the next
@@ -157,44 +160,44 @@ impl Share {
     pub async fn enter(&self, bytes: usize) -> Result<(), Status> {
         let mut waited = Ticks(0);
         loop {
-            match self.0.enter(bytes, waited) {
-                Room::Enter => return Ok(()),
-                Room::Wait(time) => {
+            match self.0.try_reserve(bytes, waited) {
+                LargeRequestAdmission::Enter => return Ok(()),
+                LargeRequestAdmission::Wait(time) => {
                     after(time).await;
                     waited = Ticks(waited.0 + time.0);
                 }
-                Room::Refuse(why) => return Err(status(why)),
+                LargeRequestAdmission::Refuse(error) => return Err(status(error)),
             }
         }
     }
 }
 
-impl Taken {
+impl ShareInner {
     /// Tries to reserve `bytes`. The first attempt (`waited` is zero) releases the previous
     /// reservation.
-    fn enter(&self, bytes: usize, waited: Ticks) -> Room {
+    fn try_reserve(&self, bytes: usize, waited: Ticks) -> LargeRequestAdmission {
         if waited == Ticks(0) {
-            self.leave();
+            self.release();
         }
-        if !Receiving::counts(bytes) {
-            return Room::Enter;
+        if !LargeRequests::is_large(bytes) {
+            return LargeRequestAdmission::Enter;
         }
-        let (mut held, mut all) = (self.ticket(), self.all.lock());
+        let (mut held, mut all) = (self.ticket(), self.budget.lock());
         let ticket = match held.take().map_or_else(|| all.arrive(bytes), Ok) {
             Ok(ticket) => ticket,
-            Err(why) => return Room::Refuse(why),
+            Err(error) => return LargeRequestAdmission::Refuse(error),
         };
-        let room = all.room(&ticket, waited);
-        match room {
-            Room::Enter | Room::Wait(_) => *held = Some(ticket),
-            Room::Refuse(_) => all.leave(ticket),
+        let admission = all.admission(&ticket, waited);
+        match admission {
+            LargeRequestAdmission::Enter | LargeRequestAdmission::Wait(_) => *held = Some(ticket),
+            LargeRequestAdmission::Refuse(_) => all.leave(ticket),
         }
-        room
+        admission
     }
 
-    fn leave(&self) {
+    fn release(&self) {
         if let Some(ticket) = self.ticket().take() {
-            self.all.lock().leave(ticket);
+            self.budget.lock().leave(ticket);
         }
     }
 
@@ -203,24 +206,24 @@ impl Taken {
     }
 }
 
-impl Drop for Taken {
+impl Drop for ShareInner {
     fn drop(&mut self) {
-        self.leave();
+        self.release();
     }
 }
 
-impl Received {
+impl RequestBody {
     /// Reads the single message of a request, and waits for the end of the body.
     ///
     /// Returns `None`, consuming nothing, if the message spans several chunks, is compressed or is
     /// too large.
     pub async fn only_message(&mut self) -> Result<Option<Bytes>, Status> {
-        let Some(piece) = self.frame().await else { return Ok(None) };
-        let Ok(mut bytes) = piece?.into_data() else { return Ok(None) };
+        let Some(chunk) = self.frame().await else { return Ok(None) };
+        let Ok(mut bytes) = chunk?.into_data() else { return Ok(None) };
         let is_only = self.messages.count == 1 && self.messages.is_whole();
         let is_plain = bytes.first() == Some(&0);
         if !is_only || !is_plain || self.messages.length() > self.limit {
-            self.seen = Some(bytes);
+            self.peeked = Some(bytes);
             return Ok(None);
         }
         while !self.is_end_stream() {
@@ -244,27 +247,27 @@ impl Received {
         waited: Ticks,
     ) -> Result<Option<Bytes>, Status> {
         let length = if length > self.limit { 0 } else { length };
-        match self.share.0.enter(length, waited) {
-            Room::Enter => {
-                let is_large = Receiving::counts(length);
-                self.due = is_large.then(|| after(RECEIVING_TIME));
+        match self.share.0.try_reserve(length, waited) {
+            LargeRequestAdmission::Enter => {
+                let is_large = LargeRequests::is_large(length);
+                self.deadline = is_large.then(|| after(RECEIVING_TIME));
                 Ok(Some(bytes))
             }
-            Room::Wait(time) => {
+            LargeRequestAdmission::Wait(time) => {
                 let pause = after(time);
                 let time = Ticks(waited.0 + time.0);
                 self.held = Some((bytes, Waiting { pause, time }));
                 Ok(None)
             }
-            Room::Refuse(why) => Err(status(why)),
+            LargeRequestAdmission::Refuse(error) => Err(status(error)),
         }
     }
 }
 
-impl Received {
+impl RequestBody {
     /// Tracks the message boundaries in a new chunk. Returns the length of the last message that
     /// starts in it, if that needs admission.
-    fn note(&mut self, bytes: &[u8]) -> Result<Option<usize>, Status> {
+    fn scan_chunk(&mut self, bytes: &[u8]) -> Result<Option<usize>, Status> {
         let before = self.messages.count;
         let begun = self.messages.add(bytes);
         if let Some(counter) = &self.counter {
@@ -274,11 +277,11 @@ impl Received {
         if self.messages.count > 1 && !self.takes_stream {
             return Err(second_message());
         }
-        Ok(begun.filter(|_| self.needs_room()))
+        Ok(begun.filter(|_| self.needs_admission()))
     }
 
     /// The other sources admit their messages themselves.
-    fn needs_room(&self) -> bool {
+    fn needs_admission(&self) -> bool {
         matches!(self.body, Source::Grpc(_))
     }
 
@@ -288,10 +291,10 @@ impl Received {
     }
 
     /// Polls the current message's deadline. Stays pending if the message is complete or small.
-    fn poll_due(&mut self, context: &mut Context<'_>) -> Poll<Status> {
-        let has_come = self.is_between_messages();
-        match &mut self.due {
-            Some(due) if !has_come => {
+    fn poll_deadline(&mut self, context: &mut Context<'_>) -> Poll<Status> {
+        let is_complete = self.is_between_messages();
+        match &mut self.deadline {
+            Some(due) if !is_complete => {
                 ready!(due.as_mut().poll(context));
                 Poll::Ready(status(Unavailable::Timeout))
             }
@@ -324,7 +327,7 @@ pub fn after(time: Ticks) -> Pin<Box<Sleep>> {
     Box::pin(sleep(TICK * u32::try_from(time.0).unwrap_or(u32::MAX)))
 }
 
-impl Body for Received {
+impl Body for RequestBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -332,10 +335,10 @@ impl Body for Received {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        if let Some(bytes) = self.seen.take() {
+        if let Some(bytes) = self.peeked.take() {
             return Poll::Ready(Some(Ok(Frame::data(bytes))));
         }
-        if self.needs_room() && self.is_between_messages() {
+        if self.needs_admission() && self.is_between_messages() {
             self.share.leave();
         }
         loop {
@@ -349,13 +352,15 @@ impl Body for Received {
                     Poll::Ready(Some(Ok(frame))) => frame,
                     Poll::Ready(Some(Err(status))) => return Poll::Ready(Some(Err(status))),
                     Poll::Ready(None) => return Poll::Ready(None),
-                    Poll::Pending => return self.poll_due(context).map(|late| Some(Err(late))),
+                    Poll::Pending => {
+                        return self.poll_deadline(context).map(|late| Some(Err(late)));
+                    }
                 };
                 let bytes = match frame.into_data() {
                     Ok(bytes) => bytes,
                     Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
                 };
-                match self.note(&bytes)? {
+                match self.scan_chunk(&bytes)? {
                     Some(length) => self.admit(bytes, length, Ticks(0))?,
                     None => Some(bytes),
                 }
@@ -367,7 +372,7 @@ impl Body for Received {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.seen.is_none()
+        self.peeked.is_none()
             && self.held.is_none()
             && match &self.body {
                 Source::Grpc(body) => body.is_end_stream(),

@@ -77,8 +77,8 @@ impl Method {
 
 impl Message {
     /// Returns the message type at this index of the generated table.
-    pub fn at(place: usize) -> &'static Self {
-        &MESSAGES[place]
+    pub fn at(index: usize) -> &'static Self {
+        &MESSAGES[index]
     }
 
     /// Looks up a field by number.

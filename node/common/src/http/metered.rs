@@ -14,7 +14,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use futures_util::future::BoxFuture;
-use quorate_core::limits::{RECEIVING_TIME, Receiving};
+use quorate_core::limits::{LargeRequests, RECEIVING_TIME};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 use tonic::Status;
@@ -30,50 +30,53 @@ pub struct Metered<S> {
     /// The bytes read so far of the current message.
     read: usize,
     /// The pending reservation for a large message.
-    entering: Option<BoxFuture<'static, Result<(), Status>>>,
-    due: Option<Pin<Box<Sleep>>>,
+    reserving: Option<BoxFuture<'static, Result<(), Status>>>,
+    deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> Metered<S> {
     /// Wraps a connection that carries messages of up to `limit` bytes.
     pub fn new(stream: S, share: Share, limit: usize) -> Self {
-        Self { stream, share, limit, read: 0, entering: None, due: None }
+        Self { stream, share, limit, read: 0, reserving: None, deadline: None }
     }
 
     /// Returns whether the current message is large enough to have reserved memory.
-    pub fn has_room(&self) -> bool {
-        self.due.is_some()
+    pub fn has_reservation(&self) -> bool {
+        self.deadline.is_some()
     }
 
     /// Marks the end of a message, and releases its reservation.
     pub fn end_message(&mut self) {
-        (self.read, self.entering, self.due) = (0, None, None);
+        (self.read, self.reserving, self.deadline) = (0, None, None);
         self.share.leave();
     }
 
     /// Discounts bytes that do not belong to a message, such as pings.
-    pub fn pass_over(&mut self, bytes: usize) {
+    pub fn discount(&mut self, bytes: usize) {
         self.read = self.read.saturating_sub(bytes);
     }
 
     /// Fails after the deadline. Writes check it too, so that a client cannot hold its reservation
     /// by not reading.
-    fn check_time(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        let is_late = self.due.as_mut().is_some_and(|due| due.as_mut().poll(context).is_ready());
+    fn check_deadline(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        let is_late = self
+            .deadline
+            .as_mut()
+            .is_some_and(|deadline| deadline.as_mut().poll(context).is_ready());
         if is_late { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
     }
 
-    fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.due.is_none() && Receiving::counts(self.read) {
+    fn poll_reserve(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.deadline.is_none() && LargeRequests::is_large(self.read) {
             let (share, limit) = (self.share.clone(), self.limit);
-            self.entering = Some(Box::pin(async move { share.enter(limit).await }));
-            self.due = Some(after(RECEIVING_TIME));
+            self.reserving = Some(Box::pin(async move { share.enter(limit).await }));
+            self.deadline = Some(after(RECEIVING_TIME));
         }
-        self.check_time(context)?;
-        let Some(entering) = &mut self.entering else { return Poll::Ready(Ok(())) };
-        let entered = ready!(entering.as_mut().poll(context));
-        self.entering = None;
-        Poll::Ready(entered.map_err(io::Error::other))
+        self.check_deadline(context)?;
+        let Some(reserving) = &mut self.reserving else { return Poll::Ready(Ok(())) };
+        let result = ready!(reserving.as_mut().poll(context));
+        self.reserving = None;
+        Poll::Ready(result.map_err(io::Error::other))
     }
 }
 
@@ -83,7 +86,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Metered<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        ready!(self.poll_room(context))?;
+        ready!(self.poll_reserve(context))?;
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
         self.read += buffer.filled().len() - before;
@@ -97,12 +100,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Metered<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.check_time(context)?;
+        self.check_deadline(context)?;
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.check_time(context)?;
+        self.check_deadline(context)?;
         Pin::new(&mut self.stream).poll_flush(context)
     }
 

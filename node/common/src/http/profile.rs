@@ -30,13 +30,13 @@ static PROFILER: Mutex<()> = Mutex::const_new(());
 
 /// Profiles the whole process for the given duration. Errors are messages for the client. Dropping
 /// the future stops the profiler.
-pub async fn take(time: Duration) -> Result<Vec<u8>, String> {
-    let Ok(_only) = PROFILER.try_lock() else {
+pub async fn take(duration: Duration) -> Result<Vec<u8>, String> {
+    let Ok(_guard) = PROFILER.try_lock() else {
         return Err("cpu profiling already in use".to_owned());
     };
     let begin = || ProfilerGuardBuilder::default().frequency(FREQUENCY).build();
     let running = in_background(move || begin().map(Running)).await?;
-    sleep(time).await;
+    sleep(duration).await;
     in_background(move || encode(&running.0)).await
 }
 
@@ -62,8 +62,8 @@ async fn in_background<T: Send + 'static, E: ToString + Send + 'static>(
 fn encode(profiler: &ProfilerGuard<'static>) -> Result<Vec<u8>, String> {
     let report = profiler.report().build().map_err(|error| error.to_string())?;
     let profile = report.pprof().map_err(|error| error.to_string())?;
-    let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
-    let written = packed.write_all(&profile.encode_to_vec()).and_then(|()| packed.finish());
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let written = encoder.write_all(&profile.encode_to_vec()).and_then(|()| encoder.finish());
     written.map_err(|error| error.to_string())
 }
 
@@ -72,20 +72,20 @@ const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 /// The path of the CPU profile endpoint.
 pub const PROFILE: &str = "/debug/pprof/profile";
 
-const LONGEST_PROFILE: u64 = 300;
+const MAX_PROFILE_SECONDS: u64 = 300;
 
 /// Serves a profile that lasts for the query's `seconds` (default 30). A profiler failure has the
 /// same status and text as in Go.
 pub async fn profile(query: &str) -> Response<Body> {
     let seconds = values(query, "seconds").next().and_then(|text| text.parse().ok());
     let seconds = seconds.filter(|seconds| *seconds > 0).unwrap_or(30);
-    if seconds > LONGEST_PROFILE {
+    if seconds > MAX_PROFILE_SECONDS {
         return text(StatusCode::BAD_REQUEST, "the maximum profile duration is 300 seconds\n");
     }
     match take(Duration::from_secs(seconds)).await {
         Ok(bytes) => with_type(StatusCode::OK, BYTES, bytes),
-        Err(why) => {
-            let text = format!("Could not enable CPU profiling: {why}\n");
+        Err(error) => {
+            let text = format!("Could not enable CPU profiling: {error}\n");
             with_type(StatusCode::INTERNAL_SERVER_ERROR, TEXT, text)
         }
     }

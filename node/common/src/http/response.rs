@@ -48,12 +48,12 @@ pub fn json(status: StatusCode, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, JSON);
-    allow_browsers(response.headers_mut());
+    add_cors_headers(response.headers_mut());
     response
 }
 
 /// Allows all origins, as etcd does unless `--cors` restricts them.
-fn allow_browsers(headers: &mut HeaderMap) {
+fn add_cors_headers(headers: &mut HeaderMap) {
     let methods = HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE");
     headers.insert(ACCESS_CONTROL_ALLOW_METHODS, methods);
     headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));

@@ -35,19 +35,20 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::metered::Metered;
+pub use crate::compat::http_websocket::*;
 use crate::grpc::request_body::Share;
 
 const BEARER: &str = "Bearer";
 /// The size at which an incomplete line is sent as a fragment.
-const FRAGMENT: usize = 64 << 10;
-const READ: usize = 16 << 10;
+const FRAGMENT_BYTES: usize = 64 << 10;
+const READ_BUFFER_BYTES: usize = 16 << 10;
 /// The header size of a client's ping or pong frame.
-const HEAD: usize = 6;
+const CONTROL_HEADER_BYTES: usize = 6;
 
 type Socket = WebSocketStream<Metered<TokioIo<Upgraded>>>;
 
 /// Returns whether the request is a WebSocket upgrade.
-pub fn is_wanted(headers: &HeaderMap) -> bool {
+pub fn is_upgrade(headers: &HeaderMap) -> bool {
     let upgrade = headers.get(UPGRADE).and_then(|value| value.to_str().ok());
     upgrade.is_some_and(|value| value.eq_ignore_ascii_case("websocket"))
         && headers.contains_key(SEC_WEBSOCKET_KEY)
@@ -91,8 +92,10 @@ where
         let Ok(stream) = upgraded.await else { return };
         let limits =
             WebSocketConfig::default().max_message_size(Some(limit)).max_frame_size(Some(limit));
-        let (stream, limits) =
-            (Metered::new(TokioIo::new(stream), share, limit), limits.read_buffer_size(READ));
+        let (stream, limits) = (
+            Metered::new(TokioIo::new(stream), share, limit),
+            limits.read_buffer_size(READ_BUFFER_BYTES),
+        );
         let socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(limits));
         // An error means that the client disconnected.
         let _ = serve(socket.await, call).await;
@@ -109,37 +112,37 @@ where
     let mut call = std::pin::pin!(call);
     let (mut response, mut line) = (None::<Body>, Line::default());
     // The client's latest message, until the call accepts it.
-    let mut said = None::<Bytes>;
+    let mut pending = None::<Bytes>;
     // A large message keeps its reservation until the call has consumed it.
     let mut is_held = false;
     loop {
         tokio::select! {
-            answer = &mut call, if response.is_none() => response = Some(answer.into_body()),
+            head = &mut call, if response.is_none() => response = Some(head.into_body()),
             Some(frame) = next(&mut response) => {
                 let Some(Ok(frame)) = frame else { break };
                 let Some(bytes) = frame.data_ref() else { continue };
-                for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-                    line.add(piece, &mut socket).await?;
+                for chunk in bytes.split_inclusive(|byte| *byte == b'\n') {
+                    line.add(chunk, &mut socket).await?;
                 }
             }
-            room = requests.reserve(), if said.is_some() || is_held => match (said.take(), room) {
-                (Some(text), Ok(room)) => room.send(Ok(Frame::data(text))),
+            permit = requests.reserve(), if pending.is_some() || is_held => match (pending.take(), permit) {
+                (Some(text), Ok(permit)) => permit.send(Ok(Frame::data(text))),
                 // An error means that the call has stopped reading, but is still running.
                 (None, _) | (_, Err(_)) => {
                     is_held = false;
                     socket.get_mut().end_message();
                 }
             },
-            message = socket.next(), if said.is_none() && !is_held => match message.transpose()? {
+            message = socket.next(), if pending.is_none() && !is_held => match message.transpose()? {
                 Some(message @ (Message::Text(_) | Message::Binary(_))) => {
-                    is_held = socket.get_ref().has_room();
+                    is_held = socket.get_ref().has_reservation();
                     if !is_held {
                         socket.get_mut().end_message();
                     }
-                    said = Some(message.into_data());
+                    pending = Some(message.into_data());
                 }
                 Some(message @ (Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => {
-                    socket.get_mut().pass_over(HEAD + message.len());
+                    socket.get_mut().discount(CONTROL_HEADER_BYTES + message.len());
                     socket.flush().await?;
                 }
                 Some(Message::Close(_)) => return socket.flush().await,
@@ -169,19 +172,21 @@ struct Line {
 
 impl Line {
     /// Appends a chunk, and sends the buffer if the line is complete or long.
-    async fn add(&mut self, piece: &[u8], socket: &mut Socket) -> Result<(), Error> {
-        self.text.extend_from_slice(piece);
-        let is_whole = self.text.pop_if(|last| *last == b'\n').is_some();
+    async fn add(&mut self, chunk: &[u8], socket: &mut Socket) -> Result<(), Error> {
+        self.text.extend_from_slice(chunk);
+        let is_final = self.text.pop_if(|last| *last == b'\n').is_some();
         // Do not split a UTF-8 character.
-        let is_long = self.text.len() >= FRAGMENT && self.text.last().is_some_and(u8::is_ascii);
-        if is_whole || is_long { self.send(is_whole, socket).await } else { Ok(()) }
+        let is_long =
+            self.text.len() >= FRAGMENT_BYTES && self.text.last().is_some_and(u8::is_ascii);
+        if is_final || is_long { self.send(is_final, socket).await } else { Ok(()) }
     }
 
-    async fn send(&mut self, is_whole: bool, socket: &mut Socket) -> Result<(), Error> {
+    async fn send(&mut self, is_final: bool, socket: &mut Socket) -> Result<(), Error> {
         let text = String::from_utf8(std::mem::take(&mut self.text));
-        let text = text.unwrap_or_else(|not| String::from_utf8_lossy(not.as_bytes()).into_owned());
-        let was_begun = std::mem::replace(&mut self.is_begun, !is_whole);
+        let text =
+            text.unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
+        let was_begun = std::mem::replace(&mut self.is_begun, !is_final);
         let kind = OpCode::Data(if was_begun { Data::Continue } else { Data::Text });
-        socket.send(Message::Frame(Fragment::message(text, kind, is_whole))).await
+        socket.send(Message::Frame(Fragment::message(text, kind, is_final))).await
     }
 }

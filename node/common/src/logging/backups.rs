@@ -16,13 +16,13 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use time::{OffsetDateTime, UtcOffset};
 
-use super::clock;
+use super::format_timestamp;
 
-const COMPRESSED: &str = ".gz";
+const GZIP_SUFFIX: &str = ".gz";
 
 /// The retention policy for rotated log files.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Kept {
+pub struct BackupPolicy {
     /// The maximum age. `None` means unlimited.
     pub age: Option<Duration>,
     /// The maximum number of files. `None` means unlimited.
@@ -37,49 +37,49 @@ pub struct Kept {
 pub struct Backups {
     /// The active log file.
     path: PathBuf,
-    kept: Kept,
+    policy: BackupPolicy,
     /// Held by the thread that compresses.
-    turn: Arc<Mutex<()>>,
+    compression_lock: Arc<Mutex<()>>,
 }
 
 impl Backups {
     /// Manages the backups of the log file at `path`.
-    pub fn new(path: &Path, kept: Kept) -> Self {
-        Self { path: path.to_owned(), kept, turn: Arc::default() }
+    pub fn new(path: &Path, policy: BackupPolicy) -> Self {
+        Self { path: path.to_owned(), policy, compression_lock: Arc::default() }
     }
 
     /// Returns the path for a file that is rotated now.
-    pub fn next(&self) -> PathBuf {
+    pub fn next_path(&self) -> PathBuf {
         let now = OffsetDateTime::now_utc();
-        let offset = if self.kept.is_local { UtcOffset::local_offset_at(now).ok() } else { None };
-        let (before, after) = affixes(&self.path);
-        let time = clock(offset.map_or(now, |offset| now.to_offset(offset)), '-');
-        self.path.with_file_name(format!("{before}{time}{after}"))
+        let offset = if self.policy.is_local { UtcOffset::local_offset_at(now).ok() } else { None };
+        let (prefix, suffix) = affixes(&self.path);
+        let time = format_timestamp(offset.map_or(now, |offset| now.to_offset(offset)), '-');
+        self.path.with_file_name(format!("{prefix}{time}{suffix}"))
     }
 
     /// Deletes expired files, and starts compressing the rest if configured. A failure leaves the
     /// file unchanged.
-    pub fn tidy(&self) {
+    pub fn clean_up(&self) {
         let mut files = self.list();
         let is_old = |path: &Path| {
             let written = fs::metadata(path).and_then(|data| data.modified()).ok();
             let since = written.and_then(|time| SystemTime::now().duration_since(time).ok());
-            self.kept.age.is_some_and(|age| since.is_some_and(|since| since > age))
+            self.policy.age.is_some_and(|age| since.is_some_and(|since| since > age))
         };
         let mut nth = 0;
         files.retain(|path| {
             nth += 1;
-            let stays = self.kept.number.is_none_or(|most| nth <= most) && !is_old(path);
-            if !stays {
+            let keep = self.policy.number.is_none_or(|max| nth <= max) && !is_old(path);
+            if !keep {
                 let _ = fs::remove_file(path);
             }
-            stays
+            keep
         });
         files.retain(|path| !is_compressed(path));
-        if self.kept.is_compressed && !files.is_empty() {
-            let turn = Arc::clone(&self.turn);
+        if self.policy.is_compressed && !files.is_empty() {
+            let lock = Arc::clone(&self.compression_lock);
             let compress = move || {
-                let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
+                let _guard = lock.lock().unwrap_or_else(PoisonError::into_inner);
                 files.iter().for_each(|path| drop(compress(path)));
             };
             // On failure, the next rotation retries.
@@ -89,13 +89,13 @@ impl Backups {
 
     /// Lists the rotated files, newest first. A file that is being compressed appears once.
     fn list(&self) -> Vec<PathBuf> {
-        let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        let Ok(entries) = fs::read_dir(folder.unwrap_or(Path::new("."))) else { return Vec::new() };
-        let (before, after) = affixes(&self.path);
+        let dir = self.path.parent().filter(|dir| !dir.as_os_str().is_empty());
+        let Ok(entries) = fs::read_dir(dir.unwrap_or(Path::new("."))) else { return Vec::new() };
+        let (prefix, suffix) = affixes(&self.path);
         let time = |name: &str| {
-            let name = name.strip_suffix(COMPRESSED).unwrap_or(name);
-            let time = name.strip_prefix(&*before)?.strip_suffix(&*after)?;
-            is_clock(time).then(|| time.to_owned())
+            let name = name.strip_suffix(GZIP_SUFFIX).unwrap_or(name);
+            let time = name.strip_prefix(&*prefix)?.strip_suffix(&*suffix)?;
+            is_timestamp(time).then(|| time.to_owned())
         };
         let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
         let mut names: Vec<_> = names.filter_map(|name| Some((time(&name)?, name))).collect();
@@ -125,12 +125,12 @@ fn compress(path: &Path) -> io::Result<()> {
 
 fn compressed(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push(COMPRESSED);
+    name.push(GZIP_SUFFIX);
     PathBuf::from(name)
 }
 
 fn is_compressed(path: &Path) -> bool {
-    path.as_os_str().as_encoded_bytes().ends_with(COMPRESSED.as_bytes())
+    path.as_os_str().as_encoded_bytes().ends_with(GZIP_SUFFIX.as_bytes())
 }
 
 /// Returns the text before and after the timestamp in a rotated file's name.
@@ -141,7 +141,7 @@ fn affixes(path: &Path) -> (String, String) {
 }
 
 /// Returns whether `text` has the form 2026-01-02T03-04-05.678.
-fn is_clock(text: &str) -> bool {
+fn is_timestamp(text: &str) -> bool {
     let form = b"0000-00-00T00-00-00.000";
     let fits = |(byte, form): (u8, &u8)| match form {
         b'0' => byte.is_ascii_digit(),
@@ -161,8 +161,8 @@ mod tests {
     use crate::logging::Rotation;
     use crate::logging::file::LogFile;
 
-    fn names(folder: &Path) -> Vec<String> {
-        let names = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name());
+    fn names(dir: &Path) -> Vec<String> {
+        let names = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name());
         let mut names: Vec<String> = names.map(|name| name.into_string().unwrap()).collect();
         names.sort_unstable();
         names
@@ -176,51 +176,53 @@ mod tests {
     }
 
     #[test]
-    fn a_full_file_gets_the_time_into_its_name_and_old_ones_go() {
-        let folder = tempfile::tempdir().unwrap();
+    fn rotation_adds_a_timestamp_and_deletes_excess_backups() {
+        let dir = tempfile::tempdir().unwrap();
         for name in
             ["q-2020-01-01T00-00-00.000.log", "q-2020-01-01T00-00-01.000.log.gz", "q-other.log"]
         {
-            fs::write(folder.path().join(name), name).unwrap();
+            fs::write(dir.path().join(name), name).unwrap();
         }
-        let path = folder.path().join("q.log");
-        let kept = Kept { number: Some(1), ..Kept::default() };
-        let mut log = LogFile::open(&path, Some(Rotation { bytes: 10, kept })).unwrap();
+        let path = dir.path().join("q.log");
+        let retention = BackupPolicy { number: Some(1), ..BackupPolicy::default() };
+        let mut log = LogFile::open(&path, Some(Rotation { bytes: 10, kept: retention })).unwrap();
         write(&mut log, &["first\n", "1\n", "second\n", "a line that is too long\n", "last\n"]);
         assert_eq!(fs::read_to_string(&path).unwrap(), "last\n");
-        let names = names(folder.path());
+        let names = names(dir.path());
         assert_eq!(names.len(), 3, "{names:?}");
         assert!(names.contains(&"q-other.log".to_owned()), "deleted an unrelated file: {names:?}");
         let backup = names.iter().find(|name| name.len() == "q-2020-01-01T00-00-00.000.log".len());
-        let text = fs::read_to_string(folder.path().join(backup.unwrap())).unwrap();
+        let text = fs::read_to_string(dir.path().join(backup.unwrap())).unwrap();
         assert_eq!(text, "a line that is too long\n");
     }
 
     #[test]
-    fn full_files_go_with_time() {
-        let folder = tempfile::tempdir().unwrap();
+    fn backups_expire_by_age() {
+        let dir = tempfile::tempdir().unwrap();
         for (name, days) in [("q-2026-01-01T00-00-00.000", 3), ("q-2026-01-02T00-00-00.000", 1)] {
-            let file = File::create(folder.path().join(name)).unwrap();
+            let file = File::create(dir.path().join(name)).unwrap();
             file.set_modified(SystemTime::now() - Duration::from_secs(days * 86_400)).unwrap();
         }
-        let kept = Kept { age: Some(Duration::from_secs(2 * 86_400)), ..Kept::default() };
-        Backups::new(&folder.path().join("q"), kept).tidy();
-        assert_eq!(names(folder.path()), ["q-2026-01-02T00-00-00.000"]);
+        let retention =
+            BackupPolicy { age: Some(Duration::from_secs(2 * 86_400)), ..BackupPolicy::default() };
+        Backups::new(&dir.path().join("q"), retention).clean_up();
+        assert_eq!(names(dir.path()), ["q-2026-01-02T00-00-00.000"]);
     }
 
     #[test]
-    fn full_files_are_compressed_also_those_that_a_crash_has_left_half_done() {
-        let folder = tempfile::tempdir().unwrap();
-        let left = folder.path().join("q-2020-01-01T00-00-00.000.log");
+    fn backups_are_compressed_even_if_a_crash_interrupted_compression() {
+        let dir = tempfile::tempdir().unwrap();
+        let left = dir.path().join("q-2020-01-01T00-00-00.000.log");
         fs::write(&left, "left\n").unwrap();
         fs::write(compressed(&left), "half").unwrap();
-        let path = folder.path().join("q.log");
-        let kept = Kept { is_compressed: true, number: Some(2), ..Kept::default() };
-        let mut log = LogFile::open(&path, Some(Rotation { bytes: 10, kept })).unwrap();
+        let path = dir.path().join("q.log");
+        let retention =
+            BackupPolicy { is_compressed: true, number: Some(2), ..BackupPolicy::default() };
+        let mut log = LogFile::open(&path, Some(Rotation { bytes: 10, kept: retention })).unwrap();
         write(&mut log, &["first line\n", "second line\n"]);
         let begin = Instant::now();
         let done = loop {
-            let names = names(folder.path());
+            let names = names(dir.path());
             if names.len() == 3
                 && names.iter().filter(|name| name.ends_with(".log.gz")).count() == 2
             {
@@ -231,7 +233,7 @@ mod tests {
         };
         let texts = done[..2].iter().map(|name| {
             let mut text = String::new();
-            let file = File::open(folder.path().join(name)).unwrap();
+            let file = File::open(dir.path().join(name)).unwrap();
             GzDecoder::new(file).read_to_string(&mut text).unwrap();
             text
         });

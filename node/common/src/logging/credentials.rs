@@ -13,17 +13,17 @@ use std::io::{self, Write};
 use tracing_subscriber::fmt::MakeWriter;
 
 /// Wraps a writer or a `MakeWriter` to redact credentials. Each write must be a complete line.
-pub struct Hiding<W>(pub W);
+pub struct Redacting<W>(pub W);
 
-impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for Hiding<M> {
-    type Writer = Hiding<M::Writer>;
+impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for Redacting<M> {
+    type Writer = Redacting<M::Writer>;
 
     fn make_writer(&'a self) -> Self::Writer {
-        Hiding(self.0.make_writer())
+        Redacting(self.0.make_writer())
     }
 }
 
-impl<W: Write> Write for Hiding<W> {
+impl<W: Write> Write for Redacting<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.0.write_all(without_credentials(&String::from_utf8_lossy(line)).as_bytes())?;
         Ok(line.len())
@@ -48,20 +48,20 @@ fn without_base64_after<'a>(text: Cow<'a, str>, marker: &str) -> Cow<'a, str> {
         return text;
     }
     let mut parts = text.split(marker);
-    let mut shown = parts.next().unwrap_or_default().to_owned();
+    let mut redacted = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let is_body =
             |c: char| c.is_ascii_alphanumeric() || c.is_whitespace() || "+/=\\".contains(c);
         let body = &part[..part.find(|c| !is_body(c)).unwrap_or(part.len())];
         // A final backslash escapes what follows, and a final newline ends the log line.
         let length = body.trim_end_matches(['\\', '\n']).len();
-        shown.extend(if length < MINIMUM {
+        redacted.extend(if length < MINIMUM {
             [marker, "", part]
         } else {
             [marker, "***", &part[length..]]
         });
     }
-    shown.into()
+    redacted.into()
 }
 
 fn without_userinfo(text: &str) -> Cow<'_, str> {
@@ -69,15 +69,15 @@ fn without_userinfo(text: &str) -> Cow<'_, str> {
         return text.into();
     }
     let mut parts = text.split("://");
-    let mut shown = parts.next().unwrap_or_default().to_owned();
+    let mut redacted = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let end = part.find(['/', '"', ' ', '\n']).unwrap_or(part.len());
         // A Unix socket's name may start with `@`.
         let host = part[..end].rfind('@').filter(|host| *host > 0);
-        shown.push_str(if host.is_some() { "://***" } else { "://" });
-        shown.push_str(&part[host.unwrap_or(0)..]);
+        redacted.push_str(if host.is_some() { "://***" } else { "://" });
+        redacted.push_str(&part[host.unwrap_or(0)..]);
     }
-    shown.into()
+    redacted.into()
 }
 
 #[cfg(test)]
@@ -85,13 +85,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn credentials_are_hidden_and_all_else_stays() {
-        for (text, shown) in [
+    fn only_credentials_are_redacted() {
+        for (text, redacted) in [
             ("at https://ann:s@cr,t@h:1/a@b now", "at https://***@h:1/a@b now"),
             ("a=http://h:1,b=http://token@h:2", "a=http://h:1,b=http://***@h:2"),
             (r#"{"url":"http://a:b\\c@h:1"}"#, r#"{"url":"http://***@h:1"}"#),
         ] {
-            assert_eq!(without_credentials(text), shown);
+            assert_eq!(without_credentials(text), redacted);
         }
         for text in [r#"{"url":"http://h:1","user":"a@b"}"#, "http://h:1 of a@b", "unix://@name"] {
             assert_eq!(without_credentials(text), text);

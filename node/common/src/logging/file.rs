@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use super::backups::{Backups, Kept};
+use super::backups::{BackupPolicy, Backups};
 
 /// The settings for log rotation.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -17,11 +17,11 @@ pub struct Rotation {
     /// The maximum file size in bytes.
     pub bytes: u64,
     /// The retention policy for rotated files.
-    pub kept: Kept,
+    pub kept: BackupPolicy,
 }
 
 /// The size limit and the backups of a rotating file.
-struct Rotated {
+struct Rotator {
     bytes: u64,
     backups: Backups,
 }
@@ -32,7 +32,7 @@ pub struct LogFile {
     file: File,
     /// The device and inode number of the open file.
     identity: (u64, u64),
-    rotation: Option<Rotated>,
+    rotation: Option<Rotator>,
 }
 
 impl LogFile {
@@ -40,8 +40,8 @@ impl LogFile {
     pub fn open(path: &Path, rotation: Option<Rotation>) -> io::Result<Self> {
         let (file, identity) = open(path)?;
         let rotation = rotation
-            .map(|Rotation { bytes, kept }| Rotated { bytes, backups: Backups::new(path, kept) });
-        rotation.iter().for_each(|rotation| rotation.backups.tidy());
+            .map(|Rotation { bytes, kept }| Rotator { bytes, backups: Backups::new(path, kept) });
+        rotation.iter().for_each(|rotation| rotation.backups.clean_up());
         Ok(Self { path: path.to_owned(), file, identity, rotation })
     }
 
@@ -51,26 +51,26 @@ impl LogFile {
     }
 
     /// Reopens or rotates the file if necessary, before a write of this length.
-    fn prepare(&mut self, more: usize) -> io::Result<()> {
-        let present = fs::metadata(&self.path).ok();
-        let Some(present) = present.filter(|data| identity(data) == self.identity) else {
+    fn prepare(&mut self, len: usize) -> io::Result<()> {
+        let metadata = fs::metadata(&self.path).ok();
+        let Some(metadata) = metadata.filter(|data| identity(data) == self.identity) else {
             return self.reopen();
         };
-        let is_full = |rotation: &&Rotated| present.len() + more as u64 > rotation.bytes;
-        if present.is_file()
-            && present.len() > 0
+        let is_full = |rotation: &&Rotator| metadata.len() + len as u64 > rotation.bytes;
+        if metadata.is_file()
+            && metadata.len() > 0
             && let Some(rotation) = self.rotation.as_ref().filter(is_full)
         {
-            fs::rename(&self.path, rotation.backups.next())?;
+            fs::rename(&self.path, rotation.backups.next_path())?;
             self.reopen()?;
-            self.file.set_permissions(present.permissions())?;
+            self.file.set_permissions(metadata.permissions())?;
         }
         Ok(())
     }
 
     fn reopen(&mut self) -> io::Result<()> {
         (self.file, self.identity) = open(&self.path)?;
-        self.rotation.iter().for_each(|rotation| rotation.backups.tidy());
+        self.rotation.iter().for_each(|rotation| rotation.backups.clean_up());
         Ok(())
     }
 }
@@ -104,9 +104,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_was_moved_or_deleted_is_made_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let (path, moved) = (folder.path().join("q.log"), folder.path().join("q.log.1"));
+    fn moved_or_deleted_file_is_recreated() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, moved) = (dir.path().join("q.log"), dir.path().join("q.log.1"));
         let mut log = LogFile::open(&path, None).unwrap();
         log.write_all(b"1\n").unwrap();
         fs::rename(&path, &moved).unwrap();

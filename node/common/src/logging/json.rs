@@ -15,7 +15,7 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-use super::clock;
+use super::format_timestamp;
 
 /// Writes events as JSON objects.
 pub struct JsonLines;
@@ -39,9 +39,9 @@ where
         write!(
             writer,
             r#"{{"level":"{}","ts":"{}Z","caller":{},"msg":{}"#,
-            name(*data.level()),
-            clock(now, ':'),
-            Value::from(format!("{}:{line}", short(file))),
+            level_name(*data.level()),
+            format_timestamp(now, ':'),
+            Value::from(format!("{}:{line}", short_path(file))),
             Value::from(fields.message),
         )?;
         for (name, value) in fields.others {
@@ -99,7 +99,7 @@ impl Visit for Fields {
     }
 }
 
-fn name(level: Level) -> &'static str {
+fn level_name(level: Level) -> &'static str {
     match level {
         Level::ERROR => "error",
         Level::WARN => "warn",
@@ -109,7 +109,7 @@ fn name(level: Level) -> &'static str {
 }
 
 /// Returns the last two components of `path`.
-fn short(path: &str) -> &str {
+fn short_path(path: &str) -> &str {
     path.rmatch_indices('/').nth(1).map_or(path, |(at, _)| &path[at + 1..])
 }
 
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_has_the_keys_that_collectors_know_and_then_the_fields() {
+    fn standard_keys_precede_event_fields() {
         let text = logged(|| {
             tracing::warn!(peer = %"m\"1", "data-dir" = "d", files = 3, "lost {}", "it\n");
         });

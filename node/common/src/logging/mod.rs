@@ -14,7 +14,7 @@ mod json;
 mod stderr;
 pub mod throttle;
 
-pub use self::backups::Kept;
+pub use self::backups::BackupPolicy;
 pub use self::credentials::without_credentials;
 pub use self::file::Rotation;
 pub use self::json::JsonLines;
@@ -31,8 +31,9 @@ use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
-use self::credentials::Hiding;
+use self::credentials::Redacting;
 use self::file::LogFile;
+pub use crate::compat::logging::*;
 use crate::to_stderr;
 
 /// The logging configuration.
@@ -88,9 +89,10 @@ pub fn start(config: &LogConfig) -> Result<(), String> {
     let mut layers = Vec::with_capacity(config.outputs.len());
     for output in &config.outputs {
         let (writer, is_terminal) = output.open(config.rotation.as_ref())?;
-        let lines = tracing_subscriber::fmt::layer().with_writer(Hiding(writer));
-        let usual = if is_terminal && !is_called_etcd() { Format::Text } else { Format::Json };
-        layers.push(match config.format.unwrap_or(usual) {
+        let lines = tracing_subscriber::fmt::layer().with_writer(Redacting(writer));
+        let default_format =
+            if is_terminal && !is_called_etcd() { Format::Text } else { Format::Json };
+        layers.push(match config.format.unwrap_or(default_format) {
             Format::Text => lines.with_target(false).with_ansi(false).boxed(),
             Format::Json => lines.event_format(JsonLines).boxed(),
         });
@@ -124,20 +126,20 @@ impl Output {
 
 /// Formats a timestamp to the millisecond, with the given separator between hours, minutes and
 /// seconds.
-pub fn clock(time: OffsetDateTime, mark: char) -> String {
+pub fn format_timestamp(time: OffsetDateTime, separator: char) -> String {
     let (year, month, day) = time.to_calendar_date();
     let (hour, minute, second, milli) = time.to_hms_milli();
     format!(
-        "{year:04}-{:02}-{day:02}T{hour:02}{mark}{minute:02}{mark}{second:02}.{milli:03}",
+        "{year:04}-{:02}-{day:02}T{hour:02}{separator}{minute:02}{separator}{second:02}.{milli:03}",
         u8::from(month)
     )
 }
 
 /// Reports why the process is exiting, on stderr and in the log. Skips the log if it goes to the
 /// same terminal.
-pub fn say_why(what: impl fmt::Display) {
+pub fn report_fatal(reason: impl fmt::Display) {
     if !IS_ON_TERMINAL.load(Ordering::Relaxed) {
-        tracing::error!("{what}");
+        tracing::error!("{reason}");
     }
-    to_stderr!("quorate: {what}");
+    to_stderr!("quorate: {reason}");
 }

@@ -65,9 +65,9 @@ impl Process {
             "Virtual memory size in bytes.",
             self.virtual_memory,
         );
-        let most = self.max_virtual_memory.map_or(-1, |most| i64::try_from(most).unwrap_or(-1));
+        let max = self.max_virtual_memory.map_or(-1, |max| i64::try_from(max).unwrap_or(-1));
         let help = "Virtual memory limit in bytes; -1 means unlimited.";
-        page.gauge("process_virtual_memory_max_bytes", help, most);
+        page.gauge("process_virtual_memory_max_bytes", help, max);
         page.gauge("process_open_fds", "Number of open file descriptors.", self.open_files);
         page.gauge("process_max_fds", "Maximum number of file descriptors.", self.max_files);
         page.gauge("os_fd_used", "Number of open file descriptors.", self.open_files);
@@ -98,9 +98,9 @@ fn labelled(text: &str, label: &str) -> u64 {
 fn network() -> [u64; 2] {
     let table = procfs::read("self/net/netstat").unwrap_or_default();
     let mut rows = table.lines().filter_map(|line| line.strip_prefix("IpExt:"));
-    let (heads, values) = (rows.next().unwrap_or_default(), rows.next().unwrap_or_default());
+    let (names, values) = (rows.next().unwrap_or_default(), rows.next().unwrap_or_default());
     ["InOctets", "OutOctets"].map(|name| {
-        let mut pairs = heads.split_whitespace().zip(values.split_whitespace());
+        let mut pairs = names.split_whitespace().zip(values.split_whitespace());
         pairs.find_map(|(head, value)| (head == name).then_some(value)?.parse().ok()).unwrap_or(0)
     })
 }

@@ -135,7 +135,7 @@ pub trait Label: Copy {
     fn place(self) -> usize;
 
     /// Returns the labels for an index, such as `success="true"`.
-    fn labels(place: usize) -> Labels;
+    fn labels(index: usize) -> Labels;
 }
 
 /// One metric per label value. As in etcd, each is exported only after its first event.
@@ -163,8 +163,8 @@ impl<L: Label, M: Metric> Metric for By<L, M> {
     }
 
     fn show(&self, labels: Labels, page: &mut Page) {
-        for (place, metric) in self.0.iter().enumerate().filter(|(_, it)| !it.is_untouched()) {
-            metric.show([labels.clone(), L::labels(place)].concat(), page);
+        for (index, metric) in self.0.iter().enumerate().filter(|(_, it)| !it.is_untouched()) {
+            metric.show([labels.clone(), L::labels(index)].concat(), page);
         }
     }
 }
@@ -177,8 +177,8 @@ impl Label for bool {
         usize::from(self)
     }
 
-    fn labels(place: usize) -> Labels {
-        vec![label("success", place == 1)]
+    fn labels(index: usize) -> Labels {
+        vec![label("success", index == 1)]
     }
 }
 

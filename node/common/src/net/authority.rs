@@ -15,7 +15,7 @@
 //!
 //! Invariants:
 //! - All bytes pass in order, and only those of an invalid authority change.
-//! - Fewer than `LARGEST` bytes are held back.
+//! - Fewer than `MAX_FRAME_BYTES` bytes are held back.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -26,9 +26,9 @@ use tokio::io::{AsyncRead, ReadBuf};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// A frame header contains the length, type, flags and stream ID.
-const FRAME_HEAD: usize = 9;
+const FRAME_HEADER_BYTES: usize = 9;
 /// HTTP/2's default limit for the size of a frame.
-const LARGEST: usize = FRAME_HEAD + (1 << 14);
+const MAX_FRAME_BYTES: usize = FRAME_HEADER_BYTES + (1 << 14);
 const KIND_HEADERS: u8 = 1;
 /// The flags of a frame with a whole header block, without padding and priority.
 const PLAIN_FLAGS: u8 = 0x4;
@@ -37,7 +37,7 @@ const SHAPE_FLAGS: u8 = 0x4 | 0x8 | 0x20;
 const AUTHORITY: usize = 1;
 /// The bit that marks a Huffman-coded string.
 const HUFFMAN: u8 = 0x80;
-const READ: usize = 8 << 10;
+const READ_BUFFER_BYTES: usize = 8 << 10;
 
 /// Filters the incoming bytes of a connection.
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ pub struct AuthorityFilter {
     ready: Vec<u8>,
     stage: Stage,
     /// Whether an invalid authority was found.
-    found_any: bool,
+    found_invalid: bool,
     is_http2: bool,
 }
 
@@ -61,7 +61,7 @@ enum Stage {
     /// This many bytes to pass through, followed by a frame header.
     Frame(usize),
     /// Everything passes.
-    Over,
+    Passthrough,
 }
 
 impl AuthorityFilter {
@@ -73,17 +73,17 @@ impl AuthorityFilter {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         while self.ready.is_empty() {
-            if self.stage == Stage::Over {
+            if self.stage == Stage::Passthrough {
                 return stream.poll_read(context, buffer);
             }
-            let mut piece = [MaybeUninit::uninit(); READ];
-            let mut piece = ReadBuf::uninit(&mut piece);
-            ready!(stream.as_mut().poll_read(context, &mut piece))?;
-            self.push(piece.filled());
+            let mut chunk = [MaybeUninit::uninit(); READ_BUFFER_BYTES];
+            let mut chunk = ReadBuf::uninit(&mut chunk);
+            ready!(stream.as_mut().poll_read(context, &mut chunk))?;
+            self.push(chunk.filled());
         }
-        let most = self.ready.len().min(buffer.remaining());
-        buffer.put_slice(&self.ready[..most]);
-        self.ready.drain(..most);
+        let max = self.ready.len().min(buffer.remaining());
+        buffer.put_slice(&self.ready[..max]);
+        self.ready.drain(..max);
         Poll::Ready(Ok(()))
     }
 
@@ -111,10 +111,10 @@ impl AuthorityFilter {
             && !self.held.is_empty()
         {
             if rest > 0 {
-                let most = rest.min(self.held.len());
-                self.ready.extend(self.held.drain(..most));
-                self.stage = Stage::Frame(rest - most);
-            } else if self.held.len() < FRAME_HEAD || !self.take_frame() {
+                let max = rest.min(self.held.len());
+                self.ready.extend(self.held.drain(..max));
+                self.stage = Stage::Frame(rest - max);
+            } else if self.held.len() < FRAME_HEADER_BYTES || !self.take_frame() {
                 break;
             }
         }
@@ -131,19 +131,19 @@ impl AuthorityFilter {
 
     /// Handles the next frame, whose header is buffered. Returns false if more bytes are needed.
     fn take_frame(&mut self) -> bool {
-        let end = FRAME_HEAD + length(&self.held);
+        let end = FRAME_HEADER_BYTES + length(&self.held);
         if self.held[3] != KIND_HEADERS {
             self.stage = Stage::Frame(end);
-        } else if end > LARGEST {
+        } else if end > MAX_FRAME_BYTES {
             self.finish();
         } else if self.held.len() < end {
             return false;
         } else {
             let is_plain = self.held[4] & SHAPE_FLAGS == PLAIN_FLAGS;
-            let block = &mut self.held[FRAME_HEAD..end];
-            self.found_any |= is_plain && overwrite_unless_host(block) == Some(false);
+            let block = &mut self.held[FRAME_HEADER_BYTES..end];
+            self.found_invalid |= is_plain && overwrite_unless_host(block) == Some(false);
             self.stage = Stage::Frame(end);
-            if !self.found_any {
+            if !self.found_invalid {
                 self.finish();
             }
         }
@@ -151,7 +151,7 @@ impl AuthorityFilter {
     }
 
     fn finish(&mut self) {
-        self.stage = Stage::Over;
+        self.stage = Stage::Passthrough;
         self.ready.append(&mut self.held);
     }
 }
@@ -180,11 +180,11 @@ fn overwrite_unless_host(block: &mut [u8]) -> Option<bool> {
             continue;
         }
         if name == 0 {
-            (_, at) = text(block, at)?;
+            (_, at) = string_bounds(block, at)?;
         }
         let value = at;
         let start;
-        (start, at) = text(block, at)?;
+        (start, at) = string_bounds(block, at)?;
         if name == AUTHORITY {
             let is_huffman = block[value] & HUFFMAN != 0;
             let text = &mut block[start..at];
@@ -201,8 +201,8 @@ fn overwrite_unless_host(block: &mut [u8]) -> Option<bool> {
 
 /// Returns whether `text` is a host name or an IPv4 address, with an optional port.
 fn is_host(text: &[u8]) -> bool {
-    let is_fine = |byte: &u8| byte.is_ascii_alphanumeric() || b".-_:".contains(byte);
-    text.iter().all(is_fine) && text.iter().filter(|byte| **byte == b':').count() <= 1
+    let is_valid = |byte: &u8| byte.is_ascii_alphanumeric() || b".-_:".contains(byte);
+    text.iter().all(is_valid) && text.iter().filter(|byte| **byte == b':').count() <= 1
 }
 
 /// Like `is_host`, for a Huffman-coded string (RFC 7541, appendix B). All host characters except
@@ -236,7 +236,7 @@ fn is_huffman_host(text: &[u8]) -> bool {
 }
 
 /// Returns the start and end of the string at `at`.
-fn text(block: &[u8], at: usize) -> Option<(usize, usize)> {
+fn string_bounds(block: &[u8], at: usize) -> Option<(usize, usize)> {
     let (length, start) = integer(block, at, 7)?;
     let end = start.checked_add(length).filter(|end| *end <= block.len())?;
     Some((start, end))
@@ -245,9 +245,9 @@ fn text(block: &[u8], at: usize) -> Option<(usize, usize)> {
 /// Decodes the integer at `at` with a prefix of `bits` bits, and returns it with its end offset
 /// (RFC 7541, section 5.1).
 fn integer(block: &[u8], at: usize, bits: u32) -> Option<(usize, usize)> {
-    let most = (1 << bits) - 1;
-    let mut number = usize::from(*block.get(at)?) & most;
-    if number < most {
+    let max = (1 << bits) - 1;
+    let mut number = usize::from(*block.get(at)?) & max;
+    if number < max {
         return Some((number, at + 1));
     }
     for (nth, byte) in block[at + 1..].iter().take(4).enumerate() {

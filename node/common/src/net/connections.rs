@@ -17,7 +17,7 @@ const TIME_STEP: u32 = 50;
 /// The connections of a port.
 pub struct Connections {
     /// Names the kind of connection in log lines.
-    of: &'static str,
+    kind: &'static str,
     state: Mutex<State>,
 }
 
@@ -31,15 +31,15 @@ struct State {
 
 /// The slot of one connection. It stays with the socket, and is released when dropped.
 pub struct Slot {
-    all: Arc<Connections>,
+    connections: Arc<Connections>,
     number: u64,
 }
 
 impl Connections {
     /// Creates an empty set of connections, with the name to use in log lines.
-    pub fn new(of: &'static str, open: limits::Connections) -> Arc<Self> {
+    pub fn new(kind: &'static str, open: limits::Connections) -> Arc<Self> {
         let state = Mutex::new(State { open, tasks: BTreeMap::new(), closing: Vec::new() });
-        Arc::new(Self { of, state })
+        Arc::new(Self { kind, state })
     }
 
     /// Acquires a slot for a new connection, or returns `None` at the limit. May evict a connection
@@ -51,7 +51,7 @@ impl Connections {
                 let silent = state.take(entered.instead_of);
                 drop(state);
                 close(silent);
-                Some(Slot { all: Arc::clone(self), number: entered.number })
+                Some(Slot { connections: Arc::clone(self), number: entered.number })
             }
             Err(full) => {
                 let count = state.open.open();
@@ -74,15 +74,15 @@ impl Connections {
 
     /// Spawns a connection's task. Holds the lock, so that the task cannot finish before it is
     /// registered.
-    pub fn serve(&self, number: u64, begin: impl FnOnce() -> AbortHandle) {
+    pub fn serve(&self, number: u64, spawn: impl FnOnce() -> AbortHandle) {
         let mut state = self.lock();
-        let task = begin();
+        let task = spawn();
         state.tasks.insert(number, task);
     }
 
     /// Exempts a connection from being closed for a missing handshake.
     pub fn stay(&self, number: u64) {
-        self.lock().open.stay(number);
+        self.lock().open.exempt_from_timeout(number);
     }
 
     /// Closes connections whose peer handshake has timed out. Runs forever.
@@ -91,17 +91,17 @@ impl Connections {
         loop {
             clock.tick().await;
             let mut state = self.lock();
-            let late = state.open.tick(Ticks(u64::from(TIME_STEP)));
-            let silent = state.take(late);
+            let expired = state.open.tick(Ticks(u64::from(TIME_STEP)));
+            let silent = state.take(expired);
             drop(state);
             close(silent);
         }
     }
 
     fn warn(&self, count: usize) {
-        let of = self.of;
+        let kind = self.kind;
         tracing::warn!(
-            "rejecting new connections for {of}: {count} are open, and the remaining file \
+            "rejecting new connections for {kind}: {count} are open, and the remaining file \
              descriptors are reserved for internal use; close connections, or raise the limit \
              (ulimit -n, or LimitNOFILE= in systemd)"
         );
@@ -143,7 +143,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut state = self.all.lock();
+        let mut state = self.connections.lock();
         state.open.leave(self.number);
         state.tasks.remove(&self.number);
     }

@@ -35,11 +35,11 @@ use tokio::task::unconstrained;
 /// The time budget of a turn.
 const SLICE: Duration = Duration::from_millis(1);
 /// The maximum number of passes per turn through the loop in the module's diagram.
-const PASSES: usize = 4;
+const MAX_PASSES: usize = 4;
 /// How many times requests that wake each other are polled before the connection runs.
-const ROUNDS: usize = 8;
+const MAX_ROUNDS: usize = 8;
 /// How many times an offloaded request is polled before it moves back. Small calls finish sooner.
-const POLLS_AWAY: usize = 16;
+const MAX_OFFLOADED_POLLS: usize = 16;
 
 /// Bits of [`Signals`]: the connection was woken, a request was woken, a turn is in progress.
 const CONNECTION: u8 = 1;
@@ -63,7 +63,7 @@ enum Polled {
     /// A request in the task of its connection.
     Request,
     /// A request in a temporary task.
-    Away,
+    Offloaded,
     /// A request that moves to its own task after this poll.
     Leaving,
 }
@@ -104,7 +104,7 @@ async fn run_in_slices<T>(connection: impl Future<Output = T>, slice: Duration) 
 pub fn spawn(future: impl Future<Output = ()> + Send + 'static) {
     match POLLED.get() {
         Polled::Other => drop(tokio::spawn(future)),
-        Polled::Connection(_) | Polled::Request | Polled::Away | Polled::Leaving => {
+        Polled::Connection(_) | Polled::Request | Polled::Offloaded | Polled::Leaving => {
             let request = Request { future: Some(Box::pin(future)), has_begun: false };
             SPAWNED.with_borrow_mut(|spawned| spawned.push(request));
         }
@@ -120,7 +120,7 @@ pub async fn leave_connection() {
 /// Moves the current request to its own task, unless it completes in this poll.
 pub fn leave_at_next_wait() {
     match POLLED.get() {
-        Polled::Request | Polled::Away => POLLED.set(Polled::Leaving),
+        Polled::Request | Polled::Offloaded => POLLED.set(Polled::Leaving),
         Polled::Other | Polled::Connection(_) | Polled::Leaving => {}
     }
 }
@@ -142,11 +142,11 @@ pub async fn after_other_requests() {
 /// in this turn, and must flush then.
 #[inline]
 pub fn defer_write() -> bool {
-    let may = matches!(POLLED.get(), Polled::Connection(Writes::MayWait | Writes::Waiting));
-    if may {
+    let may_defer = matches!(POLLED.get(), Polled::Connection(Writes::MayWait | Writes::Waiting));
+    if may_defer {
         POLLED.set(Polled::Connection(Writes::Waiting));
     }
-    may
+    may_defer
 }
 
 type Work = BoxFuture<'static, ()>;
@@ -162,7 +162,7 @@ impl Future for Request {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         match (is_turn_over(), std::mem::replace(&mut self.has_begun, true)) {
-            (true, false) => self.future = self.future.take().map(send_away),
+            (true, false) => self.future = self.future.take().map(offload),
             (true, true) => {
                 context.waker().wake_by_ref();
                 return Poll::Pending;
@@ -175,35 +175,37 @@ impl Future for Request {
 }
 
 /// Polls a request, and sets it to `None` if it completes or moves to its own task.
-fn poll_request(what: Polled, request: &mut Option<Work>, context: &mut Context<'_>) {
+fn poll_request(kind: Polled, request: &mut Option<Work>, context: &mut Context<'_>) {
     let Some(future) = request else { return };
-    match polling(what, || future.as_mut().poll(context)) {
+    match polling(kind, || future.as_mut().poll(context)) {
         (Poll::Ready(()), _) => *request = None,
         (Poll::Pending, Polled::Leaving) => drop(request.take().map(tokio::spawn)),
-        (Poll::Pending, Polled::Other | Polled::Connection(_) | Polled::Request | Polled::Away) => {
-        }
+        (
+            Poll::Pending,
+            Polled::Other | Polled::Connection(_) | Polled::Request | Polled::Offloaded,
+        ) => {}
     }
 }
 
 /// Runs a request in a temporary task until it completes, leaves, spawns a future, or has been
-/// polled `POLLS_AWAY` times. Returns a placeholder that hands the remaining work back to the
-/// connection.
-fn send_away(future: Work) -> Work {
+/// polled `MAX_OFFLOADED_POLLS` times. Returns a placeholder that hands the remaining work back to
+/// the connection.
+fn offload(future: Work) -> Work {
     let (mut future, mut polls) = (Some(future), 0);
-    let away = tokio::spawn(poll_fn(move |context| {
-        poll_request(Polled::Away, &mut future, context);
+    let task = tokio::spawn(poll_fn(move |context| {
+        poll_request(Polled::Offloaded, &mut future, context);
         polls += 1;
-        let mut left = SPAWNED.take();
-        if future.is_some() && left.is_empty() && polls < POLLS_AWAY {
+        let mut remaining = SPAWNED.take();
+        if future.is_some() && remaining.is_empty() && polls < MAX_OFFLOADED_POLLS {
             return Poll::Pending;
         }
-        left.extend(future.take().map(|it| Request { future: Some(it), has_begun: true }));
-        Poll::Ready(left)
+        remaining.extend(future.take().map(|it| Request { future: Some(it), has_begun: true }));
+        Poll::Ready(remaining)
     }));
     Box::pin(async {
         // This fails only if the runtime is shutting down.
-        let left = away.await.unwrap_or_default();
-        SPAWNED.with_borrow_mut(|spawned| spawned.extend(left));
+        let remaining = task.await.unwrap_or_default();
+        SPAWNED.with_borrow_mut(|spawned| spawned.extend(remaining));
     })
 }
 
@@ -212,8 +214,8 @@ fn is_turn_over() -> bool {
 }
 
 /// Runs `poll` with `POLLED` set, and returns its result with the final value of `POLLED`.
-fn polling<T>(what: Polled, poll: impl FnOnce() -> T) -> (T, Polled) {
-    let before = POLLED.replace(what);
+fn polling<T>(kind: Polled, poll: impl FnOnce() -> T) -> (T, Polled) {
+    let before = POLLED.replace(kind);
     let result = poll();
     (result, POLLED.replace(before))
 }
@@ -280,7 +282,7 @@ impl Task {
         self.signals.task.register(context.waker());
         self.signals.bits.fetch_or(IN_TURN, Ordering::AcqRel);
         TURN_ENDS.set(Some(Instant::now() + self.slice));
-        for _ in 0..PASSES {
+        for _ in 0..MAX_PASSES {
             if let ControlFlow::Break(output) = self.pass(connection.as_mut()) {
                 // A client may send a request and disconnect immediately.
                 self.poll_requests();
@@ -323,7 +325,10 @@ impl Task {
         match (polled, after) {
             (Poll::Ready(output), _) => ControlFlow::Break(output),
             (Poll::Pending, Polled::Connection(writes)) => ControlFlow::Continue(writes),
-            (Poll::Pending, Polled::Other | Polled::Request | Polled::Away | Polled::Leaving) => {
+            (
+                Poll::Pending,
+                Polled::Other | Polled::Request | Polled::Offloaded | Polled::Leaving,
+            ) => {
                 unreachable!("a connection was polled, but the state is {after:?}")
             }
         }
@@ -333,7 +338,7 @@ impl Task {
     /// ones could not progress. Each poll is bounded by what the request's stream has received or
     /// may send.
     fn poll_requests(&mut self) {
-        for _ in 0..ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             if !self.signals.take(REQUESTS) {
                 return;
             }

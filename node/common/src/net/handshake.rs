@@ -15,11 +15,11 @@ use crate::logging::throttle::Throttle;
 use crate::stream::Stream;
 use crate::tls::server::SharedServer;
 
-const TIME: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of a TLS connection.
-const TLS: u8 = 0x16;
+const TLS_HANDSHAKE_RECORD: u8 = 0x16;
 
-const ANSWER: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\n\
+const PLAIN_HTTP_RESPONSE: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\n\
                         Client sent an HTTP request to an HTTPS server.\n";
 
 /// Detects and negotiates TLS for the connections of a port.
@@ -49,11 +49,11 @@ impl Accepts {
     }
 }
 
-enum Refused {
+enum HandshakeError {
     /// The client closed the connection without sending anything, as TCP health checks do.
     Closed,
     /// The handshake failed for this reason.
-    Wrong(String),
+    Failed(String),
 }
 
 impl Handshake {
@@ -64,60 +64,64 @@ impl Handshake {
 
     /// Waits for the first byte, and performs the TLS handshake if needed. On failure, closes the
     /// connection and returns `None`. Rejections are logged.
-    pub async fn begin(&self, stream: Stream) -> Option<Stream> {
+    pub async fn accept(&self, stream: Stream) -> Option<Stream> {
         let from = stream.tcp().and_then(|stream| stream.peer_addr().ok());
-        match self.try_begin(stream).await {
+        match self.try_accept(stream).await {
             Ok(stream) => Some(stream),
-            Err(Refused::Closed) => None,
-            Err(Refused::Wrong(why)) => {
-                self.log(from, &why);
+            Err(HandshakeError::Closed) => None,
+            Err(HandshakeError::Failed(reason)) => {
+                self.log(from, &reason);
                 None
             }
         }
     }
 
-    async fn try_begin(&self, stream: Stream) -> Result<Stream, Refused> {
+    async fn try_accept(&self, stream: Stream) -> Result<Stream, HandshakeError> {
         if self.accepts != Accepts::Tls {
             let first = first_byte(&stream).await?;
-            if first != TLS {
+            if first != TLS_HANDSHAKE_RECORD {
                 return Ok(stream);
             }
         }
         let Some(tls) = self.tls.as_ref().filter(|_| self.accepts != Accepts::Plain) else {
-            return Err(Refused::Wrong(
+            return Err(HandshakeError::Failed(
                 "the client uses TLS, but the listen URL is http://".to_owned(),
             ));
         };
         let work = async {
             let first = first_byte(&stream).await?;
-            if first == TLS {
-                return tls.accept(stream).await.map_err(Refused::Wrong);
+            if first == TLS_HANDSHAKE_RECORD {
+                return tls.accept(stream).await.map_err(HandshakeError::Failed);
             }
             if !first.is_ascii_alphabetic() {
-                return Err(Refused::Wrong("the client uses neither TLS nor HTTP".to_owned()));
+                return Err(HandshakeError::Failed(
+                    "the client uses neither TLS nor HTTP".to_owned(),
+                ));
             }
-            answer(stream).await;
-            Err(Refused::Wrong(
+            reject_plain_http(stream).await;
+            Err(HandshakeError::Failed(
                 "the client uses plain HTTP, but the listen URL is https://".to_owned(),
             ))
         };
-        let late = |_| Refused::Wrong(format!("TLS handshake timed out after {TIME:?}"));
-        timeout(TIME, work).await.map_err(late)?
+        let timed_out = |_| {
+            HandshakeError::Failed(format!("TLS handshake timed out after {HANDSHAKE_TIMEOUT:?}"))
+        };
+        timeout(HANDSHAKE_TIMEOUT, work).await.map_err(timed_out)?
     }
 
-    fn log(&self, from: Option<SocketAddr>, why: &str) {
-        if let Some(others) = self.log.line() {
+    fn log(&self, from: Option<SocketAddr>, reason: &str) {
+        if let Some(suppressed) = self.log.line() {
             let (endpoint, remote_addr) = (self.endpoint, from.map(|from| from.to_string()));
             tracing::warn!(
                 remote_addr,
-                "rejected connection on {endpoint} endpoint: {why}{others}"
+                "rejected connection on {endpoint} endpoint: {reason}{suppressed}"
             );
         }
     }
 }
 
 /// Peeks at the first byte.
-async fn first_byte(stream: &Stream) -> Result<u8, Refused> {
+async fn first_byte(stream: &Stream) -> Result<u8, HandshakeError> {
     let mut first = [MaybeUninit::new(0)];
     let mut peek = |socket: SockRef<'_>| socket.peek(&mut first);
     let peeked = match stream {
@@ -128,14 +132,14 @@ async fn first_byte(stream: &Stream) -> Result<u8, Refused> {
     match peeked {
         // SAFETY: the byte was initialized above.
         Ok(1) => Ok(unsafe { first[0].assume_init() }),
-        Ok(_) | Err(_) => Err(Refused::Closed),
+        Ok(_) | Err(_) => Err(HandshakeError::Closed),
     }
 }
 
 /// Responds to a plain HTTP request as Go servers do, ignoring errors.
-async fn answer(mut stream: Stream) {
+async fn reject_plain_http(mut stream: Stream) {
     // Closing a socket with unread data resets the connection, which can discard the response.
     if stream.read(&mut vec![0; 4096]).await.is_ok() {
-        let _ = stream.write_all(ANSWER).await;
+        let _ = stream.write_all(PLAIN_HTTP_RESPONSE).await;
     }
 }

@@ -82,7 +82,7 @@ fn without_port(text: &str) -> &str {
 mod tests {
     use super::*;
 
-    fn is_refused(names: &[&str], host: &str, version: Version) -> bool {
+    fn is_rejected(names: &[&str], host: &str, version: Version) -> bool {
         let names = names.iter().map(|name| (*name).to_owned()).collect();
         let request = Request::builder().version(version).header(HOST, host).body(()).unwrap();
         Hosts::new(names).refusal(&request).is_some()
@@ -92,13 +92,13 @@ mod tests {
     fn only_listed_hosts_are_served() {
         let names = ["a.example", "::1"];
         for host in ["a.example", "a.example:2379", "[::1]:2379"] {
-            assert!(!is_refused(&names, host, Version::HTTP_11), "{host}");
+            assert!(!is_rejected(&names, host, Version::HTTP_11), "{host}");
         }
         for host in ["b.example", "", "a.example.evil:1", "::1:2"] {
-            assert!(is_refused(&names, host, Version::HTTP_11), "{host}");
+            assert!(is_rejected(&names, host, Version::HTTP_11), "{host}");
         }
-        assert!(!is_refused(&names, "b.example", Version::HTTP_2));
-        assert!(!is_refused(&["a.example", "*"], "b.example", Version::HTTP_11));
-        assert!(!is_refused(&[""], "b.example", Version::HTTP_11));
+        assert!(!is_rejected(&names, "b.example", Version::HTTP_2));
+        assert!(!is_rejected(&["a.example", "*"], "b.example", Version::HTTP_11));
+        assert!(!is_rejected(&[""], "b.example", Version::HTTP_11));
     }
 }

@@ -35,7 +35,7 @@ use super::wire::Wire;
 use crate::metrics::clients::Clients;
 use crate::stream::Stream;
 use crate::tls::server::SharedServer;
-use crate::url::{Place, Url};
+use crate::url::{ListenAddress, Url};
 
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
@@ -51,11 +51,11 @@ const _: () = assert!(CONNECTION_WINDOW as usize > UNREAD_BYTES + RECEIVING_BYTE
 const _: () = assert!(CONNECTION_WINDOW / 2 >= STREAM_WINDOW / 5 * 256);
 /// How many requests a client may cancel at once before the HTTP/2 library assumes an attack and
 /// closes the connection. etcd clients cancel many when a context is canceled.
-const CANCELLED: usize = 65_536;
+const MAX_CANCELED_REQUESTS: usize = 65_536;
 /// The limit for frames on closed streams, over a connection's lifetime. Clients cannot avoid them,
 /// since they are in flight when a request is rejected early. But each uses memory until the client
 /// reads the reset.
-const LATE_FRAMES: usize = 65_536;
+const MAX_LATE_FRAMES: usize = 65_536;
 /// The maximum size of a request's headers and gRPC metadata: as much as its body may buffer.
 const HEADER_BYTES: u32 = STREAM_WINDOW;
 /// The TCP keep-alive interval, as in etcd.
@@ -118,7 +118,7 @@ pub struct Port {
 /// The socket of one URL, or of two that differ in their scheme only.
 #[derive(Clone)]
 struct Listener {
-    place: Place,
+    location: ListenAddress,
     socket: Arc<Socket>,
     accepts: Accepts,
 }
@@ -133,32 +133,34 @@ impl Port {
     pub fn bind(urls: &[Url], flag: &str) -> Result<Self, String> {
         let mut listeners: Vec<Listener> = Vec::with_capacity(urls.len());
         for url in urls {
-            let place = url.listen_place().map_err(|error| format!("{flag}: {error}"))?;
+            let location = url.bind_address().map_err(|error| format!("{flag}: {error}"))?;
             let accepts = if url.is_secure() { Accepts::Tls } else { Accepts::Plain };
-            if let Some(other) = listeners.iter_mut().find(|other| other.place == place) {
+            if let Some(other) = listeners.iter_mut().find(|other| other.location == location) {
                 other.accepts = other.accepts.and(accepts);
                 continue;
             }
-            let socket = match &place {
-                Place::Address(address) => bind(*address).map(Socket::Tcp),
-                Place::File(path) => bind_file(path).map(Socket::Unix),
+            let socket = match &location {
+                ListenAddress::Address(address) => bind(*address).map(Socket::Tcp),
+                ListenAddress::File(path) => bind_unix(path).map(Socket::Unix),
             };
-            let socket = socket.map_err(|error| explain(url, &place, flag, &error))?;
-            listeners.push(Listener { place, socket: Arc::new(socket), accepts });
+            let socket =
+                socket.map_err(|error| bind_error_message(url, &location, flag, &error))?;
+            listeners.push(Listener { location, socket: Arc::new(socket), accepts });
         }
         // Errors are ignored: the machine has no IPv6, or another URL has already bound the port.
-        let twins: Vec<Listener> = listeners.iter().filter_map(|it| it.twin().ok()?).collect();
-        listeners.extend(twins);
+        let ipv6_listeners: Vec<Listener> =
+            listeners.iter().filter_map(|it| it.bind_ipv6_wildcard().ok()?).collect();
+        listeners.extend(ipv6_listeners);
         Ok(Self { endpoint: "client", listeners })
     }
 
     /// Listens on a socket that is already bound.
     pub fn adopt(socket: std::net::TcpListener, is_secure: bool) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
-        let place = Place::Address(socket.local_addr()?);
+        let location = ListenAddress::Address(socket.local_addr()?);
         let socket = Arc::new(Socket::Tcp(TcpListener::from_std(socket)?));
         let accepts = if is_secure { Accepts::Tls } else { Accepts::Plain };
-        Ok(Self { endpoint: "client", listeners: vec![Listener { place, socket, accepts }] })
+        Ok(Self { endpoint: "client", listeners: vec![Listener { location, socket, accepts }] })
     }
 
     /// Marks this as the peer port.
@@ -173,8 +175,10 @@ impl Port {
 
     /// Returns the port that was bound for `url`.
     pub fn port_of(&self, url: &Url) -> Option<u16> {
-        let place = url.listen_place().ok()?;
-        Some(self.listeners.iter().find(|listener| listener.place == place)?.address()?.port())
+        let location = url.bind_address().ok()?;
+        Some(
+            self.listeners.iter().find(|listener| listener.location == location)?.address()?.port(),
+        )
     }
 
     /// Accepts connections until `stop` becomes true, then gives open ones a grace period to
@@ -184,13 +188,13 @@ impl Port {
         handler: impl Handler,
         connections: Arc<Connections>,
         settings: Settings,
-        (stop, patience): (watch::Receiver<bool>, Duration),
+        (stop, grace_period): (watch::Receiver<bool>, Duration),
     ) {
         let ports = self.listeners.into_iter().map(|Listener { socket, accepts, .. }| {
-            let end = (stop.clone(), patience);
+            let shutdown = (stop.clone(), grace_period);
             let handshake = Arc::new(Handshake::new(self.endpoint, accepts, settings.tls.clone()));
-            let entrance = (socket, Arc::clone(&connections), handshake);
-            tokio::spawn(accept(entrance, handler.clone(), settings.clone(), end))
+            let acceptor = (socket, Arc::clone(&connections), handshake);
+            tokio::spawn(accept(acceptor, handler.clone(), settings.clone(), shutdown))
         });
         for port in ports.collect::<Vec<_>>() {
             // The panic hook has reported any error.
@@ -208,7 +212,7 @@ impl Listener {
     }
 
     /// Binds `[::]` on the same port if this listens on `0.0.0.0`, which includes IPv6 in etcd.
-    fn twin(&self) -> io::Result<Option<Self>> {
+    fn bind_ipv6_wildcard(&self) -> io::Result<Option<Self>> {
         let Some(SocketAddr::V4(address)) = self.address() else { return Ok(None) };
         if !address.ip().is_unspecified() {
             return Ok(None);
@@ -217,7 +221,7 @@ impl Listener {
             (TcpSocket::new_v6()?, (Ipv6Addr::UNSPECIFIED, address.port()).into());
         SockRef::from(&socket).set_only_v6(true)?;
         let socket = Arc::new(Socket::Tcp(listen(socket, address)?));
-        Ok(Some(Self { place: Place::Address(address), socket, accepts: self.accepts }))
+        Ok(Some(Self { location: ListenAddress::Address(address), socket, accepts: self.accepts }))
     }
 }
 
@@ -232,9 +236,9 @@ fn listen(socket: TcpSocket, address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 /// Binds a Unix socket, replacing a stale socket file.
-fn bind_file(path: &Path) -> io::Result<UnixListener> {
+fn bind_unix(path: &Path) -> io::Result<UnixListener> {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|data| data.file_type().is_socket());
-    if is_socket && is_deserted(path)? {
+    if is_socket && is_stale(path)? {
         fs::remove_file(path)?;
     }
     UnixListener::bind(path)
@@ -242,15 +246,20 @@ fn bind_file(path: &Path) -> io::Result<UnixListener> {
 
 /// Returns whether the socket certainly has no listener. A full backlog or a permission error does
 /// not prove that.
-fn is_deserted(path: &Path) -> io::Result<bool> {
+fn is_stale(path: &Path) -> io::Result<bool> {
     let socket = socket2::Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
-    let refusal = socket.connect(&SockAddr::unix(path)?).err();
-    let refusal = refusal.as_ref().and_then(Errno::from_io_error);
-    Ok(matches!(refusal, Some(Errno::CONNREFUSED | Errno::PROTOTYPE)))
+    let rejection = socket.connect(&SockAddr::unix(path)?).err();
+    let rejection = rejection.as_ref().and_then(Errno::from_io_error);
+    Ok(matches!(rejection, Some(Errno::CONNREFUSED | Errno::PROTOTYPE)))
 }
 
-fn explain(url: &Url, place: &Place, flag: &str, error: &io::Error) -> String {
+fn bind_error_message(
+    url: &Url,
+    location: &ListenAddress,
+    flag: &str,
+    error: &io::Error,
+) -> String {
     let remedy = match error.kind() {
         io::ErrorKind::AddrInUse => {
             "another process is listening on this address; stop it or use another port"
@@ -260,7 +269,7 @@ fn explain(url: &Url, place: &Place, flag: &str, error: &io::Error) -> String {
         io::ErrorKind::NotFound => "the socket's directory does not exist",
         _ => "check the address and the network configuration",
     };
-    format!("{flag}: cannot listen on {url} ({place}): {error}; {remedy}")
+    format!("{flag}: cannot listen on {url} ({location}): {error}; {remedy}")
 }
 
 impl Socket {
@@ -276,7 +285,7 @@ async fn accept(
     (listener, connections, handshake): (Arc<Socket>, Arc<Connections>, Arc<Handshake>),
     handler: impl Handler,
     settings: Settings,
-    (mut stop, patience): (watch::Receiver<bool>, Duration),
+    (mut stop, grace_period): (watch::Receiver<bool>, Duration),
 ) {
     let open = GracefulShutdown::new();
     loop {
@@ -292,8 +301,8 @@ async fn accept(
                     let (handler, settings) = (handler.clone(), settings.clone());
                     let (handshake, watcher) = (Arc::clone(&handshake), open.watcher());
                     let serve = async move {
-                        if let Some(stream) = begin(stream, &handshake).await {
-                            connection((stream, slot), handler, settings, watcher).await;
+                        if let Some(stream) = establish(stream, &handshake).await {
+                            serve_connection((stream, slot), handler, settings, watcher).await;
                         }
                     };
                     connections.serve(number, || tokio::spawn(serve).abort_handle());
@@ -314,20 +323,20 @@ async fn accept(
     }
     drop(listener);
     // Connections that are still open then are closed with the runtime.
-    let _ = tokio::time::timeout(patience, open.shutdown()).await;
+    let _ = tokio::time::timeout(grace_period, open.shutdown()).await;
 }
 
-async fn begin(stream: Stream, handshake: &Handshake) -> Option<Stream> {
+async fn establish(stream: Stream, handshake: &Handshake) -> Option<Stream> {
     if let Some(socket) = stream.tcp() {
         // Responses are small, and a client waits for each of them.
         let _ = socket.set_nodelay(true);
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
         let _ = SockRef::from(socket).set_tcp_keepalive(&keepalive);
     }
-    handshake.begin(stream).await
+    handshake.accept(stream).await
 }
 
-async fn connection(
+async fn serve_connection(
     (stream, slot): (Stream, Slot),
     handler: impl Handler,
     Settings { metrics, http2, hosts, .. }: Settings,
@@ -342,12 +351,12 @@ async fn connection(
         let pending = responses.begin(&request);
         let response = match hosts.refusal(&request) {
             None => Ok(handler.handle(request, &remote)),
-            Some(refusal) => Err(refusal),
+            Some(rejection) => Err(rejection),
         };
         async move {
             let response = match response {
                 Ok(response) => response.await.unwrap_or_else(|never| match never {}),
-                Err(refusal) => *refusal,
+                Err(rejection) => *rejection,
             };
             if response.extensions().get::<Unprocessed>().is_some() {
                 return Err(h2::Error::from(h2::Reason::REFUSED_STREAM));
@@ -380,8 +389,8 @@ fn builder(limits: Http2) -> auto::Builder<InConnection> {
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_header_list_size(HEADER_BYTES)
         .max_concurrent_streams(limits.streams)
-        .max_pending_accept_reset_streams(CANCELLED)
-        .max_local_error_reset_streams(LATE_FRAMES)
+        .max_pending_accept_reset_streams(MAX_CANCELED_REQUESTS)
+        .max_local_error_reset_streams(MAX_LATE_FRAMES)
         .keep_alive_interval(limits.ping)
         .keep_alive_timeout(limits.patience);
     builder
@@ -394,29 +403,30 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_socket_file_is_taken_over_only_when_nobody_listens() {
+    async fn only_a_stale_socket_file_is_replaced() {
         let directory = tempfile::tempdir().unwrap();
-        let (live, left) = (directory.path().join("live"), directory.path().join("left"));
-        let _listener = bind_file(&live).unwrap();
-        assert_eq!(bind_file(&live).unwrap_err().kind(), io::ErrorKind::AddrInUse);
-        let _takes_no_connections = std::os::unix::net::UnixDatagram::bind(&left).unwrap();
-        bind_file(&left).unwrap();
+        let (live, stale) = (directory.path().join("live"), directory.path().join("left"));
+        let _listener = bind_unix(&live).unwrap();
+        assert_eq!(bind_unix(&live).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        let _takes_no_connections = std::os::unix::net::UnixDatagram::bind(&stale).unwrap();
+        bind_unix(&stale).unwrap();
     }
 
     /// Runs in its own network namespace, so that the ports are not exposed.
     #[tokio::test]
     #[cfg(target_os = "linux")]
-    async fn all_addresses_of_ipv4_are_those_of_ipv6_too() {
+    async fn ipv4_wildcard_also_binds_ipv6() {
         use rustix::thread::{UnshareFlags, unshare_unsafe};
 
         // SAFETY: only the table of files is unsafe to unshare.
-        let is_alone = unsafe { unshare_unsafe(UnshareFlags::NEWNET) }.is_ok();
-        if !is_alone || TcpSocket::new_v6().is_err() {
+        let is_isolated = unsafe { unshare_unsafe(UnshareFlags::NEWNET) }.is_ok();
+        if !is_isolated || TcpSocket::new_v6().is_err() {
             return crate::to_stderr!("SKIPPED: no network of its own with IPv6");
         }
         let port = Port::bind(&["http://0.0.0.0:2379".parse().unwrap()], "").unwrap();
-        let places: Vec<String> = port.listeners.iter().map(|it| it.place.to_string()).collect();
-        assert_eq!(places, ["0.0.0.0:2379", "[::]:2379"]);
+        let locations: Vec<String> =
+            port.listeners.iter().map(|it| it.location.to_string()).collect();
+        assert_eq!(locations, ["0.0.0.0:2379", "[::]:2379"]);
     }
 
     #[tokio::test]
@@ -427,6 +437,6 @@ mod tests {
         busy.bind(&SockAddr::unix(&path).unwrap()).unwrap();
         busy.listen(0).unwrap();
         let _fills_the_backlog = UnixStream::connect(&path).await.unwrap();
-        assert_eq!(bind_file(&path).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        assert_eq!(bind_unix(&path).unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
 }

@@ -6,12 +6,13 @@ use std::time::Instant;
 
 use http::Extensions;
 
+pub use crate::compat::net_remote::*;
 use crate::stream::Stream;
 use crate::tls::names::common_name;
 
 /// The index of a client version in the per-version metrics.
 #[derive(Clone, Copy, Debug)]
-pub struct VersionPlace(pub usize);
+pub struct VersionIndex(pub usize);
 
 /// The client of a connection.
 #[derive(Debug)]
@@ -25,7 +26,7 @@ pub struct Remote {
     /// When it connected.
     pub since: Instant,
     /// The client's version for metrics, taken from its first call.
-    pub version: OnceLock<VersionPlace>,
+    pub version: OnceLock<VersionIndex>,
 }
 
 impl Remote {

@@ -15,9 +15,9 @@ use crate::tls::client::{Client, SharedClient};
 use crate::url::Url;
 
 /// The timeout for each of a host's addresses.
-const CONNECT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-const HANDSHAKE: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The TCP keep-alive interval. An unresponsive connection is closed after a second interval.
 const KEEPALIVE: Duration = Duration::from_secs(2);
@@ -94,8 +94,8 @@ async fn open_from(
         return Ok(stream);
     }
     let tls = tls.ok_or_else(|| "peer TLS is not configured on this member".to_owned())?;
-    let secured = timeout(HANDSHAKE, tls.connect(stream, url.server_name())).await;
-    Ok(secured.map_err(|_| format!("TLS handshake timed out after {HANDSHAKE:?}"))??)
+    let secured = timeout(HANDSHAKE_TIMEOUT, tls.connect(stream, url.server_name())).await;
+    Ok(secured.map_err(|_| format!("TLS handshake timed out after {HANDSHAKE_TIMEOUT:?}"))??)
 }
 
 /// Tries each of the host's addresses in turn. The DNS lookup has no timeout.
@@ -103,10 +103,10 @@ async fn connect_tcp(source: Option<IpAddr>, url: &Url) -> Result<TcpStream, Dia
     let addresses = lookup_host(url.address()).await.map_err(|error| error.to_string())?;
     let mut failure = None;
     for address in addresses {
-        let error = match timeout(CONNECT, connect_from(source, address)).await {
+        let error = match timeout(CONNECT_TIMEOUT, connect_from(source, address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => DialError::from(error),
-            Err(_) => format!("connection to {address} timed out after {CONNECT:?}").into(),
+            Err(_) => format!("connection to {address} timed out after {CONNECT_TIMEOUT:?}").into(),
         };
         // A name often has an address that this host cannot use, such as ::1 without IPv6.
         if !matches!(failure, Some(DialError::Refused(_))) {

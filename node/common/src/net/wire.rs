@@ -13,7 +13,8 @@
 //!
 //! Invariants:
 //! - The library's next call, whichever it is, either sends the buffer or schedules another poll.
-//! - The buffer holds less than `FULL` bytes plus one write. An idle connection has no buffer.
+//! - The buffer holds less than `FLUSH_THRESHOLD` bytes plus one write. An idle connection has no
+//!   buffer.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -33,8 +34,8 @@ use crate::metrics::clients::Clients;
 use crate::stream::Stream;
 
 /// A buffer of this size is sent before it accepts more.
-const FULL: usize = 48 << 10;
-const FIRST: usize = 4 << 10;
+const FLUSH_THRESHOLD: usize = 48 << 10;
+const INITIAL_CAPACITY: usize = 4 << 10;
 
 /// The header of a ping acknowledgment. Eight bytes follow.
 const PING_ACK: &[u8] = &[0, 0, 8, 6, 1, 0, 0, 0, 0];
@@ -47,7 +48,7 @@ pub struct Wire {
     stream: Stream,
     filter: AuthorityFilter,
     metrics: Option<Arc<Clients>>,
-    gathered: BytesMut,
+    write_buffer: BytesMut,
     delayed_ack: DelayedAck,
     half_close: HalfClose,
     /// Released when the socket closes, or when a peer completes its handshake.
@@ -57,9 +58,9 @@ pub struct Wire {
 impl Wire {
     /// Wraps a socket. Its bytes are counted in `metrics`, if there are any.
     pub fn new((stream, slot): (Stream, Slot), metrics: Option<Arc<Clients>>) -> Self {
-        let (filter, gathered) = (AuthorityFilter::default(), BytesMut::new());
+        let (filter, write_buffer) = (AuthorityFilter::default(), BytesMut::new());
         let (delayed_ack, half_close) = (DelayedAck::default(), HalfClose::default());
-        Self { stream, filter, metrics, gathered, delayed_ack, half_close, _slot: slot }
+        Self { stream, filter, metrics, write_buffer, delayed_ack, half_close, _slot: slot }
     }
 
     /// Returns the registry of responses that are sent even if the client half-closes the socket.
@@ -74,10 +75,10 @@ impl Wire {
 
     /// Sends the whole write buffer.
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while !self.gathered.is_empty() {
-            match ready!(Pin::new(&mut self.stream).poll_write(context, &self.gathered))? {
+        while !self.write_buffer.is_empty() {
+            match ready!(Pin::new(&mut self.stream).poll_write(context, &self.write_buffer))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                sent => self.gathered.advance(self.count_sent(sent)),
+                sent => self.write_buffer.advance(self.count_sent(sent)),
             }
         }
         Poll::Ready(Ok(()))
@@ -105,7 +106,7 @@ struct DelayedAck {
 impl DelayedAck {
     /// Returns whether to delay the acknowledgment. If so, the connection is polled again within
     /// `ACK_DELAY`.
-    fn waits(&mut self, context: &mut Context<'_>) -> bool {
+    fn should_delay(&mut self, context: &mut Context<'_>) -> bool {
         if self.timer.is_none() && self.last.is_some_and(|last| last.elapsed() < ACK_DELAY) {
             self.timer = Some(Box::pin(sleep(ACK_DELAY)));
         }
@@ -123,7 +124,7 @@ impl AsyncRead for Wire {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if !self.gathered.is_empty() {
+        if !self.write_buffer.is_empty() {
             // A full send buffer must not block reading.
             let _: Poll<()> = self.as_mut().poll_flush(context)?;
         }
@@ -156,17 +157,18 @@ impl AsyncWrite for Wire {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
-        let is_gathered = self.filter.is_http2() && bytes < FULL;
-        if !is_gathered || self.gathered.len() >= FULL {
+        let is_buffered = self.filter.is_http2() && bytes < FLUSH_THRESHOLD;
+        if !is_buffered || self.write_buffer.len() >= FLUSH_THRESHOLD {
             ready!(self.poll_send(context))?;
         }
-        if !is_gathered {
+        if !is_buffered {
             let sent = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
             return sent.map_ok(|sent| self.count_sent(sent));
         }
-        let room = if self.gathered.is_empty() { bytes.max(FIRST) } else { bytes };
-        self.gathered.reserve(room);
-        slices.iter().for_each(|slice| self.gathered.extend_from_slice(slice));
+        let capacity =
+            if self.write_buffer.is_empty() { bytes.max(INITIAL_CAPACITY) } else { bytes };
+        self.write_buffer.reserve(capacity);
+        slices.iter().for_each(|slice| self.write_buffer.extend_from_slice(slice));
         Poll::Ready(Ok(bytes))
     }
 
@@ -175,16 +177,16 @@ impl AsyncWrite for Wire {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if !self.gathered.is_empty() {
+        if !self.write_buffer.is_empty() {
             if defer_write() {
                 return Poll::Ready(Ok(()));
             }
-            if is_ping_ack(&self.gathered) && self.delayed_ack.waits(context) {
+            if is_ping_ack(&self.write_buffer) && self.delayed_ack.should_delay(context) {
                 return Pin::new(&mut self.stream).poll_flush(context);
             }
             ready!(self.poll_send(context))?;
         }
-        self.gathered = BytesMut::new();
+        self.write_buffer = BytesMut::new();
         Pin::new(&mut self.stream).poll_flush(context)
     }
 

@@ -7,11 +7,11 @@ use std::{fs, io};
 pub const HERTZ: u64 = 100;
 
 /// Returns a numeric field of `stat`, counting from 1.
-pub fn field(stat: &str, place: usize) -> Option<u64> {
+pub fn field(stat: &str, position: usize) -> Option<u64> {
     // The second field is the command name in parentheses, which may itself contain spaces and
     // parentheses.
     let (_, fields) = stat.rsplit_once(')')?;
-    fields.split_whitespace().nth(place.checked_sub(3)?)?.parse().ok()
+    fields.split_whitespace().nth(position.checked_sub(3)?)?.parse().ok()
 }
 
 /// Returns the user and system CPU time of all threads from `stat`.
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_name_may_hold_brackets_and_blanks() {
+    fn command_name_may_contain_parentheses_and_spaces() {
         let stat = "7 (a) b (c) S 1 7 7 0 -1 4194304 1 2 3 4 150 50 9 9 20 0 8 0 5 6 7";
         assert_eq!(cpu(stat), Some(Duration::from_secs(2)));
     }

@@ -18,7 +18,7 @@ use tokio::net::lookup_host;
 
 use super::names::Names;
 
-const REMEMBERED: Duration = Duration::from_secs(60);
+const CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// A cache of matching host names and addresses, with the time of each lookup.
 #[derive(Clone, Default)]
@@ -27,7 +27,7 @@ pub struct Addresses(Arc<Mutex<BTreeMap<(String, IpAddr), Instant>>>);
 impl Addresses {
     /// Returns an error unless one of `names` matches `address`.
     pub async fn check(&self, names: &Names, address: IpAddr) -> Result<(), String> {
-        if self.fits(names, address.to_canonical(), look_up).await {
+        if self.matches(names, address.to_canonical(), look_up).await {
             return Ok(());
         }
         Err(format!(
@@ -37,7 +37,12 @@ impl Addresses {
         ))
     }
 
-    async fn fits<F>(&self, names: &Names, address: IpAddr, look_up: impl Fn(String) -> F) -> bool
+    async fn matches<F>(
+        &self,
+        names: &Names,
+        address: IpAddr,
+        look_up: impl Fn(String) -> F,
+    ) -> bool
     where
         F: Future<Output = Vec<IpAddr>> + Send + 'static,
     {
@@ -48,24 +53,24 @@ impl Addresses {
         if nameless || wildcard || addresses.contains(&address) || hosts.iter().any(is_known) {
             return true;
         }
-        let begin = |host: &String| {
-            let (known, host, found) = (self.clone(), host.clone(), look_up(host.clone()));
+        let spawn_lookup = |host: &String| {
+            let (cache, host, found) = (self.clone(), host.clone(), look_up(host.clone()));
             tokio::spawn(async move {
-                let has_it = found.await.contains(&address);
-                if has_it {
-                    known.recent().insert((host, address), Instant::now());
+                let matches = found.await.contains(&address);
+                if matches {
+                    cache.recent().insert((host, address), Instant::now());
                 }
-                has_it
+                matches
             })
         };
-        let lookups: FuturesUnordered<_> = hosts.iter().map(begin).collect();
-        lookups.any(|has_it| std::future::ready(has_it.unwrap_or(false))).await
+        let lookups: FuturesUnordered<_> = hosts.iter().map(spawn_lookup).collect();
+        lookups.any(|matches| std::future::ready(matches.unwrap_or(false))).await
     }
 
     fn recent(&self) -> MutexGuard<'_, BTreeMap<(String, IpAddr), Instant>> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.retain(|_, found| found.elapsed() < REMEMBERED);
-        known
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.retain(|_, found| found.elapsed() < CACHE_TTL);
+        cache
     }
 }
 
@@ -81,17 +86,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_lookup_that_ends_after_its_connection_counts_for_the_next_one() {
+    async fn lookup_that_outlives_its_connection_is_cached() {
         let [own, other] = ["10.0.0.1", "10.0.0.2"].map(|it| it.parse::<IpAddr>().unwrap());
         let names = Names { hosts: vec!["hangs".into(), "slow".into()], addresses: Vec::new() };
         let look_up = |host: String| async move {
             if host == "hangs" { std::future::pending().await } else { vec![own] }
         };
-        let known = Addresses::default();
-        let at_once = |address| known.fits(&names, address, look_up).now_or_never();
-        assert_eq!(at_once(own), None, "its connection ends here");
+        let cache = Addresses::default();
+        let poll_once = |address| cache.matches(&names, address, look_up).now_or_never();
+        assert_eq!(poll_once(own), None, "its connection ends here");
         tokio::task::yield_now().await;
-        assert_eq!([at_once(own), at_once(other)], [Some(true), None]);
-        assert!(!known.fits(&names, other, |_| async move { vec![own] }).await);
+        assert_eq!([poll_once(own), poll_once(other)], [Some(true), None]);
+        assert!(!cache.matches(&names, other, |_| async move { vec![own] }).await);
     }
 }

@@ -59,7 +59,7 @@ fn configure(options: &Options, protocol: &[u8]) -> Result<ClientConfig, String>
         .with_protocol_versions(&options.versions.list())
         .map_err(|error| error.to_string())?
         .dangerous()
-        .with_custom_certificate_verifier(trust::of_servers(options)?);
+        .with_custom_certificate_verifier(trust::server_verifier(options)?);
     let mut config = match identity(options)? {
         None => builder.with_no_client_auth(),
         Some(identity) => {

@@ -14,7 +14,7 @@ pub fn rejection(reason: impl Into<String>) -> CertificateError {
 pub fn explain(error: &io::Error) -> String {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match inner {
-        Some(error) => of_tls(error),
+        Some(error) => describe_tls_error(error),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
             "the remote host closed the connection".to_owned()
         }
@@ -24,24 +24,24 @@ pub fn explain(error: &io::Error) -> String {
 
 /// Describes an error on an established connection. Returns `None` unless it is a TLS error.
 pub fn refusal(error: &io::Error) -> Option<String> {
-    error.get_ref()?.downcast_ref::<Error>().map(of_tls)
+    error.get_ref()?.downcast_ref::<Error>().map(describe_tls_error)
 }
 
-fn of_tls(error: &Error) -> String {
+fn describe_tls_error(error: &Error) -> String {
     match error {
-        Error::InvalidCertificate(why) => of_certificate(why),
-        Error::AlertReceived(alert) => of_alert(*alert),
+        Error::InvalidCertificate(reason) => describe_certificate_error(reason),
+        Error::AlertReceived(alert) => describe_alert(*alert),
         Error::NoCertificatesPresented => "the remote host presented no certificate".to_owned(),
         Error::InvalidMessage(_) => "the remote host does not use TLS".to_owned(),
-        Error::PeerIncompatible(why) => {
-            format!("no TLS version or cipher suite in common ({why:?})")
+        Error::PeerIncompatible(reason) => {
+            format!("no TLS version or cipher suite in common ({reason:?})")
         }
         other => other.to_string(),
     }
 }
 
-fn of_certificate(why: &CertificateError) -> String {
-    match why {
+fn describe_certificate_error(reason: &CertificateError) -> String {
+    match reason {
         CertificateError::UnknownIssuer => {
             "the remote certificate is not from a trusted certificate authority".to_owned()
         }
@@ -74,9 +74,9 @@ fn of_certificate(why: &CertificateError) -> String {
 
 /// Describes an alert from the remote host. The message starts with Go's text, which scripts search
 /// for.
-fn of_alert(alert: AlertDescription) -> String {
+fn describe_alert(alert: AlertDescription) -> String {
     const NOTHING_IN_COMMON: &str = "supports none of our TLS versions or cipher suites";
-    let (name, why) = match alert {
+    let (name, reason) = match alert {
         AlertDescription::UnknownCA => {
             ("unknown certificate authority", "does not trust the CA of our certificate")
         }
@@ -97,5 +97,5 @@ fn of_alert(alert: AlertDescription) -> String {
         AlertDescription::HandshakeFailure => ("handshake failure", NOTHING_IN_COMMON),
         other => return format!("the remote host sent a TLS alert: {other:?}"),
     };
-    format!("remote error: tls: {name}: the remote host {why}")
+    format!("remote error: tls: {name}: the remote host {reason}")
 }

@@ -12,9 +12,10 @@ use tokio_rustls::rustls::pki_types::{
 use tokio_rustls::rustls::sign::CertifiedKey;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
-use super::names::{Issue, issuer};
+use super::names::{IssuerAndSerial, issuer};
 use super::signatures::KEY_TYPES;
 use super::{Pair, der};
+pub use crate::compat::tls_files::*;
 use crate::text_file;
 
 /// The first byte of a DER file: the SEQUENCE tag.
@@ -45,7 +46,7 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String>
             "{} contains no certificate: expected a -----BEGIN CERTIFICATE----- block",
             path.display()
         )),
-        Err(error) => Err(broken(path, &bytes, &error)),
+        Err(error) => Err(describe_pem_error(path, &bytes, &error)),
     }
 }
 
@@ -57,7 +58,7 @@ pub fn public_key(path: &Path) -> Result<Vec<u8>, String> {
         Err(pem::Error::NoItemsFound) => CertificateDer::from_pem_slice(&bytes)
             .ok()
             .and_then(|it| Some(der::parse(&it).ok()?.public_key().raw.to_vec())),
-        Err(error) => return Err(broken(path, &bytes, &error)),
+        Err(error) => return Err(describe_pem_error(path, &bytes, &error)),
     };
     found.ok_or_else(|| {
         format!(
@@ -92,15 +93,15 @@ pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
         Err(pem::Error::NoItemsFound) => Err(format!(
             "{shown} contains no private key: expected a -----BEGIN PRIVATE KEY----- block"
         )),
-        Err(error) => Err(broken(path, &bytes, &error)),
+        Err(error) => Err(describe_pem_error(path, &bytes, &error)),
     }
 }
 
 /// Reads a CRL file, and returns the revoked certificates.
-pub fn revoked(path: &Path) -> Result<BTreeSet<Issue>, String> {
+pub fn revoked(path: &Path) -> Result<BTreeSet<IssuerAndSerial>, String> {
     let mut revoked = BTreeSet::new();
     for list in &revocation_lists(path)? {
-        let list = parsed_list(path, list)?;
+        let list = parse_crl(path, list)?;
         let issuer = issuer(list.issuer());
         let serials = list.iter_revoked_certificates().map(|revoked| revoked.raw_serial().to_vec());
         revoked.extend(serials.map(|serial| (issuer.clone(), serial)));
@@ -109,24 +110,24 @@ pub fn revoked(path: &Path) -> Result<BTreeSet<Issue>, String> {
 }
 
 /// Returns the names of the CRL issuers in `path` that are not among the CAs in `trusted`.
-pub fn strange_revokers(path: &Path, trusted: &Path) -> Result<Vec<String>, String> {
+pub fn untrusted_crl_issuers(path: &Path, trusted: &Path) -> Result<Vec<String>, String> {
     let authorities = certificates(trusted)?;
     let subjects = authorities.iter().filter_map(|authority| {
         let (_, parsed) = X509Certificate::from_der(authority).ok()?;
         Some(issuer(parsed.subject()))
     });
     let subjects: BTreeSet<_> = subjects.collect();
-    let mut strange = Vec::new();
+    let mut untrusted = Vec::new();
     for list in &revocation_lists(path)? {
-        let list = parsed_list(path, list)?;
+        let list = parse_crl(path, list)?;
         if !subjects.contains(&issuer(list.issuer())) {
-            strange.push(list.issuer().to_string());
+            untrusted.push(list.issuer().to_string());
         }
     }
-    Ok(strange)
+    Ok(untrusted)
 }
 
-fn parsed_list<'a>(path: &Path, list: &'a [u8]) -> Result<CertificateRevocationList<'a>, String> {
+fn parse_crl<'a>(path: &Path, list: &'a [u8]) -> Result<CertificateRevocationList<'a>, String> {
     let parsed = CertificateRevocationList::from_der(list);
     parsed
         .map(|(_, list)| list)
@@ -141,7 +142,7 @@ fn revocation_lists(path: &Path) -> Result<Vec<Vec<u8>>, String> {
     } else {
         let found = CertificateRevocationListDer::pem_slice_iter(&bytes);
         let found = found.map(|list| list.map(|list| list.as_ref().to_vec()));
-        found.collect::<Result<_, _>>().map_err(|error| broken(path, &bytes, &error))?
+        found.collect::<Result<_, _>>().map_err(|error| describe_pem_error(path, &bytes, &error))?
     };
     if lists.is_empty() {
         return Err(format!(
@@ -202,7 +203,7 @@ fn with_standard_label(line: &str) -> String {
 }
 
 /// Describes a PEM error. The parser's own message quotes the input.
-fn broken(path: &Path, bytes: &[u8], error: &pem::Error) -> String {
+fn describe_pem_error(path: &Path, bytes: &[u8], error: &pem::Error) -> String {
     let text = String::from_utf8_lossy(bytes);
     let reason = match error {
         _ if text.contains("-----\\") => {

@@ -24,29 +24,29 @@ pub fn load_or_make(directory: &Path, hosts: &[String], years: u32) -> Result<Pa
         .is_ok_and(|found| names::not_valid(&found[0]).is_none())
         && files::key(&pair.key).is_ok();
     if !usable {
-        let (certificate, key) = make(hosts, years).map_err(|error| {
+        let (certificate, key) = generate(hosts, years).map_err(|error| {
             format!("cannot generate a certificate for {}: {error}", hosts.join(", "))
         })?;
-        let cannot = |error| format!("cannot write to {}: {error}", directory.display());
-        make_directory(directory).map_err(cannot)?;
-        write(&pair.key, &key).map_err(cannot)?;
-        write(&pair.certificate, &certificate).map_err(cannot)?;
+        let write_error = |error| format!("cannot write to {}: {error}", directory.display());
+        make_directory(directory).map_err(write_error)?;
+        write(&pair.key, &key).map_err(write_error)?;
+        write(&pair.certificate, &certificate).map_err(write_error)?;
     }
     Ok(pair)
 }
 
-fn make(hosts: &[String], years: u32) -> Result<(String, String), rcgen::Error> {
-    let mut wanted = CertificateParams::new(hosts)?;
-    wanted.distinguished_name = DistinguishedName::new();
-    wanted.distinguished_name.push(DnType::OrganizationName, "quorate");
+fn generate(hosts: &[String], years: u32) -> Result<(String, String), rcgen::Error> {
+    let mut params = CertificateParams::new(hosts)?;
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::OrganizationName, "quorate");
     let (now, day) = (SystemTime::now(), Duration::from_secs(DAY));
     // Allow for clock skew.
-    wanted.not_before = (now - day).into();
-    wanted.not_after = (now + day * 365 * years.clamp(1, 100)).into();
-    wanted.extended_key_usages =
+    params.not_before = (now - day).into();
+    params.not_after = (now + day * 365 * years.clamp(1, 100)).into();
+    params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     let key = KeyPair::generate()?;
-    Ok((wanted.self_signed(&key)?.pem(), key.serialize_pem()))
+    Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))
 }
 
 /// Writes and syncs a file that only its owner can read.

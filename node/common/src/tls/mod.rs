@@ -32,6 +32,8 @@ use std::sync::Arc;
 use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio_rustls::rustls::{SupportedCipherSuite, SupportedProtocolVersion, version};
 
+pub use crate::compat::tls::*;
+
 /// The TLS options of a port or a client.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Options {
@@ -114,7 +116,7 @@ fn has_name(suite: SupportedCipherSuite, name: &str) -> bool {
 }
 
 /// Returns a warning for each advertised host that the server certificate does not cover.
-pub fn problems_of<'a>(options: &Options, hosts: impl Iterator<Item = &'a str>) -> Vec<String> {
+pub fn host_warnings<'a>(options: &Options, hosts: impl Iterator<Item = &'a str>) -> Vec<String> {
     let Some(pair) = &options.own else { return Vec::new() };
     let Ok(Some(certificate)) =
         files::certificates(&pair.certificate).map(|all| all.into_iter().next())
@@ -135,19 +137,19 @@ pub fn problems_of<'a>(options: &Options, hosts: impl Iterator<Item = &'a str>) 
 
 /// Returns a warning for each CRL whose issuer is not a trusted CA. Such a CRL has no effect,
 /// unless its issuer is an intermediate CA.
-pub fn doubts_about_revoked(options: &Options) -> Vec<String> {
+pub fn crl_warnings(options: &Options) -> Vec<String> {
     let (Some(path), Some(trusted)) = (&options.revoked, &options.trusted) else {
         return Vec::new();
     };
-    let strange = files::strange_revokers(path, trusted).unwrap_or_default();
-    let doubt = |issuer| {
+    let untrusted = files::untrusted_crl_issuers(path, trusted).unwrap_or_default();
+    let warning = |issuer| {
         let (path, trusted) = (path.display(), trusted.display());
         format!(
             "{path} revokes certificates of \"{issuer}\", which is not in {trusted}: check that \
              this is the correct CRL"
         )
     };
-    strange.into_iter().map(doubt).collect()
+    untrusted.into_iter().map(warning).collect()
 }
 
 impl Options {

@@ -8,6 +8,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Name};
 
+pub use crate::compat::tls_names::*;
 use crate::text_file::{of_bytes, of_utf16};
 
 /// The names that a certificate is valid for.
@@ -70,7 +71,7 @@ pub fn not_valid(certificate: &CertificateDer<'_>) -> Option<String> {
 }
 
 /// Identifies a certificate in a CRL by its issuer and serial number.
-pub type Issue = (Issuer, Vec<u8>);
+pub type IssuerAndSerial = (Issuer, Vec<u8>);
 
 /// The attributes of an issuer's name, ignoring their order and string types, because Go re-encodes
 /// the name when it creates a CRL.
@@ -83,7 +84,7 @@ pub fn issuer(name: &X509Name<'_>) -> Issuer {
 }
 
 /// Returns the key under which a CRL would list this certificate.
-pub fn issue(certificate: &CertificateDer<'_>) -> Option<Issue> {
+pub fn issuer_and_serial(certificate: &CertificateDer<'_>) -> Option<IssuerAndSerial> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     Some((issuer(parsed.issuer()), parsed.raw_serial().to_vec()))
 }

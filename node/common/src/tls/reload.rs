@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The minimum time between checks of the files.
-const PAUSE: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A file's inode, size and modification time.
 type Stamp = Option<(u64, u64, i64, i64)>;
@@ -18,7 +18,7 @@ type Stamp = Option<(u64, u64, i64, i64)>;
 /// A value with the function that loads it.
 pub struct Reloaded<T> {
     files: Vec<PathBuf>,
-    make: Box<dyn Fn() -> Result<T, String> + Send + Sync>,
+    load: Box<dyn Fn() -> Result<T, String> + Send + Sync>,
     state: Mutex<State<T>>,
 }
 
@@ -27,48 +27,48 @@ struct State<T> {
     stamps: Vec<Stamp>,
     /// Whether the last reload failed.
     has_failed: bool,
-    looked: Instant,
+    last_check: Instant,
 }
 
 impl<T> Reloaded<T> {
     /// Loads the initial value.
     pub fn new(
         files: Vec<PathBuf>,
-        make: impl Fn() -> Result<T, String> + Send + Sync + 'static,
+        load: impl Fn() -> Result<T, String> + Send + Sync + 'static,
     ) -> Result<Self, String> {
         // Before the files are read, so that no change is missed.
-        let (stamps, looked) = (stamps(&files), Instant::now());
+        let (stamps, last_check) = (stamps(&files), Instant::now());
         let state =
-            Mutex::new(State { value: Arc::new(make()?), stamps, has_failed: false, looked });
-        Ok(Self { files, make: Box::new(make), state })
+            Mutex::new(State { value: Arc::new(load()?), stamps, has_failed: false, last_check });
+        Ok(Self { files, load: Box::new(load), state })
     }
 
     /// Returns the value, reloading it first if necessary.
     pub fn get(&self) -> Arc<T> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if state.looked.elapsed() >= PAUSE {
-            state.looked = Instant::now();
-            self.look(&mut state);
+        if state.last_check.elapsed() >= CHECK_INTERVAL {
+            state.last_check = Instant::now();
+            self.reload_if_needed(&mut state);
         }
         Arc::clone(&state.value)
     }
 
-    fn look(&self, state: &mut State<T>) {
+    fn reload_if_needed(&self, state: &mut State<T>) {
         let before = std::mem::replace(&mut state.stamps, stamps(&self.files));
         let has_changed = before != state.stamps;
         if !has_changed && !state.has_failed {
             return;
         }
-        let made = (self.make)();
-        state.has_failed = made.is_err();
-        match made {
+        let loaded = (self.load)();
+        state.has_failed = loaded.is_err();
+        match loaded {
             Ok(value) => {
                 state.value = Arc::new(value);
                 tracing::info!("reloaded the TLS certificates");
             }
-            Err(why) if has_changed => {
+            Err(error) if has_changed => {
                 tracing::warn!(
-                    "cannot reload the TLS certificates, keeping the previous ones: {why}"
+                    "cannot reload the TLS certificates, keeping the previous ones: {error}"
                 );
             }
             Err(_) => {}
@@ -95,17 +95,17 @@ mod tests {
     fn files_that_could_not_be_read_are_tried_again() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let attempts = AtomicU32::new(0);
-        let make = move || match attempts.fetch_add(1, Ordering::Relaxed) {
+        let load = move || match attempts.fetch_add(1, Ordering::Relaxed) {
             1 => Err("permission denied".to_owned()),
             attempt => Ok(attempt),
         };
-        let reloaded = Reloaded::new(vec![file.path().to_owned()], make).unwrap();
+        let reloaded = Reloaded::new(vec![file.path().to_owned()], load).unwrap();
         std::fs::write(file.path(), "new").unwrap();
-        let look = || {
+        let reload = || {
             let mut state = reloaded.state.lock().unwrap();
-            reloaded.look(&mut state);
+            reloaded.reload_if_needed(&mut state);
             *state.value
         };
-        assert_eq!([look(), look(), look()], [0, 2, 2]);
+        assert_eq!([reload(), reload(), reload()], [0, 2, 2]);
     }
 }

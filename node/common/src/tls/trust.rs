@@ -15,7 +15,7 @@ use tokio_rustls::rustls::{
 
 use super::chain::{self, Anchor, Purpose};
 use super::explain::rejection;
-use super::names::{Issue, common_name, is_for_host, issue, names_in};
+use super::names::{IssuerAndSerial, common_name, is_for_host, issuer_and_serial, names_in};
 use super::{Allowed, Options, files, signatures};
 
 /// Verifies client and server certificates.
@@ -25,7 +25,7 @@ pub struct Trust {
     /// The subjects of `trusted`, by which a client selects its certificate.
     hints: Vec<DistinguishedName>,
     allowed: Allowed,
-    revoked: BTreeSet<Issue>,
+    revoked: BTreeSet<IssuerAndSerial>,
 }
 
 /// Accepts any server certificate. The server must still hold its key.
@@ -33,7 +33,7 @@ pub struct Trust {
 struct AnyServer;
 
 /// Returns the verifier for outgoing connections.
-pub fn of_servers(options: &Options) -> Result<Arc<dyn ServerCertVerifier>, String> {
+pub fn server_verifier(options: &Options) -> Result<Arc<dyn ServerCertVerifier>, String> {
     Ok(if options.accepts_any_server { Arc::new(AnyServer) } else { Trust::new(options)? })
 }
 
@@ -42,9 +42,9 @@ impl Trust {
     pub fn new(options: &Options) -> Result<Arc<Self>, String> {
         let trusted = files::authorities(options.trusted.as_deref())?;
         if trusted.is_empty() {
-            let why =
+            let reason =
                 "no trusted CA: the system trust store is empty, and no CA file is configured";
-            return Err(why.to_owned());
+            return Err(reason.to_owned());
         }
         let trusted: Vec<_> = trusted.into_iter().filter_map(Anchor::new).collect();
         let hints = trusted.iter().map(|anchor| anchor.subject.clone().into()).collect();
@@ -62,8 +62,8 @@ impl Trust {
         now: UnixTime,
     ) -> Result<(), Error> {
         chain::verify(certificate, intermediates, &self.trusted, purpose, now)?;
-        let mut issues = intermediates.iter().chain([certificate]).filter_map(issue);
-        if issues.any(|issue| self.revoked.contains(&issue)) {
+        let mut serials = intermediates.iter().chain([certificate]).filter_map(issuer_and_serial);
+        if serials.any(|serial| self.revoked.contains(&serial)) {
             return Err(CertificateError::Revoked.into());
         }
         self.allowed.check(certificate)
@@ -73,18 +73,18 @@ impl Trust {
 impl Allowed {
     fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
         // etcd's text, in both directions.
-        let wrong = |why: String| {
-            Err(rejection(format!("client certificate authentication failed: {why}")).into())
+        let reject = |reason: String| {
+            Err(rejection(format!("client certificate authentication failed: {reason}")).into())
         };
         let Self { common_names, hosts } = self;
         if !common_names.is_empty() {
             let name = common_name(certificate).unwrap_or_default();
             if !common_names.contains(&name) {
-                return wrong(format!("its common name \"{name}\" is not allowed"));
+                return reject(format!("its common name \"{name}\" is not allowed"));
             }
         }
         if !hosts.is_empty() && !hosts.iter().any(|host| is_for_host(certificate, host)) {
-            return wrong(format!("it is not valid for {}", hosts.join(" or ")));
+            return reject(format!("it is not valid for {}", hosts.join(" or ")));
         }
         Ok(())
     }

@@ -13,12 +13,12 @@ use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder
 
 /// A codec whose messages are the encoded bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Whole;
+pub struct RawCodec;
 
 /// The initial buffer size, and the size at which a stream's buffer is flushed.
 const BUFFERS: (usize, usize) = (512, 32 * 1024);
 
-impl Codec for Whole {
+impl Codec for RawCodec {
     type Encode = Bytes;
     type Decode = Bytes;
     type Encoder = Self;
@@ -33,7 +33,7 @@ impl Codec for Whole {
     }
 }
 
-impl Encoder for Whole {
+impl Encoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -48,7 +48,7 @@ impl Encoder for Whole {
     }
 }
 
-impl Decoder for Whole {
+impl Decoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -62,4 +62,4 @@ impl Decoder for Whole {
 }
 
 /// A stream of encoded responses.
-pub type Answers = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
+pub type ResponseStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;

@@ -34,13 +34,13 @@ static PUT: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Put");
 static GRANT: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseGrant");
 static REVOKE: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseRevoke");
 static MEMBERS: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Cluster/MemberList");
-const USUAL_LOOK: Duration = Duration::from_secs(30);
+const DEFAULT_SYNC_INTERVAL: Duration = Duration::from_secs(30);
 /// The timeout of the proxy's own calls.
-const CALL: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How the proxy advertises itself to clients.
 #[derive(Clone, Debug, Default)]
-pub struct Registered {
+pub struct ResolverConfig {
     /// The advertised address. If empty, clients get the real member list.
     pub address: String,
     /// The key prefix under which proxies register. If empty, this one does not.
@@ -69,22 +69,22 @@ struct Metadata {
 impl Call<'_> {
     /// Handles a client's `MemberList`.
     pub async fn members(&self, message: Bytes) -> Result<Response<Bytes>, Status> {
-        let Registered { address, prefix, .. } = &self.proxy.registered;
+        let ResolverConfig { address, prefix, .. } = &self.proxy.resolver;
         if address.is_empty() {
-            return self.ask(message).await;
+            return self.forward(message).await;
         }
         let mut members = Vec::new();
         if !prefix.is_empty() {
-            members = self.registered(prefix).await?;
+            members = self.registered_proxies(prefix).await?;
         }
         if members.is_empty() {
-            members.push(listed(host_name(), address.clone()));
+            members.push(as_member(host_name(), address.clone()));
         }
         let response = MemberListResponse { members, ..MemberListResponse::default() };
         Ok(Response::new(response.encode_to_vec().into()))
     }
 
-    async fn registered(&self, prefix: &str) -> Result<Vec<Member>, Status> {
+    async fn registered_proxies(&self, prefix: &str) -> Result<Vec<Member>, Status> {
         let (key, range_end) = (format!("{prefix}/").into(), format!("{prefix}0").into());
         let range = RangeRequest { key, range_end, serializable: true, ..RangeRequest::default() };
         let range = self.proxy.namespace.inside(range).encode_to_vec().into();
@@ -93,13 +93,13 @@ impl Call<'_> {
         let read = |value: &Bytes| {
             let entry: Entry = serde_json::from_slice(value).ok()?;
             let metadata: Metadata = serde_json::from_str(&entry.metadata).unwrap_or_default();
-            Some(listed(metadata.name, entry.addr))
+            Some(as_member(metadata.name, entry.addr))
         };
-        Ok(found.kvs.iter().filter_map(|pair| read(&pair.value)).collect())
+        Ok(found.kvs.iter().filter_map(|kv| read(&kv.value)).collect())
     }
 }
 
-fn listed(name: String, address: String) -> Member {
+fn as_member(name: String, address: String) -> Member {
     Member { name, client_ur_ls: vec![address], ..Member::default() }
 }
 
@@ -109,40 +109,42 @@ fn host_name() -> String {
 
 /// Refreshes the endpoints from the member list, forever. With a sync interval, the members' URLs
 /// replace the configured endpoints. Otherwise they are only fallbacks.
-pub async fn follow(proxy: Arc<Proxy>, every: Option<Duration>) {
-    let given = proxy.upstream.endpoints();
+pub async fn sync_endpoints(proxy: Arc<Proxy>, sync_interval: Option<Duration>) {
+    let configured = proxy.upstream.endpoints();
     loop {
         if let Some(members) = members(&proxy).await {
             let urls = members.iter().filter(|member| !member.is_learner);
             let urls = urls.flat_map(|member| &member.client_ur_ls);
-            let endpoints = known(&given, urls.map(String::as_str), every.is_some());
+            let endpoints =
+                merge_endpoints(&configured, urls.map(String::as_str), sync_interval.is_some());
             if !endpoints.is_empty() {
-                proxy.upstream.follow(endpoints);
+                proxy.upstream.set_endpoints(endpoints);
             }
         }
-        sleep(every.unwrap_or(USUAL_LOOK)).await;
+        sleep(sync_interval.unwrap_or(DEFAULT_SYNC_INTERVAL)).await;
     }
 }
 
 async fn members(proxy: &Proxy) -> Option<Vec<Member>> {
     let request = MemberListRequest::default().encode_to_vec().into();
     let metadata = MetadataMap::new();
-    let answer = timeout(CALL, proxy.upstream.unary(&MEMBERS, &metadata, request, true)).await;
-    let answer = answer.ok()?.ok()?.into_inner();
-    decoded::<MemberListResponse>(answer).ok().map(|answer| answer.members)
+    let response =
+        timeout(CALL_TIMEOUT, proxy.upstream.unary(&MEMBERS, &metadata, request, true)).await;
+    let response = response.ok()?.ok()?.into_inner();
+    decoded::<MemberListResponse>(response).ok().map(|response| response.members)
 }
 
 /// Merges the configured endpoints with the members' URLs. An endpoint in both lists keeps its
 /// configured form.
-fn known<'a>(
-    given: &[Endpoint],
+fn merge_endpoints<'a>(
+    configured: &[Endpoint],
     urls: impl Iterator<Item = &'a str>,
     replaces: bool,
 ) -> Vec<Endpoint> {
     let bare = |text: &str| text.split("://").last().unwrap_or_default().to_owned();
-    let mut endpoints = if replaces { Vec::new() } else { given.to_vec() };
+    let mut endpoints = if replaces { Vec::new() } else { configured.to_vec() };
     for url in urls {
-        match given.iter().find(|endpoint| bare(&endpoint.address) == bare(url)) {
+        match configured.iter().find(|endpoint| bare(&endpoint.address) == bare(url)) {
             Some(known) if replaces => endpoints.push(known.clone()),
             Some(_) => {}
             None => {
@@ -156,72 +158,72 @@ fn known<'a>(
 
 /// Keeps the proxy registered, and deregisters it at shutdown.
 pub async fn register(proxy: Arc<Proxy>) {
-    if proxy.registered.prefix.is_empty() {
+    if proxy.resolver.prefix.is_empty() {
         return;
     }
-    let life = Duration::from_secs(proxy.registered.ttl.unsigned_abs());
-    let mut registration = Registration::new(ticks(life), proxy.clock.now());
+    let ttl = Duration::from_secs(proxy.resolver.ttl.unsigned_abs());
+    let mut registration = Registration::new(ticks(ttl), proxy.clock.now());
     let mut stopped = proxy.stopped.clone();
     loop {
         let (step, at) = registration.next();
         let pause = at.0.saturating_sub(proxy.clock.now().0);
         let pause = sleep(TICK * u32::try_from(pause).unwrap_or(u32::MAX));
-        let is_over = tokio::select! {
+        let is_stopping = tokio::select! {
             () = pause => false,
             ended = stopped.wait_for(|stopped| *stopped) => ended.is_ok_and(|ended| *ended),
         };
-        if is_over {
+        if is_stopping {
             if let Step::Put(lease) | Step::Renew(lease) = step {
                 // On failure, the entry expires with its lease.
                 let _ = call(&proxy, &REVOKE, &LeaseRevokeRequest { id: lease.0 }).await;
             }
             return;
         }
-        let asked = proxy.clock.now();
-        let done = take(&proxy, step).await;
+        let sent_at = proxy.clock.now();
+        let done = execute(&proxy, step).await;
         match done {
-            Ok(Done::Granted(lease)) => registration.granted(lease, asked),
-            Ok(Done::Worked) => registration.worked(asked),
-            Ok(Done::Lost) => registration.lost(proxy.clock.now()),
-            Err(why) => {
-                tracing::warn!("cannot register this proxy: {}", why.message());
+            Ok(StepOutcome::Granted(lease)) => registration.granted(lease, sent_at),
+            Ok(StepOutcome::Succeeded) => registration.worked(sent_at),
+            Ok(StepOutcome::LeaseExpired) => registration.lost(proxy.clock.now()),
+            Err(error) => {
+                tracing::warn!("cannot register this proxy: {}", error.message());
                 registration.failed(proxy.clock.now());
             }
         }
     }
 }
 
-enum Done {
+enum StepOutcome {
     Granted(LeaseId),
-    Worked,
-    Lost,
+    Succeeded,
+    LeaseExpired,
 }
 
-async fn take(proxy: &Arc<Proxy>, step: Step) -> Result<Done, Status> {
-    let Registered { address, prefix, ttl } = &proxy.registered;
+async fn execute(proxy: &Arc<Proxy>, step: Step) -> Result<StepOutcome, Status> {
+    let ResolverConfig { address, prefix, ttl } = &proxy.resolver;
     match step {
         Step::Grant => {
             let granted = call(proxy, &GRANT, &LeaseGrantRequest { ttl: *ttl, id: 0 }).await?;
-            Ok(Done::Granted(LeaseId(decoded::<LeaseGrantResponse>(granted)?.id)))
+            Ok(StepOutcome::Granted(LeaseId(decoded::<LeaseGrantResponse>(granted)?.id)))
         }
         Step::Put(lease) => {
             let metadata = serde_json::json!({ "name": host_name() }).to_string();
             let entry = Entry { op: 0, addr: address.clone(), metadata };
             let value =
-                serde_json::to_vec(&entry).map_err(|why| Status::internal(why.to_string()))?;
+                serde_json::to_vec(&entry).map_err(|error| Status::internal(error.to_string()))?;
             let key = format!("{prefix}/{address}").into();
             let put =
                 PutRequest { key, value: value.into(), lease: lease.0, ..PutRequest::default() };
             call(proxy, &PUT, &proxy.namespace.inside(put)).await?;
             tracing::info!(addr = address, "registered session with lease");
-            Ok(Done::Worked)
+            Ok(StepOutcome::Succeeded)
         }
         Step::Renew(lease) => {
-            let answer = timeout(CALL, renew(proxy, &MetadataMap::new(), lease)).await;
-            let answer = answer.map_err(|_| Status::deadline_exceeded("request timed out"))?;
-            let answer =
-                answer.map_err(|_| Status::unavailable("the proxy is shutting down"))??;
-            Ok(if answer.ttl > 0 { Done::Worked } else { Done::Lost })
+            let response = timeout(CALL_TIMEOUT, renew(proxy, &MetadataMap::new(), lease)).await;
+            let response = response.map_err(|_| Status::deadline_exceeded("request timed out"))?;
+            let response =
+                response.map_err(|_| Status::unavailable("the proxy is shutting down"))??;
+            Ok(if response.ttl > 0 { StepOutcome::Succeeded } else { StepOutcome::LeaseExpired })
         }
     }
 }
@@ -230,8 +232,8 @@ async fn take(proxy: &Arc<Proxy>, step: Step) -> Result<Done, Status> {
 async fn call(proxy: &Proxy, path: &PathAndQuery, message: &impl Message) -> Result<Bytes, Status> {
     let metadata = MetadataMap::new();
     let call = proxy.upstream.unary(path, &metadata, message.encode_to_vec().into(), false);
-    let late = |_| Err(Status::deadline_exceeded("request timed out"));
-    Ok(timeout(CALL, call).await.unwrap_or_else(late)?.into_inner())
+    let timed_out = |_| Err(Status::deadline_exceeded("request timed out"));
+    Ok(timeout(CALL_TIMEOUT, call).await.unwrap_or_else(timed_out)?.into_inner())
 }
 
 #[cfg(test)]
@@ -239,8 +241,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_help_out_or_replace_what_was_given() {
-        let given = [Endpoint::new("127.0.0.1:1"), Endpoint::new("http://127.0.0.1:9")];
+    fn member_urls_extend_or_replace_configured_endpoints() {
+        let configured = [Endpoint::new("127.0.0.1:1"), Endpoint::new("http://127.0.0.1:9")];
         let urls = || ["http://127.0.0.1:1", "http://127.0.0.1:2"].into_iter();
         let shown = |endpoints: Vec<Endpoint>| -> Vec<(String, u16)> {
             endpoints.iter().map(|it| (it.address.to_string(), it.priority)).collect()
@@ -251,8 +253,8 @@ mod tests {
             pair("http://127.0.0.1:9", 0),
             pair("http://127.0.0.1:2", u16::MAX),
         ];
-        assert_eq!(shown(known(&given, urls(), false)), more);
+        assert_eq!(shown(merge_endpoints(&configured, urls(), false)), more);
         let instead = [pair("127.0.0.1:1", 0), pair("http://127.0.0.1:2", 0)];
-        assert_eq!(shown(known(&given, urls(), true)), instead);
+        assert_eq!(shown(merge_endpoints(&configured, urls(), true)), instead);
     }
 }

@@ -34,14 +34,14 @@ use super::{Proxy, watch};
 /// The key that health checks read. It need not exist.
 const KEY: &str = "a";
 static RANGE: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Range");
-const READ: Duration = Duration::from_secs(1);
-const WATCH: Duration = Duration::from_secs(3);
-const OF_CONNECTION: [HeaderName; 2] = [CONNECTION, TRANSFER_ENCODING];
-const MOST_BYTES: usize = 32 << 20;
-const PAGE: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
+const HOP_BY_HOP_HEADERS: [HeaderName; 2] = [CONNECTION, TRANSFER_ENCODING];
+const MAX_METRICS_BYTES: usize = 32 << 20;
+const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves or forwards HTTP requests.
-pub struct Pages {
+pub struct HttpEndpoints {
     pub proxy: Arc<Proxy>,
     /// Whether profiles are served.
     pub profiles: bool,
@@ -49,28 +49,28 @@ pub struct Pages {
     pub forwards: bool,
 }
 
-impl Pages {
+impl HttpEndpoints {
     /// Serves one of the proxy's own endpoints.
-    pub async fn answer(&self, request: &Request<()>) -> Response<Body> {
+    pub async fn handle(&self, request: &Request<()>) -> Response<Body> {
         let is_get = request.method() == Method::GET;
         match request.uri().path() {
             "/health" | "/proxy/health" if !is_get => {
                 text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n")
             }
-            "/health" => health(self.read().await),
-            "/proxy/health" => health(match self.read().await {
-                Ok(()) => self.watch().await,
-                unread => unread,
+            "/health" => health(self.check_read().await),
+            "/proxy/health" => health(match self.check_read().await {
+                Ok(()) => self.check_watch().await,
+                failed => failed,
             }),
-            "/metrics" => match timeout(PAGE, self.member_metrics()).await {
-                Ok(Ok(page)) => with_type(StatusCode::OK, METRICS, page),
+            "/metrics" => match timeout(METRICS_TIMEOUT, self.member_metrics()).await {
+                Ok(Ok(body)) => with_type(StatusCode::OK, METRICS, body),
                 Ok(Err(_)) | Err(_) => {
                     text(StatusCode::INTERNAL_SERVER_ERROR, "Internal server error\n")
                 }
             },
             "/proxy/metrics" => {
                 self.proxy.metrics.cached.set(self.proxy.cache().len() as u64);
-                with_type(StatusCode::OK, METRICS, self.proxy.metrics.page())
+                with_type(StatusCode::OK, METRICS, self.proxy.metrics.render())
             }
             PROFILE if self.profiles => profile(request.uri().query().unwrap_or_default()).await,
             CMDLINE if self.profiles => cmdline(),
@@ -78,13 +78,13 @@ impl Pages {
         }
     }
 
-    async fn read(&self) -> Result<(), String> {
+    async fn check_read(&self) -> Result<(), String> {
         let range = RangeRequest { key: KEY.into(), limit: 1, ..RangeRequest::default() };
         let range = range.encode_to_vec().into();
         let metadata = MetadataMap::new();
         let read = self.proxy.upstream.unary(&RANGE, &metadata, range, true);
-        let late = |_| Err(Status::deadline_exceeded("context deadline exceeded"));
-        match timeout(READ, read).await.unwrap_or_else(late) {
+        let timed_out = |_| Err(Status::deadline_exceeded("context deadline exceeded"));
+        match timeout(READ_TIMEOUT, read).await.unwrap_or_else(timed_out) {
             Ok(_) => Ok(()),
             // An authorization error still shows that the cluster is healthy.
             Err(status) if status.code() == Code::PermissionDenied => Ok(()),
@@ -93,17 +93,17 @@ impl Pages {
         }
     }
 
-    async fn watch(&self) -> Result<(), String> {
-        let begun = timeout(WATCH, watch::can_watch(&self.proxy, KEY)).await;
-        if begun == Ok(true) { Ok(()) } else { Err("WATCH TIMEOUT".to_owned()) }
+    async fn check_watch(&self) -> Result<(), String> {
+        let created = timeout(WATCH_TIMEOUT, watch::can_watch(&self.proxy, KEY)).await;
+        if created == Ok(true) { Ok(()) } else { Err("WATCH TIMEOUT".to_owned()) }
     }
 
     /// Fetches `/metrics` from the current upstream member.
     async fn member_metrics(&self) -> Result<Bytes, String> {
         let request = Request::get("/metrics").body(Empty::<Bytes>::new());
         let response = self.send(request.map_err(|error| error.to_string())?).await?;
-        let page = Limited::new(response.into_body(), MOST_BYTES).collect().await;
-        Ok(page.map_err(|error| error.to_string())?.to_bytes())
+        let body = Limited::new(response.into_body(), MAX_METRICS_BYTES).collect().await;
+        Ok(body.map_err(|error| error.to_string())?.to_bytes())
     }
 
     /// Forwards a request to a member.
@@ -111,10 +111,10 @@ impl Pages {
         let is_reading = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
             || request.uri().path() == "/v3/kv/range";
         if self.proxy.is_readonly && !is_reading {
-            let why = "this proxy is read-only (--proxy=readonly)\n";
-            return text(StatusCode::NOT_IMPLEMENTED, why);
+            let error = "this proxy is read-only (--proxy=readonly)\n";
+            return text(StatusCode::NOT_IMPLEMENTED, error);
         }
-        if websocket::is_wanted(request.headers()) {
+        if websocket::is_upgrade(request.headers()) {
             return text(
                 StatusCode::NOT_IMPLEMENTED,
                 "the proxy does not support WebSockets: connect to a member\n",
@@ -127,11 +127,13 @@ impl Pages {
         }
         match result {
             Ok(mut response) => {
-                OF_CONNECTION.iter().for_each(|name| drop(response.headers_mut().remove(name)));
+                HOP_BY_HOP_HEADERS
+                    .iter()
+                    .for_each(|name| drop(response.headers_mut().remove(name)));
                 response.map(Body::new)
             }
-            Err(why) => {
-                tracing::debug!("cannot forward a request: {why}");
+            Err(error) => {
+                tracing::debug!("cannot forward a request: {error}");
                 text(StatusCode::BAD_GATEWAY, "no member of the cluster can be reached\n")
             }
         }
@@ -144,14 +146,14 @@ impl Pages {
         B::Data: Send,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let (address, stream) = self.proxy.upstream.connect_for_page().await?;
+        let (address, stream) = self.proxy.upstream.connect_http().await?;
         let (mut sender, connection) =
             http1::handshake(stream).await.map_err(|error| error.to_string())?;
         // The task exits once the response is read or dropped.
         tokio::spawn(connection);
         let host = Url::of_endpoint(&address, false)?.authority();
         let host = HeaderValue::try_from(host).map_err(|error| error.to_string())?;
-        OF_CONNECTION.iter().for_each(|name| drop(request.headers_mut().remove(name)));
+        HOP_BY_HOP_HEADERS.iter().for_each(|name| drop(request.headers_mut().remove(name)));
         request.headers_mut().insert(HOST, host);
         *request.version_mut() = Version::HTTP_11;
         sender.send_request(request).await.map_err(|error| error.to_string())

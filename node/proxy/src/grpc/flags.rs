@@ -20,22 +20,22 @@ use quorate_common::url::{Url, listen_address};
 use quorate_core::request::RequestLimits;
 use tracing_subscriber::filter::LevelFilter;
 
-use super::cluster::Registered;
+use super::cluster::ResolverConfig;
 use super::upstream::MessageLimits;
 use crate::discovery::{self, DiscoveryFlags};
 
 /// The message size limit of etcd's gRPC library.
-const RECEIVED: usize = 4 << 20;
-const DIAL: Duration = Duration::from_secs(5);
+const DEFAULT_MAX_MESSAGE_BYTES: usize = 4 << 20;
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The idle time before a member is pinged, if the flag is 0.
 ///
 /// Difference from etcd: its proxy then never pings, so clients hang when a machine disappears.
-pub const PING: Duration = Duration::from_secs(30);
+pub const PING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The timeout for the acknowledgment of a ping.
-pub const PATIENCE_OF_PING: Duration = Duration::from_secs(20);
+pub const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The delay before a failed member is tried again.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug)]
 #[command(args_override_self = true)]
@@ -180,12 +180,12 @@ pub struct Config {
     pub messages: MessageLimits,
     /// The limits for clients.
     pub http: Http,
-    /// See [`Registered`].
-    pub registered: Registered,
+    /// See [`ResolverConfig`].
+    pub registered: ResolverConfig,
     /// The prefix added to all client keys.
     pub namespace: String,
     /// How often the members' URLs replace the endpoints, if at all.
-    pub follow: Option<Duration>,
+    pub sync_interval: Option<Duration>,
     /// Whether profiles are served.
     pub profiles: bool,
     /// Whether serializable reads are monotonic.
@@ -193,11 +193,11 @@ pub struct Config {
     /// Whether writes are rejected.
     pub is_readonly: bool,
     /// The delay before a failed member is tried again.
-    pub pause: Duration,
+    pub retry_delay: Duration,
     /// Whether HTTP/1 requests are forwarded to a member instead of served locally.
-    pub forwards_pages: bool,
+    pub forwards_http: bool,
     /// Warnings about the flags, to log at startup.
-    pub remarks: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// The limits of a client.
@@ -205,7 +205,7 @@ pub struct Http {
     /// The limits per connection.
     pub limits: Http2,
     /// The maximum size of a request message.
-    pub message: usize,
+    pub max_message_bytes: usize,
 }
 
 impl Config {
@@ -214,24 +214,24 @@ impl Config {
         listen: Vec<Url>,
         tls: Option<Options>,
         members: Settings,
-        (limits, message): (Http2, usize),
+        (limits, max_message_bytes): (Http2, usize),
     ) -> Self {
         Self {
             listen,
             listen_metrics: Vec::new(),
             tls,
             members,
-            messages: MessageLimits { send: message, receive: usize::MAX },
-            http: Http { limits, message },
-            registered: Registered::default(),
+            messages: MessageLimits { send: max_message_bytes, receive: usize::MAX },
+            http: Http { limits, max_message_bytes },
+            registered: ResolverConfig::default(),
             namespace: String::new(),
-            follow: None,
+            sync_interval: None,
             profiles: false,
             is_ordered: false,
             is_readonly: false,
-            pause: PAUSE,
-            forwards_pages: false,
-            remarks: Vec::new(),
+            retry_delay: RETRY_DELAY,
+            forwards_http: false,
+            warnings: Vec::new(),
         }
     }
 }
@@ -245,11 +245,11 @@ impl GrpcProxyFlags {
     /// Validates the flags, and generates a certificate for `--auto-tls`.
     pub fn check(self) -> Result<Config, String> {
         self.check_registration()?;
-        let remarks = self.remarks();
+        let warnings = self.warnings();
         let tls = self.clients_tls()?;
         let scheme = if tls.is_some() { "https" } else { "http" };
         let listen = listen_url(scheme, &self.listen_addr);
-        let listen = listen.map_err(|why| format!("--listen-addr: {why}"))?;
+        let listen = listen.map_err(|error| format!("--listen-addr: {error}"))?;
         if self.metrics_addr.as_ref().is_some_and(|url| url.is_secure() && tls.is_none()) {
             return Err("--metrics-addr: https:// needs --cert-file and --key-file".to_owned());
         }
@@ -260,22 +260,23 @@ impl GrpcProxyFlags {
             patience: self.grpc_keepalive_timeout,
         };
         let sync = self.endpoints_auto_sync_interval;
-        let message = RECEIVED.max(self.max_send_bytes.saturating_add(RequestLimits::OVERHEAD));
+        let max_message_bytes = DEFAULT_MAX_MESSAGE_BYTES
+            .max(self.max_send_bytes.saturating_add(RequestLimits::OVERHEAD));
         let members = self.members()?;
         Ok(Config {
             listen_metrics: self.metrics_addr.iter().cloned().collect(),
             messages: MessageLimits { send: self.max_send_bytes, receive: self.max_recv_bytes },
-            registered: Registered {
+            registered: ResolverConfig {
                 address: self.advertise_client_url,
                 prefix: self.resolver_prefix,
                 ttl: self.resolver_ttl,
             },
             namespace: self.namespace,
-            follow: Some(sync).filter(|time| !time.is_zero()),
+            sync_interval: Some(sync).filter(|time| !time.is_zero()),
             profiles: self.enable_pprof,
             is_ordered: self.experimental_serializable_ordering,
-            remarks,
-            ..Config::plain(vec![listen], tls, members, (limits, message))
+            warnings,
+            ..Config::plain(vec![listen], tls, members, (limits, max_message_bytes))
         })
     }
 
@@ -296,10 +297,10 @@ impl GrpcProxyFlags {
         }
     }
 
-    fn remarks(&self) -> Vec<String> {
-        let mut remarks = Vec::new();
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
         if !self.experimental_leasing_prefix.is_empty() {
-            remarks.push(
+            warnings.push(
                 "--experimental-leasing-prefix has no effect: linearizable reads are always \
                  forwarded to a member. Do not combine this proxy with etcd leasing proxies: \
                  writes through it would not invalidate their caches"
@@ -307,22 +308,22 @@ impl GrpcProxyFlags {
             );
         }
         if self.experimental_enable_grpc_logging {
-            remarks.push(
+            warnings.push(
                 "--experimental-enable-grpc-logging has no effect: requests are not logged"
                     .to_owned(),
             );
         }
         if self.insecure_skip_tls_verify {
-            remarks.push(
+            warnings.push(
                 "--insecure-skip-tls-verify: member certificates are not verified".to_owned(),
             );
         }
-        remarks
+        warnings
     }
 
     /// Returns the settings for connections to members.
     fn members(&self) -> Result<Settings, String> {
-        let found = discovery::find(&self.discovery, self.cacert.clone())?;
+        let found = discovery::discover(&self.discovery, self.cacert.clone())?;
         let found = found.map(|all| all.iter().map(|it| it.address.to_string()).collect());
         let own = given_pair(&self.cert, &self.key)?;
         let trusted = self.cacert.clone();
@@ -340,10 +341,10 @@ impl GrpcProxyFlags {
                 ..Options::default()
             },
             is_secure,
-            dial_timeout: DIAL,
-            command_timeout: DIAL,
+            dial_timeout: DIAL_TIMEOUT,
+            command_timeout: DIAL_TIMEOUT,
             is_timeout_given: false,
-            keepalive_time: ping.unwrap_or(PING),
+            keepalive_time: ping.unwrap_or(PING_INTERVAL),
             keepalive_timeout: self.dial_keepalive_timeout,
             login: None,
         })
@@ -360,17 +361,19 @@ impl GrpcProxyFlags {
             own = Some(self.make_certificate(&self.data_dir)?);
         }
         if own.is_none() {
-            let more = trusted.is_some().then_some("--trusted-ca-file");
-            let more = more.or(self.client_crl_file.is_some().then_some("--client-crl-file"));
-            return match more {
+            let tls_flag = trusted.is_some().then_some("--trusted-ca-file");
+            let tls_flag =
+                tls_flag.or(self.client_crl_file.is_some().then_some("--client-crl-file"));
+            return match tls_flag {
                 Some(flag) => Err(format!("{flag} needs --cert-file and --key-file as well")),
                 None => Ok(None),
             };
         }
         let versions = versions(&self.tls_min_version, &self.tls_max_version)?;
-        let of_clients = |why: String| why.replace("--cipher-suites", "--listen-cipher-suites");
+        let rename_flag =
+            |error: String| error.replace("--cipher-suites", "--listen-cipher-suites");
         let (suites, _) =
-            suites(self.listen_cipher_suites.clone(), versions).map_err(of_clients)?;
+            suites(self.listen_cipher_suites.clone(), versions).map_err(rename_flag)?;
         let (asks_clients, revoked) = (trusted.is_some(), self.client_crl_file.clone());
         Ok(Some(Options {
             own,
@@ -395,7 +398,7 @@ impl GrpcProxyFlags {
 /// Unlike a member, etcd's proxy also listens on a host name.
 fn listen_url(scheme: &str, address: &str) -> Result<Url, String> {
     let url: Url = format!("{scheme}://{}", listen_address(address)).parse()?;
-    if url.listen_place().is_ok() {
+    if url.bind_address().is_ok() {
         return Ok(url);
     }
     match url.resolve().first() {

@@ -30,9 +30,9 @@ use tonic::{Request, Response, Status};
 use super::Proxy;
 
 /// Larger responses are not cached.
-const LOOKED_INTO: usize = 1 << 20;
+const MAX_CACHED_BYTES: usize = 1 << 20;
 
-const HARMLESS: [&str; 14] = [
+const READ_ONLY_METHODS: [&str; 14] = [
     "/etcdserverpb.KV/Range",
     "/etcdserverpb.Lease/LeaseTimeToLive",
     "/etcdserverpb.Lease/LeaseLeases",
@@ -50,12 +50,12 @@ const HARMLESS: [&str; 14] = [
 ];
 
 /// Returns whether a method changes nothing, and so is safe to retry.
-pub fn is_harmless(path: &str) -> bool {
-    HARMLESS.contains(&path)
+pub fn is_read_only(path: &str) -> bool {
+    READ_ONLY_METHODS.contains(&path)
 }
 
 /// Returns whether a call carries a token. Only members can check its permissions.
-pub fn is_of_user(metadata: &MetadataMap) -> bool {
+pub fn has_token(metadata: &MetadataMap) -> bool {
     metadata.contains_key("token") || metadata.contains_key("authorization")
 }
 
@@ -76,36 +76,42 @@ impl Proxy {
             "/etcdserverpb.KV/Compact" => call.compact(message).await,
             "/etcdserverpb.Cluster/MemberList" => call.members(message).await,
             "/etcdserverpb.Lease/LeaseTimeToLive" => {
-                call.renamed::<LeaseTimeToLiveRequest, LeaseTimeToLiveResponse>(message).await
+                call.forward_namespaced::<LeaseTimeToLiveRequest, LeaseTimeToLiveResponse>(message)
+                    .await
             }
             "/v3lockpb.Lock/Lock" => {
-                self.until_stop(call.renamed::<LockRequest, LockResponse>(message)).await
+                self.until_stop(call.forward_namespaced::<LockRequest, LockResponse>(message)).await
             }
-            "/v3lockpb.Lock/Unlock" => call.renamed::<UnlockRequest, UnlockResponse>(message).await,
+            "/v3lockpb.Lock/Unlock" => {
+                call.forward_namespaced::<UnlockRequest, UnlockResponse>(message).await
+            }
             "/v3electionpb.Election/Campaign" => {
-                self.until_stop(call.renamed::<CampaignRequest, CampaignResponse>(message)).await
+                self.until_stop(
+                    call.forward_namespaced::<CampaignRequest, CampaignResponse>(message),
+                )
+                .await
             }
             "/v3electionpb.Election/Proclaim" => {
-                call.renamed::<ProclaimRequest, ProclaimResponse>(message).await
+                call.forward_namespaced::<ProclaimRequest, ProclaimResponse>(message).await
             }
             "/v3electionpb.Election/Leader" => {
-                call.renamed::<LeaderRequest, LeaderResponse>(message).await
+                call.forward_namespaced::<LeaderRequest, LeaderResponse>(message).await
             }
             "/v3electionpb.Election/Resign" => {
-                call.renamed::<ResignRequest, ResignResponse>(message).await
+                call.forward_namespaced::<ResignRequest, ResignResponse>(message).await
             }
             path if path.starts_with("/etcdserverpb.Lease/") => {
-                let response = call.ask(message).await?;
-                call.seen(response.get_ref());
+                let response = call.forward(message).await?;
+                call.observe_revision(response.get_ref());
                 Ok(response)
             }
-            path if path.starts_with("/etcdserverpb.Auth/") && !is_harmless(path) => {
-                let result = call.ask(message).await;
+            path if path.starts_with("/etcdserverpb.Auth/") && !is_read_only(path) => {
+                let result = call.forward(message).await;
                 // Even a failed request may have changed permissions.
                 self.cache().invalidate(self.clock.now());
                 result
             }
-            _ => call.ask(message).await,
+            _ => call.forward(message).await,
         }
     }
 }
@@ -119,61 +125,61 @@ pub struct Call<'a> {
 
 impl Call<'_> {
     /// Forwards the call to a member.
-    pub async fn ask(&self, message: Bytes) -> Result<Response<Bytes>, Status> {
-        let is_harmless = is_harmless(self.path.path());
+    pub async fn forward(&self, message: Bytes) -> Result<Response<Bytes>, Status> {
+        let is_harmless = is_read_only(self.path.path());
         self.proxy.upstream.unary(self.path, self.metadata, message, is_harmless).await
     }
 
     async fn range(&self, request: RangeRequest) -> Result<Response<Bytes>, Status> {
         let request = self.proxy.namespace.inside(request);
-        let may_keep = request.serializable && !is_of_user(self.metadata);
-        if may_keep {
-            let known = self.proxy.cache().answer(&request, self.proxy.clock.now());
+        let is_cacheable = request.serializable && !has_token(self.metadata);
+        if is_cacheable {
+            let cached = self.proxy.cache().get(&request, self.proxy.clock.now());
             let metrics = &self.proxy.metrics;
-            (if known.is_some() { &metrics.hits } else { &metrics.misses }).add(1);
-            if let Some(known) = known {
-                return self.outside::<RangeResponse>(Response::new(known.into()));
+            (if cached.is_some() { &metrics.hits } else { &metrics.misses }).add(1);
+            if let Some(cached) = cached {
+                return self.strip_namespace::<RangeResponse>(Response::new(cached.into()));
             }
         }
-        let asked = self.proxy.clock.now();
-        let mut response = self.ask(request.encode_to_vec().into()).await?;
-        if request.serializable && self.proxy.is_ordered && self.is_old(response.get_ref()) {
-            let newest = RangeRequest { serializable: false, ..request.clone() };
-            response = self.ask(newest.encode_to_vec().into()).await?;
+        let sent_at = self.proxy.clock.now();
+        let mut response = self.forward(request.encode_to_vec().into()).await?;
+        if request.serializable && self.proxy.is_ordered && self.is_stale(response.get_ref()) {
+            let retry = RangeRequest { serializable: false, ..request.clone() };
+            response = self.forward(retry.encode_to_vec().into()).await?;
         }
-        if may_keep && response.get_ref().len() <= LOOKED_INTO {
-            let answer = decoded(response.get_ref().clone())?;
-            self.proxy.cache().keep(&request, &answer, asked);
+        if is_cacheable && response.get_ref().len() <= MAX_CACHED_BYTES {
+            let body = decoded(response.get_ref().clone())?;
+            self.proxy.cache().insert(&request, &body, sent_at);
         } else {
-            self.seen(response.get_ref());
+            self.observe_revision(response.get_ref());
         }
-        self.outside::<RangeResponse>(response)
+        self.strip_namespace::<RangeResponse>(response)
     }
 
     /// Returns whether the proxy has already seen a newer revision than this response's.
-    fn is_old(&self, response: &Bytes) -> bool {
+    fn is_stale(&self, response: &Bytes) -> bool {
         header(response).revision < self.proxy.cache().newest()
     }
 
     async fn put(&self, request: PutRequest) -> Result<Response<Bytes>, Status> {
         let request = self.proxy.namespace.inside(request);
-        let response = self.ask(request.encode_to_vec().into()).await?;
+        let response = self.forward(request.encode_to_vec().into()).await?;
         self.proxy.cache().wrote(header(response.get_ref()), &[KeyRange::One(&request.key)]);
-        self.outside::<PutResponse>(response)
+        self.strip_namespace::<PutResponse>(response)
     }
 
     async fn delete(&self, request: DeleteRangeRequest) -> Result<Response<Bytes>, Status> {
         let request = self.proxy.namespace.inside(request);
-        let response = self.ask(request.encode_to_vec().into()).await?;
-        let answer: DeleteRangeResponse = decoded(response.get_ref().clone())?;
-        let header = answer.header.unwrap_or_default();
-        if answer.deleted > 0 {
+        let response = self.forward(request.encode_to_vec().into()).await?;
+        let body: DeleteRangeResponse = decoded(response.get_ref().clone())?;
+        let header = body.header.unwrap_or_default();
+        if body.deleted > 0 {
             let range = KeyRange::new(&request.key, &request.range_end);
             self.proxy.cache().wrote(header, &[range]);
         } else {
             self.proxy.cache().seen(header);
         }
-        self.outside::<DeleteRangeResponse>(response)
+        self.strip_namespace::<DeleteRangeResponse>(response)
     }
 
     /// Keeps the request encoded while waiting: decoded, a transaction with many operations takes
@@ -181,47 +187,47 @@ impl Call<'_> {
     async fn txn(&self, mut message: Bytes) -> Result<Response<Bytes>, Status> {
         message =
             self.proxy.namespace.inside(decoded::<TxnRequest>(message)?).encode_to_vec().into();
-        let mut response = self.ask(message.clone()).await?;
+        let mut response = self.forward(message.clone()).await?;
         if self.proxy.is_ordered
-            && self.is_old(response.get_ref())
-            && let Some(newest) = linearizable(decoded(message.clone())?)
+            && self.is_stale(response.get_ref())
+            && let Some(retry) = linearizable(decoded(message.clone())?)
         {
-            response = self.ask(newest).await?;
+            response = self.forward(retry).await?;
         }
         let request: TxnRequest = decoded(message)?;
-        let answer: TxnResponse = decoded(response.get_ref().clone())?;
-        let header = answer.header.unwrap_or_default();
-        match &touched(&request, &answer)[..] {
+        let body: TxnResponse = decoded(response.get_ref().clone())?;
+        let header = body.header.unwrap_or_default();
+        match &touched(&request, &body)[..] {
             [] => self.proxy.cache().seen(header),
             ranges => self.proxy.cache().wrote(header, ranges),
         }
-        self.outside::<TxnResponse>(response)
+        self.strip_namespace::<TxnResponse>(response)
     }
 
     async fn compact(&self, message: Bytes) -> Result<Response<Bytes>, Status> {
         let request: CompactionRequest = decoded(message.clone())?;
-        let response = self.ask(message).await?;
-        self.seen(response.get_ref());
+        let response = self.forward(message).await?;
+        self.observe_revision(response.get_ref());
         self.proxy.cache().compacted(request.revision);
         Ok(response)
     }
 
     /// Forwards a call, adding the namespace to the request's keys and removing it from the
     /// response's.
-    async fn renamed<Q, A>(&self, message: Bytes) -> Result<Response<Bytes>, Status>
+    async fn forward_namespaced<Req, Resp>(&self, message: Bytes) -> Result<Response<Bytes>, Status>
     where
-        Q: Message + Default + Keyed,
-        A: Message + Default + Keyed,
+        Req: Message + Default + Keyed,
+        Resp: Message + Default + Keyed,
     {
-        let request: Q = decoded(message)?;
+        let request: Req = decoded(message)?;
         let request = self.proxy.namespace.inside(request).encode_to_vec();
-        let response = self.ask(request.into()).await?;
-        self.seen(response.get_ref());
-        self.outside::<A>(response)
+        let response = self.forward(request.into()).await?;
+        self.observe_revision(response.get_ref());
+        self.strip_namespace::<Resp>(response)
     }
 
     /// Removes the namespace prefix from the keys in a response.
-    fn outside<A: Message + Default + Keyed>(
+    fn strip_namespace<Resp: Message + Default + Keyed>(
         &self,
         response: Response<Bytes>,
     ) -> Result<Response<Bytes>, Status> {
@@ -229,11 +235,11 @@ impl Call<'_> {
             return Ok(response);
         }
         let (metadata, message, extensions) = response.into_parts();
-        let message = self.proxy.namespace.outside(decoded::<A>(message)?);
+        let message = self.proxy.namespace.outside(decoded::<Resp>(message)?);
         Ok(Response::from_parts(metadata, message.encode_to_vec().into(), extensions))
     }
 
-    fn seen(&self, response: &Bytes) {
+    fn observe_revision(&self, response: &Bytes) {
         self.proxy.cache().seen(header(response));
     }
 }

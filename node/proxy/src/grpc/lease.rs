@@ -31,22 +31,22 @@ use tonic::server::StreamingService;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Proxy;
-use super::shared_streams::{Line, Lines, Member, Said, next, retry_after};
+use super::shared_streams::{GroupKey, Groups, MemberStream, StreamEvent, next, retry_after};
 
 static PATH: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseKeepAlive");
 /// The stream to the member is closed after this long without requests.
-const IDLE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The responses buffered per client.
-const SENDING: usize = 64;
+const RESPONSE_BUFFER: usize = 64;
 
 /// The shared keep-alive streams.
-pub type KeepAliveLines = Lines<Ask>;
+pub type KeepAliveGroups = Groups<RenewRequest>;
 
 /// A client's request to renew a lease.
-pub struct Ask(LeaseId, Renewer);
+pub struct RenewRequest(LeaseId, ReplySender);
 
-type Renewer = oneshot::Sender<Result<LeaseKeepAliveResponse, Status>>;
-type Answer = oneshot::Receiver<Result<LeaseKeepAliveResponse, Status>>;
+type ReplySender = oneshot::Sender<Result<LeaseKeepAliveResponse, Status>>;
+type ReplyReceiver = oneshot::Receiver<Result<LeaseKeepAliveResponse, Status>>;
 type Responses = mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>;
 
 /// The handler for `LeaseKeepAlive`.
@@ -59,7 +59,7 @@ impl StreamingService<LeaseKeepAliveRequest> for KeepAlive {
 
     fn call(&mut self, request: Request<Streaming<LeaseKeepAliveRequest>>) -> Self::Future {
         let (metadata, _, requests) = request.into_parts();
-        let (responses, stream) = mpsc::channel(SENDING);
+        let (responses, stream) = mpsc::channel(RESPONSE_BUFFER);
         let proxy = Arc::clone(&self.0);
         tokio::spawn(async move {
             let serving = serve_client(&proxy, &metadata, requests, &responses);
@@ -73,12 +73,12 @@ impl StreamingService<LeaseKeepAliveRequest> for KeepAlive {
 }
 
 /// Renews a lease, coalescing concurrent requests. The response may report that it has expired.
-pub fn renew(proxy: &Arc<Proxy>, metadata: &MetadataMap, lease: LeaseId) -> Answer {
-    let (renewer, answer) = oneshot::channel();
-    proxy.keep_alives.enter(metadata, Ask(lease, renewer), |line, inbox| {
-        tokio::spawn(serve_line(Arc::clone(proxy), line, inbox));
+pub fn renew(proxy: &Arc<Proxy>, metadata: &MetadataMap, lease: LeaseId) -> ReplyReceiver {
+    let (reply, response) = oneshot::channel();
+    proxy.keep_alives.join(metadata, RenewRequest(lease, reply), |group, inbox| {
+        tokio::spawn(serve_group(Arc::clone(proxy), group, inbox));
     });
-    answer
+    response
 }
 
 /// Serves one client's stream until the client closes it or a renewal fails.
@@ -89,33 +89,33 @@ async fn serve_client(
     responses: &Responses,
 ) -> Result<(), Status> {
     let mut stream = KeepAlives::new(KeepAliveLimits::REAL, None);
-    let mut asked: VecDeque<(LeaseId, Answer)> = VecDeque::new();
+    let mut pending: VecDeque<(LeaseId, ReplyReceiver)> = VecDeque::new();
     let mut headers: BTreeMap<LeaseId, Option<ResponseHeader>> = BTreeMap::new();
     let mut open = true;
     while open || !stream.is_idle() {
-        while let Some(lease) = stream.question(|| 0, || usize::MAX) {
-            asked.push_back((lease, renew(proxy, metadata, lease)));
+        while let Some(lease) = stream.next_renewal(|| 0, || usize::MAX) {
+            pending.push_back((lease, renew(proxy, metadata, lease)));
         }
         tokio::select! {
-            request = requests.message(), if open && stream.has_room() => match request? {
+            request = requests.message(), if open && stream.has_capacity() => match request? {
                 Some(request) => stream.request(LeaseId(request.id)),
                 None => open = false,
             },
-            (lease, answer) = first(asked.front_mut()) => {
-                asked.pop_front();
-                let answer = answer?;
-                headers.insert(lease, answer.header);
-                stream.answered(lease, life(&answer));
+            (lease, response) = oldest_response(pending.front_mut()) => {
+                pending.pop_front();
+                let response = response?;
+                headers.insert(lease, response.header);
+                stream.on_renewed(lease, life(&response));
             }
-            room = responses.reserve(), if stream.has_answer() => {
-                let Ok(room) = room else { break }; // The client disconnected.
-                if let Some(KeptAlive { lease, life, .. }) = stream.answer() {
+            permit = responses.reserve(), if stream.has_response() => {
+                let Ok(permit) = permit else { break }; // The client disconnected.
+                if let Some(KeptAlive { lease, life, .. }) = stream.next_response() {
                     let header = headers.get(&lease).copied().flatten();
                     if !stream.has(lease) {
                         headers.remove(&lease);
                     }
                     let ttl = life.map_or(0, |life| life.granted.0);
-                    room.send(Ok(LeaseKeepAliveResponse { header, id: lease.0, ttl }));
+                    permit.send(Ok(LeaseKeepAliveResponse { header, id: lease.0, ttl }));
                 }
             }
         }
@@ -124,67 +124,72 @@ async fn serve_client(
 }
 
 /// Returns the granted TTL, or `None` for a missing lease, which is reported with a TTL of 0.
-fn life(answer: &LeaseKeepAliveResponse) -> Option<LeaseLife> {
-    let granted = Seconds(answer.ttl);
-    (answer.ttl > 0).then_some(LeaseLife { granted, left: granted })
+fn life(response: &LeaseKeepAliveResponse) -> Option<LeaseLife> {
+    let granted = Seconds(response.ttl);
+    (response.ttl > 0).then_some(LeaseLife { granted, left: granted })
 }
 
 /// Waits for the response to the oldest renewal, or forever if there is none.
-async fn first(
-    head: Option<&mut (LeaseId, Answer)>,
+async fn oldest_response(
+    head: Option<&mut (LeaseId, ReplyReceiver)>,
 ) -> (LeaseId, Result<LeaseKeepAliveResponse, Status>) {
-    let Some((lease, answer)) = head else { return std::future::pending().await };
+    let Some((lease, response)) = head else { return std::future::pending().await };
     let stopped = |_| Err(status(Unavailable::Stopped));
-    (*lease, answer.await.unwrap_or_else(stopped))
+    (*lease, response.await.unwrap_or_else(stopped))
 }
 
 /// Serves all clients of a group over one stream to a member.
-async fn serve_line(proxy: Arc<Proxy>, line: Line, mut inbox: UnboundedReceiver<Ask>) {
-    let mut renewals: Renewals<Renewer> = Renewals::default();
-    let mut reopening = Reopening::new(line.needs_leader());
-    let open = |pause| Member::open(Arc::clone(&proxy), PATH.clone(), line.metadata(), pause);
-    let mut member: Option<Member<LeaseKeepAliveResponse>> = None;
+async fn serve_group(
+    proxy: Arc<Proxy>,
+    group: GroupKey,
+    mut inbox: UnboundedReceiver<RenewRequest>,
+) {
+    let mut renewals: Renewals<ReplySender> = Renewals::default();
+    let mut reopening = Reopening::new(group.needs_leader());
+    let open =
+        |pause| MemberStream::open(Arc::clone(&proxy), PATH.clone(), group.metadata(), pause);
+    let mut member: Option<MemberStream<LeaseKeepAliveResponse>> = None;
     loop {
         tokio::select! {
-            ask = inbox.recv() => {
-                let Some(Ask(lease, renewer)) = ask else { return };
+            request = inbox.recv() => {
+                let Some(RenewRequest(lease, reply)) = request else { return };
                 let member = member.get_or_insert_with(|| open(Duration::ZERO));
-                if renewals.ask(lease, renewer) {
-                    member.ask(&LeaseKeepAliveRequest { id: lease.0 });
+                if renewals.enqueue(lease, reply) {
+                    member.send(&LeaseKeepAliveRequest { id: lease.0 });
                 }
             }
-            () = sleep(IDLE), if renewals.is_idle() => {
-                if proxy.keep_alives.end(&line, &inbox) {
+            () = sleep(IDLE_TIMEOUT), if renewals.is_idle() => {
+                if proxy.keep_alives.try_remove(&group, &inbox) {
                     return;
                 }
             }
-            said = next(member.as_mut()) => match said {
-                Said::Message(response) => {
+            event = next(member.as_mut()) => match event {
+                StreamEvent::Message(response) => {
                     reopening.worked();
-                    let renewed = renewals.answered(LeaseId(response.id));
-                    for renewer in renewed.clients {
+                    let renewed = renewals.on_response(LeaseId(response.id));
+                    for reply in renewed.clients {
                         // This fails only if the client has disconnected.
-                        let _ = renewer.send(Ok(response));
+                        let _ = reply.send(Ok(response));
                     }
                     if let (true, Some(member)) = (renewed.again, &member) {
-                        member.ask(&LeaseKeepAliveRequest { id: response.id });
+                        member.send(&LeaseKeepAliveRequest { id: response.id });
                     }
                 }
-                Said::End(status) => {
+                StreamEvent::End(status) => {
                     member = None;
                     let members = proxy.upstream.endpoints().len();
                     let pause = retry_after(&mut reopening, &status, members);
                     let Some(pause) = pause else {
-                        renewals.give_up().into_iter().for_each(|renewer| {
-                            let _ = renewer.send(Err(status.clone()));
+                        renewals.give_up().into_iter().for_each(|reply| {
+                            let _ = reply.send(Err(status.clone()));
                         });
                         continue;
                     };
                     let waiting = renewals.restart();
                     if !waiting.is_empty() {
-                        let again = open(TICK * u32::try_from(pause.0).unwrap_or(u32::MAX));
-                        waiting.iter().for_each(|lease| again.ask(&LeaseKeepAliveRequest { id: lease.0 }));
-                        member = Some(again);
+                        let reopened = open(TICK * u32::try_from(pause.0).unwrap_or(u32::MAX));
+                        waiting.iter().for_each(|lease| reopened.send(&LeaseKeepAliveRequest { id: lease.0 }));
+                        member = Some(reopened);
                     }
                 }
             },

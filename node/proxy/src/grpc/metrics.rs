@@ -23,7 +23,7 @@ metric_group! {
 
 impl GrpcProxy {
     /// Renders the proxy and process metrics.
-    pub fn page(&self) -> String {
+    pub fn render(&self) -> String {
         let mut page = Page::default();
         self.show(&mut page);
         Process::read().show(&mut page);

@@ -20,13 +20,13 @@ mod shared_streams;
 mod upstream;
 mod watch;
 
-pub use self::flags::{Config, GrpcProxyFlags, PATIENCE_OF_PING, PING};
+pub use self::flags::{Config, GrpcProxyFlags, PING_INTERVAL, PING_TIMEOUT};
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_common::grpc::protocol::status;
-use quorate_common::grpc::request_body::AllReceived;
+use quorate_common::grpc::request_body::RequestBudget;
 use quorate_common::net::connections::Connections;
 use quorate_common::net::hosts::Hosts;
 use quorate_common::net::listener::{Port, Settings};
@@ -41,19 +41,19 @@ use quorate_core::proxy::{Cache, Namespace};
 use tokio::sync::{Semaphore, watch as signal};
 use tonic::Status;
 
-use self::cluster::Registered;
-use self::lease::KeepAliveLines;
+use self::cluster::ResolverConfig;
+use self::lease::KeepAliveGroups;
 use self::metrics::GrpcProxy;
-use self::port::{PagesPort, ProxyPort};
+use self::port::{HttpPort, ProxyPort};
 use self::upstream::Upstream;
-use self::watch::WatchLines;
+use self::watch::WatchGroups;
 use crate::clock::Clock;
 
 /// How long calls may take to finish at shutdown.
-const PATIENCE: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The limit for concurrent streamed ranges and snapshots. Each unread one uses 2 MiB of the
 /// upstream connection's 2 GiB window.
-const DOWNLOADS: usize = 256;
+const MAX_DOWNLOADS: usize = 256;
 
 /// The state that all calls share.
 pub struct Proxy {
@@ -61,9 +61,9 @@ pub struct Proxy {
     cache: Mutex<Cache>,
     namespace: Namespace,
     clock: Clock,
-    watches: WatchLines,
-    keep_alives: KeepAliveLines,
-    registered: Registered,
+    watches: WatchGroups,
+    keep_alives: KeepAliveGroups,
+    resolver: ResolverConfig,
     metrics: GrpcProxy,
     /// Becomes true at shutdown.
     stopped: signal::Receiver<bool>,
@@ -72,9 +72,9 @@ pub struct Proxy {
     /// Whether writes are rejected.
     is_readonly: bool,
     /// The maximum size of a client's message.
-    limit: usize,
+    max_message_bytes: usize,
     /// The memory budget for large requests.
-    received: AllReceived,
+    request_budget: RequestBudget,
     /// Permits for streamed ranges and snapshots.
     downloads: Arc<Semaphore>,
 }
@@ -85,7 +85,7 @@ impl Proxy {
     }
 
     /// Waits for shutdown, and returns the status for the calls that it cancels.
-    async fn stop(&self) -> Status {
+    async fn wait_for_shutdown(&self) -> Status {
         // An error means that the sender was dropped, which also implies shutdown.
         let _ = self.stopped.clone().wait_for(|stopped| *stopped).await;
         status(Unavailable::Stopped)
@@ -99,7 +99,7 @@ impl Proxy {
         tokio::select! {
             biased; // An acquired lock must be reported.
             result = call => result,
-            status = self.stop() => Err(status),
+            status = self.wait_for_shutdown() => Err(status),
         }
     }
 }
@@ -129,7 +129,7 @@ fn check_identity(Config { members, .. }: &Config) -> Result<(), String> {
 }
 
 async fn serve(config: Config) -> Result<(), String> {
-    config.remarks.iter().for_each(|remark| tracing::warn!("{remark}"));
+    config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     check_identity(&config)?;
     let port = Port::bind(&config.listen, "--listen-addr")?;
     let metrics = Port::bind(&config.listen_metrics, "--metrics-addr")?;
@@ -137,33 +137,38 @@ async fn serve(config: Config) -> Result<(), String> {
     let clock = Clock::start();
     let (stop, stopped) = signal::channel(false);
     let proxy = Arc::new(Proxy {
-        upstream: Upstream::new(config.members.clone(), config.messages, config.pause, clock)?,
+        upstream: Upstream::new(
+            config.members.clone(),
+            config.messages,
+            config.retry_delay,
+            clock,
+        )?,
         cache: Mutex::default(),
         namespace: Namespace::new(&config.namespace),
         clock,
-        watches: WatchLines::default(),
-        keep_alives: KeepAliveLines::default(),
-        registered: config.registered.clone(),
+        watches: WatchGroups::default(),
+        keep_alives: KeepAliveGroups::default(),
+        resolver: config.registered.clone(),
         metrics: GrpcProxy::default(),
         stopped: stopped.clone(),
         is_ordered: config.is_ordered,
         is_readonly: config.is_readonly,
-        limit: config.http.message,
-        received: AllReceived::default(),
-        downloads: Arc::new(Semaphore::new(DOWNLOADS)),
+        max_message_bytes: config.http.max_message_bytes,
+        request_budget: RequestBudget::default(),
+        downloads: Arc::new(Semaphore::new(MAX_DOWNLOADS)),
     });
     let connections = limits::Connections::of_clients(descriptors::shares().clients);
     let connections = Connections::new("clients", connections);
-    let end = (stopped, PATIENCE);
+    let shutdown = (stopped, SHUTDOWN_TIMEOUT);
     let settings =
         Settings { metrics: None, tls, http2: config.http.limits, hosts: Hosts::default() };
-    let pages = PagesPort::new(&proxy, config.profiles, config.forwards_pages);
-    let pages_server =
-        metrics.serve(pages.clone(), Arc::clone(&connections), settings.clone(), end.clone());
-    tokio::spawn(pages_server);
-    let clients = ProxyPort::new(Arc::clone(&proxy), pages);
-    let clients = tokio::spawn(port.serve(clients, connections, settings, end));
-    tokio::spawn(cluster::follow(Arc::clone(&proxy), config.follow));
+    let http = HttpPort::new(&proxy, config.profiles, config.forwards_http);
+    let metrics_server =
+        metrics.serve(http.clone(), Arc::clone(&connections), settings.clone(), shutdown.clone());
+    tokio::spawn(metrics_server);
+    let clients = ProxyPort::new(Arc::clone(&proxy), http);
+    let clients = tokio::spawn(port.serve(clients, connections, settings, shutdown));
+    tokio::spawn(cluster::sync_endpoints(Arc::clone(&proxy), config.sync_interval));
     let registration = tokio::spawn(cluster::register(Arc::clone(&proxy)));
     let listen: Vec<String> = config.listen.iter().map(ToString::to_string).collect();
     tracing::info!(address = listen.join(","), "started gRPC proxy");

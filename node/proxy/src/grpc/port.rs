@@ -26,9 +26,9 @@ use tonic::server::{Grpc, ServerStreamingService, UnaryService};
 use tonic::{Code, Status};
 
 use super::Proxy;
-use super::bytes::{Answers, Whole};
-use super::endpoints::Pages;
-use super::kv::{decoded, is_harmless};
+use super::bytes::{RawCodec, ResponseStream};
+use super::endpoints::HttpEndpoints;
+use super::kv::{decoded, is_read_only};
 use super::lease::KeepAlive;
 use super::watch::Watch;
 
@@ -49,44 +49,45 @@ const ENDLESS: [&str; 2] = [OBSERVE, HEALTH_WATCH];
 
 /// Additional methods that a read-only proxy allows, so that clients can authenticate and check its
 /// health.
-const READING: [&str; 2] = ["/etcdserverpb.Auth/Authenticate", "/grpc.health.v1.Health/Check"];
+const ALWAYS_ALLOWED: [&str; 2] =
+    ["/etcdserverpb.Auth/Authenticate", "/grpc.health.v1.Health/Check"];
 
 /// The handler for the client port.
 #[derive(Clone)]
 pub struct ProxyPort {
     proxy: Arc<Proxy>,
-    pages: PagesPort,
+    http: HttpPort,
 }
 
 /// The handler for HTTP requests, on the client port and on `--metrics-addr`.
 #[derive(Clone)]
-pub struct PagesPort(Arc<Pages>);
+pub struct HttpPort(Arc<HttpEndpoints>);
 
 impl ProxyPort {
     /// Creates a handler that passes requests other than gRPC to the HTTP handler.
-    pub fn new(proxy: Arc<Proxy>, pages: PagesPort) -> Self {
-        Self { proxy, pages }
+    pub fn new(proxy: Arc<Proxy>, http: HttpPort) -> Self {
+        Self { proxy, http }
     }
 }
 
-impl PagesPort {
+impl HttpPort {
     /// Creates the handler. `profiles` enables the pprof endpoints. `forwards` sends all requests
     /// to a member instead.
     pub fn new(proxy: &Arc<Proxy>, profiles: bool, forwards: bool) -> Self {
-        Self(Arc::new(Pages { proxy: Arc::clone(proxy), profiles, forwards }))
+        Self(Arc::new(HttpEndpoints { proxy: Arc::clone(proxy), profiles, forwards }))
     }
 }
 
-impl Handler for PagesPort {
+impl Handler for HttpPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
     fn handle(&self, request: Request<Incoming>, _: &Arc<Remote>) -> Self::Future {
-        let pages = Arc::clone(&self.0);
+        let http = Arc::clone(&self.0);
         Box::pin(async move {
-            if pages.forwards {
-                return Ok(pages.forward(request).await);
+            if http.forwards {
+                return Ok(http.forward(request).await);
             }
-            Ok(pages.answer(&request.map(drop)).await)
+            Ok(http.handle(&request.map(drop)).await)
         })
     }
 }
@@ -96,13 +97,13 @@ impl Handler for ProxyPort {
 
     fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future {
         if !is_grpc(request.headers()) {
-            return self.pages.handle(request, remote);
+            return self.http.handle(request, remote);
         }
         let proxy = Arc::clone(&self.proxy);
         // Unary calls are forwarded with their deadline.
-        let is_stream = !matches!(Kind::of(request.uri().path()), Kind::One);
+        let is_stream = !matches!(Kind::of(request.uri().path()), Kind::Unary);
         let timeout = deadline::timeout(request.headers()).filter(|_| is_stream);
-        deadline::enforce(timeout, Box::pin(async move { Ok(proxy.answer(request).await) }))
+        deadline::enforce(timeout, Box::pin(async move { Ok(proxy.handle_grpc(request).await) }))
     }
 }
 
@@ -110,8 +111,8 @@ impl Handler for ProxyPort {
 enum Kind {
     Watch,
     KeepAlive,
-    Stream(Translation),
-    One,
+    ServerStreaming(Translation),
+    Unary,
 }
 
 /// The functions that rewrite a stream's request and each of its responses.
@@ -123,38 +124,41 @@ impl Kind {
         match path {
             WATCH => Self::Watch,
             KEEP_ALIVE => Self::KeepAlive,
-            RANGE_STREAM => Self::Stream((range_inside, page_outside)),
-            OBSERVE => Self::Stream((inside::<LeaderRequest>, leader_outside)),
-            path if STREAMING.contains(&path) => Self::Stream((same, same)),
-            _ => Self::One,
+            RANGE_STREAM => Self::ServerStreaming((map_range_request, map_range_response)),
+            OBSERVE => Self::ServerStreaming((add_namespace::<LeaderRequest>, map_leader_response)),
+            path if STREAMING.contains(&path) => Self::ServerStreaming((unchanged, unchanged)),
+            _ => Self::Unary,
         }
     }
 }
 
-fn same(_: &Proxy, message: Bytes) -> Result<Bytes, Status> {
+fn unchanged(_: &Proxy, message: Bytes) -> Result<Bytes, Status> {
     Ok(message)
 }
 
-fn inside<M: Message + Default + Keyed>(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
+fn add_namespace<M: Message + Default + Keyed>(
+    proxy: &Proxy,
+    message: Bytes,
+) -> Result<Bytes, Status> {
     Ok(proxy.namespace.inside(decoded::<M>(message)?).encode_to_vec().into())
 }
 
 /// Adds the namespace. Ordered reads become linearizable, because chunks cannot be retracted if
 /// they turn out to be stale.
-fn range_inside(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
+fn map_range_request(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
     let mut range: RangeRequest = decoded(message)?;
     range.serializable &= !proxy.is_ordered;
     Ok(proxy.namespace.inside(range).encode_to_vec().into())
 }
 
-fn leader_outside(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
+fn map_leader_response(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
     let leader: LeaderResponse = decoded(message)?;
     leader.header.into_iter().for_each(|header| proxy.cache().seen(header));
     Ok(proxy.namespace.outside(leader).encode_to_vec().into())
 }
 
 /// Strips the namespace from a chunk, and records its revision so that later reads are no older.
-fn page_outside(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
+fn map_range_response(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
     let page: RangeStreamResponse = decoded(message)?;
     if let Some(header) = page.range_response.as_ref().and_then(|range| range.header) {
         proxy.cache().seen(header);
@@ -163,7 +167,7 @@ fn page_outside(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
 }
 
 impl Proxy {
-    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Response<Body> {
+    async fn handle_grpc(self: Arc<Self>, request: Request<Incoming>) -> Response<Body> {
         let Some(path) = request.uri().path_and_query().cloned() else {
             return Status::unimplemented("the request has no gRPC method").into_http();
         };
@@ -177,19 +181,24 @@ impl Proxy {
         }
         let sizes = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len());
         if sizes.sum::<usize>() > METADATA_BYTES {
-            let why = format!("the proxy accepts at most {METADATA_BYTES} bytes of metadata");
-            return Status::resource_exhausted(why).into_http();
+            let reason = format!("the proxy accepts at most {METADATA_BYTES} bytes of metadata");
+            return Status::resource_exhausted(reason).into_http();
         }
-        if self.is_readonly && !is_reading(path.path()) {
-            let why = "this proxy is read-only (--proxy=readonly)";
-            return Status::permission_denied(why).into_http();
+        if self.is_readonly && !is_allowed_when_read_only(path.path()) {
+            let reason = "this proxy is read-only (--proxy=readonly)";
+            return Status::permission_denied(reason).into_http();
         }
-        let limit = self.limit;
+        let limit = self.max_message_bytes;
         let (mut head, body) = request.into_parts();
         let takes_stream = STREAMS.contains(&path.path());
-        let (body, share) =
-            self.received.receive(&mut head.headers, Source::Grpc(body), limit, takes_stream, None);
-        let _until_answered = (!WAITING.contains(&path.path())).then_some(share);
+        let (body, share) = self.request_budget.receive(
+            &mut head.headers,
+            Source::Grpc(body),
+            limit,
+            takes_stream,
+            None,
+        );
+        let _reservation = (!WAITING.contains(&path.path())).then_some(share);
         let request = Request::from_parts(head, body);
         let mut response = match Kind::of(path.path()) {
             Kind::Watch => {
@@ -200,13 +209,13 @@ impl Proxy {
                 let mut grpc = Grpc::new(Codec::default()).max_decoding_message_size(limit);
                 grpc.streaming(KeepAlive(self), request).await
             }
-            Kind::Stream(translation) => {
-                let mut grpc = Grpc::new(Whole).max_decoding_message_size(limit);
-                grpc.server_streaming(Many(self, path, translation), request).await
+            Kind::ServerStreaming(translation) => {
+                let mut grpc = Grpc::new(RawCodec).max_decoding_message_size(limit);
+                grpc.server_streaming(ForwardStream(self, path, translation), request).await
             }
-            Kind::One => {
-                let mut grpc = Grpc::new(Whole).max_decoding_message_size(limit);
-                grpc.unary(One(self, path), request).await
+            Kind::Unary => {
+                let mut grpc = Grpc::new(RawCodec).max_decoding_message_size(limit);
+                grpc.unary(ForwardUnary(self, path), request).await
             }
         };
         if protocol::status_code(response.headers()) == Some(Code::OutOfRange as usize) {
@@ -217,9 +226,9 @@ impl Proxy {
 }
 
 /// Forwards a unary call.
-struct One(Arc<Proxy>, PathAndQuery);
+struct ForwardUnary(Arc<Proxy>, PathAndQuery);
 
-impl UnaryService<Bytes> for One {
+impl UnaryService<Bytes> for ForwardUnary {
     type Response = Bytes;
     type Future = BoxFuture<tonic::Response<Bytes>, Status>;
 
@@ -230,31 +239,32 @@ impl UnaryService<Bytes> for One {
 }
 
 /// Forwards a server-streaming call.
-struct Many(Arc<Proxy>, PathAndQuery, Translation);
+struct ForwardStream(Arc<Proxy>, PathAndQuery, Translation);
 
-impl ServerStreamingService<Bytes> for Many {
+impl ServerStreamingService<Bytes> for ForwardStream {
     type Response = Bytes;
-    type ResponseStream = Answers;
-    type Future = BoxFuture<tonic::Response<Answers>, Status>;
+    type ResponseStream = ResponseStream;
+    type Future = BoxFuture<tonic::Response<ResponseStream>, Status>;
 
     fn call(&mut self, request: tonic::Request<Bytes>) -> Self::Future {
-        let (proxy, path, (inside, outside)) = (Arc::clone(&self.0), self.1.clone(), self.2);
+        let (proxy, path, (map_request, map_response)) =
+            (Arc::clone(&self.0), self.1.clone(), self.2);
         Box::pin(async move {
             let (metadata, _, message) = request.into_parts();
-            let message = inside(&proxy, message)?;
+            let message = map_request(&proxy, message)?;
             let endless = ENDLESS.contains(&path.path());
-            let place = (!endless).then(|| Arc::clone(&proxy.downloads).try_acquire_owned());
-            let place = place.transpose().map_err(|_| status(Unavailable::TooManyRequests))?;
+            let permit = (!endless).then(|| Arc::clone(&proxy.downloads).try_acquire_owned());
+            let permit = permit.transpose().map_err(|_| status(Unavailable::TooManyRequests))?;
             let opening = proxy.upstream.server_streaming(&path, &metadata, message);
-            let answers = if endless { proxy.until_stop(opening).await } else { opening.await }?;
+            let responses = if endless { proxy.until_stop(opening).await } else { opening.await }?;
             let stopping = endless.then(|| Arc::clone(&proxy));
-            Ok(answers.map(|answers| {
-                let translated = Box::pin(answers.map(move |answer| {
-                    let _until_the_end = &place;
-                    outside(&proxy, answer?)
+            Ok(responses.map(|responses| {
+                let translated = Box::pin(responses.map(move |response| {
+                    let _permit = &permit;
+                    map_response(&proxy, response?)
                 }));
                 match stopping {
-                    Some(proxy) => ending_at_stop(translated, proxy),
+                    Some(proxy) => cancel_at_shutdown(translated, proxy),
                     None => translated,
                 }
             }))
@@ -263,17 +273,17 @@ impl ServerStreamingService<Bytes> for Many {
 }
 
 /// Passes responses through until the proxy shuts down, and then yields an error.
-fn ending_at_stop(answers: Answers, proxy: Arc<Proxy>) -> Answers {
-    let stop = stream::once(async move { Some(Err(proxy.stop().await)) });
+fn cancel_at_shutdown(responses: ResponseStream, proxy: Arc<Proxy>) -> ResponseStream {
+    let stop = stream::once(async move { Some(Err(proxy.wait_for_shutdown().await)) });
     // `None` marks the last response, so that the merged stream does not wait for shutdown.
-    let answers = answers.map(Some).chain(stream::iter([None]));
-    Box::pin(answers.merge(stop).map_while(|answer| answer))
+    let responses = responses.map(Some).chain(stream::iter([None]));
+    Box::pin(responses.merge(stop).map_while(|response| response))
 }
 
-fn is_reading(path: &str) -> bool {
+fn is_allowed_when_read_only(path: &str) -> bool {
     let streams = [WATCH, RANGE_STREAM, OBSERVE];
-    is_harmless(path)
-        || READING.contains(&path)
+    is_read_only(path)
+        || ALWAYS_ALLOWED.contains(&path)
         || STREAMING.contains(&path)
         || streams.contains(&path)
 }

@@ -32,30 +32,30 @@ use super::kv::decoded;
 /// The headers that decide how a member treats a stream.
 const HEADERS: [&str; 3] = ["token", "authorization", "hasleader"];
 /// The responses from a member that are buffered for the group's task.
-const WAITING: usize = 64;
+const RESPONSE_BUFFER: usize = 64;
 
 /// The values of `HEADERS`, which identify a group.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Line([Option<HeaderValue>; 3]);
+pub struct GroupKey([Option<HeaderValue>; 3]);
 
 /// The inbox of each group's task.
-pub struct Lines<Event>(Mutex<HashMap<Line, UnboundedSender<Event>>>);
+pub struct Groups<Event>(Mutex<HashMap<GroupKey, UnboundedSender<Event>>>);
 
 /// A stream to a member, which may still be opening.
-pub struct Member<M> {
+pub struct MemberStream<M> {
     requests: UnboundedSender<Bytes>,
-    said: mpsc::Receiver<Said<M>>,
+    events: mpsc::Receiver<StreamEvent<M>>,
     task: AbortHandle,
 }
 
 /// An event on a stream to a member.
-pub enum Said<M> {
+pub enum StreamEvent<M> {
     Message(M),
     /// The stream closed. This is the last event.
     End(Status),
 }
 
-impl Line {
+impl GroupKey {
     fn of(metadata: &MetadataMap) -> Self {
         Self(HEADERS.map(|name| metadata.as_ref().get(name).cloned()))
     }
@@ -77,26 +77,26 @@ impl Line {
     }
 }
 
-impl<Event> Default for Lines<Event> {
+impl<Event> Default for Groups<Event> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<Event> Lines<Event> {
+impl<Event> Groups<Event> {
     /// Sends a client's first event to its group, and returns the group's inbox. For a new group,
     /// the callback spawns its task.
-    pub fn enter(
+    pub fn join(
         &self,
         metadata: &MetadataMap,
         first: Event,
-        begin: impl FnOnce(Line, UnboundedReceiver<Event>),
+        spawn: impl FnOnce(GroupKey, UnboundedReceiver<Event>),
     ) -> UnboundedSender<Event> {
-        let line = Line::of(metadata);
-        let mut lines = self.lock();
-        let inbox = lines.entry(line.clone()).or_insert_with(|| {
+        let group = GroupKey::of(metadata);
+        let mut groups = self.lock();
+        let inbox = groups.entry(group.clone()).or_insert_with(|| {
             let (inbox, events) = mpsc::unbounded_channel();
-            begin(line, events);
+            spawn(group, events);
             inbox
         });
         // This cannot fail, because a task removes its entry before it exits.
@@ -105,21 +105,21 @@ impl<Event> Lines<Event> {
     }
 
     /// Removes an idle group, unless an event has just arrived. Returns whether its task may exit.
-    pub fn end(&self, line: &Line, inbox: &UnboundedReceiver<Event>) -> bool {
-        let mut lines = self.lock();
-        let may = inbox.is_empty();
-        if may {
-            lines.remove(line);
+    pub fn try_remove(&self, group: &GroupKey, inbox: &UnboundedReceiver<Event>) -> bool {
+        let mut groups = self.lock();
+        let is_idle = inbox.is_empty();
+        if is_idle {
+            groups.remove(group);
         }
-        may
+        is_idle
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Line, UnboundedSender<Event>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<GroupKey, UnboundedSender<Event>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<M: Message + Default + 'static> Member<M> {
+impl<M: Message + Default + 'static> MemberStream<M> {
     /// Opens a stream after a pause. Requests wait until it is open.
     pub fn open(
         proxy: Arc<Proxy>,
@@ -128,30 +128,30 @@ impl<M: Message + Default + 'static> Member<M> {
         pause: Duration,
     ) -> Self {
         let (requests, queue) = mpsc::unbounded_channel();
-        let (sender, said) = mpsc::channel(WAITING);
+        let (sender, events) = mpsc::channel(RESPONSE_BUFFER);
         let task = tokio::spawn(async move {
             sleep(pause).await;
             let end = listen(&proxy, &path, &metadata, queue, &sender).await;
             // This fails only if the group has dropped the stream.
-            let _ = sender.send(Said::End(end)).await;
+            let _ = sender.send(StreamEvent::End(end)).await;
         });
-        Self { requests, said, task: task.abort_handle() }
+        Self { requests, events, task: task.abort_handle() }
     }
 
     /// Sends a request.
-    pub fn ask(&self, request: &impl Message) {
+    pub fn send(&self, request: &impl Message) {
         // If the stream has closed, the next event reports it.
         let _ = self.requests.send(request.encode_to_vec().into());
     }
 
     /// Waits for the next event.
-    pub async fn next(&mut self) -> Said<M> {
-        let lost = || Said::End(Status::unavailable("the stream was closed"));
-        self.said.recv().await.unwrap_or_else(lost)
+    pub async fn next(&mut self) -> StreamEvent<M> {
+        let lost = || StreamEvent::End(Status::unavailable("the stream was closed"));
+        self.events.recv().await.unwrap_or_else(lost)
     }
 }
 
-impl<M> Drop for Member<M> {
+impl<M> Drop for MemberStream<M> {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -162,7 +162,7 @@ async fn listen<M: Message + Default>(
     path: &PathAndQuery,
     metadata: &MetadataMap,
     requests: UnboundedReceiver<Bytes>,
-    line: &mpsc::Sender<Said<M>>,
+    group: &mpsc::Sender<StreamEvent<M>>,
 ) -> Status {
     let requests = UnboundedReceiverStream::new(requests);
     let (address, mut messages) = match proxy.upstream.streaming(path, metadata, requests).await {
@@ -176,7 +176,7 @@ async fn listen<M: Message + Default>(
             Err(status) => break status,
         };
         match message {
-            Ok(message) => drop(line.send(Said::Message(message)).await),
+            Ok(message) => drop(group.send(StreamEvent::Message(message)).await),
             Err(status) => break status,
         }
     };
@@ -208,7 +208,9 @@ pub fn retry_after(reopening: &mut Reopening, status: &Status, members: usize) -
 }
 
 /// Waits for the next event, or forever if there is no stream.
-pub async fn next<M: Message + Default + 'static>(member: Option<&mut Member<M>>) -> Said<M> {
+pub async fn next<M: Message + Default + 'static>(
+    member: Option<&mut MemberStream<M>>,
+) -> StreamEvent<M> {
     match member {
         Some(member) => member.next().await,
         None => std::future::pending().await,

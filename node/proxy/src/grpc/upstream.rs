@@ -14,13 +14,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
-use quorate_client::client::{endpoint, place};
-use quorate_client::connector::{Connector, Trouble as Reason, Watched};
+use quorate_client::client::{dial_target, endpoint};
+use quorate_client::connector::{Connector, LastTlsError, Watched};
 use quorate_client::failure::Failure;
 use quorate_client::settings::Settings;
 use quorate_client::status::{is_of_learner, is_unprocessed};
 use quorate_common::causes::cause_of;
-use quorate_core::proxy::{Endpoint, Endpoints, Trouble};
+use quorate_core::proxy::{Endpoint, Endpoints, UpstreamFailure};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_stream::Stream;
@@ -29,11 +29,11 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 use tonic::{Code, ConnectError, Extensions, Request, Response, Status, Streaming, TimeoutExpired};
 
-use super::bytes::Whole;
+use super::bytes::RawCodec;
 use crate::clock::{Clock, ticks};
 
 /// Headers that describe the client's connection, and are not forwarded.
-const OF_CONNECTION: [&str; 7] = [
+const HOP_BY_HOP_HEADERS: [&str; 7] = [
     "te",
     "host",
     "connection",
@@ -70,16 +70,16 @@ pub struct MessageLimits {
 #[derive(Default)]
 struct Dials {
     /// When a dial to each member last failed.
-    in_vain: BTreeMap<Arc<str>, Instant>,
+    failed_at: BTreeMap<Arc<str>, Instant>,
     /// The current dial. It outlives its caller: otherwise an unresponsive member would never be
     /// marked as failed if all clients time out first.
-    under_way: Option<(Arc<str>, Dial)>,
+    in_flight: Option<(Arc<str>, Dial)>,
 }
 
-type Dial = JoinHandle<(Dialled, Instant)>;
-type Dialled = Result<Channel, String>;
+type Dial = JoinHandle<(DialResult, Instant)>;
+type DialResult = Result<Channel, String>;
 
-struct Reached {
+struct ConnectedMember {
     address: Arc<str>,
     channel: Channel,
 }
@@ -94,8 +94,8 @@ impl Upstream {
         clock: Clock,
     ) -> Result<Self, String> {
         for address in &settings.endpoints {
-            place(address, &settings, b"h2")
-                .map_err(|why| format!("--endpoints: {}", why.into_text()))?;
+            dial_target(address, &settings, b"h2")
+                .map_err(|reason| format!("--endpoints: {}", reason.into_text()))?;
         }
         let endpoints = settings.endpoints.iter().map(|address| Endpoint::new(address)).collect();
         let endpoints = Endpoints::new(endpoints, ticks(pause), u64::from(std::process::id()));
@@ -115,24 +115,27 @@ impl Upstream {
     }
 
     /// Opens an HTTP/1 connection to the current member, failing over if necessary.
-    pub async fn connect_for_page(&self) -> Result<(Arc<str>, TokioIo<Watched>), String> {
-        let (mut tried, mut why) = (Vec::new(), "no endpoints available".to_owned());
+    pub async fn connect_http(&self) -> Result<(Arc<str>, TokioIo<Watched>), String> {
+        let (mut tried, mut reason) = (Vec::new(), "no endpoints available".to_owned());
         loop {
-            let Some(address) = lock(&self.endpoints).stay(&tried) else { return Err(why) };
-            let place = place(&address, &self.settings, b"http/1.1").map_err(Failure::into_text)?;
-            let connector = Connector::new(place, Reason::default());
-            why = match timeout(self.settings.dial_timeout, connector.connect()).await {
+            let Some(address) = lock(&self.endpoints).next_sticky(&tried) else {
+                return Err(reason);
+            };
+            let target =
+                dial_target(&address, &self.settings, b"http/1.1").map_err(Failure::into_text)?;
+            let connector = Connector::new(target, LastTlsError::default());
+            reason = match timeout(self.settings.dial_timeout, connector.connect()).await {
                 Ok(Ok(stream)) => return Ok((address, stream)),
                 Ok(Err(error)) => error.to_string(),
-                Err(late) => late.to_string(),
+                Err(elapsed) => elapsed.to_string(),
             };
-            self.note(&address, Some(Trouble::Unsent));
+            self.record_failure(&address, Some(UpstreamFailure::Unsent));
             tried.push(address);
         }
     }
 
     /// Replaces the endpoints. Connections to removed ones close after their last call.
-    pub fn follow(&self, endpoints: Vec<Endpoint>) {
+    pub fn set_endpoints(&self, endpoints: Vec<Endpoint>) {
         let known = self.endpoints();
         for new in endpoints.iter().filter(|new| known.iter().all(|it| it.address != new.address)) {
             tracing::info!(address = &*new.address, "added an endpoint from the member list");
@@ -143,10 +146,10 @@ impl Upstream {
 
     /// Rejects a message that exceeds the given maximum or the send limit, with the error text of
     /// etcd's client.
-    pub fn check_size(&self, bytes: usize, most: usize) -> Result<(), Status> {
-        let most = most.min(self.limits.send);
-        let why = || format!("trying to send message larger than max ({bytes} vs. {most})");
-        if bytes > most { Err(Status::resource_exhausted(why())) } else { Ok(()) }
+    pub fn check_size(&self, bytes: usize, max: usize) -> Result<(), Status> {
+        let max = max.min(self.limits.send);
+        let reason = || format!("trying to send message larger than max ({bytes} vs. {max})");
+        if bytes > max { Err(Status::resource_exhausted(reason())) } else { Ok(()) }
     }
 
     /// Makes a unary call. Only a read-only call is retried when its outcome is unknown.
@@ -155,11 +158,11 @@ impl Upstream {
         path: &PathAndQuery,
         metadata: &MetadataMap,
         message: Bytes,
-        is_harmless: bool,
+        is_read_only: bool,
     ) -> Result<Response<Bytes>, Status> {
         self.check_size(message.len(), usize::MAX)?;
-        self.call((path, metadata, message), is_harmless, |mut member, request, path| async move {
-            member.unary(request, path, Whole).await
+        self.call((path, metadata, message), is_read_only, |mut member, request, path| async move {
+            member.unary(request, path, RawCodec).await
         })
         .await
     }
@@ -172,7 +175,7 @@ impl Upstream {
         message: Bytes,
     ) -> Result<Response<Streaming<Bytes>>, Status> {
         self.call((path, metadata, message), true, |mut member, request, path| async move {
-            member.server_streaming(request, path, Whole).await
+            member.server_streaming(request, path, RawCodec).await
         })
         .await
     }
@@ -185,16 +188,16 @@ impl Upstream {
         metadata: &MetadataMap,
         messages: impl Stream<Item = Bytes> + Send + 'static,
     ) -> Result<(Arc<str>, Streaming<Bytes>), Status> {
-        let reached = self.reach(&mut Vec::new()).await.ok_or_else(unreachable)?;
-        let mut member = self.client(reached.channel.clone());
+        let connection = self.connect(&mut Vec::new()).await.ok_or_else(unreachable)?;
+        let mut member = self.client(connection.channel.clone());
         let opened = async {
             ready(&mut member).await?;
-            member.streaming(request(metadata, messages), path.clone(), Whole).await
+            member.streaming(request(metadata, messages), path.clone(), RawCodec).await
         };
         match opened.await {
-            Ok(response) => Ok((reached.address, response.into_inner())),
+            Ok(response) => Ok((connection.address, response.into_inner())),
             Err(status) => {
-                self.note(&reached.address, trouble(&status));
+                self.record_failure(&connection.address, classify(&status));
                 Err(status)
             }
         }
@@ -202,55 +205,55 @@ impl Upstream {
 
     /// Records why a stream closed, so that the next one can avoid a failed member.
     pub fn stream_ended(&self, address: &Arc<str>, status: &Status) {
-        self.note(address, trouble(status));
+        self.record_failure(address, classify(status));
     }
 
     /// Sends a message to the members in turn, until one responds.
-    async fn call<Answer, Waiting>(
+    async fn call<T, F>(
         &self,
         (path, metadata, message): (&PathAndQuery, &MetadataMap, Bytes),
-        is_harmless: bool,
-        ask: impl Fn(Grpc<Channel>, Request<Bytes>, PathAndQuery) -> Waiting,
-    ) -> Result<Answer, Status>
+        is_read_only: bool,
+        send: impl Fn(Grpc<Channel>, Request<Bytes>, PathAndQuery) -> F,
+    ) -> Result<T, Status>
     where
-        Waiting: Future<Output = Result<Answer, Status>>,
+        F: Future<Output = Result<T, Status>>,
     {
         let attempt = async |channel| {
             let mut member = self.client(channel);
             ready(&mut member).await?;
-            ask(member, request(metadata, message.clone()), path.clone()).await
+            send(member, request(metadata, message.clone()), path.clone()).await
         };
-        self.attempt(is_harmless, attempt).await
+        self.with_failover(is_read_only, attempt).await
     }
 
-    async fn attempt<Answer, Waiting>(
+    async fn with_failover<T, F>(
         &self,
-        is_harmless: bool,
-        call: impl Fn(Channel) -> Waiting,
-    ) -> Result<Answer, Status>
+        is_read_only: bool,
+        call: impl Fn(Channel) -> F,
+    ) -> Result<T, Status>
     where
-        Waiting: Future<Output = Result<Answer, Status>>,
+        F: Future<Output = Result<T, Status>>,
     {
-        let (mut tried, mut last, mut insists) = (Vec::new(), None, false);
+        let (mut tried, mut last, mut retried) = (Vec::new(), None, false);
         loop {
-            let Some(Reached { address, channel }) = self.reach(&mut tried).await else {
+            let Some(ConnectedMember { address, channel }) = self.connect(&mut tried).await else {
                 let status: Status = last.unwrap_or_else(unreachable);
                 // A starting member reports its reason only to a client that retries it.
-                if is_unprocessed(&status) && !std::mem::replace(&mut insists, true) {
+                if is_unprocessed(&status) && !std::mem::replace(&mut retried, true) {
                     tried.clear();
                     last = Some(status);
                     continue;
                 }
-                return Err(told(status));
+                return Err(client_status(status));
             };
             let status = match call(channel).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(status) => status,
             };
-            let trouble = trouble(&status);
-            self.note(&address, trouble);
-            if !trouble.is_some_and(|trouble| trouble.allows_repeat(is_harmless)) {
-                return Err(told(status));
+            let failure = classify(&status);
+            self.record_failure(&address, failure);
+            if !failure.is_some_and(|failure| failure.allows_repeat(is_read_only)) {
+                return Err(client_status(status));
             }
             tried.push(address);
             // Prefer another error to a learner's: clients do not retry that one, and another
@@ -261,51 +264,52 @@ impl Upstream {
         }
     }
 
-    fn note(&self, address: &Arc<str>, trouble: Option<Trouble>) {
-        let Some(trouble) = trouble else { return };
-        if trouble != Trouble::Unserved {
+    fn record_failure(&self, address: &Arc<str>, failure: Option<UpstreamFailure>) {
+        let Some(failure) = failure else { return };
+        if failure != UpstreamFailure::Unserved {
             lock(&self.channels).remove(address);
         }
         if lock(&self.endpoints).failed(address, self.clock.now()) {
-            tracing::info!(address = &**address, "failing over to another member: {trouble:?}");
+            tracing::info!(address = &**address, "failing over to another member: {failure:?}");
         }
     }
 
     /// Returns a connection to a member that is not in `tried`, or `None` if none is reachable.
-    async fn reach(&self, tried: &mut Vec<Arc<str>>) -> Option<Reached> {
+    async fn connect(&self, tried: &mut Vec<Arc<str>>) -> Option<ConnectedMember> {
         let since = Instant::now();
         self.recover();
-        if let Some(reached) = self.connected(tried) {
-            return Some(reached);
+        if let Some(connection) = self.connected(tried) {
+            return Some(connection);
         }
         let mut dials = self.dialling.lock().await;
         loop {
-            if let Some((address, dial)) = &mut dials.under_way {
+            if let Some((address, dial)) = &mut dials.in_flight {
                 let (ended, address) = (dial.await, Arc::clone(address));
-                dials.under_way = None;
+                dials.in_flight = None;
                 // Joining fails only at shutdown.
-                self.note_dial(address, ended.ok()?, &mut dials.in_vain);
+                self.record_dial(address, ended.ok()?, &mut dials.failed_at);
             }
             // Skip members whose dial failed while this call waited, but not those that only
             // rejected other calls.
-            let down = dials.in_vain.iter().filter(|(it, at)| **at >= since && !tried.contains(it));
+            let down =
+                dials.failed_at.iter().filter(|(it, at)| **at >= since && !tried.contains(it));
             let down: Vec<_> = down.map(|(address, _)| Arc::clone(address)).collect();
             tried.extend(down);
-            if let Some(reached) = self.connected(tried) {
-                return Some(reached);
+            if let Some(connection) = self.connected(tried) {
+                return Some(connection);
             }
-            let address = lock(&self.endpoints).stay(tried)?;
+            let address = lock(&self.endpoints).next_sticky(tried)?;
             let dial = self.dial(&address);
             let dial = tokio::spawn(async move { (dial.await, Instant::now()) });
-            dials.under_way = Some((address, dial));
+            dials.in_flight = Some((address, dial));
         }
     }
 
-    fn note_dial(
+    fn record_dial(
         &self,
         address: Arc<str>,
-        (dialled, at): (Dialled, Instant),
-        in_vain: &mut BTreeMap<Arc<str>, Instant>,
+        (dialled, at): (DialResult, Instant),
+        failed_at: &mut BTreeMap<Arc<str>, Instant>,
     ) {
         match dialled {
             Ok(channel) => {
@@ -314,13 +318,13 @@ impl Upstream {
                     tracing::info!(address = &*address, "reconnected to a member");
                 }
             }
-            Err(why) => {
+            Err(reason) => {
                 if lock(&self.endpoints).failed(&address, self.clock.now()) {
-                    tracing::warn!(address = &*address, "cannot reach a member: {why}");
+                    tracing::warn!(address = &*address, "cannot reach a member: {reason}");
                 }
                 let listed = self.endpoints();
-                in_vain.retain(|known, _| listed.iter().any(|it| it.address == *known));
-                in_vain.insert(address, at);
+                failed_at.retain(|known, _| listed.iter().any(|it| it.address == *known));
+                failed_at.insert(address, at);
             }
         }
     }
@@ -333,22 +337,25 @@ impl Upstream {
         }
     }
 
-    fn connected(&self, tried: &[Arc<str>]) -> Option<Reached> {
-        let address = lock(&self.endpoints).stay(tried)?;
+    fn connected(&self, tried: &[Arc<str>]) -> Option<ConnectedMember> {
+        let address = lock(&self.endpoints).next_sticky(tried)?;
         let channel = lock(&self.channels).get(&address)?.clone();
-        Some(Reached { address, channel })
+        Some(ConnectedMember { address, channel })
     }
 
-    fn dial(&self, address: &str) -> impl Future<Output = Dialled> + use<> {
-        let ends = place(address, &self.settings, b"h2")
-            .and_then(|place| Ok((endpoint(address, &place, &self.settings)?, place)));
-        let patience = (self.endpoints().len() > 1).then_some(self.settings.dial_timeout);
+    fn dial(&self, address: &str) -> impl Future<Output = DialResult> + use<> {
+        let prepared = dial_target(address, &self.settings, b"h2")
+            .and_then(|target| Ok((endpoint(address, &target, &self.settings)?, target)));
+        let read_timeout = (self.endpoints().len() > 1).then_some(self.settings.dial_timeout);
         async move {
-            let (endpoint, place) = ends.map_err(Failure::into_text)?;
+            let (endpoint, target) = prepared.map_err(Failure::into_text)?;
             let endpoint = endpoint.initial_connection_window_size(CONNECTION_WINDOW);
-            let reason = Reason::default();
-            let connector = Connector::new(place, reason.clone());
-            connector.channel(&endpoint, patience).await.map_err(|why| reason.take().unwrap_or(why))
+            let reason = LastTlsError::default();
+            let connector = Connector::new(target, reason.clone());
+            connector
+                .channel(&endpoint, read_timeout)
+                .await
+                .map_err(|error| reason.take().unwrap_or(error))
         }
     }
 
@@ -365,39 +372,39 @@ async fn ready(member: &mut Grpc<Channel>) -> Result<(), Status> {
 /// Builds the upstream request for a client's call.
 fn request<Message>(metadata: &MetadataMap, message: Message) -> Request<Message> {
     let mut headers = metadata.clone().into_headers();
-    OF_CONNECTION.iter().for_each(|name| drop(headers.remove(*name)));
+    HOP_BY_HOP_HEADERS.iter().for_each(|name| drop(headers.remove(*name)));
     Request::from_parts(MetadataMap::from_headers(headers), Extensions::default(), message)
 }
 
 /// Classifies a failure of the connection or the member. Returns `None` for application errors and
 /// expired deadlines.
-fn trouble(status: &Status) -> Option<Trouble> {
+fn classify(status: &Status) -> Option<UpstreamFailure> {
     if has_cause::<TimeoutExpired>(status) {
         return None;
     }
     let is_unsent =
         has_cause::<ConnectError>(status) || is_unprocessed(status) || is_of_learner(status);
     if is_unsent {
-        Some(Trouble::Unsent)
+        Some(UpstreamFailure::Unsent)
     } else if status.source().is_some() {
-        Some(Trouble::Broken)
+        Some(UpstreamFailure::Broken)
     } else {
-        (status.code() == Code::Unavailable).then_some(Trouble::Unserved)
+        (status.code() == Code::Unavailable).then_some(UpstreamFailure::Unserved)
     }
 }
 
 /// Translates tonic's transport errors into statuses that a client understands.
-fn told(status: Status) -> Status {
+fn client_status(status: Status) -> Status {
     if has_cause::<TimeoutExpired>(&status) {
         return Status::deadline_exceeded("context deadline exceeded");
     }
-    match trouble(&status) {
-        Some(Trouble::Broken) => Status::unavailable(format!(
+    match classify(&status) {
+        Some(UpstreamFailure::Broken) => Status::unavailable(format!(
             "the connection to the member was lost, and the request may have been applied: {}",
             status.message()
         )),
-        Some(Trouble::Unsent) if !is_of_learner(&status) => unreachable(),
-        Some(Trouble::Unsent | Trouble::Unserved) | None => status,
+        Some(UpstreamFailure::Unsent) if !is_of_learner(&status) => unreachable(),
+        Some(UpstreamFailure::Unsent | UpstreamFailure::Unserved) | None => status,
     }
 }
 

@@ -31,17 +31,17 @@ use tonic::server::StreamingService;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Proxy;
-use super::shared_streams::{Line, Lines, Member, Said, next, retry_after};
+use super::shared_streams::{GroupKey, Groups, MemberStream, StreamEvent, next, retry_after};
 
 static PATH: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
 
 /// The most bytes that the state machine adds to a client's request: an ID, a revision and flags.
-const ADDED: usize = 64;
+const REQUEST_OVERHEAD: usize = 64;
 /// The largest request that every member accepts, regardless of `--max-request-bytes`.
-const LARGEST: usize = RequestLimits::OVERHEAD;
+const MAX_REQUEST_BYTES: usize = RequestLimits::OVERHEAD;
 
 /// The shared watch streams.
-pub type WatchLines = Lines<FromClient>;
+pub type WatchGroups = Groups<FromClient>;
 
 /// An event on a client's stream.
 pub enum FromClient {
@@ -54,8 +54,8 @@ pub enum FromClient {
 }
 
 /// A response, and its size as the state machine counted it, including the namespace prefix.
-type Told = Result<(WatchResponse, usize), Status>;
-type Queue = UnboundedSender<Told>;
+type QueuedResponse = Result<(WatchResponse, usize), Status>;
+type Queue = UnboundedSender<QueuedResponse>;
 
 /// The handler for `Watch`.
 pub struct Watch(pub Arc<Proxy>);
@@ -63,8 +63,8 @@ pub struct Watch(pub Arc<Proxy>);
 /// The response stream of one client.
 pub struct Messages {
     stream: StreamId,
-    queue: UnboundedReceiver<Told>,
-    line: UnboundedSender<FromClient>,
+    queue: UnboundedReceiver<QueuedResponse>,
+    group: UnboundedSender<FromClient>,
     /// The task that reads the client's requests.
     listener: Option<AbortHandle>,
 }
@@ -77,7 +77,7 @@ impl StreamingService<WatchRequest> for Watch {
     fn call(&mut self, request: Request<Streaming<WatchRequest>>) -> Self::Future {
         let (metadata, _, requests) = request.into_parts();
         let mut messages = open(&self.0, &metadata);
-        let listening = listen(messages.stream, requests, messages.line.clone());
+        let listening = listen(messages.stream, requests, messages.group.clone());
         messages.listener = Some(tokio::spawn(listening).abort_handle());
         Box::pin(async move { Ok(Response::new(messages)) })
     }
@@ -87,11 +87,11 @@ impl StreamingService<WatchRequest> for Watch {
 fn open(proxy: &Arc<Proxy>, metadata: &MetadataMap) -> Messages {
     static LAST: AtomicU64 = AtomicU64::new(0);
     let stream = StreamId(LAST.fetch_add(1, Ordering::Relaxed));
-    let (told, queue) = mpsc::unbounded_channel();
-    let line = proxy.watches.enter(metadata, FromClient::Open(stream, told), |key, inbox| {
+    let (sender, queue) = mpsc::unbounded_channel();
+    let group = proxy.watches.join(metadata, FromClient::Open(stream, sender), |key, inbox| {
         tokio::spawn(serve(Arc::clone(proxy), key, inbox));
     });
-    Messages { stream, queue, line, listener: None }
+    Messages { stream, queue, group, listener: None }
 }
 
 /// Returns whether a request to watch `key` gets a response.
@@ -99,8 +99,8 @@ pub async fn can_watch(proxy: &Arc<Proxy>, key: &'static str) -> bool {
     let mut messages = open(proxy, &MetadataMap::new());
     let create = WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
     let request = RequestUnion::CreateRequest(create);
-    let asked = messages.line.send(FromClient::Request(messages.stream, request));
-    asked.is_ok() && matches!(messages.queue.recv().await, Some(Ok(_)))
+    let sent = messages.group.send(FromClient::Request(messages.stream, request));
+    sent.is_ok() && matches!(messages.queue.recv().await, Some(Ok(_)))
 }
 
 /// Forwards a client's requests to its group. A client that half-closes its stream still receives
@@ -108,7 +108,7 @@ pub async fn can_watch(proxy: &Arc<Proxy>, key: &'static str) -> bool {
 async fn listen(
     stream: StreamId,
     mut requests: Streaming<WatchRequest>,
-    line: UnboundedSender<FromClient>,
+    group: UnboundedSender<FromClient>,
 ) {
     loop {
         let event = match requests.message().await {
@@ -118,9 +118,9 @@ async fn listen(
             Ok(Some(WatchRequest { request_union: None })) => continue,
             Ok(None) => return,
             // Reading again would return the same error immediately.
-            Err(status) => return drop(line.send(FromClient::Fail(stream, status))),
+            Err(status) => return drop(group.send(FromClient::Fail(stream, status))),
         };
-        if line.send(event).is_err() {
+        if group.send(event).is_err() {
             return;
         }
     }
@@ -133,7 +133,7 @@ impl Stream for Messages {
         let polled = self.queue.poll_recv(context);
         if let Poll::Ready(Some(Ok((_, bytes)))) = &polled {
             // This fails only if the group's task has exited.
-            let _ = self.line.send(FromClient::Read(self.stream, *bytes));
+            let _ = self.group.send(FromClient::Read(self.stream, *bytes));
         }
         polled.map_ok(|(message, _)| message)
     }
@@ -142,7 +142,7 @@ impl Stream for Messages {
 impl Drop for Messages {
     fn drop(&mut self) {
         self.listener.iter().for_each(AbortHandle::abort);
-        let _ = self.line.send(FromClient::Close(self.stream));
+        let _ = self.group.send(FromClient::Close(self.stream));
     }
 }
 
@@ -152,17 +152,17 @@ struct Task {
     metadata: MetadataMap,
     machine: Watches,
     clients: HashMap<StreamId, Queue>,
-    member: Option<Member<WatchResponse>>,
+    member: Option<MemberStream<WatchResponse>>,
     reopening: Reopening,
     out: Vec<WatchOutput>,
     /// This group's contribution to the gauge of coalesced watchers.
     counted: u64,
 }
 
-async fn serve(proxy: Arc<Proxy>, line: Line, mut inbox: UnboundedReceiver<FromClient>) {
+async fn serve(proxy: Arc<Proxy>, group: GroupKey, mut inbox: UnboundedReceiver<FromClient>) {
     let mut task = Task {
-        reopening: Reopening::new(line.needs_leader()),
-        metadata: line.metadata(),
+        reopening: Reopening::new(group.needs_leader()),
+        metadata: group.metadata(),
         machine: Watches::new(WatchLimits::default()),
         clients: HashMap::new(),
         member: None,
@@ -170,38 +170,38 @@ async fn serve(proxy: Arc<Proxy>, line: Line, mut inbox: UnboundedReceiver<FromC
         counted: 0,
         proxy: Arc::clone(&proxy),
     };
-    let mut stop = pin!(proxy.stop());
+    let mut stop = pin!(proxy.wait_for_shutdown());
     loop {
         tokio::select! {
             event = inbox.recv() => {
                 let Some(event) = event else { return };
-                task.hear(event);
+                task.on_client_event(event);
                 // Drain the inbox before locking the map of groups.
-                task.hear_all(&mut inbox);
-                if task.machine.is_idle() && task.proxy.watches.end(&line, &inbox) {
-                    return task.count();
+                task.drain_inbox(&mut inbox);
+                if task.machine.is_idle() && task.proxy.watches.try_remove(&group, &inbox) {
+                    return task.update_metrics();
                 }
             }
-            said = next(task.member.as_mut()) => task.hear_member(said),
+            said = next(task.member.as_mut()) => task.on_member_event(said),
             status = &mut stop => {
                 // Also fail the streams that are still in the inbox.
                 inbox.close();
-                task.hear_all(&mut inbox);
-                return task.end_all(&status);
+                task.drain_inbox(&mut inbox);
+                return task.fail_all(&status);
             }
         }
-        task.count();
+        task.update_metrics();
     }
 }
 
 impl Task {
-    fn hear_all(&mut self, inbox: &mut UnboundedReceiver<FromClient>) {
+    fn drain_inbox(&mut self, inbox: &mut UnboundedReceiver<FromClient>) {
         while let Ok(event) = inbox.try_recv() {
-            self.hear(event);
+            self.on_client_event(event);
         }
     }
 
-    fn hear(&mut self, event: FromClient) {
+    fn on_client_event(&mut self, event: FromClient) {
         let input = match event {
             FromClient::Open(stream, queue) => {
                 self.clients.insert(stream, queue);
@@ -210,16 +210,18 @@ impl Task {
             FromClient::Request(stream, RequestUnion::CreateRequest(create)) => {
                 let create = self.proxy.namespace.inside(create);
                 // Sending it would break the stream of all clients.
-                if let Err(status) =
-                    self.proxy.upstream.check_size(create.encoded_len() + ADDED, LARGEST)
+                if let Err(status) = self
+                    .proxy
+                    .upstream
+                    .check_size(create.encoded_len() + REQUEST_OVERHEAD, MAX_REQUEST_BYTES)
                 {
-                    return self.end(stream, status);
+                    return self.fail(stream, status);
                 }
                 WatchInput::Request(stream, RequestUnion::CreateRequest(create))
             }
             FromClient::Request(stream, request) => WatchInput::Request(stream, request),
             FromClient::Read(stream, bytes) => WatchInput::Read(stream, bytes),
-            FromClient::Fail(stream, status) => return self.end(stream, status),
+            FromClient::Fail(stream, status) => return self.fail(stream, status),
             FromClient::Close(stream) => {
                 self.clients.remove(&stream);
                 WatchInput::Close(stream)
@@ -232,16 +234,16 @@ impl Task {
         }
     }
 
-    fn hear_member(&mut self, said: Said<WatchResponse>) {
-        match said {
-            Said::Message(response) => {
+    fn on_member_event(&mut self, event: StreamEvent<WatchResponse>) {
+        match event {
+            StreamEvent::Message(response) => {
                 self.reopening.worked();
                 if let Some(header) = response.header {
                     self.proxy.cache().seen(header);
                 }
                 self.step(WatchInput::Told(response));
             }
-            Said::End(status) => {
+            StreamEvent::End(status) => {
                 self.member = None;
                 self.step(WatchInput::Lost);
                 let members = self.proxy.upstream.endpoints().len();
@@ -251,7 +253,7 @@ impl Task {
                         let pause = TICK * u32::try_from(pause.0).unwrap_or(u32::MAX);
                         self.connect_after(pause);
                     }
-                    None => self.end_all(&status),
+                    None => self.fail_all(&status),
                 }
             }
         }
@@ -263,17 +265,17 @@ impl Task {
 
     fn connect_after(&mut self, pause: std::time::Duration) {
         let proxy = Arc::clone(&self.proxy);
-        self.member = Some(Member::open(proxy, PATH.clone(), self.metadata.clone(), pause));
+        self.member = Some(MemberStream::open(proxy, PATH.clone(), self.metadata.clone(), pause));
         self.step(WatchInput::Connected);
     }
 
     /// Fails all client streams with `status`, leaving retries to the clients.
-    fn end_all(&mut self, status: &Status) {
+    fn fail_all(&mut self, status: &Status) {
         let clients: Vec<StreamId> = self.machine.clients().collect();
-        clients.into_iter().for_each(|client| self.end(client, status.clone()));
+        clients.into_iter().for_each(|client| self.fail(client, status.clone()));
     }
 
-    fn end(&mut self, client: StreamId, status: Status) {
+    fn fail(&mut self, client: StreamId, status: Status) {
         if let Some(queue) = self.clients.remove(&client) {
             let _ = queue.send(Err(status));
         }
@@ -281,39 +283,39 @@ impl Task {
     }
 
     fn step(&mut self, input: WatchInput) {
-        let mut told: u64 = 0;
+        let mut deliveries: u64 = 0;
         self.machine.step(input, &mut self.out);
         for output in std::mem::take(&mut self.out) {
             match output {
                 WatchOutput::Ask(request) => {
                     let member =
                         self.member.as_ref().expect("requests are emitted only while connected");
-                    member.ask(&request);
+                    member.send(&request);
                 }
                 WatchOutput::Tell(client, response) => {
                     let bytes = response.encoded_len();
                     let response = self.proxy.namespace.outside(response);
-                    told += u64::from(!response.events.is_empty());
+                    deliveries += u64::from(!response.events.is_empty());
                     if let Some(queue) = self.clients.get(&client) {
                         // If the client has disconnected, a `Close` event follows.
                         let _ = queue.send(Ok((response, bytes)));
                     }
                 }
-                WatchOutput::End(client, why) => {
+                WatchOutput::End(client, reason) => {
                     if let Some(queue) = self.clients.remove(&client) {
-                        let _ = queue.send(Err(Status::unavailable(why.reason())));
+                        let _ = queue.send(Err(Status::unavailable(reason.reason())));
                     }
                 }
             }
         }
-        self.proxy.metrics.events.add(told.saturating_sub(1));
+        self.proxy.metrics.events.add(deliveries.saturating_sub(1));
     }
 
-    fn count(&mut self) {
+    fn update_metrics(&mut self) {
         let counts = self.machine.counts();
-        let joined = (counts.watches.saturating_sub(counts.watchers)) as u64;
-        let before = std::mem::replace(&mut self.counted, joined);
-        self.proxy.metrics.watchers.add(joined);
+        let coalesced = (counts.watches.saturating_sub(counts.watchers)) as u64;
+        let before = std::mem::replace(&mut self.counted, coalesced);
+        self.proxy.metrics.watchers.add(coalesced);
         self.proxy.metrics.watchers.sub(before);
     }
 }

@@ -73,7 +73,7 @@ enum Method {
 }
 
 impl Method {
-    fn of(name: &str) -> Option<Self> {
+    fn from_name(name: &str) -> Option<Self> {
         Some(match name {
             "HS256" => Self::Hmac(hmac::HMAC_SHA256),
             "HS384" => Self::Hmac(hmac::HMAC_SHA384),
@@ -116,7 +116,7 @@ impl JwtOptions {
 
     fn key(&self) -> Result<Key, String> {
         let JwtOptions { method: name, public, private, .. } = self;
-        let method = Method::of(name).ok_or_else(|| {
+        let method = Method::from_name(name).ok_or_else(|| {
             format!(
                 "--auth-token: \"{name}\" is not a valid sign-method: use HS, RS, PS or ES with \
                  256, 384 or 512, such as ES256, or EdDSA"
@@ -156,8 +156,8 @@ impl Jwt {
     pub fn sign(&self, login: &Login) -> Option<String> {
         let header = json!({ "alg": self.method, "typ": "JWT" });
         let (user, revision) = (&*login.user, login.revision.unwrap_or(0));
-        let until = (SystemTime::now() + self.ttl).duration_since(UNIX_EPOCH).ok()?.as_secs();
-        let claims = json!({ "username": user, "revision": revision, "exp": until, "quorate_cluster": self.cluster });
+        let expiry = (SystemTime::now() + self.ttl).duration_since(UNIX_EPOCH).ok()?.as_secs();
+        let claims = json!({ "username": user, "revision": revision, "exp": expiry, "quorate_cluster": self.cluster });
         let [header, claims] = [header, claims].map(|part| BASE64.encode(part.to_string()));
         let signed = format!("{header}.{claims}");
         let signature = BASE64.encode(self.key.sign(signed.as_bytes())?);
@@ -178,7 +178,7 @@ impl Jwt {
         let claims = part(claims)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?.as_secs_f64();
         let time = |name: &str| claims.get(name).map(|time| time.as_f64().unwrap_or(f64::NAN));
-        let is_valid = time("exp").is_none_or(|until| now < until)
+        let is_valid = time("exp").is_none_or(|expiry| now < expiry)
             && time("nbf").is_none_or(|since| since <= now)
             && claims.get("quorate_cluster").is_none_or(|cluster| *cluster == *self.cluster);
         // A JSON number may be written as 7 or 7.0.
@@ -241,7 +241,7 @@ impl Key {
 impl Signer {
     fn read(name: &str, method: &Method, path: &Path) -> Result<Self, String> {
         let key = files::key(path)?;
-        let wrong = |_| unusable(name, path);
+        let key_error = |_| unusable(name, path);
         let der = key.secret_der();
         Ok(match method {
             Method::Rsa(encoding, _) => {
@@ -249,15 +249,15 @@ impl Signer {
                     PrivateKeyDer::Pkcs1(_) => RsaKeyPair::from_der(der),
                     _ => RsaKeyPair::from_pkcs8(der),
                 };
-                Self::Rsa(Box::new(pair.map_err(wrong)?), *encoding)
+                Self::Rsa(Box::new(pair.map_err(key_error)?), *encoding)
             }
             Method::Ecdsa(algorithm, _) => {
                 let pair = EcdsaKeyPair::from_private_key_der(algorithm, der);
-                Self::Ecdsa(Box::new(pair.map_err(wrong)?))
+                Self::Ecdsa(Box::new(pair.map_err(key_error)?))
             }
             Method::Ed25519 | Method::Hmac(_) => {
                 let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der);
-                Self::Ed25519(Box::new(pair.map_err(wrong)?))
+                Self::Ed25519(Box::new(pair.map_err(key_error)?))
             }
         })
     }
@@ -320,7 +320,7 @@ mod tests {
 
     /// Generates the private and public key files for `method`.
     fn keys(method: &str, directory: &Path) -> (PathBuf, PathBuf) {
-        let (private, public): (Vec<u8>, Vec<u8>) = match Method::of(method).unwrap() {
+        let (private, public): (Vec<u8>, Vec<u8>) = match Method::from_name(method).unwrap() {
             Method::Hmac(_) => (b"secret".to_vec(), Vec::new()),
             Method::Rsa(..) => {
                 let pair = RsaKeyPair::generate(aws_lc_rs::rsa::KeySize::Rsa2048).unwrap();
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn every_method_signs_what_its_public_key_verifies() {
+    fn every_method_signs_and_verifies() {
         let ann = Login { user: "ann".into(), revision: Some(7) };
         for method in METHODS {
             let directory = tempfile::tempdir().unwrap();
@@ -375,23 +375,23 @@ mod tests {
     }
 
     #[test]
-    fn what_is_expired_or_for_another_method_does_not_count() {
+    fn rejects_expired_malformed_and_wrong_method_tokens() {
         let directory = tempfile::tempdir().unwrap();
         let (private, _) = keys("HS256", directory.path());
         let ann = Login { user: "ann".into(), revision: Some(7) };
-        let past =
+        let expired =
             JwtOptions { ttl: Duration::ZERO, ..options("HS256", None, Some(private.clone())) };
-        let past = signer(&past).unwrap();
-        assert_eq!(past.verify(&past.sign(&ann).unwrap()), None);
+        let expired = signer(&expired).unwrap();
+        assert_eq!(expired.verify(&expired.sign(&ann).unwrap()), None);
         let other = signer(&options("HS512", None, Some(private))).unwrap();
-        assert_eq!(past.verify(&other.sign(&ann).unwrap()), None);
+        assert_eq!(expired.verify(&other.sign(&ann).unwrap()), None);
         for text in ["", ".", "..", "a.b.c", "e30.e30.", "\u{e9}.."] {
-            assert_eq!(past.verify(text), None, "{text:?}");
+            assert_eq!(expired.verify(text), None, "{text:?}");
         }
     }
 
     #[test]
-    fn a_token_counts_in_its_own_cluster_or_names_none() {
+    fn cluster_claim_must_match_if_present() {
         let directory = tempfile::tempdir().unwrap();
         let options = options("HS256", None, Some(keys("HS256", directory.path()).0));
         let [old, restored] = [1, 2].map(|id| Jwt::new(&options, ClusterId(id)).unwrap());
@@ -404,20 +404,24 @@ mod tests {
     }
 
     #[test]
-    fn wrong_keys_are_named_at_start() {
+    fn invalid_keys_are_reported_at_startup() {
         let directory = tempfile::tempdir().unwrap();
         let (private, public) = keys("ES256", directory.path());
-        let wrong = |options: &JwtOptions| signer(options).err().unwrap();
-        assert!(wrong(&options("ES257", None, None)).contains("not a valid sign-method"));
-        assert!(wrong(&options("ES256", None, None)).contains("missing"));
-        assert!(wrong(&options("ES384", None, Some(private.clone()))).contains("not usable"));
-        assert!(wrong(&options("ES256", Some(private.clone()), None)).contains("no public key"));
+        let key_error = |options: &JwtOptions| signer(options).err().unwrap();
+        assert!(key_error(&options("ES257", None, None)).contains("not a valid sign-method"));
+        assert!(key_error(&options("ES256", None, None)).contains("missing"));
+        assert!(key_error(&options("ES384", None, Some(private.clone()))).contains("not usable"));
+        assert!(
+            key_error(&options("ES256", Some(private.clone()), None)).contains("no public key")
+        );
         let empty = directory.path().join("empty");
         fs::write(&empty, "\n").unwrap();
-        assert!(wrong(&options("HS256", None, Some(empty))).contains("is empty"));
+        assert!(key_error(&options("HS256", None, Some(empty))).contains("is empty"));
         let other = tempfile::tempdir().unwrap();
-        let (stranger, _) = keys("ES256", other.path());
-        assert!(wrong(&options("ES256", Some(public), Some(stranger))).contains("does not belong"));
+        let (other_key, _) = keys("ES256", other.path());
+        assert!(
+            key_error(&options("ES256", Some(public), Some(other_key))).contains("does not belong")
+        );
     }
 
     /// Signs each input with the real secret, so that fuzzing reaches the claims.

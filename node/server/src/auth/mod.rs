@@ -30,7 +30,7 @@ pub use self::jwt::{Jwt, JwtOptions};
 pub use self::passwords::{PasswordCheck, Passwords};
 
 /// The number of random letters in a simple token, which has the form `<letters>.<index>`.
-const LETTERS: usize = 16;
+const TOKEN_LETTERS: usize = 16;
 
 /// Authentication settings.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ pub struct Authenticator {
     pub passwords: Passwords,
     /// Whether authentication is enabled, as of the last applied entry.
     enabled: AtomicBool,
-    takes_certificates: bool,
+    client_cert_auth: bool,
 }
 
 /// A simple token, which the client receives once its authentication entry is applied.
@@ -73,12 +73,12 @@ impl Authenticator {
             tokens: Mutex::new((Tokens::new(Ticks::from_millis(ttl)), Instant::now())),
             passwords: Passwords::new(options.cost),
             enabled: AtomicBool::new(false),
-            takes_certificates: options.takes_certificates,
+            client_cert_auth: options.takes_certificates,
         })
     }
 
     /// Records whether authentication is enabled in `store`.
-    pub fn note(&self, store: &Store) {
+    pub fn update_enabled(&self, store: &Store) {
         let is_enabled = store.auth().is_enabled();
         let was_enabled = self.enabled.swap(is_enabled, Ordering::Relaxed);
         if is_enabled && !was_enabled && self.jwt.is_none() {
@@ -95,24 +95,24 @@ impl Authenticator {
     }
 
     /// Registers newly issued simple tokens.
-    pub fn learn(&self, log_ins: Vec<(TokenId, Login)>) {
-        if !log_ins.is_empty() {
-            self.with_tokens(|tokens| tokens.learn(log_ins));
+    pub fn add_tokens(&self, logins: Vec<(TokenId, Login)>) {
+        if !logins.is_empty() {
+            self.with_tokens(|tokens| tokens.learn(logins));
         }
     }
 
     /// Returns the user that a simple token was issued to.
-    pub fn find(&self, token: &TokenId) -> Option<Login> {
-        self.with_tokens(|tokens| tokens.find(token))
+    pub fn lookup_token(&self, token: &TokenId) -> Option<Login> {
+        self.with_tokens(|tokens| tokens.authenticate(token))
     }
 
     /// Extracts the credentials of a request. A token takes precedence over a certificate.
     pub fn credentials(&self, headers: &HeaderMap, extensions: &Extensions) -> Credentials {
         if let Some(token) = headers.get("token").or_else(|| headers.get("authorization")) {
             let token = token.to_str().unwrap_or_default();
-            return self.read(token.strip_prefix("Bearer ").unwrap_or(token));
+            return self.parse_token(token.strip_prefix("Bearer ").unwrap_or(token));
         }
-        let remote = extensions.get::<Arc<Remote>>().filter(|_| self.takes_certificates);
+        let remote = extensions.get::<Arc<Remote>>().filter(|_| self.client_cert_auth);
         let name = remote.and_then(|remote| remote.certificate.clone());
         name.map_or(Credentials::None, Credentials::Certificate)
     }
@@ -122,17 +122,17 @@ impl Authenticator {
         if self.jwt.is_some() {
             return Ok(None);
         }
-        let mut letters = String::with_capacity(LETTERS);
-        while letters.len() < LETTERS {
-            let mut bytes = [0; LETTERS];
+        let mut letters = String::with_capacity(TOKEN_LETTERS);
+        while letters.len() < TOKEN_LETTERS {
+            let mut bytes = [0; TOKEN_LETTERS];
             rand::fill(&mut bytes)
                 .map_err(|_| "the system random number generator failed".to_owned())?;
             // Avoid modulo bias: 208 is a multiple of 52.
-            let fair = bytes.into_iter().filter(|byte| *byte < 208).map(|byte| byte % 52);
+            let unbiased = bytes.into_iter().filter(|byte| *byte < 208).map(|byte| byte % 52);
             let letter = |at| char::from(if at < 26 { b'a' + at } else { b'A' + at - 26 });
-            letters.extend(fair.take(LETTERS - letters.len()).map(letter));
+            letters.extend(unbiased.take(TOKEN_LETTERS - letters.len()).map(letter));
         }
-        let id = id_of(&letters);
+        let id = token_id(&letters);
         Ok(Some((SimpleToken(letters), id)))
     }
 
@@ -141,13 +141,15 @@ impl Authenticator {
         self.jwt.as_ref().and_then(|jwt| jwt.sign(login)).ok_or(Refusal::VerifyOnly)
     }
 
-    fn read(&self, token: &str) -> Credentials {
+    fn parse_token(&self, token: &str) -> Credentials {
         if let Some(jwt) = &self.jwt {
             return jwt.verify(token).map_or(Credentials::Invalid, Credentials::Signed);
         }
         match token.split_once('.') {
-            Some((letters, index)) if letters.len() == LETTERS && index.parse::<u64>().is_ok() => {
-                Credentials::Token(id_of(letters))
+            Some((letters, index))
+                if letters.len() == TOKEN_LETTERS && index.parse::<u64>().is_ok() =>
+            {
+                Credentials::Token(token_id(letters))
             }
             _ => Credentials::Invalid,
         }
@@ -170,7 +172,7 @@ impl SimpleToken {
     }
 }
 
-fn id_of(letters: &str) -> TokenId {
+fn token_id(letters: &str) -> TokenId {
     let mut id = [0; 32];
     id.copy_from_slice(digest(&SHA256, letters.as_bytes()).as_ref());
     TokenId(id)

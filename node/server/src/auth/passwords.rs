@@ -1,6 +1,6 @@
 //! Verifies and hashes passwords on blocking threads.
 //!
-//! The core's `LogIns` schedules the attempts, and delays them after a wrong password.
+//! The core's `AuthQueue` schedules the attempts, and delays them after a wrong password.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,14 +10,14 @@ use std::time::Instant;
 use quorate_common::clock::{TICK, passed};
 use quorate_common::logging::throttle::Throttle;
 use quorate_core::api::Unavailable;
-use quorate_core::limits::{Attempt, LogIns, Source};
+use quorate_core::limits::{Attempt, AuthQueue, Source};
 use quorate_core::store::PasswordHash;
 use tokio::sync::oneshot;
 use tonic::Status;
 use tracing::field::display;
 
 /// The maximum password length in bytes. bcrypt ignores the rest.
-const LONGEST: usize = 72;
+const MAX_PASSWORD_LEN: usize = 72;
 
 /// Hashes passwords, and queues authentication attempts.
 #[derive(Clone)]
@@ -27,14 +27,14 @@ struct Shared {
     queue: Mutex<Queue>,
     cost: u32,
     /// Throttles the warnings about wrong passwords.
-    wrong: Throttle,
+    failure_log: Throttle,
 }
 
 struct Queue {
-    order: LogIns,
+    scheduler: AuthQueue,
     clock: Instant,
-    turns: BTreeMap<Attempt, oneshot::Sender<()>>,
-    last: u64,
+    waiters: BTreeMap<Attempt, oneshot::Sender<()>>,
+    last_attempt: u64,
     /// When the next timer fires to start delayed attempts.
     timer: Option<Instant>,
 }
@@ -50,7 +50,7 @@ pub struct PasswordCheck {
 }
 
 /// A queued attempt. Dropping it before use leaves the queue and lets the next attempt start.
-struct Turn<'a> {
+struct QueuedAttempt<'a> {
     passwords: &'a Passwords,
     attempt: Attempt,
     is_used: bool,
@@ -61,18 +61,18 @@ impl Passwords {
     pub fn new(cost: u32) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let queue = Queue {
-            order: LogIns::new(cores / 2),
+            scheduler: AuthQueue::new(cores / 2),
             clock: Instant::now(),
-            turns: BTreeMap::new(),
-            last: 0,
+            waiters: BTreeMap::new(),
+            last_attempt: 0,
             timer: None,
         };
-        Self(Arc::new(Shared { queue: Mutex::new(queue), cost, wrong: Throttle::default() }))
+        Self(Arc::new(Shared { queue: Mutex::new(queue), cost, failure_log: Throttle::default() }))
     }
 
     /// Hashes a new password.
     pub async fn hash(&self, password: String) -> Result<String, Status> {
-        if password.len() > LONGEST {
+        if password.len() > MAX_PASSWORD_LEN {
             return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
         }
         let cost = self.0.cost;
@@ -87,8 +87,8 @@ impl Passwords {
         check: &PasswordCheck,
         hash: Option<&PasswordHash>,
     ) -> Result<bool, Unavailable> {
-        let (mut turn, begin) = self.enter(check)?;
-        self.begin_due();
+        let (mut slot, begin) = self.enqueue(check)?;
+        self.start_due();
         begin.await.map_err(|_| Unavailable::Stopped)?;
         let hash = hash.filter(|hash| !hash.0.is_empty());
         // Do not log an unknown user name, which may be a password typed into the wrong field.
@@ -96,51 +96,51 @@ impl Passwords {
         let hash = hash.and_then(|hash| String::from_utf8(hash.0.to_vec()).ok());
         let (password, cost) = (check.password.clone(), self.0.cost);
         let passwords = self.clone();
-        let attempt = turn.attempt;
-        turn.is_used = true;
+        let attempt = slot.attempt;
+        slot.is_used = true;
         // The task continues if the client disconnects, so a wrong password is always recorded.
         let checked = tokio::task::spawn_blocking(move || {
-            let right = match hash {
+            let is_valid = match hash {
                 Some(hash) => bcrypt::verify(password, &hash).unwrap_or(false),
                 None => bcrypt::hash(password, cost).is_err(),
             };
-            if !right && let Some(others) = passwords.0.wrong.line() {
-                tracing::warn!(user, from, "invalid password{others}");
+            if !is_valid && let Some(suppressed) = passwords.0.failure_log.line() {
+                tracing::warn!(user, from, "invalid password{suppressed}");
             }
-            passwords.with(|queue| queue.order.finish(attempt, right));
-            passwords.begin_due();
-            right
+            passwords.with_queue(|queue| queue.scheduler.finish(attempt, is_valid));
+            passwords.start_due();
+            is_valid
         });
         checked.await.map_err(|_| Unavailable::Stopped)
     }
 
-    fn enter(
+    fn enqueue(
         &self,
         check: &PasswordCheck,
-    ) -> Result<(Turn<'_>, oneshot::Receiver<()>), Unavailable> {
+    ) -> Result<(QueuedAttempt<'_>, oneshot::Receiver<()>), Unavailable> {
         let (sender, begin) = oneshot::channel();
-        let attempt = self.with(|queue| {
-            queue.last += 1;
-            let attempt = Attempt(queue.last);
-            let arrived = queue.order.arrive(attempt, source(check.from), &check.user);
+        let attempt = self.with_queue(|queue| {
+            queue.last_attempt += 1;
+            let attempt = Attempt(queue.last_attempt);
+            let arrived = queue.scheduler.arrive(attempt, source(check.from), &check.user);
             arrived.map_err(|_| Unavailable::TooManyRequests)?;
-            queue.turns.insert(attempt, sender);
+            queue.waiters.insert(attempt, sender);
             Ok(attempt)
         })?;
-        Ok((Turn { passwords: self, attempt, is_used: false }, begin))
+        Ok((QueuedAttempt { passwords: self, attempt, is_used: false }, begin))
     }
 
     /// Starts the attempts that are due, and sets a timer for the next delayed one.
-    fn begin_due(&self) {
-        let due = self.with(|queue| {
-            while let Some(attempt) = queue.order.begin() {
-                let begun = queue.turns.remove(&attempt).map(|turn| turn.send(()));
+    fn start_due(&self) {
+        let due = self.with_queue(|queue| {
+            while let Some(attempt) = queue.scheduler.begin() {
+                let begun = queue.waiters.remove(&attempt).map(|slot| slot.send(()));
                 if !matches!(begun, Some(Ok(()))) {
-                    queue.order.skip(attempt); // The client has disconnected.
+                    queue.scheduler.skip(attempt); // The client has disconnected.
                 }
             }
-            let rest = u32::try_from(queue.order.rest()?.0 + 1).unwrap_or(u32::MAX);
-            let due = Instant::now() + TICK * rest;
+            let delay = u32::try_from(queue.scheduler.next_wakeup()?.0 + 1).unwrap_or(u32::MAX);
+            let due = Instant::now() + TICK * delay;
             let is_sooner = queue.timer.is_none_or(|timer| due < timer);
             is_sooner.then(|| *queue.timer.insert(due))
         });
@@ -148,31 +148,31 @@ impl Passwords {
             let passwords = self.clone();
             tokio::spawn(async move {
                 tokio::time::sleep_until(due.into()).await;
-                passwords.with(|queue| queue.timer.take_if(|timer| *timer <= due));
-                passwords.begin_due();
+                passwords.with_queue(|queue| queue.timer.take_if(|timer| *timer <= due));
+                passwords.start_due();
             });
         }
     }
 
-    fn with<T>(&self, work: impl FnOnce(&mut Queue) -> T) -> T {
+    fn with_queue<T>(&self, work: impl FnOnce(&mut Queue) -> T) -> T {
         let mut queue = self.0.queue.lock().unwrap_or_else(PoisonError::into_inner);
         let ticks = passed(&mut queue.clock);
-        queue.order.tick(ticks);
+        queue.scheduler.tick(ticks);
         work(&mut queue)
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for QueuedAttempt<'_> {
     fn drop(&mut self) {
         if self.is_used {
             return;
         }
-        self.passwords.with(|queue| {
-            queue.turns.remove(&self.attempt);
-            queue.order.leave(self.attempt);
-            queue.order.skip(self.attempt);
+        self.passwords.with_queue(|queue| {
+            queue.waiters.remove(&self.attempt);
+            queue.scheduler.leave(self.attempt);
+            queue.scheduler.skip(self.attempt);
         });
-        self.passwords.begin_due();
+        self.passwords.start_due();
     }
 }
 
@@ -195,13 +195,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_client_that_goes_at_its_turn_passes_it_on() {
+    async fn dropped_attempt_unblocks_the_next() {
         let passwords = Passwords::new(4);
         let hash = PasswordHash(passwords.hash("right".to_owned()).await.unwrap().into());
-        let asked = PasswordCheck { from: None, user: "ann".into(), password: "right".into() };
-        let (first, _begin) = passwords.enter(&asked).unwrap();
-        passwords.begin_due();
-        let mut second = Box::pin(passwords.check(&asked, Some(&hash)));
+        let check = PasswordCheck { from: None, user: "ann".into(), password: "right".into() };
+        let (first, _begin) = passwords.enqueue(&check).unwrap();
+        passwords.start_due();
+        let mut second = Box::pin(passwords.check(&check, Some(&hash)));
         assert_eq!(second.as_mut().now_or_never(), None);
         drop(first);
         assert_eq!(tokio::time::timeout(Duration::from_secs(60), second).await, Ok(Ok(true)));

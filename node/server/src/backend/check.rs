@@ -77,19 +77,20 @@ pub fn check(store: &Path) -> Result<Checked, StorageError> {
     check_format(&store.join(VERSION))?;
     let catalog = check_keyspace(&keyspaces, CATALOG)?;
     let Checked::Keyspace { directory, runs, .. } = &catalog else { return Ok(catalog) };
-    look_up(directory, runs)?.map_or(Ok(Checked::Empty), |id| check_keyspace(&keyspaces, id))
+    find_keyspace_id(directory, runs)?
+        .map_or(Ok(Checked::Empty), |id| check_keyspace(&keyspaces, id))
 }
 
 /// Returns the ID of our keyspace, if the catalog is intact and contains it.
 pub(super) fn keyspace_id(keyspaces: &Path) -> Option<u64> {
     match check_keyspace(keyspaces, CATALOG).ok()? {
-        Checked::Keyspace { directory, runs, .. } => look_up(&directory, &runs).ok()?,
+        Checked::Keyspace { directory, runs, .. } => find_keyspace_id(&directory, &runs).ok()?,
         Checked::Missing(_) | Checked::Empty => None,
     }
 }
 
 /// The catalog maps `n` and a big-endian ID to the name of a keyspace.
-fn look_up(catalog: &Path, runs: &[Run]) -> Result<Option<u64>, StorageError> {
+fn find_keyspace_id(catalog: &Path, runs: &[Run]) -> Result<Option<u64>, StorageError> {
     for row in TableReader::open(catalog, runs)?.range(b"n", b"o") {
         let (key, name) = row?;
         if let Some(id) = key.last_chunk().filter(|_| *name == *KEYSPACE.as_bytes()) {
@@ -134,13 +135,13 @@ pub fn remove_leftovers(store: &Path) {
 }
 
 fn check_format(version: &Path) -> Result<(), StorageError> {
-    let (named, what) = (read(version)?, "unrecognized format version");
-    if named.starts_with(&FORMAT[..3]) && named.get(3) > FORMAT.last() {
+    let (contents, reason) = (read(version)?, "unrecognized format version");
+    if contents.starts_with(&FORMAT[..3]) && contents.get(3) > FORMAT.last() {
         // Not corruption: a newer release may have written this backend.
         let remedy = "run the release that wrote it";
-        return Err(StorageError::Failed(format!("{}: {what}; {remedy}", version.display())));
+        return Err(StorageError::Failed(format!("{}: {reason}; {remedy}", version.display())));
     }
-    if named == FORMAT { Ok(()) } else { Err(damaged(version, what)) }
+    if contents == FORMAT { Ok(()) } else { Err(corrupt(version, reason)) }
 }
 
 /// Removes the tables that are not in the manifest, as fjall does on open. A failed merge leaves
@@ -154,24 +155,24 @@ pub fn remove_unlisted(store: &Path) -> Result<(), StorageError> {
 }
 
 /// Returns the path of the current manifest, after verifying its checksum.
-pub(super) fn current_list(keyspace: &Path) -> Result<PathBuf, StorageError> {
+pub(super) fn current_manifest(keyspace: &Path) -> Result<PathBuf, StorageError> {
     let current = &keyspace.join(CURRENT);
-    let named = read(current)?;
-    let parts = named.split_first_chunk::<8>();
+    let contents = read(current)?;
+    let parts = contents.split_first_chunk::<8>();
     let parts = parts.and_then(|(number, rest)| Some((number, rest.split_first_chunk::<16>()?)));
     let Some((number, (sum, [XXH3]))) = parts else {
-        return Err(damaged(current, "invalid reference to the table manifest"));
+        return Err(corrupt(current, "invalid reference to the table manifest"));
     };
-    let list_file = keyspace.join(format!("v{}", u64::from_le_bytes(*number)));
-    if !exists(&list_file)? {
-        let what = format!("the file is missing, but {} refers to it", current.display());
-        return Err(damaged(&list_file, &what));
+    let manifest = keyspace.join(format!("v{}", u64::from_le_bytes(*number)));
+    if !exists(&manifest)? {
+        let reason = format!("the file is missing, but {} refers to it", current.display());
+        return Err(corrupt(&manifest, &reason));
     }
-    if xxh3_128(&read(&list_file)?) != u128::from_le_bytes(*sum) {
-        let what = format!("the file does not match its checksum in {}", current.display());
-        return Err(damaged(&list_file, &what));
+    if xxh3_128(&read(&manifest)?) != u128::from_le_bytes(*sum) {
+        let reason = format!("the file does not match its checksum in {}", current.display());
+        return Err(corrupt(&manifest, &reason));
     }
-    Ok(list_file)
+    Ok(manifest)
 }
 
 fn check_keyspace(keyspaces: &Path, id: u64) -> Result<Checked, StorageError> {
@@ -180,15 +181,15 @@ fn check_keyspace(keyspaces: &Path, id: u64) -> Result<Checked, StorageError> {
     if !exists(&current)? && table_files(&directory)?.is_empty() {
         return Ok(Checked::Missing(current));
     }
-    let list_file = current_list(&directory)?;
-    let runs = listed(&list_file)?;
+    let manifest = current_manifest(&directory)?;
+    let runs = read_manifest(&manifest)?;
     let verify = |table: &&ListedTable| {
         let file = table.path(&directory);
-        if checksum(&file).map_err(|error| failed(&file, &error))? == table.checksum {
+        if checksum(&file).map_err(|error| io_error(&file, &error))? == table.checksum {
             return Ok(());
         }
-        let what = format!("the file does not match its checksum in {}", list_file.display());
-        Err(damaged(&file, &what))
+        let reason = format!("the file does not match its checksum in {}", manifest.display());
+        Err(corrupt(&file, &reason))
     };
     let tables: Vec<_> = runs.iter().flatten().collect();
     thread::scope(|scope| {
@@ -209,17 +210,17 @@ fn table_files(keyspace: &Path) -> Result<Vec<PathBuf>, StorageError> {
     Ok(files)
 }
 
-pub(super) fn listed(list: &Path) -> Result<Vec<Run>, StorageError> {
-    let malformed = || damaged(list, "invalid or unsupported table manifest");
+pub(super) fn read_manifest(list: &Path) -> Result<Vec<Run>, StorageError> {
+    let malformed = || corrupt(list, "invalid or unsupported table manifest");
     let archive = sfa::Reader::new(list).map_err(|_| malformed())?;
     let section = archive.toc().section(TABLES.as_bytes()).ok_or_else(malformed)?;
     let mut bytes = Vec::new();
     section.buf_reader(list)?.read_to_end(&mut bytes)?;
-    read_list(&mut &bytes[..]).ok_or_else(malformed)
+    parse_runs(&mut &bytes[..]).ok_or_else(malformed)
 }
 
 /// Decodes a manifest's table section: levels, each with runs of tables.
-pub(super) fn read_list(rest: &mut &[u8]) -> Option<Vec<Run>> {
+pub(super) fn parse_runs(rest: &mut &[u8]) -> Option<Vec<Run>> {
     let mut runs = Vec::new();
     for _level in 0..take::<1>(rest)?[0] {
         for _run in 0..take::<1>(rest)?[0] {
@@ -254,17 +255,17 @@ fn checksum(path: &Path) -> io::Result<u128> {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, StorageError> {
-    fs::read(path).map_err(|error| failed(path, &error))
+    fs::read(path).map_err(|error| io_error(path, &error))
 }
 
 fn list(directory: &Path) -> Result<Vec<PathBuf>, StorageError> {
-    let entries = fs::read_dir(directory).map_err(|error| failed(directory, &error))?;
+    let entries = fs::read_dir(directory).map_err(|error| io_error(directory, &error))?;
     Ok(entries.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?)
 }
 
 /// Unlike `Path::exists`, does not mistake an inaccessible file for a lost one.
 fn exists(path: &Path) -> Result<bool, StorageError> {
-    path.try_exists().map_err(|error| failed(path, &error))
+    path.try_exists().map_err(|error| io_error(path, &error))
 }
 
 /// Parses a number as fjall writes it in file names: without a sign or leading zeros.
@@ -272,9 +273,9 @@ pub fn parse_number(digits: &str) -> Option<u64> {
     digits.parse().ok().filter(|number: &u64| number.to_string() == digits)
 }
 
-fn failed(path: &Path, error: &io::Error) -> StorageError {
+fn io_error(path: &Path, error: &io::Error) -> StorageError {
     match error.kind() {
-        io::ErrorKind::NotFound => damaged(path, "the file is missing"),
+        io::ErrorKind::NotFound => corrupt(path, "the file is missing"),
         io::ErrorKind::PermissionDenied => StorageError::Failed(format!(
             "{}: {error}; the whole data directory must belong to the member's user (chown -R)",
             path.display()
@@ -283,6 +284,6 @@ fn failed(path: &Path, error: &io::Error) -> StorageError {
     }
 }
 
-fn damaged(file: &Path, what: &str) -> StorageError {
-    StorageError::damage(format!("{}: {what}", file.display()))
+fn corrupt(file: &Path, reason: &str) -> StorageError {
+    StorageError::corrupt(format!("{}: {reason}", file.display()))
 }

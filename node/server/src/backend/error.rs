@@ -15,15 +15,15 @@ use crate::supervisor::fail;
 #[derive(Debug)]
 pub enum StorageError {
     /// Data is corrupt or missing.
-    Damage(String),
+    Corrupt(String),
     /// A system call failed, or the storage engine stopped as a result.
     Failed(String),
 }
 
 impl StorageError {
     /// Creates a corruption error.
-    pub fn damage(what: impl fmt::Display) -> Self {
-        Self::Damage(what.to_string())
+    pub fn corrupt(reason: impl fmt::Display) -> Self {
+        Self::Corrupt(reason.to_string())
     }
 }
 
@@ -32,7 +32,7 @@ impl From<io::Error> for StorageError {
         match error.kind() {
             // This is how fjall reports a truncated or missing file.
             io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData | io::ErrorKind::NotFound => {
-                Self::Damage(error.to_string())
+                Self::Corrupt(error.to_string())
             }
             _ => Self::Failed(error.to_string()),
         }
@@ -47,21 +47,21 @@ impl From<fjall::Error> for StorageError {
             }
             fjall::Error::Poisoned => Self::Failed("the storage engine stopped".to_owned()),
             fjall::Error::Locked => Self::Failed("in use by another process".to_owned()),
-            other => Self::Damage(other.to_string()),
+            other => Self::Corrupt(other.to_string()),
         }
     }
 }
 
 impl From<Damage> for StorageError {
     fn from(damage: Damage) -> Self {
-        Self::damage(damage)
+        Self::corrupt(damage)
     }
 }
 
 impl fmt::Display for StorageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Damage(what) | Self::Failed(what) => f.write_str(what),
+            Self::Corrupt(reason) | Self::Failed(reason) => f.write_str(reason),
         }
     }
 }
@@ -79,12 +79,12 @@ pub fn salvage_advice(path: &Path) -> String {
 }
 
 /// The disk is considered full if a write of this size fails.
-const PROBE: usize = 1 << 20;
+const PROBE_BYTES: usize = 1 << 20;
 
 /// Stops the member after a failed backend write.
-pub fn give_up(path: &Path, error: &StorageError) -> ! {
+pub fn fail_write(path: &Path, error: &StorageError) -> ! {
     let advice = match error {
-        StorageError::Damage(_) => format!("; {}", salvage_advice(path)),
+        StorageError::Corrupt(_) => format!("; {}", salvage_advice(path)),
         StorageError::Failed(_) => String::new(),
     };
     // fjall does not report why its worker exited, so probe for a full disk.
@@ -106,7 +106,7 @@ pub fn give_up(path: &Path, error: &StorageError) -> ! {
 /// Writes a file and removes it, to see whether the disk is full.
 fn probe(path: &Path) -> io::Result<()> {
     let probe = path.with_extension("probe");
-    let written = fs::write(&probe, vec![1; PROBE]);
+    let written = fs::write(&probe, vec![1; PROBE_BYTES]);
     let removed = fs::remove_file(&probe);
     written.and(removed)
 }

@@ -30,7 +30,7 @@ pub const RECENT: Recent = Recent { changes: 10_000, bytes: 4 << 20 };
 pub const SMALL_CACHE: u64 = 8 << 20;
 
 /// A read returns no further record after this many bytes.
-const AHEAD_BYTES: usize = 256 << 10;
+const READ_AHEAD_BYTES: usize = 256 << 10;
 /// Sorts after every record.
 pub const END: Revision = Revision { main: i64::MAX, sub: u32::MAX };
 
@@ -64,16 +64,16 @@ impl History {
     }
 
     /// Records that the source has every record up to `revision`.
-    pub fn note(&self, revision: i64) {
+    pub fn set_written(&self, revision: i64) {
         self.written.store(revision, Ordering::Release);
     }
 
-    fn give_up(&self, at: Revision, why: &dyn fmt::Display) -> ! {
+    fn fail_read(&self, at: Revision, reason: &dyn fmt::Display) -> ! {
         let path = self.source.lock().0.clone();
         fail(
             ErrorKind::Storage,
             format_args!(
-                "cannot read revision {at} from the backend in {}: {why}; exiting to avoid \
+                "cannot read revision {at} from the backend in {}: {reason}; exiting to avoid \
                  returning incorrect data; {}",
                 path.display(),
                 salvage_advice(&path)
@@ -89,11 +89,11 @@ impl Archive for History {
 
     fn read(&self, from: Revision, max: usize) -> Records {
         let source = Arc::clone(&self.source.lock());
-        source.1.read(from, max).unwrap_or_else(|error| self.give_up(from, &error))
+        source.1.read(from, max).unwrap_or_else(|error| self.fail_read(from, &error))
     }
 
     fn lost(&self, at: Revision) -> ! {
-        self.give_up(at, &"the record is missing or corrupted")
+        self.fail_read(at, &"the record is missing or corrupted")
     }
 }
 
@@ -118,7 +118,7 @@ pub fn first_records<T: AsRef<[u8]> + Into<Bytes>, E>(
         let (key, record) = row?;
         bytes += record.as_ref().len();
         found.extend(pair_at(key.as_ref()).map(|at| (at, record.into())));
-        if bytes >= AHEAD_BYTES {
+        if bytes >= READ_AHEAD_BYTES {
             break;
         }
     }

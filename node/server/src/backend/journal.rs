@@ -44,11 +44,11 @@ const BLOCK: usize = 64 << 10;
 pub struct Journal {
     path: PathBuf,
     /// The offset of the end of the last valid batch.
-    whole: u64,
+    valid_len: u64,
     /// Whether any batch clears a keyspace.
     clears: bool,
     /// Why the next batch is invalid, unless the valid ones are followed by zeros.
-    flaw: Option<&'static str>,
+    corruption: Option<&'static str>,
 }
 
 /// Changes that fjall has made atomically.
@@ -82,7 +82,7 @@ impl ItemHead {
     pub fn parse(head: [u8; ITEM_HEAD]) -> Option<Self> {
         let [kind @ (VALUE | TOMBSTONE), PLAIN, rest @ ..] = head else { return None };
         let number = |from: usize, to: usize| {
-            rest[from..to].iter().rev().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+            rest[from..to].iter().rev().fold(0, |checksum, byte| checksum << 8 | u64::from(*byte))
         };
         let (keyspace, key, value) = (number(0, 8), number(8, 10), number(10, 14));
         (value == number(14, 18)).then_some(Self { keyspace, key, value, has_value: kind == VALUE })
@@ -123,58 +123,59 @@ impl Journal {
     ) -> io::Result<Self> {
         let file = File::open(&path)?;
         let mut reader = Reader {
-            left: file.metadata()?.len(),
+            remaining: file.metadata()?.len(),
             input: BufReader::with_capacity(BLOCK, file),
             sum: Xxh3::new(),
         };
-        let len = reader.left;
-        let (mut whole, mut clears) = (0, false);
-        let flaw = loop {
+        let len = reader.remaining;
+        let (mut valid_len, mut clears) = (0, false);
+        let corruption = loop {
             match reader.batch(*last) {
                 Ok(batch) => {
                     // In journals written by 0.1.0, sequence numbers may restart after a clear.
                     let cleared = batch.changes.iter().any(|change| change.row.is_none());
                     clears |= cleared;
                     *last = Some(batch.number).filter(|_| !cleared);
-                    whole = len - reader.left;
+                    valid_len = len - reader.remaining;
                     each(batch);
                 }
                 Err(Stop::End) => break None,
-                Err(Stop::Torn(what)) => break Some(what),
+                Err(Stop::Torn(reason)) => break Some(reason),
                 Err(Stop::Failed(error)) => return Err(error),
             }
         };
-        Ok(Self { path, whole, clears, flaw })
+        Ok(Self { path, valid_len, clears, corruption })
     }
 
     /// Returns the journal's path if it contains a clear.
-    pub fn clears(&self) -> Option<&Path> {
+    pub fn path_if_clears(&self) -> Option<&Path> {
         self.clears.then_some(&self.path)
     }
 
     /// Truncates the journal after its last valid batch.
-    pub fn cut(&self) -> io::Result<()> {
-        let Some(flaw) = self.flaw else { return Ok(()) };
-        let (path, whole) = (self.path.display(), self.whole);
+    pub fn truncate(&self) -> io::Result<()> {
+        let Some(corruption) = self.corruption else { return Ok(()) };
+        let (path, valid_len) = (self.path.display(), self.valid_len);
         tracing::warn!(
-            "truncating {path} at byte {whole}: {flaw}; the data will be replayed from the WAL"
+            "truncating {path} at byte {valid_len}: {corruption}; the data will be replayed from the WAL"
         );
         let file = OpenOptions::new().write(true).open(&self.path)?;
-        file.set_len(self.whole)?;
+        file.set_len(self.valid_len)?;
         file.sync_all()
     }
 
     /// Describes any invalid data after the last valid batch, with its file and offset.
-    pub fn flaw(&self) -> Option<String> {
+    pub fn corruption(&self) -> Option<String> {
         let lost = "data follows a zeroed region";
-        let flaw = self.flaw.or_else(|| self.goes_on().ok()?.then_some(lost))?;
-        Some(format!("{} at byte {}: {flaw}", self.path.display(), self.whole))
+        let corruption =
+            self.corruption.or_else(|| self.has_trailing_data().ok()?.then_some(lost))?;
+        Some(format!("{} at byte {}: {corruption}", self.path.display(), self.valid_len))
     }
 
     /// Whether nonzero bytes follow the last valid batch.
-    fn goes_on(&self) -> io::Result<bool> {
+    fn has_trailing_data(&self) -> io::Result<bool> {
         let file = File::open(&self.path)?;
-        let (mut at, mut block) = (self.whole, vec![0; BLOCK]);
+        let (mut at, mut block) = (self.valid_len, vec![0; BLOCK]);
         loop {
             let read = file.read_at(&mut block, at)?;
             if read == 0 || !is_blank(&block[..read]) {
@@ -189,11 +190,11 @@ impl Journal {
 /// failed to write stays readable in the cache, and no later fsync reports the error.
 pub fn rewrite_newest(directory: &Path) -> io::Result<()> {
     let Some(path) = list(directory)?.pop() else { return Ok(()) };
-    let Journal { path, whole, .. } = Journal::read(path, &mut None, drop)?;
+    let Journal { path, valid_len, .. } = Journal::read(path, &mut None, drop)?;
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let mut block = Vec::new();
-    for at in (0..whole).step_by(BLOCK) {
-        block.resize(usize::try_from(whole - at).map_or(BLOCK, |rest| rest.min(BLOCK)), 0);
+    for at in (0..valid_len).step_by(BLOCK) {
+        block.resize(usize::try_from(valid_len - at).map_or(BLOCK, |rest| rest.min(BLOCK)), 0);
         file.read_exact_at(&mut block, at)?;
         file.write_all_at(&block, at)?;
     }
@@ -208,13 +209,13 @@ fn is_blank(bytes: &[u8]) -> bool {
 struct Reader {
     input: BufReader<File>,
     /// The number of unread bytes.
-    left: u64,
+    remaining: u64,
     sum: Xxh3,
 }
 
 impl Reader {
     fn batch(&mut self, last: Option<u64>) -> Result<Batch, Stop> {
-        if self.left == 0 {
+        if self.remaining == 0 {
             return Err(Stop::End);
         }
         match self.array()? {
@@ -279,15 +280,15 @@ impl Reader {
 
     /// Reads `len` bytes. The length may be corrupt, so the file size bounds the allocation.
     fn bytes(&mut self, len: u64) -> Result<Bytes, Stop> {
-        let len = usize::try_from(len.min(self.left.saturating_add(1)));
+        let len = usize::try_from(len.min(self.remaining.saturating_add(1)));
         let mut bytes = vec![0; len.map_err(|_| Stop::Torn("a value is too large"))?];
         self.fill(&mut bytes)?;
         Ok(Bytes::from(bytes))
     }
 
     fn fill(&mut self, bytes: &mut [u8]) -> Result<(), Stop> {
-        let left = self.left.checked_sub(bytes.len() as u64);
-        self.left = left.ok_or(Stop::Torn("the file ends inside a batch"))?;
+        let left = self.remaining.checked_sub(bytes.len() as u64);
+        self.remaining = left.ok_or(Stop::Torn("the file ends inside a batch"))?;
         self.input.read_exact(bytes).map_err(Stop::Failed)
     }
 }

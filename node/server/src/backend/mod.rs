@@ -6,7 +6,7 @@
 //!             stray.rs     moves stray files out of fjall's way
 //!             Storage      opened once all startup checks have passed
 //!   running   snapshot.rs  reads received snapshots
-//!             pace.rs      delays batches while many tables are unmerged
+//!             backpressure.rs      delays batches while many tables are unmerged
 //!             tables.rs    defragments
 //!             history.rs   reads evicted values
 //!   offline   salvage/     finds the readable rows in corrupt files
@@ -34,11 +34,11 @@
 //! - Sealed memtables do not accumulate while fjall's worker runs or waits for a merge. Four of
 //!   them would halt all writes.
 
+mod backpressure;
 mod check;
 pub mod error;
 mod history;
 mod journal;
-mod pace;
 mod reader;
 mod recover;
 pub mod salvage;
@@ -75,16 +75,16 @@ const KEYSPACE: &str = "state";
 const CACHE: u64 = 8 << 20;
 /// The memtable size: half a fjall journal, so that flushed journals can be removed. Tests use a
 /// small size to produce tables quickly.
-const MEMTABLE: u64 = if cfg!(test) { 128 << 10 } else { 32 << 20 };
+const MEMTABLE_BYTES: u64 = if cfg!(test) { 128 << 10 } else { 32 << 20 };
 
 /// The size of a memtable while a snapshot or backup is written.
 const REFILL_MEMTABLE: u64 = 8 << 20;
 
 /// The maximum number of sealed memtables left for fjall's worker to flush.
-const MOST_MEMTABLES: usize = 3;
+const MAX_SEALED_MEMTABLES: usize = 3;
 
 /// The batch size for creating a backend from a store.
-const PART: usize = 1 << 20;
+const CREATE_BATCH_BYTES: usize = 1 << 20;
 
 /// An open database.
 pub struct Storage {
@@ -94,7 +94,7 @@ pub struct Storage {
     /// Set whenever a row is written, to show that a large batch is making progress.
     pub progress: Arc<AtomicBool>,
     /// The newest journal that contains a clear. No table may bypass the journal while it exists.
-    cleared: Option<PathBuf>,
+    journal_with_clear: Option<PathBuf>,
 }
 
 impl Storage {
@@ -102,7 +102,13 @@ impl Storage {
     fn open(path: &Path) -> Result<Self, StorageError> {
         let database = builder(path).open()?;
         let rows = database.keyspace(KEYSPACE, options)?;
-        Ok(Self { path: path.to_owned(), database, rows, progress: Arc::default(), cleared: None })
+        Ok(Self {
+            path: path.to_owned(),
+            database,
+            rows,
+            progress: Arc::default(),
+            journal_with_clear: None,
+        })
     }
 
     /// Creates a backend with the contents of `store` in an empty directory.
@@ -112,7 +118,7 @@ impl Storage {
         steps.into_iter().try_for_each(|step| storage.step(step))?;
         let mut capture = store.capture(cluster);
         loop {
-            let part = capture.next(store, PART);
+            let part = capture.next(store, CREATE_BATCH_BYTES);
             storage.step(refill.part(&part.bytes)?)?;
             if part.last {
                 return refill.end()?.into_iter().try_for_each(|step| storage.step(step));
@@ -149,9 +155,9 @@ impl Storage {
                 wait_for_spare(&self.path);
                 self.rows.tree.drop_range::<&[u8], _>(..).map_err(fjall::Error::from)?;
                 self.rows.clear()?;
-                self.cleared = retry(|| journal::list(&self.path))?.pop();
+                self.journal_with_clear = retry(|| journal::list(&self.path))?.pop();
                 // The disk space check for the snapshot assumed that the old tables are freed.
-                self.tables().release_former()
+                self.tables().release_old_versions()
             }
             RefillStep::Sync => self.sync(),
         }
@@ -188,7 +194,7 @@ impl Storage {
             }
         }
         rows.commit()?;
-        if self.rows.tree.active_memtable().size() > MEMTABLE {
+        if self.rows.tree.active_memtable().size() > MEMTABLE_BYTES {
             self.flush()?; // Leaving the rotation to fjall's worker can deadlock it.
         }
         Ok(())
@@ -197,7 +203,7 @@ impl Storage {
     /// Writes a batch atomically as its own table, bypassing the journal. It is durable after the
     /// next sync.
     pub fn write_table(&self, mut batch: Vec<Row>) -> Result<(), StorageError> {
-        if self.cleared.as_ref().is_some_and(|journal| journal.exists()) {
+        if self.journal_with_clear.as_ref().is_some_and(|journal| journal.exists()) {
             return self.write(batch); // Replaying the clear would remove the table.
         }
         retry(|| sync_directory(&self.path))?; // fjall does not sync the removal of a journal.
@@ -228,7 +234,7 @@ impl Storage {
     /// Starts flushing the active memtable to a table.
     pub fn flush(&self) -> Result<(), StorageError> {
         wait_for_spare(&self.path);
-        if self.rows.tree.sealed_memtable_count() >= MOST_MEMTABLES {
+        if self.rows.tree.sealed_memtable_count() >= MAX_SEALED_MEMTABLES {
             self.flush_sealed()?; // One more would halt all writes.
         }
         Ok(self.rows.rotate_memtable().map(drop)?)
@@ -245,7 +251,7 @@ impl Storage {
 
     /// Rewrites and syncs the newest journal. An earlier process's writes may exist only in the
     /// page cache, and the kernel does not retry them after a failed fsync.
-    pub fn renew(&self) -> Result<(), StorageError> {
+    pub fn rewrite_journal(&self) -> Result<(), StorageError> {
         journal::rewrite_newest(&self.path)?;
         self.sync()
     }
@@ -276,8 +282,8 @@ fn for_each_refill_step(
 /// so every row lookup would read both in full.
 fn options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
-        .max_memtable_size(MEMTABLE)
-        .compaction_strategy(pace::merges())
+        .max_memtable_size(MEMTABLE_BYTES)
+        .compaction_strategy(backpressure::merge_strategy())
         .index_block_partitioning_policy(PartitioningPolicy::all(true))
         .filter_block_partitioning_policy(PartitioningPolicy::all(true))
 }

@@ -8,11 +8,13 @@
 //!   otherwise                          ->  startup fails with the files unchanged
 //! ```
 //!
-//! On open, fjall truncates journals, removes unknown files and merges tables. That could destroy repairable data in a corrupt directory, so fjall opens it last.
+//! On open, fjall truncates journals, removes unknown files and merges tables. That could destroy
+//! repairable data in a corrupt directory, so fjall opens it last.
 //!
 //! Invariants:
 //! - Nothing is created, changed or removed before [`Recovery::open`].
-//! - The rows are those that fjall will have after opening: a later batch overrides earlier ones and the tables. The tables contain all batches up to some sequence number.
+//! - The rows are those that fjall will have after opening: a later batch overrides earlier ones
+//!   and the tables. The tables contain all batches up to some sequence number.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -135,12 +137,12 @@ impl Recovery {
 
     /// Describes a corrupt or missing file in an otherwise readable backend, to explain why the
     /// backend ends before the WAL begins.
-    pub fn flaw(&self) -> Option<String> {
+    pub fn corruption(&self) -> Option<String> {
         let first = self.path.join(FIRST_JOURNAL);
         let no_journal = self.journals.is_empty() && !first.exists();
         let missing = self.missing.clone().or(no_journal.then_some(first));
         let missing = missing.map(|path| format!("{} is missing", path.display()));
-        missing.or_else(|| self.journals.iter().find_map(Journal::flaw))
+        missing.or_else(|| self.journals.iter().find_map(Journal::corruption))
     }
 
     /// Opens the database for writing.
@@ -153,9 +155,10 @@ impl Recovery {
         } else {
             clear(&path)?;
         }
-        journals.iter().try_for_each(Journal::cut)?;
-        let cleared = journals.iter().rev().find_map(Journal::clears).map(Path::to_owned);
-        let storage = Storage { cleared, ..Storage::open(&path)? };
+        journals.iter().try_for_each(Journal::truncate)?;
+        let journal_with_clear =
+            journals.iter().rev().find_map(Journal::path_if_clears).map(Path::to_owned);
+        let storage = Storage { journal_with_clear, ..Storage::open(&path)? };
         storage.database.supervisor.seqno.fetch_max(next_batch); // Never reuse a number.
         Ok(storage)
     }

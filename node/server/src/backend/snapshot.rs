@@ -45,11 +45,11 @@ impl Parts {
 pub fn read(cluster: ClusterId, file: &Path, announced: LogId) -> Result<Store, StorageError> {
     let mut reader = Reader::new(cluster, Loader::new().caching(RECENT, SMALL_CACHE));
     let mut parts = Parts::open(file)?;
-    let unread = |error: io::Error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => StorageError::damage("the file is truncated".to_owned()),
+    let read_error = |error: io::Error| match error.kind() {
+        io::ErrorKind::UnexpectedEof => StorageError::corrupt("the file is truncated".to_owned()),
         _ => error.into(),
     };
-    while let Some(part) = parts.next(reader.blocks()).map_err(unread)? {
+    while let Some(part) = parts.next(reader.blocks()).map_err(read_error)? {
         reader.part(part)?;
     }
     let mut store = reader.finish(announced)?;

@@ -2,7 +2,7 @@
 //!
 //! Writes are checked against these cached values, so that a put need not lock the store. They are
 //! refreshed after entries are applied, history is removed or tables are written or merged, and
-//! every second. The core's `router/room.rs` and `maintenance/auto_defrag.rs` act on them.
+//! every second. The core's `router/capacity.rs` and `maintenance/auto_defrag.rs` act on them.
 
 mod disks;
 
@@ -14,13 +14,13 @@ use std::time::{Duration, Instant};
 use quorate_core::api::etcdserverpb::AlarmMember;
 use quorate_core::maintenance::Sizes;
 use quorate_core::member::{RESUME_BYTES, SpaceState};
-use quorate_core::router::{DiskRoom, Room};
-use quorate_core::snap::{SnapshotRoom, room_for_tables};
+use quorate_core::router::{DiskSpace, WriteCapacity};
+use quorate_core::snap::{SnapshotSpace, space_for_tables};
 use quorate_core::store::{Store, alarm_name};
 use quorate_core::types::NodeId;
 use tokio::sync::watch;
 
-use self::disks::{Disks, Look};
+use self::disks::{Disks, Measurement};
 use super::{StorageError, Tables};
 use crate::metrics::Metrics;
 use crate::supervisor;
@@ -31,7 +31,7 @@ pub use self::disks::{Directories, measure};
 pub const PAUSED: &str = "appends are paused, because a disk is below its reserve";
 
 /// How long a disk measurement is reused.
-const LOOK: Duration = Duration::from_millis(100);
+const MEASUREMENT_TTL: Duration = Duration::from_millis(100);
 
 /// A member's storage usage and limits.
 pub struct Space {
@@ -39,7 +39,7 @@ pub struct Space {
     quota: Option<u64>,
     tables: Tables,
     /// The size of the tables, as last measured.
-    files: AtomicU64,
+    table_bytes: AtomicU64,
     disks: Disks,
     capacity: Mutex<Capacity>,
     state: watch::Sender<SpaceState>,
@@ -52,8 +52,8 @@ pub struct Space {
 /// The cached limits on client writes.
 #[derive(Clone, Copy)]
 struct Capacity {
-    of_quota: Room,
-    with_disks: Room,
+    quota_only: WriteCapacity,
+    with_disks: WriteCapacity,
     in_use: u64,
 }
 
@@ -67,22 +67,26 @@ impl Space {
         store: &Store,
         directories: Directories,
     ) -> Self {
-        supervisor::note_store_size(store.size_in_use());
+        supervisor::report_store_size(store.size_in_use());
         let disks = Disks::new(directories, &tables);
-        let files = AtomicU64::new(tables.bytes());
-        let capacity = Capacity { of_quota: Room::ENDLESS, with_disks: Room::ENDLESS, in_use: 0 };
+        let table_bytes = AtomicU64::new(tables.bytes());
+        let capacity = Capacity {
+            quota_only: WriteCapacity::ENDLESS,
+            with_disks: WriteCapacity::ENDLESS,
+            in_use: 0,
+        };
         let space = Self {
             member,
             quota,
             tables,
-            files,
+            table_bytes,
             disks,
             capacity: Mutex::new(capacity),
             state: watch::Sender::default(),
             defragmenting: watch::Sender::new(0),
             stops_for_defragmentation,
         };
-        space.note(store);
+        space.refresh(store);
         space
     }
 
@@ -94,17 +98,17 @@ impl Space {
     /// Returns the size of the tables, or of the records if that is larger, because tables are
     /// written with a delay.
     pub fn size(&self, store: &Store) -> u64 {
-        self.files.load(Ordering::Relaxed).max(store.size_in_use())
+        self.table_bytes.load(Ordering::Relaxed).max(store.size_in_use())
     }
 
     /// Returns the capacity available to client writes.
-    pub fn room(&self) -> Room {
-        let Capacity { of_quota, with_disks, .. } = *self.lock();
-        self.state().capacity(of_quota, with_disks)
+    pub fn capacity(&self) -> WriteCapacity {
+        let Capacity { quota_only, with_disks, .. } = *self.lock();
+        self.state().capacity(quota_only, with_disks)
     }
 
     /// Returns the data disk, the WAL disk and the store's size, as last measured.
-    pub fn usage(&self) -> ([DiskRoom; 2], u64) {
+    pub fn usage(&self) -> ([DiskSpace; 2], u64) {
         (self.measured_disks().into(), self.lock().in_use)
     }
 
@@ -117,7 +121,7 @@ impl Space {
     /// Names the fuller disk, and what the member needs on it.
     pub fn describe_shortage(&self) -> String {
         let ([data, wal], in_use) = self.usage();
-        let Directories { data: data_path, log: wal_path } = &self.disks.directories;
+        let Directories { data: data_path, wal: wal_path } = &self.disks.directories;
         let (name, path, disk, in_use) = match data.left(in_use) <= wal.left(0) {
             true => ("data", data_path.parent().unwrap_or(data_path), data, in_use),
             false => ("WAL", wal_path.as_path(), wal, 0),
@@ -152,63 +156,63 @@ impl Space {
 
     /// Returns the free bytes on the fuller of the member's disks.
     pub fn free_on_disk(&self) -> u64 {
-        let Look { data, log, .. } = self.disks.look(&self.tables, LOOK);
-        data.free.min(log.free)
+        let Measurement { data, wal, .. } = self.disks.measure(&self.tables, MEASUREMENT_TTL);
+        data.free.min(wal.free)
     }
 
     /// Returns the last measurements of the data and WAL disks, without a system call.
-    pub fn measured_disks(&self) -> (DiskRoom, DiskRoom) {
-        let Look { data, log, .. } = self.disks.look(&self.tables, Duration::MAX);
-        (data, log)
+    pub fn measured_disks(&self) -> (DiskSpace, DiskSpace) {
+        let Measurement { data, wal, .. } = self.disks.measure(&self.tables, Duration::MAX);
+        (data, wal)
     }
 
     /// Measures the space available for a snapshot's chunks from `offset` on.
-    pub fn room_for_snapshot(&self, offset: u64) -> SnapshotRoom {
+    pub fn space_for_snapshot(&self, offset: u64) -> SnapshotSpace {
         let (data, (_, wal)) = (measure(&self.disks.directories.data), self.measured_disks());
         let free = self.state().free_for_snapshot(data, wal, offset);
-        SnapshotRoom { free, store: self.files.load(Ordering::Relaxed) }
+        SnapshotSpace { free, store: self.table_bytes.load(Ordering::Relaxed) }
     }
 
     /// Recomputes the capacity.
-    pub fn note(&self, store: &Store) {
-        let Look { data, log, .. } = self.disks.look(&self.tables, LOOK);
+    pub fn refresh(&self, store: &Store) {
+        let Measurement { data, wal, .. } = self.disks.measure(&self.tables, MEASUREMENT_TTL);
         let mut capacity = self.lock();
-        capacity.of_quota = Room::new(self.quota, store, self.member);
-        capacity.with_disks = Room::with_disks(self.quota, store, self.member, data, log);
+        capacity.quota_only = WriteCapacity::new(self.quota, store, self.member);
+        capacity.with_disks = WriteCapacity::with_disks(self.quota, store, self.member, data, wal);
         capacity.in_use = store.size_in_use();
     }
 
     /// Refreshes after an alarm change. Remeasures the disks, because an operator may have freed
     /// space.
-    pub fn note_alarms(&self, store: &Store) {
-        self.disks.look(&self.tables, Duration::ZERO);
-        self.note(store);
+    pub fn refresh_after_alarm(&self, store: &Store) {
+        self.disks.measure(&self.tables, Duration::ZERO);
+        self.refresh(store);
     }
 
     /// Refreshes after tables were written. Locks the store last, because reading the table size
     /// may wait for an fsync in fjall.
-    pub fn note_tables<S: Deref<Target = Store>>(&self, store: impl FnOnce() -> S) {
-        self.files.store(self.tables.bytes(), Ordering::Relaxed);
-        self.disks.look(&self.tables, Duration::ZERO);
+    pub fn refresh_tables<S: Deref<Target = Store>>(&self, store: impl FnOnce() -> S) {
+        self.table_bytes.store(self.tables.bytes(), Ordering::Relaxed);
+        self.disks.measure(&self.tables, Duration::ZERO);
         let store = store();
-        self.note(&store);
-        supervisor::note_store_size(store.size_in_use());
+        self.refresh(&store);
+        supervisor::report_store_size(store.size_in_use());
     }
 
     /// Merges all tables to free disk space. `in_use` is the size of the store's records.
     pub fn defragment(&self, in_use: u64, metrics: &Metrics) -> Result<(), StorageError> {
         // An automatic merge may be running after a compaction. It uses space before it frees more.
         self.tables.wait_for_merge();
-        let free = self.disks.look(&self.tables, Duration::ZERO).data.free;
-        check_room_for_merge(in_use.min(self.tables.bytes()), free)
+        let free = self.disks.measure(&self.tables, Duration::ZERO).data.free;
+        check_space_for_merge(in_use.min(self.tables.bytes()), free)
             .map_err(StorageError::Failed)?;
-        let begin = Instant::now();
+        let start = Instant::now();
         self.defragmenting.send_modify(|count| *count += 1);
         let merged = self.tables.merge();
         self.defragmenting.send_modify(|count| *count -= 1);
         let (before, after) = merged?;
-        metrics.disk.defragmentations.observe(begin.elapsed());
-        let seconds = begin.elapsed().as_secs_f32();
+        metrics.disk.defragmentations.observe(start.elapsed());
+        let seconds = start.elapsed().as_secs_f32();
         tracing::info!(before, after, seconds, "defragmented the backend");
         Ok(())
     }
@@ -216,7 +220,7 @@ impl Space {
     /// Defragments if the wasted space is large for a store of `in_use` bytes.
     pub fn reclaim(&self, in_use: impl Fn() -> u64) -> Result<(), StorageError> {
         let is_worth_merging = || {
-            let disk_left = self.disks.look(&self.tables, LOOK).data.usable();
+            let disk_left = self.disks.measure(&self.tables, MEASUREMENT_TTL).data.usable();
             let (in_use, files) = (in_use(), self.tables.bytes());
             Sizes { in_use, files, quota: self.quota, disk_left }.is_worth_merging()
         };
@@ -226,9 +230,9 @@ impl Space {
         // The removal of history often makes fjall merge too, which may remove the same waste.
         self.tables.wait_for_worker();
         if is_worth_merging() {
-            let begin = Instant::now();
+            let start = Instant::now();
             let (before, after) = self.tables.merge()?;
-            let seconds = begin.elapsed().as_secs_f32();
+            let seconds = start.elapsed().as_secs_f32();
             tracing::info!(before, after, seconds, "reclaimed disk space after compaction");
         }
         Ok(())
@@ -240,7 +244,7 @@ impl Space {
     }
 
     /// Whether clients should go to other members for now.
-    pub fn keeps_clients_away(&self) -> bool {
+    pub fn should_divert_clients(&self) -> bool {
         self.is_paused() || (self.stops_for_defragmentation && *self.defragmenting.borrow() > 0)
     }
 
@@ -254,8 +258,8 @@ impl Space {
 }
 
 /// Rejects a defragmentation if rewriting `records` bytes would fill the disk.
-pub fn check_room_for_merge(records: u64, free: u64) -> Result<(), String> {
-    let needed = room_for_tables(records);
+pub fn check_space_for_merge(records: u64, free: u64) -> Result<(), String> {
+    let needed = space_for_tables(records);
     if free >= needed {
         return Ok(());
     }

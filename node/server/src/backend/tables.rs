@@ -26,7 +26,7 @@ use quorate_common::clock::TICK;
 
 use super::StorageError;
 use super::check::TABLES;
-use super::error::{give_up, salvage_advice};
+use super::error::{fail_write, salvage_advice};
 use crate::descriptors::wait_for_spare;
 use crate::supervisor;
 
@@ -50,7 +50,7 @@ impl Tables {
     }
 
     /// Returns the size of the extra files that a merge is writing or has just replaced.
-    pub fn bytes_of_merge(&self) -> u64 {
+    pub fn merge_overhead(&self) -> u64 {
         let files = fs::read_dir(self.rows.path().join(TABLES)).into_iter().flatten().flatten();
         let all: u64 = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
         all.saturating_sub(self.bytes())
@@ -59,12 +59,12 @@ impl Tables {
     /// Merges all tables of a running member. Returns their size before and after.
     pub fn merge(&self) -> Result<(u64, u64), StorageError> {
         let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(why) = &*closed {
-            return Err(StorageError::Failed(why.clone()));
+        if let Some(reason) = &*closed {
+            return Err(StorageError::Failed(reason.clone()));
         }
         self.merge_all().inspect_err(|error| match error {
-            StorageError::Failed(_) => give_up(&self.path, error),
-            StorageError::Damage(what) => {
+            StorageError::Failed(_) => fail_write(&self.path, error),
+            StorageError::Corrupt(what) => {
                 *closed = Some(format!(
                     "a table merge detected corruption: {what}; restart the member to repair it, \
                      or, {}",
@@ -83,9 +83,9 @@ impl Tables {
             sleep(TICK);
         }
         let before = self.bytes();
-        self.release_former()?; // The merge may need their disk space.
+        self.release_old_versions()?; // The merge may need their disk space.
         self.rows.major_compact()?;
-        self.release_former()?;
+        self.release_old_versions()?;
         Ok((before, self.bytes()))
     }
 
@@ -111,8 +111,8 @@ impl Tables {
 
     /// Frees the files and memory that only old versions refer to. Reads in progress keep what they
     /// need.
-    pub fn release_former(&self) -> Result<(), StorageError> {
-        let mut lists = self.rows.tree.get_version_history_lock();
-        Ok(lists.maintenance(self.rows.path(), SeqNo::MAX).map_err(fjall::Error::from)?)
+    pub fn release_old_versions(&self) -> Result<(), StorageError> {
+        let mut versions = self.rows.tree.get_version_history_lock();
+        Ok(versions.maintenance(self.rows.path(), SeqNo::MAX).map_err(fjall::Error::from)?)
     }
 }

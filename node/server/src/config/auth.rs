@@ -6,14 +6,14 @@ use std::time::Duration;
 use clap::Args;
 use quorate_common::go::parse_duration;
 
-use super::Remark;
-use super::flags::Misuse;
+use super::ConfigNotice;
+use super::flags::UsageError;
 use crate::auth::{JwtOptions, Options};
 
 /// The work factors that bcrypt supports.
 const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
-const COST: u32 = 10;
-const SIGNED_TTL: Duration = Duration::from_secs(300);
+const DEFAULT_COST: u32 = 10;
+const DEFAULT_JWT_TTL: Duration = Duration::from_secs(300);
 
 /// The default lifetime of a simple token, in seconds.
 const SIMPLE_TTL: u64 = 300;
@@ -30,7 +30,7 @@ pub struct AuthFlags {
     #[arg(long, value_name = "SECONDS", default_value_t = SIMPLE_TTL)]
     auth_token_ttl: u64,
     /// Cost factor for bcrypt password hashes, 4 to 31; each increment doubles the time
-    #[arg(long, value_name = "COST", default_value_t = COST)]
+    #[arg(long, value_name = "COST", default_value_t = DEFAULT_COST)]
     bcrypt_cost: u32,
 }
 
@@ -38,37 +38,46 @@ impl AuthFlags {
     /// Validates the flags.
     pub fn check(
         self,
-        takes_certificates: bool,
-        remarks: &mut Vec<Remark>,
-    ) -> Result<Options, Misuse> {
-        let cost = if COSTS.contains(&self.bcrypt_cost) { self.bcrypt_cost } else { COST };
+        client_cert_auth: bool,
+        notices: &mut Vec<ConfigNotice>,
+    ) -> Result<Options, UsageError> {
+        let cost = if COSTS.contains(&self.bcrypt_cost) { self.bcrypt_cost } else { DEFAULT_COST };
         if cost != self.bcrypt_cost {
-            let text =
-                format!("--bcrypt-cost {} is not between 4 and 31: using {COST}", self.bcrypt_cost);
-            remarks.push(Remark { is_warning: true, text });
+            let text = format!(
+                "--bcrypt-cost {} is not between 4 and 31: using {DEFAULT_COST}",
+                self.bcrypt_cost
+            );
+            notices.push(ConfigNotice { is_warning: true, text });
         }
         let jwt = match self.auth_token.split_once(',').unwrap_or((&self.auth_token, "")) {
             ("simple", _) => None,
-            ("jwt", options) => Some(jwt(options)?),
+            ("jwt", options) => Some(parse_jwt_options(options)?),
             // The value is not quoted: the flag's name suggests that it takes a token.
-            _ => return Err(Misuse::new("--auth-token must be simple or jwt,OPTIONS")),
+            _ => return Err(UsageError::new("--auth-token must be simple or jwt,OPTIONS")),
         };
         let ttl = if self.auth_token_ttl == 0 { SIMPLE_TTL } else { self.auth_token_ttl };
-        Ok(Options { jwt, ttl: Duration::from_secs(ttl), cost, takes_certificates })
+        Ok(Options {
+            jwt,
+            ttl: Duration::from_secs(ttl),
+            cost,
+            takes_certificates: client_cert_auth,
+        })
     }
 }
 
-fn jwt(text: &str) -> Result<JwtOptions, String> {
-    let (mut method, mut public, mut private, mut ttl) = (None, None, None, SIGNED_TTL);
-    for pair in text.split(',').filter(|pair| !pair.is_empty()) {
-        let Some((name, value)) = pair.split_once('=') else {
+fn parse_jwt_options(text: &str) -> Result<JwtOptions, String> {
+    let (mut method, mut public, mut private, mut ttl) = (None, None, None, DEFAULT_JWT_TTL);
+    for option in text.split(',').filter(|option| !option.is_empty()) {
+        let Some((name, value)) = option.split_once('=') else {
             return Err("--auth-token: each option must have the form name=value".to_owned());
         };
         match name {
             "sign-method" => method = Some(value.to_owned()),
             "pub-key" => public = Some(PathBuf::from(value)),
             "priv-key" => private = Some(PathBuf::from(value)),
-            "ttl" => ttl = parse_duration(value).map_err(|why| format!("--auth-token: {why}"))?,
+            "ttl" => {
+                ttl = parse_duration(value).map_err(|error| format!("--auth-token: {error}"))?;
+            }
             _ => {
                 return Err(format!(
                     "--auth-token: unknown option \"{name}\": use sign-method, pub-key, priv-key \
@@ -79,7 +88,12 @@ fn jwt(text: &str) -> Result<JwtOptions, String> {
     }
     let method =
         method.ok_or("--auth-token: sign-method is missing; add sign-method=ES256, for example")?;
-    Ok(JwtOptions { method, public, private, ttl: if ttl.is_zero() { SIGNED_TTL } else { ttl } })
+    Ok(JwtOptions {
+        method,
+        public,
+        private,
+        ttl: if ttl.is_zero() { DEFAULT_JWT_TTL } else { ttl },
+    })
 }
 
 #[cfg(test)]
@@ -87,20 +101,20 @@ mod tests {
     use super::*;
 
     fn check(token: &str, cost: u32) -> (Result<Options, String>, usize) {
-        let (auth_token, mut remarks) = (token.to_owned(), Vec::new());
+        let (auth_token, mut notices) = (token.to_owned(), Vec::new());
         let flags = AuthFlags { auth_token, auth_token_ttl: 300, bcrypt_cost: cost };
-        (flags.check(false, &mut remarks).map_err(|misuse| misuse.text), remarks.len())
+        (flags.check(false, &mut notices).map_err(|misuse| misuse.text), notices.len())
     }
 
     #[test]
-    fn the_kinds_of_tokens_are_read_as_etcd_writes_them() {
+    fn parses_etcd_auth_token_syntax() {
         assert!(check("simple", 10).0.unwrap().jwt.is_none());
         let text = "jwt,pub-key=/a/b.pub,priv-key=/a/b,sign-method=RS256,ttl=10m";
         let jwt = check(text, 10).0.unwrap().jwt.unwrap();
         let files = (jwt.public, jwt.private);
         assert_eq!(files, (Some("/a/b.pub".into()), Some("/a/b".into())));
         assert_eq!((jwt.method.as_str(), jwt.ttl), ("RS256", Duration::from_secs(600)));
-        for (text, named) in [
+        for (text, expected) in [
             ("JWT", "simple or jwt"),
             ("jwt", "sign-method is missing"),
             ("jwt,sign-method=RS256,key=x", "\"key\""),
@@ -108,14 +122,14 @@ mod tests {
             ("jwt,sign-method=RS256,ttl=x", "x"),
         ] {
             let error = check(text, 10).0.unwrap_err();
-            assert!(error.contains(named), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 
     #[test]
-    fn an_impossible_work_factor_is_replaced_and_told() {
+    fn invalid_bcrypt_cost_falls_back_with_warning() {
         assert_eq!(check("simple", 4).0.unwrap().cost, 4);
-        let (options, remarks) = check("simple", 3);
-        assert_eq!((options.unwrap().cost, remarks), (10, 1));
+        let (options, notices) = check("simple", 3);
+        assert_eq!((options.unwrap().cost, notices), (10, 1));
     }
 }

@@ -14,44 +14,44 @@ use quorate_core::request::{LARGEST_REQUEST_BYTES, RequestLimits};
 use quorate_core::types::Ticks;
 
 use super::features::Features;
-use super::flags::Misuse;
-use super::{Config, Flags, Remark};
+use super::flags::UsageError;
+use super::{Config, ConfigNotice, Flags};
 
 /// A larger `--max-request-bytes` causes a warning, as in etcd.
 const RECOMMENDED_REQUEST_BYTES: usize = 10 << 20;
 
 /// Five times the minimum heartbeat interval. A shorter timeout would cause endless elections.
-const SHORTEST_ELECTION: Ticks = Ticks(5);
+const MIN_ELECTION_TIMEOUT: Ticks = Ticks(5);
 
 /// Validates `flags`, and appends any warnings to the given notices.
-pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, Misuse> {
+pub fn check(flags: Flags, mut notices: Vec<ConfigNotice>) -> Result<Config, UsageError> {
     let (heartbeat, election) = (flags.heartbeat_interval, flags.election_timeout);
     check_times(heartbeat, election)?;
-    remarks.extend(check_request_bytes(flags.max_request_bytes));
+    notices.extend(check_request_bytes(flags.max_request_bytes));
     let advertise_peer = flags.initial_advertise_peer_urls;
-    let founders_given = flags.initial_cluster.is_some();
-    let founders = match &flags.initial_cluster {
-        Some(text) => founders_of(text)?,
+    let has_initial_cluster = flags.initial_cluster.is_some();
+    let initial_members = match &flags.initial_cluster {
+        Some(text) => parse_initial_cluster(text)?,
         None => BTreeMap::from([(flags.name.clone(), advertise_peer.clone())]),
     };
     let mut listen_client = flags.listen_client_urls;
     listen_client.extend(flags.listen_client_http_urls);
-    let listen_client = without_repetition(listen_client);
-    check_apart("--listen-metrics-urls", &flags.listen_metrics_urls, &listen_client)?;
+    let listen_client = deduplicate(listen_client);
+    check_distinct("--listen-metrics-urls", &flags.listen_metrics_urls, &listen_client)?;
     let all = [&listen_client[..], &flags.listen_metrics_urls].concat();
-    check_apart("--listen-peer-urls", &flags.listen_peer_urls, &all)?;
+    check_distinct("--listen-peer-urls", &flags.listen_peer_urls, &all)?;
     if flags.listen_metrics_urls.iter().any(Url::is_secure) && !flags.tls.has_server_certificate() {
-        return Err(Misuse::new(
+        return Err(UsageError::new(
             "--listen-metrics-urls: client TLS key/cert (--cert-file, --key-file) must be \
                     provided for metrics secure url",
         ));
     }
-    let takes_certificates = flags.tls.client_cert_auth;
+    let client_cert_auth = flags.tls.client_cert_auth;
     let (client_tls, peer_tls) = flags.tls.check(&all, &flags.listen_peer_urls)?;
-    let discovery = flags.discovery.check(founders_given, &mut remarks)?;
-    let features = Features::read(&flags.feature_gates, &mut remarks)?;
+    let discovery = flags.discovery.check(has_initial_cluster, &mut notices)?;
+    let features = Features::read(&flags.feature_gates, &mut notices)?;
     let peer_source =
-        features.sets_local_address.then(|| local_address(&advertise_peer, &mut remarks)).flatten();
+        features.sets_local_address.then(|| local_address(&advertise_peer, &mut notices)).flatten();
     Ok(Config {
         data_dir: flags.data_dir.unwrap_or_else(|| PathBuf::from(format!("{}.etcd", flags.name))),
         wal_dir: flags.wal_dir,
@@ -63,27 +63,27 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, Misuse> {
         v2: flags.enable_v2,
         client_tls,
         peer_tls,
-        auth: flags.auth.check(takes_certificates, &mut remarks)?,
+        auth: flags.auth.check(client_cert_auth, &mut notices)?,
         member_changes: flags.membership.check()?,
         force_new_cluster: flags.membership.force_new_cluster,
         migrate_from_etcd: flags.membership.migrate_from_etcd,
-        space: flags.space.check(features, &mut remarks)?,
+        space: flags.space.check(features, &mut notices)?,
         compared: flags.comparisons.check(features)?,
-        remarks,
+        remarks: notices,
         advertise_client: flags.advertise_client_urls,
-        listen_peer: without_repetition(flags.listen_peer_urls),
+        listen_peer: deduplicate(flags.listen_peer_urls),
         advertise_peer,
         peer_source,
-        founders,
+        founders: initial_members,
         listed_as: flags.name.clone(),
-        founders_given,
+        founders_given: has_initial_cluster,
         discovery,
         may_found: flags.initial_cluster_state == "new",
         token: flags.initial_cluster_token,
         heartbeat: Ticks::from_millis(heartbeat),
-        election: Ticks::from_millis(election).max(SHORTEST_ELECTION),
+        election: Ticks::from_millis(election).max(MIN_ELECTION_TIMEOUT),
         snapshot_count: flags.snapshot_count,
-        watch_progress: progress(
+        watch_progress: progress_interval(
             flags
                 .experimental_watch_progress_notify_interval
                 .unwrap_or(flags.watch_progress_notify_interval),
@@ -100,7 +100,7 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, Misuse> {
             ping: Some(flags.grpc_keepalive_interval).filter(|ping| !ping.is_zero()),
             patience: flags.grpc_keepalive_timeout.max(Duration::from_secs(1)),
         },
-        workers: flags.workers.map_or_else(processors, usize::from),
+        workers: flags.workers.map_or_else(default_workers, usize::from),
         hosts: Hosts::new(flags.host_whitelist),
         origins: flags.cors.into_iter().filter(|origin| origin != "*").collect(),
         slow: flags.log.thresholds(),
@@ -111,7 +111,7 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, Misuse> {
 }
 
 /// Returns the first IP address advertised to peers, preferring one that is not loopback.
-fn local_address(advertised: &[Url], remarks: &mut Vec<Remark>) -> Option<IpAddr> {
+fn local_address(advertised: &[Url], notices: &mut Vec<ConfigNotice>) -> Option<IpAddr> {
     let hosts = advertised.iter().filter(|url| !url.is_file()).map(|url| url.address().0);
     let addresses = hosts.filter_map(|host| host.parse::<IpAddr>().ok());
     let address = addresses.filter(|it| !it.is_unspecified()).min_by_key(IpAddr::is_loopback);
@@ -120,20 +120,20 @@ fn local_address(advertised: &[Url], remarks: &mut Vec<Remark>) -> Option<IpAddr
         None => "SetMemberLocalAddr has no effect: --initial-advertise-peer-urls has no IP address"
             .to_owned(),
     };
-    remarks.push(Remark { is_warning: address.is_none(), text });
+    notices.push(ConfigNotice { is_warning: address.is_none(), text });
     address
 }
 
 /// Returns the number of available CPUs, but at least 2, so that one busy connection cannot block
 /// the others.
-fn processors() -> usize {
+fn default_workers() -> usize {
     thread::available_parallelism().map_or(2, usize::from).max(2)
 }
 
 /// Rejects invalid combinations of explicitly set flags.
-pub fn check_given(is_given: impl Fn(&str) -> bool) -> Result<(), Misuse> {
+pub fn check_explicit_flags(is_given: impl Fn(&str) -> bool) -> Result<(), UsageError> {
     if is_given("listen_client_urls") && !is_given("advertise_client_urls") {
-        return Err(Misuse::new(
+        return Err(UsageError::new(
             "--advertise-client-urls is required when --listen-client-urls is set \
                     explicitly",
         ));
@@ -149,7 +149,7 @@ pub fn check_given(is_given: impl Fn(&str) -> bool) -> Result<(), Misuse> {
     ] {
         let id = name.replace('-', "_");
         if is_given(&id) && is_given(&format!("experimental_{id}")) {
-            return Err(Misuse::new(format!(
+            return Err(UsageError::new(format!(
                 "cannot set --experimental-{name} and --{name} at the same time, please use \
                  --{name} only"
             )));
@@ -158,18 +158,18 @@ pub fn check_given(is_given: impl Fn(&str) -> bool) -> Result<(), Misuse> {
     Ok(())
 }
 
-fn check_times(heartbeat: u64, election: u64) -> Result<(), Misuse> {
+fn check_times(heartbeat: u64, election: u64) -> Result<(), UsageError> {
     if heartbeat == 0 {
-        return Err(Misuse::new("--heartbeat-interval must be >0 (set to 0ms)"));
+        return Err(UsageError::new("--heartbeat-interval must be >0 (set to 0ms)"));
     }
     if election < heartbeat.saturating_mul(5) {
-        return Err(Misuse::new(format!(
+        return Err(UsageError::new(format!(
             "--election-timeout[{election}ms] should be at least as 5 times as \
              --heartbeat-interval[{heartbeat}ms]"
         )));
     }
     if election > 50_000 {
-        return Err(Misuse::new(format!(
+        return Err(UsageError::new(format!(
             "--election-timeout[{election}ms] is too long, and should be set less than 50000ms"
         )));
     }
@@ -177,7 +177,7 @@ fn check_times(heartbeat: u64, election: u64) -> Result<(), Misuse> {
 }
 
 /// Warns about a large limit, as etcd does, and about one that exceeds a peer message.
-fn check_request_bytes(bytes: usize) -> Option<Remark> {
+fn check_request_bytes(bytes: usize) -> Option<ConfigNotice> {
     let text = if bytes > LARGEST_REQUEST_BYTES {
         format!(
             "--max-request-bytes={bytes} exceeds the maximum of {LARGEST_REQUEST_BYTES} (32 MiB), \
@@ -189,13 +189,13 @@ fn check_request_bytes(bytes: usize) -> Option<Remark> {
              a large request delays all others and uses several times its size in memory"
         )
     };
-    (bytes > RECOMMENDED_REQUEST_BYTES).then_some(Remark { is_warning: true, text })
+    (bytes > RECOMMENDED_REQUEST_BYTES).then_some(ConfigNotice { is_warning: true, text })
 }
 
 /// Rejects a URL that is already in `taken`. Binding it would misleadingly blame another process.
-fn check_apart(flag: &str, urls: &[Url], taken: &[Url]) -> Result<(), Misuse> {
+fn check_distinct(flag: &str, urls: &[Url], taken: &[Url]) -> Result<(), UsageError> {
     match urls.iter().find(|url| taken.contains(url) && !url.wants_free_port()) {
-        Some(url) => Err(Misuse::new(format!(
+        Some(url) => Err(UsageError::new(format!(
             "{flag}: {url} is already a client listen URL: use another port"
         ))),
         None => Ok(()),
@@ -203,44 +203,44 @@ fn check_apart(flag: &str, urls: &[Url], taken: &[Url]) -> Result<(), Misuse> {
 }
 
 /// Returns the progress interval, which is at least 100 ms. Zero selects the default.
-fn progress(interval: Duration) -> Ticks {
+fn progress_interval(interval: Duration) -> Ticks {
     let interval = if interval.is_zero() { Duration::from_mins(10) } else { interval };
     let interval = interval.max(Duration::from_millis(100));
     Ticks::from_millis(u64::try_from(interval.as_millis()).unwrap_or(u64::MAX / 2))
 }
 
 /// Parses `--initial-cluster` into peer URLs by member name.
-pub fn founders_of(text: &str) -> Result<BTreeMap<String, Vec<Url>>, String> {
-    named_founders(text, "--initial-cluster")
+pub fn parse_initial_cluster(text: &str) -> Result<BTreeMap<String, Vec<Url>>, String> {
+    parse_member_list(text, "--initial-cluster")
 }
 
 /// Parses a `name=url,..` list. Errors are prefixed with `source`.
-pub fn named_founders(text: &str, source: &str) -> Result<BTreeMap<String, Vec<Url>>, String> {
-    let mut founders: BTreeMap<String, Vec<Url>> = BTreeMap::new();
+pub fn parse_member_list(text: &str, source: &str) -> Result<BTreeMap<String, Vec<Url>>, String> {
+    let mut initial_members: BTreeMap<String, Vec<Url>> = BTreeMap::new();
     for pair in text.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
         let Some((name, url)) = pair.split_once('=') else {
             return Err(format!("{source}: \"{pair}\" is not of the form name=url"));
         };
         let url: Url = url.parse().map_err(|error| format!("{source}: {error}"))?;
-        if let Some(taken) = owner(&founders, &url) {
+        if let Some(taken) = owner(&initial_members, &url) {
             return Err(format!("{source}: {url} is listed for {taken} and for {name}"));
         }
-        founders.entry(name.to_owned()).or_default().push(url);
+        initial_members.entry(name.to_owned()).or_default().push(url);
     }
-    Ok(founders)
+    Ok(initial_members)
 }
 
-fn owner<'a>(founders: &'a BTreeMap<String, Vec<Url>>, url: &Url) -> Option<&'a str> {
-    let mut with = founders.iter().filter(|(_, urls)| urls.contains(url));
-    with.next().map(|(name, _)| name.as_str())
+fn owner<'a>(initial_members: &'a BTreeMap<String, Vec<Url>>, url: &Url) -> Option<&'a str> {
+    let mut owners = initial_members.iter().filter(|(_, urls)| urls.contains(url));
+    owners.next().map(|(name, _)| name.as_str())
 }
 
-fn without_repetition(urls: Vec<Url>) -> Vec<Url> {
-    let mut once: Vec<Url> = Vec::with_capacity(urls.len());
+fn deduplicate(urls: Vec<Url>) -> Vec<Url> {
+    let mut unique: Vec<Url> = Vec::with_capacity(urls.len());
     for url in urls {
-        if !once.contains(&url) {
-            once.push(url);
+        if !unique.contains(&url) {
+            unique.push(url);
         }
     }
-    once
+    unique
 }

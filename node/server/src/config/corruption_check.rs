@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_common::go::parse_duration;
-use quorate_core::maintenance::Comparisons;
+use quorate_core::maintenance::HashCheckSchedule;
 use quorate_core::types::Ticks;
 
-use super::bool_of;
 use super::features::{Feature, Features};
-use super::flags::Misuse;
+use super::flags::UsageError;
+use super::parse_bool;
 
 /// The flags about comparing members.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Corruption checks")]
-pub struct ComparisonFlags {
+pub struct CorruptionCheckFlags {
     /// Interval at which the leader compares the keyspace hashes of all members; 0 disables the
     /// check
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "0s")]
@@ -30,42 +30,43 @@ pub struct ComparisonFlags {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
     experimental_compact_hash_check_time: Option<Duration>,
     /// Deprecated alias of the CompactHashCheck feature gate
-    #[arg(long, value_name = "BOOL", value_parser = bool_of, num_args = 0..=1,
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1,
         require_equals = true, default_missing_value = "true", hide = true)]
     experimental_compact_hash_check_enabled: Option<bool>,
     /// Deprecated alias of the InitialCorruptCheck feature gate
-    #[arg(long, value_name = "BOOL", value_parser = bool_of, num_args = 0..=1,
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1,
         require_equals = true, default_missing_value = "true", hide = true)]
     experimental_initial_corrupt_check: Option<bool>,
 }
 
 /// The enabled corruption checks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Compared {
+pub struct CorruptionCheckConfig {
     /// Whether to check before this member starts participating.
     pub at_start: bool,
     /// The periodic checks that this member runs as leader.
-    pub while_leading: Comparisons,
+    pub while_leading: HashCheckSchedule,
 }
 
-impl ComparisonFlags {
+impl CorruptionCheckFlags {
     /// Validates the flags and combines them with the feature gates.
-    pub fn check(self, features: Features) -> Result<Compared, Misuse> {
+    pub fn check(self, features: Features) -> Result<CorruptionCheckConfig, UsageError> {
         let at_start = features
-            .is_on(Feature::InitialCorruptCheck, self.experimental_initial_corrupt_check)?;
+            .is_enabled(Feature::InitialCorruptCheck, self.experimental_initial_corrupt_check)?;
         let compactions = features
-            .is_on(Feature::CompactHashCheck, self.experimental_compact_hash_check_enabled)?;
-        let regular = self.experimental_corrupt_check_time.unwrap_or(self.corrupt_check_time);
-        let looks =
+            .is_enabled(Feature::CompactHashCheck, self.experimental_compact_hash_check_enabled)?;
+        let periodic_interval =
+            self.experimental_corrupt_check_time.unwrap_or(self.corrupt_check_time);
+        let compaction_interval =
             self.experimental_compact_hash_check_time.unwrap_or(self.compact_hash_check_time);
-        if looks.is_zero() {
-            return Err(Misuse::new("--compact-hash-check-time must be >0 (set to 0s)"));
+        if compaction_interval.is_zero() {
+            return Err(UsageError::new("--compact-hash-check-time must be >0 (set to 0s)"));
         }
-        let while_leading = Comparisons {
-            regular: (!regular.is_zero()).then(|| ticks(regular)),
-            compactions: compactions.then(|| ticks(looks)),
+        let while_leading = HashCheckSchedule {
+            regular: (!periodic_interval.is_zero()).then(|| ticks(periodic_interval)),
+            compactions: compactions.then(|| ticks(compaction_interval)),
         };
-        Ok(Compared { at_start, while_leading })
+        Ok(CorruptionCheckConfig { at_start, while_leading })
     }
 }
 

@@ -19,8 +19,8 @@ use quorate_client::v2_discovery::Service;
 use quorate_common::go::parse_duration;
 use quorate_common::tls::{Options, Pair};
 
-use super::flags::Misuse;
-use super::{Remark, bool_of};
+use super::flags::UsageError;
+use super::{ConfigNotice, parse_bool};
 
 /// The flags about discovery.
 #[derive(Args, Debug)]
@@ -55,11 +55,11 @@ pub struct DiscoveryFlags {
     discovery_keepalive_timeout: Duration,
     /// Connect without TLS to discovery endpoints that have no URL scheme
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "true", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "true", default_missing_value = "true", value_parser = parse_bool)]
     discovery_insecure_transport: bool,
     /// Skip verification of the discovery service's certificate
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     discovery_insecure_skip_tls_verify: bool,
     /// TLS client certificate for the discovery service
     #[arg(long, value_name = "FILE")]
@@ -113,36 +113,36 @@ impl DiscoveryFlags {
     /// not configured.
     pub fn check(
         self,
-        is_listed: bool,
-        remarks: &mut Vec<Remark>,
-    ) -> Result<Option<Discovery>, Misuse> {
+        has_initial_cluster: bool,
+        notices: &mut Vec<ConfigNotice>,
+    ) -> Result<Option<Discovery>, UsageError> {
         let endpoints = self.discovery_endpoints.as_deref().unwrap_or_default();
-        let ways = [
-            is_listed,
+        let methods = [
+            has_initial_cluster,
             self.discovery.is_some(),
             !endpoints.is_empty(),
             self.discovery_srv.is_some(),
         ];
-        if ways.into_iter().filter(|is_given| *is_given).count() > 1 {
-            return Err(Misuse::new(
+        if methods.into_iter().filter(|is_given| *is_given).count() > 1 {
+            return Err(UsageError::new(
                 "multiple discovery or bootstrap flags are set. Choose one of \
                         \"initial-cluster\", \"discovery\", \"discovery-endpoints\" or \
                         \"discovery-srv\"",
             ));
         }
         if self.discovery_token.is_some() == endpoints.is_empty() {
-            return Err(Misuse::new(
+            return Err(UsageError::new(
                 "both --discovery-token and --discovery-endpoints must be set",
             ));
         }
-        let lonely = [
-            ("discovery-srv-name", self.discovery_srv_name.is_some(), "discovery-srv", ways[3]),
-            ("discovery-dns", self.discovery_dns.is_some(), "discovery-srv", ways[3]),
-            ("discovery-proxy", self.discovery_proxy.is_some(), "discovery", ways[1]),
+        let dependent_flags = [
+            ("discovery-srv-name", self.discovery_srv_name.is_some(), "discovery-srv", methods[3]),
+            ("discovery-dns", self.discovery_dns.is_some(), "discovery-srv", methods[3]),
+            ("discovery-proxy", self.discovery_proxy.is_some(), "discovery", methods[1]),
         ];
-        for (flag, _, needed, _) in lonely.into_iter().filter(|it| it.1 && !it.3) {
+        for (flag, _, needed, _) in dependent_flags.into_iter().filter(|it| it.1 && !it.3) {
             let text = format!("--{flag} has no effect without --{needed}");
-            remarks.push(Remark { is_warning: true, text });
+            notices.push(ConfigNotice { is_warning: true, text });
         }
         if let Some(url) = self.discovery {
             let service = Service::new(&url, self.discovery_proxy.as_deref())?;
@@ -157,9 +157,9 @@ impl DiscoveryFlags {
         self.registry(token).map(|registry| Some(Discovery::Registry(Box::new(registry))))
     }
 
-    fn registry(self, token: String) -> Result<Registry, Misuse> {
+    fn registry(self, token: String) -> Result<Registry, UsageError> {
         if token.split('/').any(|part| matches!(part, "" | "." | "..")) {
-            return Err(Misuse::new(format!(
+            return Err(UsageError::new(format!(
                 "--discovery-token: \"{token}\" is used in a key path, so no segment may be \
                  empty, . or .."
             )));
@@ -167,13 +167,13 @@ impl DiscoveryFlags {
         let endpoints = self.discovery_endpoints.unwrap_or_default();
         let endpoints: Vec<String> = endpoints.split(',').map(|it| it.trim().to_owned()).collect();
         if endpoints.iter().any(String::is_empty) {
-            return Err(Misuse::new("--discovery-endpoints must not contain empty endpoints"));
+            return Err(UsageError::new("--discovery-endpoints must not contain empty endpoints"));
         }
         let own = match (self.discovery_cert, self.discovery_key) {
             (Some(certificate), Some(key)) => Some(Pair { certificate, key }),
             (None, None) => None,
             (Some(_), None) | (None, Some(_)) => {
-                return Err(Misuse::new(
+                return Err(UsageError::new(
                     "--discovery-cert and --discovery-key must be given together",
                 ));
             }
@@ -182,7 +182,7 @@ impl DiscoveryFlags {
         let user = user.unwrap_or_default();
         // A server cannot prompt for the password.
         if !user.is_empty() && !user.contains(':') && password.is_empty() {
-            return Err(Misuse::new(format!(
+            return Err(UsageError::new(format!(
                 "--discovery-user={user} needs a --discovery-password"
             )));
         }

@@ -1,7 +1,7 @@
 //! Parses `--feature-gates`.
 
-use super::flags::{Misuse, did_you_mean, nearest};
-use super::{Remark, bool_of};
+use super::flags::{UsageError, did_you_mean, nearest};
+use super::{ConfigNotice, parse_bool};
 
 const LOCAL_ADDRESS: &str = "SetMemberLocalAddr";
 
@@ -41,7 +41,7 @@ impl Feature {
     }
 
     /// Returns the deprecated flag that the gate replaces.
-    fn old_flag(self) -> &'static str {
+    fn deprecated_flag(self) -> &'static str {
         match self {
             Self::InitialCorruptCheck => "--experimental-initial-corrupt-check",
             Self::CompactHashCheck => "--experimental-compact-hash-check-enabled",
@@ -52,12 +52,12 @@ impl Feature {
 
 impl Features {
     /// Parses `Name=bool` items, and adds a notice about gates without effect.
-    pub fn read(gates: &[String], remarks: &mut Vec<Remark>) -> Result<Self, Misuse> {
-        let (mut features, mut others) = (Self::default(), Vec::new());
+    pub fn read(gates: &[String], notices: &mut Vec<ConfigNotice>) -> Result<Self, UsageError> {
+        let (mut features, mut ignored) = (Self::default(), Vec::new());
         for gate in gates.iter().map(|gate| gate.trim()).filter(|gate| !gate.is_empty()) {
-            let wrong = || format!("--feature-gates: \"{gate}\" is not of the form Name=true");
-            let (name, value) = gate.split_once('=').ok_or_else(wrong)?;
-            let (name, value) = (name.trim(), bool_of(value.trim()).map_err(|_| wrong())?);
+            let invalid = || format!("--feature-gates: \"{gate}\" is not of the form Name=true");
+            let (name, value) = gate.split_once('=').ok_or_else(invalid)?;
+            let (name, value) = (name.trim(), parse_bool(value.trim()).map_err(|_| invalid())?);
             if let Some(feature) = Feature::ALL.into_iter().find(|known| known.name() == name) {
                 features.gates[feature as usize] = Some(value);
             } else if name == "AllAlpha" {
@@ -68,27 +68,27 @@ impl Features {
                 nearest(name, Feature::ALL.into_iter().map(Feature::name).chain([LOCAL_ADDRESS]))
             {
                 let text = format!("--feature-gates: {name} is not known{}", did_you_mean(near));
-                remarks.push(Remark { is_warning: true, text });
+                notices.push(ConfigNotice { is_warning: true, text });
             } else {
-                others.push(name);
+                ignored.push(name);
             }
         }
-        if !others.is_empty() {
+        if !ignored.is_empty() {
             let text = format!(
                 "--feature-gates: {} has no effect: not configurable in Quorate",
-                others.join(", ")
+                ignored.join(", ")
             );
-            remarks.push(Remark { is_warning: false, text });
+            notices.push(ConfigNotice { is_warning: false, text });
         }
         Ok(features)
     }
 
     /// Whether a feature is enabled by its gate or by `old`, its deprecated flag. Setting both is
     /// an error.
-    pub fn is_on(self, feature: Feature, old: Option<bool>) -> Result<bool, Misuse> {
-        let (name, flag) = (feature.name(), feature.old_flag());
+    pub fn is_enabled(self, feature: Feature, old: Option<bool>) -> Result<bool, UsageError> {
+        let (name, flag) = (feature.name(), feature.deprecated_flag());
         match (self.gates[feature as usize], old) {
-            (Some(_), Some(_)) => Err(Misuse::new(format!(
+            (Some(_), Some(_)) => Err(UsageError::new(format!(
                 "cannot specify both {flag} and --feature-gates={name} at the same time, \
                  please use --feature-gates={name} only"
             ))),
@@ -105,22 +105,22 @@ mod tests {
     fn features_are_switched_by_name() {
         let read = |text: &str| {
             let gates: Vec<String> = text.split(',').map(str::to_owned).collect();
-            let mut remarks = Vec::new();
-            Features::read(&gates, &mut remarks).map(|features| (features, remarks.len()))
+            let mut notices = Vec::new();
+            Features::read(&gates, &mut notices).map(|features| (features, notices.len()))
         };
         let on = Features { gates: [None, Some(true), None], ..Features::default() };
         assert_eq!(read("CompactHashCheck=true"), Ok((on, 0)));
         assert_eq!(read("LeaseCheckpoint=true,CompactHashCheck=true"), Ok((on, 1)));
         let (all, _) = read("AllAlpha=true,InitialCorruptCheck = false").unwrap();
-        let is_on = |feature, old| all.is_on(feature, old).unwrap();
+        let is_on = |feature, old| all.is_enabled(feature, old).unwrap();
         assert!(
             is_on(Feature::CompactHashCheck, None)
                 && !is_on(Feature::CompactHashCheck, Some(false))
         );
         assert!(!is_on(Feature::InitialCorruptCheck, None));
-        let mut remarks = Vec::new();
-        Features::read(&["InitialCoruptCheck=true".to_owned()], &mut remarks).unwrap();
-        assert!(remarks[0].is_warning && remarks[0].text.ends_with("mean InitialCorruptCheck?"));
+        let mut notices = Vec::new();
+        Features::read(&["InitialCoruptCheck=true".to_owned()], &mut notices).unwrap();
+        assert!(notices[0].is_warning && notices[0].text.ends_with("mean InitialCorruptCheck?"));
         assert_eq!(read(""), Ok((Features::default(), 0)));
         assert!(read("CompactHashCheck").is_err() && read("CompactHashCheck=maybe").is_err());
     }

@@ -16,7 +16,7 @@ use quorate_common::command_line::takes_integer;
 use quorate_common::text_file::{self, decoded};
 
 use super::flags::{did_you_mean, nearest};
-use super::unused::Remark;
+use super::unused::ConfigNotice;
 use super::yaml::{self, Node};
 
 /// A section's name, the prefix that turns its keys into flag names, and the exceptions as
@@ -59,11 +59,11 @@ struct Entry {
 }
 
 /// Converts a file into command-line arguments for the flags of `command`.
-pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<Remark>), String> {
+pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<ConfigNotice>), String> {
     let shown = path.display();
     let bytes = text_file::read(path)?;
-    let entries = parse(&text_of(&bytes)).map_err(|why| format!("{shown}: {why}"))?;
-    let (mut words, mut remarks) = (Vec::new(), Vec::new());
+    let entries = parse(&normalize_text(&bytes)).map_err(|error| format!("{shown}: {error}"))?;
+    let (mut args, mut notices) = (Vec::new(), Vec::new());
     for entry in entries {
         let name = entry.flag().to_lowercase();
         if entry.value.as_ref().is_some_and(String::is_empty)
@@ -72,8 +72,8 @@ pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<Remark
             continue; // The section's keys are all commented out.
         }
         // Ignore `version`, where tools record the version of their own format.
-        let is_it = |flag: &&Arg| flag.get_long() == Some(&*name) && name != "version";
-        let Some(flag) = command.get_arguments().find(is_it) else {
+        let has_name = |flag: &&Arg| flag.get_long() == Some(&*name) && name != "version";
+        let Some(flag) = command.get_arguments().find(has_name) else {
             let names: Vec<&str> = command
                 .get_arguments()
                 .filter_map(Arg::get_long)
@@ -82,21 +82,21 @@ pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<Remark
             let hint = did_you_mean(entry.nearest(&names));
             let (line, key) = (entry.line, without_value(&entry.path()));
             let text = format!("{shown}, line {line}: the key {key} is not known{hint}");
-            remarks.push(Remark { is_warning: true, text });
+            notices.push(ConfigNotice { is_warning: true, text });
             continue;
         };
         let Entry { key, value, line, .. } = entry;
         let nested = || format!("{shown}: line {line}: {key} must have a single value or a list");
         let value = value.ok_or_else(nested)?;
         if !value.is_empty() {
-            words.push(format!("--{name}={}", for_flag(flag, value)).into());
+            args.push(format!("--{name}={}", flag_value(flag, value)).into());
         }
     }
-    Ok((words, remarks))
+    Ok((args, notices))
 }
 
 /// Converts YAML's additional spellings of booleans and numbers into the flag's syntax.
-fn for_flag(flag: &Arg, value: String) -> String {
+fn flag_value(flag: &Arg, value: String) -> String {
     let takes =
         |kind: &'static str| flag.get_value_names().is_some_and(|it| it.contains(&kind.into()));
     match (yaml::integer(&value), value.to_lowercase().as_str()) {
@@ -126,9 +126,9 @@ impl Entry {
 
     /// Returns the name of the equivalent flag.
     fn flag(&self) -> String {
-        let Some((_, before, others)) = self.section() else { return self.path() };
-        let other = others.iter().find(|(key, _)| *key == self.key);
-        other.map_or_else(|| format!("{before}{}", self.key), |(_, flag)| (*flag).to_owned())
+        let Some((_, prefix, exceptions)) = self.section() else { return self.path() };
+        let other = exceptions.iter().find(|(key, _)| *key == self.key);
+        other.map_or_else(|| format!("{prefix}{}", self.key), |(_, flag)| (*flag).to_owned())
     }
 
     /// Suggests a correction for an unknown key, given the names of all `flags`.
@@ -137,10 +137,11 @@ impl Entry {
         let near = match (&self.section, self.section()) {
             (None, _) => nearest(&self.key, flags.chain(sections)),
             (Some(section), None) => nearest(section, sections),
-            (Some(_), Some((section, before, others))) => {
-                let key = |flag: &'a str| match others.iter().find(|(_, other)| *other == flag) {
+            (Some(_), Some((section, prefix, exceptions))) => {
+                let key = |flag: &'a str| match exceptions.iter().find(|(_, other)| *other == flag)
+                {
                     Some((key, _)) => Some(*key),
-                    None => flag.strip_prefix(before),
+                    None => flag.strip_prefix(prefix),
                 };
                 let near = nearest(&self.key, flags.filter_map(key))?;
                 return Some(format!("{section}.{near}"));
@@ -157,7 +158,7 @@ impl Entry {
 
 /// Decodes a file and normalizes its whitespace. YAML forbids tab indentation, so each tab there
 /// becomes two spaces.
-fn text_of(bytes: &[u8]) -> String {
+fn normalize_text(bytes: &[u8]) -> String {
     let unix = decoded(bytes).replace("\r\n", "\n").replace('\r', "\n");
     let lines = unix.lines().map(|line| {
         let text = line.trim_start_matches(['\t', ' ']);
@@ -196,7 +197,7 @@ fn add_keys(
                     "line {line}: {path} must be a mapping, with no dashes before its keys"
                 ));
             }
-            Node::List(items) => entry.value = joined(&entry, items)?,
+            Node::List(items) => entry.value = join_list(&entry, items)?,
             Node::Map(keys) if section.is_none() || is_section(&path) => {
                 add_keys(keys, Some(&path), entries)?;
                 continue;
@@ -213,7 +214,7 @@ fn add_keys(
 }
 
 /// Joins a list with commas. Returns `None` if an item is not a scalar.
-fn joined(Entry { key, line, .. }: &Entry, items: Vec<Node>) -> Result<Option<String>, String> {
+fn join_list(Entry { key, line, .. }: &Entry, items: Vec<Node>) -> Result<Option<String>, String> {
     let text = |item| if let Node::Text(text) = item { Some(text) } else { None };
     let values: Option<Vec<String>> = items.into_iter().map(text).collect();
     if key.ends_with("allowed-cn") && values.iter().flatten().any(|name| name.contains(',')) {
@@ -256,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn sections_may_be_inside_of_others_where_etcd_has_them() {
+    fn nested_sections_become_flags() {
         let text = "discovery-config:\n  token: t\n  client:\n    endpoints: [a, b]\n    auth:\n      \
                     username: u\n    secure:\n      cacert: c\n    dial-timeout: 5\nname: n\n";
         let expected = [
@@ -272,31 +273,31 @@ mod tests {
     }
 
     #[test]
-    fn a_file_means_the_same_however_an_editor_saves_it() {
-        let wide = |text: &str, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
+    fn encoding_line_endings_and_tabs_do_not_matter() {
+        let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
             "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(bytes).collect()
         };
-        let old_page = CLEAN.replace("comment", "Schl\u{fc}ssel");
-        let old_page: Vec<u8> = old_page.chars().map(|letter| letter as u8).collect();
+        let latin1 = CLEAN.replace("comment", "Schl\u{fc}ssel");
+        let latin1: Vec<u8> = latin1.chars().map(|letter| letter as u8).collect();
         for bytes in [
             CLEAN.as_bytes().to_vec(),
             format!("\u{feff}{CLEAN}").into_bytes(),
             CLEAN.replace('\n', "\r\n").into_bytes(),
             CLEAN.replace("\n  ", "\n\t").into_bytes(),
             CLEAN.replace(": ", ":\t").into_bytes(),
-            wide(CLEAN, u16::to_le_bytes),
-            wide(CLEAN, u16::to_be_bytes),
-            old_page,
+            utf16(CLEAN, u16::to_le_bytes),
+            utf16(CLEAN, u16::to_be_bytes),
+            latin1,
         ] {
-            assert_eq!(flags(&text_of(&bytes)), flags(CLEAN));
+            assert_eq!(flags(&normalize_text(&bytes)), flags(CLEAN));
         }
     }
 
     #[test]
-    fn a_mistyped_key_is_known_again() {
+    fn mistyped_key_gets_suggestion() {
         let names =
             ["name", "initial-cluster", "cert-file", "peer-cert-file", "peer-cert-allowed-cn"];
-        let meant = |text| parse(text).unwrap()[0].nearest(&names);
+        let suggestion = |text| parse(text).unwrap()[0].nearest(&names);
         for (text, key) in [
             ("inital-cluster: a", "initial-cluster"),
             ("--name: a", "name"),
@@ -304,19 +305,19 @@ mod tests {
             ("peer-transport-security:\n  certfile: a", "peer-transport-security.cert-file"),
             ("peer-transport-security:\n  allow-cn: a", "peer-transport-security.allowed-cn"),
         ] {
-            assert_eq!(meant(text).as_deref(), Some(key), "{text}");
+            assert_eq!(suggestion(text).as_deref(), Some(key), "{text}");
         }
-        assert_eq!(meant("colour: red"), None);
+        assert_eq!(suggestion("colour: red"), None);
     }
 
     fn words(text: &str) -> Result<(Vec<OsString>, usize), String> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, text).unwrap();
-        read(file.path(), &super::super::command()).map(|(words, remarks)| (words, remarks.len()))
+        read(file.path(), &super::super::command()).map(|(args, notices)| (args, notices.len()))
     }
 
     #[test]
-    fn a_file_may_be_written_as_tools_write_yaml() {
+    fn accepts_anchors_merge_keys_and_yaml_numbers() {
         for (text, expected, unknown) in [
             ("name: &n a\ndata-dir: *n", "--name=a --data-dir=a", 0),
             ("name: a\n<<: {name: b, data-dir: c}", "--name=a --data-dir=c", 0),
@@ -350,8 +351,8 @@ mod tests {
             ("a: &a [*a]\n", "line 1: an alias refers to a node that contains it"),
             (&"- ".repeat(99), "line 1: the document is nested too deeply"),
         ] {
-            let refusal = parse(text).unwrap_err();
-            assert!(refusal.contains(part), "{text}: {refusal}");
+            let error = parse(text).unwrap_err();
+            assert!(error.contains(part), "{text}: {error}");
         }
     }
 }

@@ -13,18 +13,18 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use quorate_common::command_line::is_value_of;
 use quorate_common::url::without_password;
 
-use super::unused::{self, Remark};
+use super::unused::{self, ConfigNotice};
 
 /// An invalid command line: what to print, and the exit code of the process.
 #[derive(PartialEq, Eq, Debug)]
-pub struct Misuse {
+pub struct UsageError {
     /// The error message.
     pub text: String,
     /// 2 for an unknown flag, as in etcd, and 1 otherwise.
     pub code: u8,
 }
 
-impl Misuse {
+impl UsageError {
     /// Creates an error with exit code 1.
     pub fn new(text: impl fmt::Display) -> Self {
         Self { text: text.to_string(), code: 1 }
@@ -37,20 +37,20 @@ impl Misuse {
     }
 }
 
-impl From<String> for Misuse {
+impl From<String> for UsageError {
     fn from(parse_error: String) -> Self {
         Self::new(parse_error)
     }
 }
 
 /// Gives every flag two dashes. Values that begin with a dash are left unchanged.
-pub fn dashed(line: &[OsString]) -> Vec<OsString> {
+pub fn normalize_dashes(line: &[OsString]) -> Vec<OsString> {
     let command = crate::config::command();
     let mut words: Vec<OsString> = Vec::with_capacity(line.len());
-    for word in line {
-        let flag = two_dashes(word);
+    for arg in line {
+        let flag = two_dashes(arg);
         let is_value = words.last().is_some_and(|last| is_value_of(&command, last, &flag));
-        words.push(if is_value { word.clone() } else { flag });
+        words.push(if is_value { arg.clone() } else { flag });
     }
     words
 }
@@ -61,22 +61,22 @@ pub fn normalize(
     line: &[OsString],
     environment: impl Fn(&str) -> Option<OsString>,
     names: &[String],
-) -> Result<Vec<OsString>, Misuse> {
-    let mut arguments = without_empty(dashed(line));
+) -> Result<Vec<OsString>, UsageError> {
+    let mut arguments = without_empty(normalize_dashes(line));
     for name in names {
         let variable = variable(name);
         let Some(value) = environment(&variable).filter(|value| !value.is_empty()) else {
             continue;
         };
-        if arguments.iter().any(|word| is_flag(word, name)) {
-            return Err(Misuse::new(format_args!(
+        if arguments.iter().any(|arg| is_flag(arg, name)) {
+            return Err(UsageError::new(format_args!(
                 "conflicting environment variable \"{variable}\" is shadowed by corresponding \
                  command-line flag --{name} (either unset environment variable or disable flag)"
             )));
         }
-        let mut word = OsString::from(format!("--{name}="));
-        word.push(unquoted(&value));
-        arguments.push(word);
+        let mut arg = OsString::from(format!("--{name}="));
+        arg.push(unquoted(&value));
+        arguments.push(arg);
     }
     Ok(arguments)
 }
@@ -85,9 +85,9 @@ pub fn normalize(
 /// the first release, also attaches a separate `true` or `false` to an ignored boolean flag.
 fn without_empty(line: Vec<OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = Vec::with_capacity(line.len());
-    for word in line {
-        let bytes = word.as_encoded_bytes();
-        let open = arguments.last().filter(|last| {
+    for arg in line {
+        let bytes = arg.as_encoded_bytes();
+        let pending_flag = arguments.last().filter(|last| {
             let last = last.as_encoded_bytes();
             last.starts_with(b"--") && !last.contains(&b'=')
         });
@@ -95,36 +95,36 @@ fn without_empty(line: Vec<OsString>) -> Vec<OsString> {
         if name.is_some_and(|name| name.starts_with(b"--")) {
             continue;
         }
-        if bytes.is_empty() && open.is_some_and(|last| !stands_alone(last)) {
+        if bytes.is_empty() && pending_flag.is_some_and(|last| !requires_equals(last)) {
             arguments.pop();
-        } else if (word == "true" || word == "false")
-            && open.and_then(|last| last.to_str()).is_some_and(unused::is_switch)
+        } else if (arg == "true" || arg == "false")
+            && pending_flag.and_then(|last| last.to_str()).is_some_and(unused::is_switch)
         {
             arguments.last_mut().into_iter().for_each(|last| {
                 last.push("=");
-                last.push(&word);
+                last.push(&arg);
             });
         } else {
-            arguments.push(word);
+            arguments.push(arg);
         }
     }
     arguments
 }
 
 /// Whether a flag takes its value only after `=`, never from the next argument.
-fn stands_alone(word: &OsStr) -> bool {
+fn requires_equals(arg: &OsStr) -> bool {
     let command = crate::config::command();
     let switches = command.get_arguments().filter(|flag| flag.is_require_equals_set());
     let mut names = switches
         .flat_map(|flag| flag.get_all_aliases().into_iter().flatten().chain(flag.get_long()));
-    names.any(|name| is_flag(word, name))
+    names.any(|name| is_flag(arg, name))
 }
 
 /// Returns the last value of a flag, unless it is empty.
 pub fn value_of(arguments: &[OsString], name: &str) -> Option<OsString> {
-    let at = arguments.iter().rposition(|word| is_flag(word, name))?;
-    let (head, word) = (format!("--{name}="), arguments[at].as_encoded_bytes());
-    let value = match word.strip_prefix(head.as_bytes()) {
+    let at = arguments.iter().rposition(|arg| is_flag(arg, name))?;
+    let (head, arg) = (format!("--{name}="), arguments[at].as_encoded_bytes());
+    let value = match arg.strip_prefix(head.as_bytes()) {
         Some(value) => OsStr::from_bytes(value).to_owned(),
         None => arguments.get(at + 1)?.clone(),
     };
@@ -138,7 +138,7 @@ pub fn variable(name: &str) -> String {
 
 /// Warns about an `ETCD_` variable that is unknown or appears to contain a comment. The environment
 /// files of systemd and containers do not support trailing comments.
-pub fn odd_variable(name: &str, value: &str, names: &[String]) -> Option<Remark> {
+pub fn check_variable(name: &str, value: &str, names: &[String]) -> Option<ConfigNotice> {
     // Strip the prefix, which would make all names look similar.
     let flag = name.strip_prefix("ETCD_")?.replace('_', "-").to_lowercase();
     let text = if !names.iter().any(|known| variable(known) == name) {
@@ -149,13 +149,13 @@ pub fn odd_variable(name: &str, value: &str, names: &[String]) -> Option<Remark>
     } else {
         return None;
     };
-    Some(Remark { is_warning: true, text })
+    Some(ConfigNotice { is_warning: true, text })
 }
 
 /// Returns the name most similar to a mistyped one, if any is close enough.
-pub fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let word = word.trim_start_matches('-');
-    let rated = names.map(|name| (strsim::normalized_damerau_levenshtein(word, name), name));
+pub fn nearest<'a>(arg: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let arg = arg.trim_start_matches('-');
+    let rated = names.map(|name| (strsim::normalized_damerau_levenshtein(arg, name), name));
     let best = rated.max_by(|(a, _), (b, _)| a.total_cmp(b))?;
     (best.0 > 0.7).then_some(best.1)
 }
@@ -166,25 +166,25 @@ pub fn did_you_mean(name: Option<impl fmt::Display>) -> String {
 }
 
 /// Converts a clap error, using etcd's wording where scripts rely on it. `names` lists all flags.
-pub fn misuse(error: &clap::Error, names: &[String]) -> Misuse {
+pub fn usage_error(error: &clap::Error, names: &[String]) -> UsageError {
     if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) {
-        return Misuse::new(without_password(&error.to_string(), value));
+        return UsageError::new(without_password(&error.to_string(), value));
     }
     if error.kind() != ErrorKind::UnknownArgument {
-        return Misuse::new(error);
+        return UsageError::new(error);
     }
-    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidArg) else {
-        return Misuse { text: error.to_string(), code: 2 };
+    let Some(ContextValue::String(arg)) = error.get(ContextKind::InvalidArg) else {
+        return UsageError { text: error.to_string(), code: 2 };
     };
-    let Some(flag) = word.strip_prefix("--") else {
-        return Misuse::new(format_args!("\"{word}\" is not a valid flag; see quorate --help"));
+    let Some(flag) = arg.strip_prefix("--") else {
+        return UsageError::new(format_args!("\"{arg}\" is not a valid flag; see quorate --help"));
     };
     let near = nearest(flag, names.iter().map(String::as_str)).map(|name| format!("--{name}"));
     let text = format!(
         "flag provided but not defined: -{flag}{}\nquorate --help lists the available flags",
         did_you_mean(near)
     );
-    Misuse { text, code: 2 }
+    UsageError { text, code: 2 }
 }
 
 /// Strips surrounding quotes, which remain when an environment file is not read by a shell.
@@ -197,16 +197,16 @@ pub fn unquoted(value: &OsStr) -> &OsStr {
 }
 
 /// Turns `-name` into `--name`. Leaves `-h` and non-flag arguments unchanged.
-fn two_dashes(word: &OsStr) -> OsString {
-    let bytes = word.as_encoded_bytes();
-    let single = word != "-h" && matches!(bytes, [b'-', first, ..] if first.is_ascii_alphabetic());
+fn two_dashes(arg: &OsStr) -> OsString {
+    let bytes = arg.as_encoded_bytes();
+    let single = arg != "-h" && matches!(bytes, [b'-', first, ..] if first.is_ascii_alphabetic());
     let mut out = OsString::from(if single { "-" } else { "" });
-    out.push(word);
+    out.push(arg);
     out
 }
 
-fn is_flag(word: &OsStr, name: &str) -> bool {
-    let Some(flag) = word.as_encoded_bytes().strip_prefix(b"--") else { return false };
+fn is_flag(arg: &OsStr, name: &str) -> bool {
+    let Some(flag) = arg.as_encoded_bytes().strip_prefix(b"--") else { return false };
     flag.strip_prefix(name.as_bytes()).is_some_and(|rest| matches!(rest.first(), None | Some(b'=')))
 }
 
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn one_dash_is_as_good_as_two() {
+    fn accepts_single_dash_flags() {
         let names = ["name".to_owned(), "data-dir".to_owned()];
         let normal = normalize(&line(&["-name", "a", "--data-dir=-x", "-h"]), |_| None, &names);
         assert_eq!(normal.unwrap(), line(&["--name", "a", "--data-dir=-x", "-h"]));
@@ -229,13 +229,13 @@ mod tests {
     fn a_value_may_begin_with_a_dash_unless_it_is_a_flag() {
         let given = line(&["-name", "-a", "-v", "-data-dir", "-client-cert-auth"]);
         assert_eq!(
-            dashed(&given),
+            normalize_dashes(&given),
             line(&["--name", "-a", "--v", "--data-dir", "--client-cert-auth"])
         );
     }
 
     #[test]
-    fn an_empty_value_is_none_and_a_switch_takes_no_other_words() {
+    fn drops_empty_values_and_attaches_booleans() {
         let normal = |words: &[&str]| normalize(&line(words), |_| None, &[]).unwrap();
         let given = ["-wal-dir", "", "--cert-file=", "--name", "a", "--enable-v2", "--debug"];
         assert_eq!(normal(&given), line(&["--name", "a", "--enable-v2", "--debug"]));
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn no_flag_is_lost_with_what_only_looks_like_an_empty_value() {
+    fn keeps_flags_whose_value_only_looks_empty() {
         for given in [
             &["--initial-cluster-token=YQ=="][..],
             &["--client-cert-auth", ""],
@@ -256,23 +256,23 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_name_is_known_again_and_a_strange_one_is_not() {
+    fn suggests_only_similar_names() {
         let names = ["name", "data-dir", "listen-client-urls", "listen-client-http-urls", "proxy"];
-        for (word, meant) in [
+        for (arg, expected) in [
             ("isten-client-urls", Some("listen-client-urls")),
             ("listen-client-url", Some("listen-client-urls")),
             ("data-dri", Some("data-dir")),
             ("port", None),
             ("service-host", None),
         ] {
-            assert_eq!(nearest(word, names.into_iter()), meant, "{word}");
+            assert_eq!(nearest(arg, names.into_iter()), expected, "{arg}");
         }
     }
 
     #[test]
-    fn odd_variables_are_named() {
+    fn warns_about_suspicious_variables() {
         let names = ["initial-cluster".to_owned(), "cors".to_owned()];
-        let odd = |name, value| odd_variable(name, value, &names).map(|remark| remark.text);
+        let odd = |name, value| check_variable(name, value, &names).map(|notice| notice.text);
         for (name, value, part) in [
             ("ETCD_INITAL_CLUSTER", "a", "did you mean ETCD_INITIAL_CLUSTER?"),
             ("ETCD_PORT", "a", "has no effect"),
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_stands_in_for_a_flag_but_never_against_it() {
+    fn variable_sets_flag_but_both_conflict() {
         let names = ["name".to_owned(), "data-dir".to_owned()];
         let set = |name: &str| (name == "ETCD_DATA_DIR").then(|| OsString::from("/d"));
         let normal = normalize(&line(&["--name=a"]), set, &names).unwrap();

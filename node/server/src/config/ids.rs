@@ -15,7 +15,7 @@ pub fn member_id(peer_urls: &[String], token: &str) -> NodeId {
     sorted.sort_unstable();
     let mut text = sorted.concat();
     text.push_str(token);
-    NodeId(first_eight(text.as_bytes()))
+    NodeId(sha1_prefix(text.as_bytes()))
 }
 
 /// Derives the cluster ID from the SHA-1 of the sorted IDs of its initial members.
@@ -23,16 +23,16 @@ pub fn cluster_id(members: &[NodeId]) -> ClusterId {
     let mut sorted = members.to_vec();
     sorted.sort_unstable();
     let bytes: Vec<u8> = sorted.iter().flat_map(|id| id.0.to_be_bytes()).collect();
-    ClusterId(first_eight(&bytes))
+    ClusterId(sha1_prefix(&bytes))
 }
 
 /// Derives the ID of a cluster restored from a backup. It differs from that of a fresh cluster or
 /// another backup with the same members, so members with different data never join each other.
-pub fn restored_cluster_id(founded: ClusterId, lineage: u64) -> ClusterId {
-    ClusterId(first_eight(&[founded.0.to_be_bytes(), lineage.to_be_bytes()].concat()))
+pub fn restored_cluster_id(bootstrap_id: ClusterId, lineage: u64) -> ClusterId {
+    ClusterId(sha1_prefix(&[bootstrap_id.0.to_be_bytes(), lineage.to_be_bytes()].concat()))
 }
 
-fn first_eight(bytes: &[u8]) -> u64 {
+fn sha1_prefix(bytes: &[u8]) -> u64 {
     let digest: [u8; 20] = Sha1::digest(bytes).into();
     digest.iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte))
 }
@@ -41,7 +41,7 @@ fn first_eight(bytes: &[u8]) -> u64 {
 mod tests {
     use super::*;
 
-    fn alone(url: &str) -> (String, String) {
+    fn single_member_ids(url: &str) -> (String, String) {
         let member = member_id(&[url.to_owned()], "etcd-cluster");
         (member.to_string(), cluster_id(&[member]).to_string())
     }
@@ -49,9 +49,9 @@ mod tests {
     #[test]
     fn ids_are_those_of_etcd() {
         let expected = ("8e9e05c52164694d".to_owned(), "cdf818194e3a8c32".to_owned());
-        assert_eq!(alone("http://localhost:2380"), expected);
+        assert_eq!(single_member_ids("http://localhost:2380"), expected);
         let expected = ("2e1259d415f2a040".to_owned(), "48276a8f75b6a87".to_owned());
-        assert_eq!(alone("http://127.0.0.1:23800"), expected);
+        assert_eq!(single_member_ids("http://127.0.0.1:23800"), expected);
     }
 
     #[test]

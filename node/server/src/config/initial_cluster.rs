@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use quorate_common::url::{Url, same_places};
+use quorate_common::url::{Url, urls_are_equivalent};
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 
 use super::ids::{cluster_id, member_id};
-use super::texts;
+use super::url_strings;
 
 /// The bootstrap settings.
 #[derive(Clone, Copy, Debug)]
-pub struct Founders<'a> {
+pub struct InitialCluster<'a> {
     /// The name of this member.
     pub name: &'a str,
     /// This member's advertised peer URLs.
@@ -23,7 +23,7 @@ pub struct Founders<'a> {
     pub token: &'a str,
 }
 
-impl Founders<'_> {
+impl InitialCluster<'_> {
     /// Checks that this member is listed with exactly its own URLs (BO-2). This matters only at
     /// bootstrap, because an existing member reads its membership from disk.
     pub fn check(&self) -> Result<(), String> {
@@ -35,15 +35,15 @@ impl Founders<'_> {
                 self.all.keys().cloned().collect::<Vec<_>>().join(", ")
             ));
         };
-        if same_places(listed, self.urls) {
+        if urls_are_equivalent(listed, self.urls) {
             return Ok(());
         }
         Err(format!(
             "--initial-cluster has {} for member {}, but --initial-advertise-peer-urls is {}; the \
              two must be the same",
-            texts(listed).join(","),
+            url_strings(listed).join(","),
             self.name,
-            texts(self.urls).join(","),
+            url_strings(self.urls).join(","),
         ))
     }
 
@@ -51,7 +51,7 @@ impl Founders<'_> {
     /// omits local information such as client URLs.
     pub fn members(&self) -> Vec<Member> {
         let mut members: Vec<Member> =
-            self.all.iter().map(|(name, urls)| founder(name, urls, self.token)).collect();
+            self.all.iter().map(|(name, urls)| initial_member(name, urls, self.token)).collect();
         members.sort_unstable_by_key(|member| member.id);
         members
     }
@@ -60,14 +60,14 @@ impl Founders<'_> {
     pub fn identity(&self, members: &[Member]) -> Identity {
         let ids: Vec<NodeId> = members.iter().map(|member| NodeId(member.id)).collect();
         let own = members.iter().find(|member| member.name == self.name);
-        let member =
-            own.map_or_else(|| member_id(&texts(self.urls), self.token), |own| NodeId(own.id));
+        let member = own
+            .map_or_else(|| member_id(&url_strings(self.urls), self.token), |own| NodeId(own.id));
         Identity { cluster: cluster_id(&ids), member }
     }
 }
 
-fn founder(name: &str, urls: &[Url], token: &str) -> Member {
-    let mut peer_ur_ls = texts(urls);
+fn initial_member(name: &str, urls: &[Url], token: &str) -> Member {
+    let mut peer_ur_ls = url_strings(urls);
     peer_ur_ls.sort_unstable();
     let id = member_id(&peer_ur_ls, token).0;
     Member { id, name: name.to_owned(), peer_ur_ls, client_ur_ls: Vec::new(), is_learner: false }

@@ -6,12 +6,12 @@ use std::time::Duration;
 use clap::builder::PossibleValuesParser;
 use clap::{ArgAction, Args};
 use quorate_common::go::parse_duration;
-use quorate_common::logging::{Format, Kept, LogConfig, Output, Rotation};
+use quorate_common::logging::{BackupPolicy, Format, LogConfig, Output, Rotation};
 use serde::Deserialize;
 use tracing_subscriber::filter::LevelFilter;
 
-use super::bool_of;
-use super::flags::Misuse;
+use super::flags::UsageError;
+use super::parse_bool;
 use crate::diagnostics::requests::LogRequests;
 use crate::diagnostics::slow::Thresholds;
 
@@ -39,11 +39,11 @@ pub struct LogFlags {
     logger: String,
     /// Comma-separated log destinations: stderr, stdout or file paths
     #[arg(long, value_name = "OUTPUTS", value_delimiter = ',', action = ArgAction::Set,
-        default_value = "stderr", value_parser = output)]
+        default_value = "stderr", value_parser = parse_output)]
     log_outputs: Vec<Output>,
     /// Rotate the log file in --log-outputs when it reaches its maximum size
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     enable_log_rotation: bool,
     /// Log rotation settings as JSON: maxsize (MiB), maxage (days), maxbackups and compress; a
     /// maxage or maxbackups of 0 means unlimited
@@ -56,7 +56,7 @@ pub struct LogFlags {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
     experimental_warning_apply_duration: Option<Duration>,
     /// Log a warning when a unary request takes longer than this
-    #[arg(long, value_name = "DURATION", default_value = USUAL_REQUEST, value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = DEFAULT_SLOW_REQUEST, value_parser = parse_duration)]
     warning_unary_request_duration: Duration,
     /// Deprecated alias of --warning-unary-request-duration
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
@@ -75,9 +75,9 @@ struct RotationKeys {
 }
 
 /// The default of `--warning-unary-request-duration`. As in etcd, 0 also selects it.
-const USUAL_REQUEST: &str = "300ms";
+const DEFAULT_SLOW_REQUEST: &str = "300ms";
 /// The default size at which a log file is rotated.
-const USUAL_SIZE: u64 = 100;
+const DEFAULT_MAX_MIB: u64 = 100;
 const MEBIBYTE: u64 = 1 << 20;
 const DAY: u64 = 24 * 60 * 60;
 
@@ -87,15 +87,15 @@ impl LogFlags {
         let apply = self.experimental_warning_apply_duration;
         let request = self.experimental_warning_unary_request_duration;
         let request = request.unwrap_or(self.warning_unary_request_duration);
-        let usual = || parse_duration(USUAL_REQUEST).expect("the default is a duration");
+        let default = || parse_duration(DEFAULT_SLOW_REQUEST).expect("the default is a duration");
         Thresholds {
             apply: apply.unwrap_or(self.warning_apply_duration),
-            request: if request.is_zero() { usual() } else { request },
+            request: if request.is_zero() { default() } else { request },
         }
     }
 
     /// Validates the flags.
-    pub fn check(self) -> Result<LogConfig, Misuse> {
+    pub fn check(self) -> Result<LogConfig, UsageError> {
         let mut outputs: Vec<Output> = Vec::with_capacity(self.log_outputs.len());
         for output in self.log_outputs {
             if !outputs.contains(&output) {
@@ -104,11 +104,12 @@ impl LogFlags {
         }
         let files = outputs.iter().filter(|output| matches!(output, Output::File(_))).count();
         if self.enable_log_rotation && files != 1 {
-            return Err(Misuse::new(format!(
+            return Err(UsageError::new(format!(
                 "--enable-log-rotation needs one file in --log-outputs, but found {files}"
             )));
         }
-        let rotation = self.enable_log_rotation.then(|| rotation(&self.log_rotation_config_json));
+        let rotation =
+            self.enable_log_rotation.then(|| parse_rotation(&self.log_rotation_config_json));
         Ok(LogConfig {
             level: level(&self.log_level.to_lowercase()),
             format: format(self.log_format.as_deref().unwrap_or(&self.logger)),
@@ -118,7 +119,7 @@ impl LogFlags {
     }
 }
 
-fn output(text: &str) -> Result<Output, String> {
+fn parse_output(text: &str) -> Result<Output, String> {
     Ok(match text.trim() {
         "" => return Err("the file name is empty".to_owned()),
         "default" | "stderr" | "systemd/journal" => Output::Stderr,
@@ -127,17 +128,17 @@ fn output(text: &str) -> Result<Output, String> {
     })
 }
 
-fn rotation(text: &str) -> Result<Rotation, String> {
-    let refused = |why| format!("--log-rotation-config-json: {why}");
+fn parse_rotation(text: &str) -> Result<Rotation, String> {
+    let invalid = |reason| format!("--log-rotation-config-json: {reason}");
     let read = serde_json::from_str::<serde_json::Map<String, serde_json::Value>>(text);
-    let keys = read.map_err(|error| refused(error.to_string()))?;
+    let keys = read.map_err(|error| invalid(error.to_string()))?;
     let keys = keys.into_iter().map(|(key, value)| (key.to_lowercase(), value)).collect();
     let keys: RotationKeys = serde_json::from_value(serde_json::Value::Object(keys))
-        .map_err(|error| refused(error.to_string()))?;
-    let size = if keys.maxsize == 0 { USUAL_SIZE } else { keys.maxsize };
+        .map_err(|error| invalid(error.to_string()))?;
+    let size = if keys.maxsize == 0 { DEFAULT_MAX_MIB } else { keys.maxsize };
     Ok(Rotation {
         bytes: size.saturating_mul(MEBIBYTE),
-        kept: Kept {
+        kept: BackupPolicy {
             age: (keys.maxage > 0).then(|| Duration::from_secs(keys.maxage.saturating_mul(DAY))),
             number: (keys.maxbackups > 0).then_some(keys.maxbackups),
             is_local: keys.localtime,
@@ -169,33 +170,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keys_of_the_rotation_are_those_of_etcd() {
+    fn parses_etcd_rotation_keys() {
         let all =
             r#"{"MaxSize": 2, "maxage": 1, "maxbackups": 3, "localtime": true, "compress": true}"#;
-        let kept = Kept {
+        let kept = BackupPolicy {
             age: Some(Duration::from_secs(86_400)),
             number: Some(3),
             is_local: true,
             is_compressed: true,
         };
-        assert_eq!(rotation(all).unwrap(), Rotation { bytes: 2 << 20, kept });
-        assert_eq!(rotation("{}").unwrap().bytes, 100 << 20);
+        assert_eq!(parse_rotation(all).unwrap(), Rotation { bytes: 2 << 20, kept });
+        assert_eq!(parse_rotation("{}").unwrap().bytes, 100 << 20);
     }
 
     #[test]
     fn a_file_may_be_named_by_its_url() {
-        assert_eq!(output("file:///var/log/q"), Ok(Output::File("/var/log/q".into())));
+        assert_eq!(parse_output("file:///var/log/q"), Ok(Output::File("/var/log/q".into())));
     }
 
     #[test]
-    fn what_cannot_be_done_is_refused_with_the_reason() {
+    fn invalid_rotation_config_is_rejected_with_reason() {
         for (text, part) in [
             (r#"{"maxsizes": 1}"#, "`maxsize`"),
             (r#"{"maxsize": "1"}"#, "invalid type"),
             ("{", "EOF"),
         ] {
-            let refusal = rotation(text).unwrap_err();
-            assert!(refusal.contains(part), "{text}: {refusal}");
+            let error = parse_rotation(text).unwrap_err();
+            assert!(error.contains(part), "{text}: {error}");
         }
     }
 }

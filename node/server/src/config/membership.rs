@@ -2,8 +2,8 @@
 
 use clap::Args;
 
-use super::bool_of;
-use super::flags::Misuse;
+use super::flags::UsageError;
+use super::parse_bool;
 
 /// The flags about changing the members.
 #[derive(Args, Debug)]
@@ -11,7 +11,7 @@ use super::flags::Misuse;
 pub struct MembershipFlags {
     /// Reject membership changes that could cause quorum loss
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "true", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "true", default_missing_value = "true", value_parser = parse_bool)]
     strict_reconfig_check: bool,
     /// Maximum number of learners in the cluster
     #[arg(long, value_name = "MEMBERS", default_value_t = 1)]
@@ -19,15 +19,15 @@ pub struct MembershipFlags {
     /// Start a new single-member cluster from this member's data, permanently removing all other
     /// members
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     pub force_new_cluster: bool,
     /// Migrate an etcd member's data directory in place; set it on one member after another
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     pub migrate_from_etcd: bool,
     /// Report what would block --migrate-from-etcd, and exit; etcd may keep running
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     pub migrate_dry_run: bool,
     /// Deprecated alias of --max-learners
     #[arg(long, value_name = "MEMBERS", hide = true)]
@@ -36,7 +36,7 @@ pub struct MembershipFlags {
 
 /// The rules that this member applies to requested membership changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct MemberChanges {
+pub struct MembershipRules {
     /// Whether to reject changes that could cause quorum loss.
     pub strict: bool,
     pub most_learners: u32,
@@ -44,11 +44,11 @@ pub struct MemberChanges {
 
 impl MembershipFlags {
     /// Validates the flags.
-    pub fn check(&self) -> Result<MemberChanges, Misuse> {
-        let most_learners = self.experimental_max_learners.unwrap_or(self.max_learners);
-        if most_learners == 0 {
-            return Err(Misuse::new("--max-learners must be >0 (set to 0)"));
+    pub fn check(&self) -> Result<MembershipRules, UsageError> {
+        let max_learners = self.experimental_max_learners.unwrap_or(self.max_learners);
+        if max_learners == 0 {
+            return Err(UsageError::new("--max-learners must be >0 (set to 0)"));
         }
-        Ok(MemberChanges { strict: self.strict_reconfig_check, most_learners })
+        Ok(MembershipRules { strict: self.strict_reconfig_check, most_learners: max_learners })
     }
 }

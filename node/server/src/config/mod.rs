@@ -26,13 +26,13 @@ pub mod tls;
 mod unused;
 mod yaml;
 
-pub use self::check::{founders_of, named_founders};
-pub use self::corruption_check::Compared;
+pub use self::check::{parse_initial_cluster, parse_member_list};
+pub use self::corruption_check::CorruptionCheckConfig;
 pub use self::features::Feature;
 pub use self::proxy::ProxyConfig;
-pub use self::space::Space;
+pub use self::space::SpaceConfig;
 pub use self::tls::PortTls;
-pub use self::unused::Remark;
+pub use self::unused::ConfigNotice;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -53,12 +53,12 @@ use quorate_core::request::{MAX_REQUEST_BYTES, MAX_TXN_OPS, RequestLimits};
 use quorate_core::types::Ticks;
 
 use self::auth::AuthFlags;
-use self::corruption_check::ComparisonFlags;
+use self::corruption_check::CorruptionCheckFlags;
 use self::discovery::{Discovery, DiscoveryFlags};
-use self::flags::Misuse;
-use self::initial_cluster::Founders;
+use self::flags::UsageError;
+use self::initial_cluster::InitialCluster;
 use self::logging::LogFlags;
-use self::membership::{MemberChanges, MembershipFlags};
+use self::membership::{MembershipFlags, MembershipRules};
 use self::space::SpaceFlags;
 use self::tls::TlsFlags;
 use crate::auth::Options;
@@ -122,16 +122,16 @@ struct Flags {
     metrics: String,
     /// Serve CPU profiles at /debug/pprof/profile to any client that can reach the client URLs
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     enable_pprof: bool,
     /// Serve the JSON gateway under /v3/ on the client URLs
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "true", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "true", default_missing_value = "true", value_parser = parse_bool)]
     enable_grpc_gateway: bool,
     /// Serve the v2 API under /v2/ on the client URLs
     #[arg(long, alias = "experimental-enable-v2", value_name = "BOOL", num_args = 0..=1,
         require_equals = true, default_value = "false", default_missing_value = "true",
-        value_parser = bool_of)]
+        value_parser = parse_bool)]
     enable_v2: bool,
     /// URLs to listen on for peer traffic
     #[arg(long, value_delimiter = ',', action = ArgAction::Set, value_name = "URLS", default_value = DEFAULT_PEER_URL)]
@@ -151,10 +151,10 @@ struct Flags {
     #[arg(long, default_value = "etcd-cluster", value_name = "TOKEN", help_heading = CLUSTERING)]
     initial_cluster_token: String,
     /// Interval between leader heartbeats, in milliseconds
-    #[arg(long, default_value_t = 100, value_name = "MS", value_parser = millis)]
+    #[arg(long, default_value_t = 100, value_name = "MS", value_parser = parse_millis)]
     heartbeat_interval: u64,
     /// Election timeout in milliseconds; at least 5 times --heartbeat-interval
-    #[arg(long, default_value_t = 1000, value_name = "MS", value_parser = millis)]
+    #[arg(long, default_value_t = 1000, value_name = "MS", value_parser = parse_millis)]
     election_timeout: u64,
     /// Number of applied entries between Raft log compactions
     #[arg(long, default_value_t = 10_000, value_name = "ENTRIES")]
@@ -208,7 +208,7 @@ struct Flags {
     #[command(flatten)]
     space: SpaceFlags,
     #[command(flatten)]
-    comparisons: ComparisonFlags,
+    comparisons: CorruptionCheckFlags,
     #[command(flatten)]
     tls: TlsFlags,
     #[command(flatten)]
@@ -235,6 +235,7 @@ pub enum Task {
 pub struct Config {
     /// The human-readable member name.
     pub name: String,
+    /// The data directory.
     pub data_dir: PathBuf,
     /// The WAL directory, if it is outside the data directory.
     pub wal_dir: Option<PathBuf>,
@@ -252,11 +253,14 @@ pub struct Config {
     pub gateway: bool,
     /// Whether to serve the v2 API.
     pub v2: bool,
+    /// TLS for client connections.
     pub client_tls: PortTls,
+    /// TLS for peer connections.
     pub peer_tls: PortTls,
+    /// How clients are authenticated.
     pub auth: Options,
     /// Messages about the flags, to log at startup.
-    pub remarks: Vec<Remark>,
+    pub remarks: Vec<ConfigNotice>,
     /// The URLs to listen on for peers.
     pub listen_peer: Vec<Url>,
     /// The URLs advertised to peers.
@@ -286,14 +290,15 @@ pub struct Config {
     /// The number of Raft log entries retained for lagging followers.
     pub catchup_entries: u64,
     /// The rules for membership changes.
-    pub member_changes: MemberChanges,
+    pub member_changes: MembershipRules,
     /// Whether to start a single-member cluster from this member's data.
     pub force_new_cluster: bool,
     /// Whether to migrate the data directory if it is an etcd member's.
     pub migrate_from_etcd: bool,
     /// Storage limits and history retention.
-    pub space: Space,
-    pub compared: Compared,
+    pub space: SpaceConfig,
+    /// When the member compares hashes with its peers to detect corruption.
+    pub compared: CorruptionCheckConfig,
     /// The size limits of client requests.
     pub requests: RequestLimits,
     /// The stream limit and keepalive settings of client connections.
@@ -313,21 +318,24 @@ pub struct Config {
 }
 
 /// Reads the command line and the environment.
-pub fn read(line: &[OsString]) -> Result<Task, Misuse> {
-    read_with(line, &std::env::vars_os().collect::<Vec<_>>())
+pub fn read(args: &[OsString]) -> Result<Task, UsageError> {
+    read_with(args, &std::env::vars_os().collect::<Vec<_>>())
 }
 
 /// Like [`read`], with these environment variables.
-pub fn read_with(line: &[OsString], variables: &[(OsString, OsString)]) -> Result<Task, Misuse> {
+pub fn read_with(
+    args: &[OsString],
+    variables: &[(OsString, OsString)],
+) -> Result<Task, UsageError> {
     let environment =
         |name: &str| variables.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
-    let words = flags::dashed(line);
-    let only_asks = (command_line::normalize(&command(), &words).iter())
+    let words = flags::normalize_dashes(args);
+    let is_help_or_version = (command_line::normalize(&command(), &words).iter())
         .any(|word| word == "--version" || word == "--help" || word == "-h");
     let variable = environment("ETCD_CONFIG_FILE").map(|path| flags::unquoted(&path).to_owned());
     let path = flags::value_of(&words, "config-file").or(variable);
-    let path = path.filter(|path| !path.is_empty() && !only_asks);
-    let (arguments, mut remarks) = match &path {
+    let path = path.filter(|path| !path.is_empty() && !is_help_or_version);
+    let (arguments, mut notices) = match &path {
         Some(path) => {
             let text = format!(
                 "loaded the configuration from {}; other flags and environment variables are \
@@ -335,20 +343,21 @@ pub fn read_with(line: &[OsString], variables: &[(OsString, OsString)]) -> Resul
                 path.display()
             );
             let read = file::read(Path::new(path), &command());
-            let (mut arguments, mut remarks) = read.map_err(Misuse::new)?;
+            let (mut arguments, mut notices) = read.map_err(UsageError::new)?;
             // etcd shares the file, and an ignored dry run would be a real start.
             let is_migration =
                 |word: &&OsString| word.as_encoded_bytes().starts_with(b"--migrate-");
             arguments.extend(words.iter().filter(is_migration).cloned());
-            remarks.push(Remark { is_warning: false, text });
-            (arguments, remarks)
+            notices.push(ConfigNotice { is_warning: false, text });
+            (arguments, notices)
         }
         None => {
             let names = flag_names();
             let set = variables.iter().map(|(name, value)| [name, value]);
             let set = set.map(|texts| texts.map(|text| text.to_string_lossy().into_owned()));
-            let odd = set.filter_map(|[name, value]| flags::odd_variable(&name, &value, &names));
-            (flags::normalize(line, environment, &names)?, odd.collect())
+            let warnings =
+                set.filter_map(|[name, value]| flags::check_variable(&name, &value, &names));
+            (flags::normalize(args, environment, &names)?, warnings.collect())
         }
     };
     let from = path.as_ref().map_or(String::new(), |path| format!("{}: ", path.display()));
@@ -359,7 +368,7 @@ pub fn read_with(line: &[OsString], variables: &[(OsString, OsString)]) -> Resul
     let (mut flags, matches) = match flags {
         Ok(flags) => flags,
         Err(error) if !error.use_stderr() => return Ok(Task::Print(error.to_string())),
-        Err(error) => return Err(flags::misuse(&error, &flag_names()).within(&from)),
+        Err(error) => return Err(flags::usage_error(&error, &flag_names()).within(&from)),
     };
     if flags.version {
         return Ok(Task::Print(quorate_common::version::banner()));
@@ -370,17 +379,17 @@ pub fn read_with(line: &[OsString], variables: &[(OsString, OsString)]) -> Resul
         let default = environment("QUORATE_DEFAULT_DATA_DIR").filter(|path| !path.is_empty());
         flags.data_dir = flags.data_dir.or(default.map(PathBuf::from));
     }
-    let refused = |misuse: Misuse| misuse.within(&from);
-    if proxy::is_asked_for(&matches) {
-        remarks.extend(unused::check(&matches).map_err(refused)?);
-        let config = proxy::check(flags, &matches, remarks).map_err(refused)?;
+    let invalid = |misuse: UsageError| misuse.within(&from);
+    if proxy::is_enabled(&matches) {
+        notices.extend(unused::check(&matches).map_err(invalid)?);
+        let config = proxy::check(flags, &matches, notices).map_err(invalid)?;
         return Ok(Task::Proxy(Box::new(config)));
     }
-    check::check_given(|id| matches.value_source(id) == Some(ValueSource::CommandLine))
-        .map_err(refused)?;
-    remarks.extend(unused::check(&matches).map_err(refused)?);
+    check::check_explicit_flags(|id| matches.value_source(id) == Some(ValueSource::CommandLine))
+        .map_err(invalid)?;
+    notices.extend(unused::check(&matches).map_err(invalid)?);
     let task = if flags.membership.migrate_dry_run { Task::CheckMigration } else { Task::Serve };
-    Ok(task(Box::new(check::check(flags, remarks).map_err(refused)?)))
+    Ok(task(Box::new(check::check(flags, notices).map_err(invalid)?)))
 }
 
 /// Returns the definitions of all flags, including those without effect.
@@ -389,7 +398,7 @@ pub fn command() -> Command {
 }
 
 /// Parses a boolean as Go's `strconv.ParseBool` does.
-pub fn bool_of(text: &str) -> Result<bool, String> {
+pub fn parse_bool(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
@@ -406,17 +415,17 @@ fn flag_names() -> Vec<String> {
 
 impl Config {
     /// Returns the bootstrap settings.
-    pub fn founders(&self) -> Founders<'_> {
-        let Self { listed_as, advertise_peer, founders, token, .. } = self;
-        Founders { name: listed_as, urls: advertise_peer, all: founders, token }
+    pub fn initial_cluster(&self) -> InitialCluster<'_> {
+        let Self { listed_as, advertise_peer, founders: initial_members, token, .. } = self;
+        InitialCluster { name: listed_as, urls: advertise_peer, all: initial_members, token }
     }
 }
 
-fn millis(text: &str) -> Result<u64, String> {
+fn parse_millis(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| "expected a number of milliseconds, such as 1000".to_owned())
 }
 
 /// Returns the URLs as they were written.
-pub fn texts(urls: &[Url]) -> Vec<String> {
+pub fn url_strings(urls: &[Url]) -> Vec<String> {
     urls.iter().map(Url::to_string).collect()
 }

@@ -11,9 +11,9 @@ use clap::ArgMatches;
 use quorate_common::logging::LogConfig;
 use quorate_common::url::Url;
 
-use super::check::founders_of;
-use super::flags::Misuse;
-use super::{Flags, PortTls, Remark, bool_of};
+use super::check::parse_initial_cluster;
+use super::flags::UsageError;
+use super::{ConfigNotice, Flags, PortTls, parse_bool};
 
 /// The validated configuration of a proxy.
 #[derive(Debug)]
@@ -41,11 +41,11 @@ pub struct ProxyConfig {
     /// The log output settings.
     pub log: LogConfig,
     /// Messages about the flags, to log at startup.
-    pub remarks: Vec<Remark>,
+    pub remarks: Vec<ConfigNotice>,
 }
 
 /// Whether `--proxy` is `on` or `readonly`.
-pub fn is_asked_for(matches: &ArgMatches) -> bool {
+pub fn is_enabled(matches: &ArgMatches) -> bool {
     mode(matches).is_some()
 }
 
@@ -62,26 +62,26 @@ fn mode(matches: &ArgMatches) -> Option<bool> {
 pub fn check(
     flags: Flags,
     matches: &ArgMatches,
-    remarks: Vec<Remark>,
-) -> Result<ProxyConfig, Misuse> {
-    let time = |name: &str, usual: u64| -> Result<Duration, Misuse> {
+    notices: Vec<ConfigNotice>,
+) -> Result<ProxyConfig, UsageError> {
+    let time = |name: &str, default: u64| -> Result<Duration, UsageError> {
         let Some(text) = matches.get_one::<String>(name) else {
-            return Ok(Duration::from_millis(usual));
+            return Ok(Duration::from_millis(default));
         };
         let millis = text.parse().map_err(|_| {
-            format!("--{name}={text}: expected a number of milliseconds, such as {usual}")
+            format!("--{name}={text}: expected a number of milliseconds, such as {default}")
         })?;
         Ok(Duration::from_millis(millis))
     };
     let Some(cluster) = &flags.initial_cluster else {
-        return Err(Misuse::new("--proxy needs --initial-cluster to locate the members"));
+        return Err(UsageError::new("--proxy needs --initial-cluster to locate the members"));
     };
-    let peers: Vec<Url> = founders_of(cluster)?.into_values().flatten().collect();
+    let peers: Vec<Url> = parse_initial_cluster(cluster)?.into_values().flatten().collect();
     let mut listen = flags.listen_client_urls;
     listen.extend(flags.listen_client_http_urls);
     let (client_tls, peer_tls) = flags.tls.check(&listen, &[])?;
     let allows_common_name = (matches.get_one::<String>("proxy-allow-cert-common-name"))
-        .map_or(Ok(false), |value| bool_of(value))
+        .map_or(Ok(false), |value| parse_bool(value))
         .map_err(|reason| format!("--proxy-allow-cert-common-name: {reason}"))?;
     let name = flags.name;
     Ok(ProxyConfig {
@@ -96,6 +96,6 @@ pub fn check(
         refresh: time("proxy-refresh-interval", 30_000)?,
         dial: time("proxy-dial-timeout", 1000)?,
         log: flags.log.check()?,
-        remarks,
+        remarks: notices,
     })
 }

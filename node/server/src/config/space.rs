@@ -9,8 +9,8 @@ use quorate_core::maintenance::{REVISION_INTERVAL, Retention};
 use quorate_core::types::Ticks;
 
 use super::features::{Feature, Features};
-use super::flags::Misuse;
-use super::{Remark, bool_of};
+use super::flags::UsageError;
+use super::{ConfigNotice, parse_bool};
 
 /// A larger quota causes a warning, as in etcd.
 const RECOMMENDED_QUOTA: i64 = 8 << 30;
@@ -40,13 +40,13 @@ pub struct SpaceFlags {
     auto_compaction_retention: String,
     /// Report `NOT_SERVING` from the gRPC health service during defragmentation
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_missing_value = "true", value_parser = bool_of)]
+        default_missing_value = "true", value_parser = parse_bool)]
     experimental_stop_grpc_service_on_defrag: Option<bool>,
 }
 
 /// A member's storage and memory limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Space {
+pub struct SpaceConfig {
     /// The value of `--quota-backend-bytes`, if set.
     pub quota: Option<i64>,
     /// The capacity of the value cache.
@@ -61,19 +61,23 @@ pub struct Space {
 
 impl SpaceFlags {
     /// Validates the flags, and warns about a large quota.
-    pub fn check(self, features: Features, remarks: &mut Vec<Remark>) -> Result<Space, Misuse> {
+    pub fn check(
+        self,
+        features: Features,
+        notices: &mut Vec<ConfigNotice>,
+    ) -> Result<SpaceConfig, UsageError> {
         let quota = self.quota_backend_bytes;
         if let Some(quota) = quota.filter(|quota| *quota > RECOMMENDED_QUOTA) {
             let text = format!(
                 "--quota-backend-bytes={quota} is more than the recommended {RECOMMENDED_QUOTA}: \
                  restarts and snapshots read the whole backend"
             );
-            remarks.push(Remark { is_warning: true, text });
+            notices.push(ConfigNotice { is_warning: true, text });
         }
         let (mode, text) = (&self.auto_compaction_mode, &self.auto_compaction_retention);
         let retention = match mode.as_str() {
-            "revision" => revisions(text),
-            _ => time(text),
+            "revision" => parse_revisions(text),
+            _ => parse_period(text),
         };
         let retention = retention.ok_or_else(|| {
             format!(
@@ -82,23 +86,23 @@ impl SpaceFlags {
                  needs a number of revisions"
             )
         })?;
-        let stops_for_defragmentation = features.is_on(
+        let stops_for_defragmentation = features.is_enabled(
             Feature::StopGrpcServiceOnDefrag,
             self.experimental_stop_grpc_service_on_defrag,
         )?;
         let (cache_bytes, response_bytes) = (self.value_cache_bytes, self.response_memory_bytes);
-        Ok(Space { quota, cache_bytes, response_bytes, retention, stops_for_defragmentation })
+        Ok(SpaceConfig { quota, cache_bytes, response_bytes, retention, stops_for_defragmentation })
     }
 }
 
 /// Parses a number of revisions. Returns `None` if it is invalid, and `Some(None)` for 0.
-fn revisions(text: &str) -> Option<Option<Retention>> {
+fn parse_revisions(text: &str) -> Option<Option<Retention>> {
     let kept: i64 = text.parse().ok().filter(|kept| *kept >= 0)?;
     Some((kept > 0).then_some(Retention::Revisions(kept, REVISION_INTERVAL)))
 }
 
 /// Parses a duration or a number of hours. Returns `None` if it is invalid, and `Some(None)` for 0.
-fn time(text: &str) -> Option<Option<Retention>> {
+fn parse_period(text: &str) -> Option<Option<Retention>> {
     let hours = text.parse().ok().map(|hours: u64| Duration::from_secs(hours.saturating_mul(HOUR)));
     let time = hours.or_else(|| parse_duration(text).ok())?;
     let ticks = Ticks::from_millis(u64::try_from(time.as_millis()).unwrap_or(u64::MAX / 2));
@@ -109,7 +113,7 @@ fn time(text: &str) -> Option<Option<Retention>> {
 mod tests {
     use super::*;
 
-    fn read(mode: &str, retention: &str) -> Result<Option<Retention>, Misuse> {
+    fn read(mode: &str, retention: &str) -> Result<Option<Retention>, UsageError> {
         let flags = SpaceFlags {
             quota_backend_bytes: None,
             value_cache_bytes: 0,
@@ -137,8 +141,8 @@ mod tests {
         for (mode, text) in
             [("revision", "5m"), ("revision", "-1"), ("periodic", "-1"), ("periodic", "x")]
         {
-            let refusal = read(mode, text).unwrap_err().text;
-            assert!(refusal.contains(&format!("\"{text}\" is not valid for")), "{refusal}");
+            let error = read(mode, text).unwrap_err().text;
+            assert!(error.contains(&format!("\"{text}\" is not valid for")), "{error}");
         }
     }
 }

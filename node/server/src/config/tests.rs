@@ -7,12 +7,12 @@ use quorate_reached::fuzz::Fuzz;
 
 use super::{Config, Flags, Task, check, command, file, flag_names, flags, read_with, unused};
 
-fn of_file(text: &str) -> Result<Config, String> {
+fn config_from_file(text: &str) -> Result<Config, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), text).unwrap();
-    let (words, remarks) = file::read(file.path(), &command())?;
+    let (words, notices) = file::read(file.path(), &command())?;
     let matches = command().get_matches_from([OsString::from("quorate")].into_iter().chain(words));
-    check::check(Flags::from_arg_matches(&matches).unwrap(), remarks).map_err(|misuse| misuse.text)
+    check::check(Flags::from_arg_matches(&matches).unwrap(), notices).map_err(|misuse| misuse.text)
 }
 
 #[test]
@@ -26,52 +26,57 @@ fn the_migration_flags_take_effect_beside_a_file() {
 }
 
 #[test]
-fn allowed_names_count_or_are_refused() {
+fn allowed_names_take_effect_or_are_rejected() {
     let file = "listen-client-urls: https://127.0.0.1:1\nadvertise-client-urls: https://a:1\n\
                 client-transport-security:\n  cert-file: a\n  key-file: b\n  allowed-cn: [ann]\n";
-    let config = of_file(&format!("{file}  trusted-ca-file: c\n")).unwrap();
+    let config = config_from_file(&format!("{file}  trusted-ca-file: c\n")).unwrap();
     assert_eq!(config.client_tls.options.allowed.common_names, ["ann"]);
-    assert!(of_file(file).is_err_and(|why| why.contains("certificates are not required")));
+    assert!(
+        config_from_file(file).is_err_and(|error| error.contains("certificates are not required"))
+    );
     let two_in_one = file.replace("[ann]", "['ann, admin']");
-    assert!(of_file(&two_in_one).is_err_and(|why| why.contains("line 6: a name in allowed-cn")));
+    assert!(
+        config_from_file(&two_in_one)
+            .is_err_and(|error| error.contains("line 6: a name in allowed-cn"))
+    );
 }
 
 /// Files and environment variables do not support clap aliases.
 #[test]
-fn the_old_name_of_a_switch_counts_in_a_file() {
-    let checks = |file| of_file(file).unwrap().peer_tls.options.checks_address;
+fn deprecated_flag_name_works_in_file() {
+    let checks = |file| config_from_file(file).unwrap().peer_tls.options.checks_address;
     assert!(
         checks("name: m\n") && !checks("experimental-peer-skip-client-san-verification: true\n")
     );
 }
 
 #[test]
-fn a_proxy_that_checks_no_certificate_takes_no_allowed_names() {
+fn proxy_with_auto_tls_rejects_allowed_names() {
     let words = ["quorate", "--peer-auto-tls", "--peer-cert-allowed-cn=m"];
     let flags = Flags::from_arg_matches(&command().get_matches_from(words)).unwrap();
     let checked = flags.tls.check(&flags.listen_client_urls, &[]);
-    assert!(checked.is_err_and(|why| why.text.contains("disables certificate verification")));
+    assert!(checked.is_err_and(|error| error.text.contains("disables certificate verification")));
 }
 
 #[test]
-fn zero_is_the_default_where_it_is_in_etcd() {
+fn zero_selects_default_as_in_etcd() {
     let shown = |config: Config| {
         let Config { auth, http2, watch_progress, .. } = config;
         (auth.ttl, auth.jwt.unwrap().ttl, http2.streams, watch_progress)
     };
     let jwt = "auth-token: jwt,sign-method=HS256";
     let zeros = "auth-token-ttl: 0\nmax-concurrent-streams: 0\nwatch-progress-notify-interval: 0";
-    let given = of_file(&format!("{jwt},ttl=0s\n{zeros}")).unwrap();
-    assert_eq!(shown(given), shown(of_file(jwt).unwrap()));
+    let given = config_from_file(&format!("{jwt},ttl=0s\n{zeros}")).unwrap();
+    assert_eq!(shown(given), shown(config_from_file(jwt).unwrap()));
 }
 
 /// Parses and validates arguments as startup does.
-fn check_words(command: &Command, words: Vec<OsString>) {
+fn check_args(command: &Command, words: Vec<OsString>) {
     let words = std::iter::once(OsString::from("quorate")).chain(words);
     let Ok(matches) = command.clone().try_get_matches_from(words) else { return };
     let Ok(flags) = Flags::from_arg_matches(&matches) else { return };
-    let Ok(remarks) = unused::check(&matches) else { return };
-    let _ = check::check(flags, remarks);
+    let Ok(notices) = unused::check(&matches) else { return };
+    let _ = check::check(flags, notices);
 }
 
 #[test]
@@ -90,7 +95,7 @@ fn fuzz_config_file() {
     Fuzz::new("config-file").seeds(seeds).words(words).memory(5000).tried(200).run(|text| {
         std::fs::write(&path, text).unwrap();
         if let Ok((words, _)) = file::read(&path, &command) {
-            check_words(&command, words);
+            check_args(&command, words);
         }
     });
 }
@@ -119,9 +124,9 @@ fn fuzz_flags() {
                 variables.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
             value.map(OsString::from)
         };
-        let _ = flags::value_of(&flags::dashed(&line), "config-file");
+        let _ = flags::value_of(&flags::normalize_dashes(&line), "config-file");
         if let Ok(words) = flags::normalize(&line, variable, &names) {
-            check_words(&command, words);
+            check_args(&command, words);
         }
     });
 }

@@ -13,8 +13,8 @@ use quorate_common::tls::flags::{pair, suites, versions};
 use quorate_common::tls::{Allowed, Options, generated};
 use quorate_common::url::Url;
 
-use super::flags::Misuse;
-use super::{SECURITY, bool_of};
+use super::flags::UsageError;
+use super::{SECURITY, parse_bool};
 
 /// The flags about TLS.
 #[derive(Args, Debug)]
@@ -28,7 +28,7 @@ pub struct TlsFlags {
     key_file: Option<PathBuf>,
     /// Require clients to present a certificate signed by a trusted CA (mTLS)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     pub client_cert_auth: bool,
     /// CA bundle for verifying client certificates; if set, clients must present one
     #[arg(long, value_name = "FILE")]
@@ -50,7 +50,7 @@ pub struct TlsFlags {
     client_key_file: Option<PathBuf>,
     /// Generate a self-signed certificate for client connections
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     auto_tls: bool,
     /// TLS certificate for peer connections, in PEM format
     #[arg(long, value_name = "FILE")]
@@ -66,7 +66,7 @@ pub struct TlsFlags {
     peer_client_key_file: Option<PathBuf>,
     /// Require peers to present a certificate signed by a trusted CA (mTLS)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     peer_client_cert_auth: bool,
     /// CA bundle for verifying peer certificates
     #[arg(long, value_name = "FILE")]
@@ -82,15 +82,15 @@ pub struct TlsFlags {
     peer_cert_allowed_hostname: Vec<String>,
     /// Skip checking a peer's source address against the SANs of its certificate
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     peer_skip_client_san_verification: bool,
     /// Deprecated alias of --peer-skip-client-san-verification
-    #[arg(long, value_name = "BOOL", value_parser = bool_of, num_args = 0..=1,
+    #[arg(long, value_name = "BOOL", value_parser = parse_bool, num_args = 0..=1,
         require_equals = true, default_missing_value = "true", hide = true)]
     experimental_peer_skip_client_san_verification: Option<bool>,
     /// Generate a self-signed certificate for peer connections; peers are not verified
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     peer_auto_tls: bool,
     /// Validity in years of the certificates that --auto-tls and --peer-auto-tls generate
     #[arg(long, value_name = "YEARS", default_value_t = 1)]
@@ -118,7 +118,7 @@ pub struct PortTls {
     /// The settings from the flags.
     pub options: Options,
     /// The hosts and validity in years of the certificate to generate, if any.
-    make: Option<(Vec<String>, u32)>,
+    generate: Option<(Vec<String>, u32)>,
     /// Whether any of the port's URLs uses TLS.
     pub is_used: bool,
     /// Warnings about flags that have less effect than they suggest.
@@ -128,14 +128,14 @@ pub struct PortTls {
 impl PortTls {
     /// Whether the member generates a self-signed certificate.
     pub fn makes_certificate(&self) -> bool {
-        self.make.is_some()
+        self.generate.is_some()
     }
 
     /// Returns the final options. With auto-TLS, loads or generates the certificate in the data
     /// directory.
     pub fn complete(&self, data_dir: &Path, name: &str) -> Result<Options, String> {
         let mut options = self.options.clone();
-        if let Some((hosts, years)) = &self.make {
+        if let Some((hosts, years)) = &self.generate {
             let directory = data_dir.join("fixtures").join(name);
             options.own = Some(generated::load_or_make(&directory, hosts, *years)?);
         }
@@ -150,7 +150,7 @@ impl TlsFlags {
     }
 
     /// Validates the flags, and returns the settings of the client and peer ports.
-    pub fn check(self, clients: &[Url], members: &[Url]) -> Result<(PortTls, PortTls), Misuse> {
+    pub fn check(self, clients: &[Url], peers: &[Url]) -> Result<(PortTls, PortTls), UsageError> {
         let versions = versions(&self.tls_min_version, &self.tls_max_version)?;
         let (suites, unknown) = suites(self.cipher_suites, versions)?;
         let common = Options { versions, suites, ..Options::default() };
@@ -172,7 +172,7 @@ impl TlsFlags {
             hosts: self.peer_cert_allowed_hostname,
         };
         if !allowed.common_names.is_empty() && !allowed.hosts.is_empty() {
-            return Err(Misuse::new(
+            return Err(UsageError::new(
                 "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive",
             ));
         }
@@ -189,8 +189,8 @@ impl TlsFlags {
             ..common
         };
         let years = self.self_signed_cert_validity;
-        let mut client = port(client, (self.auto_tls, years), clients, "")?;
-        let peer = port(peer, (self.peer_auto_tls, years), members, "peer-")?;
+        let mut client = check_port(client, (self.auto_tls, years), clients, "")?;
+        let peer = check_port(peer, (self.peer_auto_tls, years), peers, "peer-")?;
         if !unknown.is_empty() {
             let unknown = unknown.join(", ");
             client.warnings.push(format!("--cipher-suites: ignoring unsupported {unknown}"));
@@ -200,33 +200,34 @@ impl TlsFlags {
 }
 
 /// Validates one port's settings. A configured certificate takes precedence over auto-TLS.
-fn port(
+fn check_port(
     mut options: Options,
     (auto, years): (bool, u32),
     urls: &[Url],
     prefix: &str,
-) -> Result<PortTls, Misuse> {
+) -> Result<PortTls, UsageError> {
     let secure = urls.iter().find(|url| url.is_secure());
-    let makes = auto && options.own.is_none();
+    let generates = auto && options.own.is_none();
     if let Some(url) = secure
-        && !makes
+        && !generates
         && options.own.is_none()
     {
-        return Err(Misuse::new(format!(
+        return Err(UsageError::new(format!(
             "{url} needs a certificate: set --{prefix}cert-file and --{prefix}key-file, or \
              generate one with --{prefix}auto-tls"
         )));
     }
-    let has_list = !(options.allowed.common_names.is_empty() && options.allowed.hosts.is_empty());
-    if has_list && secure.is_some() && (makes || !options.asks_clients) {
-        return Err(Misuse::new(format!(
+    let has_allowlist =
+        !(options.allowed.common_names.is_empty() && options.allowed.hosts.is_empty());
+    if has_allowlist && secure.is_some() && (generates || !options.asks_clients) {
+        return Err(UsageError::new(format!(
             "allowed certificate names are set, but client certificates are not required: set \
              --{prefix}trusted-ca-file, --{prefix}cert-file and --{prefix}key-file"
         )));
     }
     // A proxy has no peer URLs, because it only dials members.
-    if has_list && makes && urls.is_empty() {
-        return Err(Misuse::new(format!(
+    if has_allowlist && generates && urls.is_empty() {
+        return Err(UsageError::new(format!(
             "allowed certificate names are set, but --{prefix}auto-tls disables certificate \
              verification: set --{prefix}trusted-ca-file instead"
         )));
@@ -237,7 +238,7 @@ fn port(
             "a CRL is set, but client certificates are not required: set --{prefix}trusted-ca-file"
         ));
     }
-    if makes {
+    if generates {
         // As in etcd, generated certificates cannot be verified.
         options.accepts_any_server = true;
         if std::mem::take(&mut options.asks_clients) {
@@ -248,10 +249,10 @@ fn port(
         }
     }
     let plain = urls.iter().find(|url| !url.is_secure());
-    if let Some(url) = plain.filter(|_| options.asks_clients || has_list) {
+    if let Some(url) = plain.filter(|_| options.asks_clients || has_allowlist) {
         warnings.push(format!("client certificates are not required at {url}: it is not https://"));
     }
     let hosts = urls.iter().map(|url| url.server_name().to_owned()).collect();
-    let make = makes.then_some((hosts, years));
-    Ok(PortTls { options, make, is_used: secure.is_some(), warnings })
+    let generate = generates.then_some((hosts, years));
+    Ok(PortTls { options, generate, is_used: secure.is_some(), warnings })
 }

@@ -10,42 +10,42 @@
 
 use clap::{Arg, ArgMatches, Command};
 
-use self::Effect::{Missing, Nothing, Refused};
-use super::flags::Misuse;
+use self::Effect::{Ignored, Rejected, Unsupported};
+use super::flags::UsageError;
 
 /// How an unused flag is handled, with the reason.
 enum Effect {
     /// The flag does not apply to Quorate.
-    Nothing(&'static str),
+    Ignored(&'static str),
     /// The feature is not implemented.
-    Missing(&'static str),
+    Unsupported(&'static str),
     /// Ignoring the flag would run a different kind of server than requested.
-    Refused(&'static str),
+    Rejected(&'static str),
 }
 
 /// A message about the configuration, to log at startup.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Remark {
+pub struct ConfigNotice {
     /// Whether to log it as a warning rather than at info level.
     pub is_warning: bool,
     /// The message.
     pub text: String,
 }
 
-const BBOLT: Effect = Nothing("Quorate does not use bbolt");
-const NO_TRACES: Effect = Missing("distributed tracing is not supported");
-const NO_PROXY: Effect = Nothing("only used with --proxy=on");
-const NO_LIMIT: Effect = Nothing("each request uses its client's deadline");
-const OBSOLETE: Effect = Nothing("also ignored by etcd");
-const OLD_LOG: Effect = Nothing("use --log-level instead");
+const BBOLT: Effect = Ignored("Quorate does not use bbolt");
+const NO_TRACES: Effect = Unsupported("distributed tracing is not supported");
+const NO_PROXY: Effect = Ignored("only used with --proxy=on");
+const NO_LIMIT: Effect = Ignored("each request uses its client's deadline");
+const OBSOLETE: Effect = Ignored("also ignored by etcd");
+const OLD_LOG: Effect = Ignored("use --log-level instead");
 // These three contain etcd's messages, which scripts search for.
 const BOOTSTRAP_DEFRAG: Effect =
-    Nothing("the backend is defragmented online. Skipping defragmentation at startup");
-const MAX_SNAPSHOTS: Effect = Nothing(
+    Ignored("the backend is defragmented online. Skipping defragmentation at startup");
+const MAX_SNAPSHOTS: Effect = Ignored(
     "obsolete snapshots are deleted automatically. In etcd, --max-snapshots is deprecated in 3.6 \
      and will be decommissioned in 3.8.",
 );
-const V2_DEPRECATION: Effect = Nothing(
+const V2_DEPRECATION: Effect = Ignored(
     "--enable-v2 controls the v2 API. In etcd, --v2-deprecation is deprecated and scheduled for \
      removal in v3.8. The default value is enforced, ignoring user input.",
 );
@@ -59,51 +59,51 @@ static FLAGS: &[(&str, &[&str], Effect)] = &[
     ("cluster-active-size", &[], OBSOLETE),
     ("cluster-remove-delay", &[], OBSOLETE),
     ("cluster-sync-interval", &[], OBSOLETE),
-    ("compaction-batch-limit", &[], Nothing("the compaction batch size is fixed")),
-    ("compaction-sleep-interval", &[], Nothing("the pause between compaction batches is fixed")),
+    ("compaction-batch-limit", &[], Ignored("the compaction batch size is fixed")),
+    ("compaction-sleep-interval", &[], Ignored("the pause between compaction batches is fixed")),
     ("config", &[], OBSOLETE),
     ("debug", &["false"], OLD_LOG),
     ("distributed-tracing-address", &[], NO_TRACES),
     ("distributed-tracing-instance-id", &[], NO_TRACES),
     ("distributed-tracing-sampling-rate", &["0"], NO_TRACES),
     ("distributed-tracing-service-name", &[], NO_TRACES),
-    ("downgrade-check-time", &[], Nothing("the leader checks the downgrade status every second")),
+    ("downgrade-check-time", &[], Ignored("the leader checks the downgrade status every second")),
     ("enable-distributed-tracing", &["false"], NO_TRACES),
-    ("enable-lease-checkpoint", &[], Nothing("lease checkpoints are always on")),
-    ("enable-lease-checkpoint-persist", &[], Nothing("lease checkpoints are always on")),
-    ("enable-v2v3", &[], Missing("v2 keys are stored separately from v3 keys")),
+    ("enable-lease-checkpoint", &[], Ignored("lease checkpoints are always on")),
+    ("enable-lease-checkpoint-persist", &[], Ignored("lease checkpoints are always on")),
+    ("enable-v2v3", &[], Unsupported("v2 keys are stored separately from v3 keys")),
     ("force", &[], OBSOLETE),
-    ("grpc-keepalive-min-time", &["5s"], Nothing("client keepalive pings are not rate-limited")),
+    ("grpc-keepalive-min-time", &["5s"], Ignored("client keepalive pings are not rate-limited")),
     (
         "initial-election-tick-advance",
         &["true"],
-        Nothing("the first election timeout is not shortened"),
+        Ignored("the first election timeout is not shortened"),
     ),
-    ("log-output", &["default", "stderr"], Missing("use --log-outputs instead")),
+    ("log-output", &["default", "stderr"], Unsupported("use --log-outputs instead")),
     ("log-package-levels", &[], OLD_LOG),
     ("max-result-buffer", &[], OBSOLETE),
     ("max-retry-attempts", &[], OBSOLETE),
     ("max-snapshots", &["5"], MAX_SNAPSHOTS),
-    ("max-wals", &["5"], Nothing("obsolete WAL segments are deleted automatically")),
-    ("memory-mlock", &["false"], Missing("memory is not locked")),
+    ("max-wals", &["5"], Ignored("obsolete WAL segments are deleted automatically")),
+    ("memory-mlock", &["false"], Unsupported("memory is not locked")),
     ("peer-election-timeout", &[], OBSOLETE),
     ("peer-heartbeat-interval", &[], OBSOLETE),
-    ("pre-vote", &["true"], Nothing("pre-vote is always enabled")),
-    ("proxy", &["off", "on", "readonly"], Refused("expected off, on or readonly")),
+    ("pre-vote", &["true"], Ignored("pre-vote is always enabled")),
+    ("proxy", &["off", "on", "readonly"], Rejected("expected off, on or readonly")),
     ("proxy-allow-cert-common-name", &["false"], NO_PROXY),
     ("proxy-dial-timeout", &["1000"], NO_PROXY),
     ("proxy-failure-wait", &["5000"], NO_PROXY),
     ("proxy-read-timeout", &["0"], NO_LIMIT),
     ("proxy-refresh-interval", &["30000"], NO_PROXY),
     ("proxy-write-timeout", &["5000"], NO_LIMIT),
-    ("raft-read-timeout", &[], Nothing("peer connections have their own liveness checks")),
-    ("raft-write-timeout", &[], Nothing("peer connections have their own liveness checks")),
+    ("raft-read-timeout", &[], Ignored("peer connections have their own liveness checks")),
+    ("raft-write-timeout", &[], Ignored("peer connections have their own liveness checks")),
     ("retry-interval", &[], OBSOLETE),
     ("snapshot", &[], OBSOLETE),
-    ("socket-reuse-address", &[], Nothing("SO_REUSEADDR is always set")),
-    ("socket-reuse-port", &["false"], Missing("SO_REUSEPORT is not supported")),
+    ("socket-reuse-address", &[], Ignored("SO_REUSEADDR is always set")),
+    ("socket-reuse-port", &["false"], Unsupported("SO_REUSEPORT is not supported")),
     ("txn-mode-write-with-shared-buffer", &[], BBOLT),
-    ("unsafe-no-fsync", &["false"], Nothing("fsync is always enabled")),
+    ("unsafe-no-fsync", &["false"], Ignored("fsync is always enabled")),
     ("v", &[], OBSOLETE),
     ("v2-deprecation", &[], V2_DEPRECATION),
     ("v3demo", &[], OBSOLETE),
@@ -130,7 +130,7 @@ const SWITCHES: [&str; 15] = [
 ];
 
 /// The flags that take effect in proxy mode.
-const OF_PROXY: [&str; 4] = [
+const PROXY_FLAGS: [&str; 4] = [
     "proxy-allow-cert-common-name",
     "proxy-dial-timeout",
     "proxy-failure-wait",
@@ -161,32 +161,34 @@ pub fn is_switch(word: &str) -> bool {
 }
 
 /// Returns one notice per reason for the unused flags that are set. Fails if one is rejected.
-pub fn check(matches: &ArgMatches) -> Result<Vec<Remark>, Misuse> {
+pub fn check(matches: &ArgMatches) -> Result<Vec<ConfigNotice>, UsageError> {
     let mut reasons: Vec<(bool, &str, Vec<String>)> = Vec::new();
-    let is_proxy = crate::config::proxy::is_asked_for(matches);
-    for (name, quiet, effect) in FLAGS {
+    let is_proxy = crate::config::proxy::is_enabled(matches);
+    for (name, silent_values, effect) in FLAGS {
         for name in [(*name).to_owned(), format!("{EXPERIMENTAL}{name}")] {
             let Some(value) = matches.get_one::<String>(&name) else { continue };
-            let is_used = is_proxy && OF_PROXY.contains(&name.as_str());
-            if value.is_empty() || is_used || quiet.contains(&value.as_str()) {
+            let is_used = is_proxy && PROXY_FLAGS.contains(&name.as_str());
+            if value.is_empty() || is_used || silent_values.contains(&value.as_str()) {
                 continue;
             }
-            let (is_warning, why) = match effect {
-                Nothing(why) => (false, *why),
-                Missing(why) => (true, *why),
-                Refused(why) => return Err(Misuse::new(format!("--{name}={value}: {why}"))),
+            let (is_warning, error) = match effect {
+                Ignored(error) => (false, *error),
+                Unsupported(error) => (true, *error),
+                Rejected(error) => {
+                    return Err(UsageError::new(format!("--{name}={value}: {error}")));
+                }
             };
-            match reasons.iter_mut().find(|reason| (reason.0, reason.1) == (is_warning, why)) {
+            match reasons.iter_mut().find(|reason| (reason.0, reason.1) == (is_warning, error)) {
                 Some((.., names)) => names.push(format!("--{name}")),
-                None => reasons.push((is_warning, why, vec![format!("--{name}")])),
+                None => reasons.push((is_warning, error, vec![format!("--{name}")])),
             }
         }
     }
-    let remark = |(is_warning, why, names): (bool, &str, Vec<String>)| {
+    let notice = |(is_warning, error, names): (bool, &str, Vec<String>)| {
         let verb = if names.len() == 1 { "has" } else { "have" };
-        Remark { is_warning, text: format!("{} {verb} no effect: {why}", names.join(", ")) }
+        ConfigNotice { is_warning, text: format!("{} {verb} no effect: {error}", names.join(", ")) }
     };
-    Ok(reasons.into_iter().map(remark).collect())
+    Ok(reasons.into_iter().map(notice).collect())
 }
 
 #[cfg(test)]
@@ -194,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn none_swallows_the_next_flag() {
+    fn unused_flag_does_not_consume_next_flag() {
         let command = add_to(Command::new("x")).arg(
             Arg::new("client-cert-auth").long("client-cert-auth").action(clap::ArgAction::SetTrue),
         );
@@ -207,12 +209,12 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_is_told_once_and_what_asks_for_nothing_is_passed_over() {
+    fn notices_are_grouped_by_reason_and_skip_defaults() {
         let line = ["x", "--max-wals=5", "--proxy-dial-timeout=1", "--proxy-failure-wait=2"];
         let matches = add_to(Command::new("x")).get_matches_from(line);
         let text =
             "--proxy-dial-timeout, --proxy-failure-wait have no effect: only used with --proxy=on";
-        let expected = Remark { is_warning: false, text: text.to_owned() };
+        let expected = ConfigNotice { is_warning: false, text: text.to_owned() };
         assert_eq!(check(&matches).unwrap(), [expected]);
     }
 }

@@ -7,9 +7,9 @@ use std::collections::HashMap;
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
 
 /// The maximum nesting of lists and mappings.
-const DEPTH: usize = 32;
+const MAX_DEPTH: usize = 32;
 /// The approximate size limit of a document after expanding aliases.
-const SIZE: usize = 4 << 20;
+const MAX_BYTES: usize = 4 << 20;
 
 /// A YAML value.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,7 +54,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the next child node and its line, or `None` at the end of the parent.
-    fn inner(&mut self, depth: usize) -> Result<Option<(Node, usize)>, String> {
+    fn next_child(&mut self, depth: usize) -> Result<Option<(Node, usize)>, String> {
         let (event, line) = self.next()?;
         Ok(self.node(event, line, depth + 1)?.map(|node| (node, line)))
     }
@@ -66,7 +66,7 @@ impl<'a> Reader<'a> {
         line: usize,
         depth: usize,
     ) -> Result<Option<Node>, String> {
-        if depth > DEPTH || self.size > SIZE {
+        if depth > MAX_DEPTH || self.size > MAX_BYTES {
             return Err(format!("line {line}: the document is nested too deeply, or too large"));
         }
         let before = self.size;
@@ -77,7 +77,7 @@ impl<'a> Reader<'a> {
                 (Node::Text(value_of(&text, style)), anchor)
             }
             Event::SequenceStart(anchor, _) => {
-                let items = std::iter::from_fn(|| self.inner(depth).transpose());
+                let items = std::iter::from_fn(|| self.next_child(depth).transpose());
                 (Node::List(items.map(|item| Ok(item?.0)).collect::<Result<_, String>>()?), anchor)
             }
             Event::MappingStart(anchor, _) => (self.mapping(depth)?, anchor),
@@ -99,8 +99,8 @@ impl<'a> Reader<'a> {
 
     fn mapping(&mut self, depth: usize) -> Result<Node, String> {
         let (mut own, mut merged) = (Vec::new(), Vec::new());
-        while let Some((key, line)) = self.inner(depth)? {
-            let (Node::Text(key), Some((value, _))) = (key, self.inner(depth)?) else {
+        while let Some((key, line)) = self.next_child(depth)? {
+            let (Node::Text(key), Some((value, _))) = (key, self.next_child(depth)?) else {
                 return Err(format!(
                     "line {line}: expected a mapping entry of the form key: value"
                 ));

@@ -10,7 +10,7 @@ use super::DRAFT;
 use crate::error::{Error, ErrorKind};
 
 /// Files that identify foreign data, each with a description.
-const MARKS: [(&str, &str); 8] = [
+const MARKERS: [(&str, &str); 8] = [
     ("snap/db", "a subdirectory of an etcd data directory"),
     ("PG_VERSION", "a PostgreSQL database"),
     ("ibdata1", "a MySQL or MariaDB database"),
@@ -22,12 +22,12 @@ const MARKS: [(&str, &str); 8] = [
 ];
 
 /// Rejects a directory that is recognized as foreign or incomplete.
-pub fn refuse_foreign(root: &Path) -> Result<(), Error> {
+pub fn reject_foreign(root: &Path) -> Result<(), Error> {
     if is_ours(&root.join("member")) {
         return Ok(());
     }
     let shown = root.display();
-    if is_of_etcd(&root.join("member")) {
+    if belongs_to_etcd(&root.join("member")) {
         return Err(ErrorKind::Startup.with(format!(
             "{shown} contains the data of an etcd member; nothing was changed. To migrate it \
              in place, restart each member in turn with --migrate-from-etcd. To convert a copy \
@@ -48,10 +48,10 @@ pub fn refuse_foreign(root: &Path) -> Result<(), Error> {
             root.parent().unwrap_or(root).display()
         )));
     }
-    let mark = MARKS.iter().find(|(mark, _)| root.join(mark).exists());
-    mark.map_or(Ok(()), |(_, whose)| {
+    let marker = MARKERS.iter().find(|(marker, _)| root.join(marker).exists());
+    marker.map_or(Ok(()), |(_, description)| {
         Err(ErrorKind::Startup
-            .with(format!("{shown} is {whose}; nothing was changed. Use another --data-dir")))
+            .with(format!("{shown} is {description}; nothing was changed. Use another --data-dir")))
     })
 }
 
@@ -62,24 +62,24 @@ pub fn is_ours(member: &Path) -> bool {
 
 /// Whether `member` belongs to etcd, judging by `snap/db` or etcd's WAL segment names. A Quorate
 /// directory stays ours even if etcd was started on it by mistake and left such files.
-pub fn is_of_etcd(member: &Path) -> bool {
+pub fn belongs_to_etcd(member: &Path) -> bool {
     if is_ours(member) {
         return false;
     }
-    let is_log = |name: &str| {
+    let is_segment = |name: &str| {
         let numbers = name.strip_suffix(".wal").and_then(|stem| stem.split_once('-'));
         numbers.is_some_and(|(sequence, index)| sequence.len() == 16 && index.len() == 16)
     };
     let logs = fs::read_dir(member.join("wal")).into_iter().flatten().flatten();
     member.join("snap/db").is_file()
-        || logs.into_iter().any(|file| is_log(&file.file_name().to_string_lossy()))
+        || logs.into_iter().any(|file| is_segment(&file.file_name().to_string_lossy()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn with(files: &[&str]) -> tempfile::TempDir {
+    fn directory_with(files: &[&str]) -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         for file in files {
             let path = root.path().join(file);
@@ -90,18 +90,18 @@ mod tests {
     }
 
     #[test]
-    fn whose_a_directory_is() {
+    fn identifies_foreign_directories() {
         let etcd = "member/wal/0000000000000000-0000000000000000.wal";
-        for (files, words) in [
+        for (files, expected) in [
             (&["member/snap/db", etcd][..], "of an etcd member"),
             (&[etcd], "of an etcd member"),
             (&["snap/db"], "subdirectory of an etcd"),
             (&["wal/0000000000000001.wal", "store/version"], "subdirectory of a data directory"),
             (&["PG_VERSION", "base/1"], "PostgreSQL"),
         ] {
-            let root = with(files);
-            let refusal = refuse_foreign(root.path()).unwrap_err().to_string();
-            assert!(refusal.contains(words), "{files:?}: {refusal}");
+            let root = directory_with(files);
+            let error = reject_foreign(root.path()).unwrap_err().to_string();
+            assert!(error.contains(expected), "{files:?}: {error}");
         }
         for files in [
             &[][..],
@@ -109,7 +109,7 @@ mod tests {
             &["member/wal/0000000000000001.wal", "member/store/version", "member/snap/1.snap"],
             &["member/wal/0000000000000001.wal", "member/store/version", "member/snap/db"],
         ] {
-            refuse_foreign(with(files).path()).unwrap();
+            reject_foreign(directory_with(files).path()).unwrap();
         }
     }
 }

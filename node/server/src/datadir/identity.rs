@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::task::block_in_place;
 
 use super::rejection::Advice;
-use super::{DataDir, Founding};
+use super::{CreatedDirs, DataDir};
 use crate::disk::Disk;
 use crate::error::ErrorKind;
 use crate::supervisor::{self, PanicGuard, fail_with};
@@ -26,7 +26,7 @@ pub struct DirectoryIdentity {
     migration: Option<Status>,
     /// The recovery steps for this member.
     pub advice: Advice,
-    founding: Founding,
+    created: CreatedDirs,
     state: Mutex<(Admission, Disk)>,
     /// Has its own lock, because connections must not wait for an fsync.
     processes: Mutex<PeerProcesses>,
@@ -43,7 +43,7 @@ impl DirectoryIdentity {
             identity: started.wal.identity,
             migration: data.migration().cloned(),
             advice,
-            founding: data.founding().clone(),
+            created: data.created().clone(),
             is_admitted: AtomicBool::new(admission.state() == AdmissionState::Admitted),
             state: Mutex::new((admission, disk)),
             processes: Mutex::new(PeerProcesses::new(started)),
@@ -104,7 +104,7 @@ impl DirectoryIdentity {
     /// Stops the member.
     pub fn exit(&self, rejection: Rejection) -> ! {
         let (admission, _) = &*self.lock();
-        self.advice.exit(rejection, admission.is_disposable().then_some(&self.founding))
+        self.advice.exit(rejection, admission.is_disposable().then_some(&self.created))
     }
 
     fn lock(&self) -> MutexGuard<'_, (Admission, Disk)> {

@@ -29,7 +29,7 @@ use quorate_common::fs::make_directory;
 use quorate_core::migration::{Stage, Status};
 
 use self::fence::Fence;
-use self::foreign::refuse_foreign;
+use self::foreign::reject_foreign;
 use crate::backend::space::measure;
 use crate::backend::{remove_tables, remove_unlisted};
 use crate::error::{Classify, Error, ErrorKind};
@@ -51,7 +51,7 @@ pub struct DataDir {
     root: PathBuf,
     member: PathBuf,
     wal: PathBuf,
-    founding: Founding,
+    created: CreatedDirs,
     migration: Option<Status>,
     /// The operating system releases these when the process exits.
     locks: Vec<File>,
@@ -60,10 +60,10 @@ pub struct DataDir {
 impl DataDir {
     /// Creates any missing directories and takes the lock. `wal` overrides the WAL's location.
     pub fn open(root: &Path, wal: Option<&Path>) -> Result<Self, Error> {
-        refuse_foreign(root)?;
+        reject_foreign(root)?;
         let migration = Fence::of(root).read().or_kind(ErrorKind::Startup)?;
         let member = root.join("member");
-        let made_root = !root.exists();
+        let created_root = !root.exists();
         for directory in
             [root.to_owned(), member.clone()].iter().chain(wal.map(Path::to_owned).iter())
         {
@@ -77,11 +77,12 @@ impl DataDir {
         let wal = wal.map_or_else(|| member.join("wal"), Path::to_owned);
         // Check only after locking, because another process could write here until then.
         let was_empty = is_empty(&member) && (!wal.exists() || is_empty(&wal));
-        let founding = Founding { root: root.to_owned(), wal: wal.clone(), made_root, was_empty };
+        let created =
+            CreatedDirs { root: root.to_owned(), wal: wal.clone(), created_root, was_empty };
         for directory in [&wal, &member.join("store"), &member.join("snap")] {
             make_directory(directory).map_err(|error| disk_error("create", directory, error))?;
         }
-        let data = Self { root: root.to_owned(), member, wal, founding, migration, locks };
+        let data = Self { root: root.to_owned(), member, wal, created, migration, locks };
         if measure(&data.store()).free < STARTUP_SPACE {
             // A failed merge may have filled the disk. Reading the backend reports any corruption.
             let _ = remove_unlisted(&data.store());
@@ -99,21 +100,25 @@ impl DataDir {
                 root.display()
             )));
         }
-        refuse_foreign(root)?;
+        reject_foreign(root)?;
         let member = root.join("member");
         let mut locks = Vec::from_iter(lock_member(root)?);
         if let Some(wal) = wal {
             locks.extend(lock_shared(wal, wal, "--wal-dir")?);
         }
         let (root, wal) = (root.to_owned(), wal.map_or_else(|| member.join("wal"), Path::to_owned));
-        let founding =
-            Founding { root: root.clone(), wal: wal.clone(), made_root: false, was_empty: false };
-        Ok(Self { root, member, wal, founding, migration: None, locks })
+        let created = CreatedDirs {
+            root: root.clone(),
+            wal: wal.clone(),
+            created_root: false,
+            was_empty: false,
+        };
+        Ok(Self { root, member, wal, created, migration: None, locks })
     }
 
     /// Returns what this startup created.
-    pub fn founding(&self) -> &Founding {
-        &self.founding
+    pub fn created(&self) -> &CreatedDirs {
+        &self.created
     }
 
     /// Returns the migration status, if this directory belonged to an etcd member.
@@ -150,16 +155,16 @@ impl DataDir {
 /// The directories that a startup created. A rejected startup removes them, so that the correct
 /// data can be moved there and a retry fails for the same reason.
 #[derive(Clone, Debug)]
-pub struct Founding {
+pub struct CreatedDirs {
     root: PathBuf,
     wal: PathBuf,
     /// Whether the data directory itself is new.
-    made_root: bool,
+    created_root: bool,
     /// Whether it contained no files.
     was_empty: bool,
 }
 
-impl Founding {
+impl CreatedDirs {
     /// Removes what was created.
     pub fn undo(&self) {
         if let Err(error) = self.remove() {
@@ -185,7 +190,7 @@ impl Founding {
             // This fails for a mount point, which may stay.
             let _ = fs::remove_dir(directory);
         }
-        if !self.made_root {
+        if !self.created_root {
             return Ok(());
         }
         // Generated certificates.

@@ -7,8 +7,8 @@ use std::path::Path;
 use quorate_core::startup::{Refusal, Rejection};
 use quorate_core::types::NodeId;
 
-use super::Founding;
-use crate::config::{Config, texts};
+use super::CreatedDirs;
+use crate::config::{Config, url_strings};
 use crate::error::ErrorKind;
 use crate::supervisor::{fail, fail_after};
 
@@ -36,7 +36,7 @@ impl Advice {
     /// Builds the advice for `member`, whose ID may have been lost with its WAL.
     pub fn new(config: &Config, member: Option<NodeId>) -> Self {
         let path = |path: &Path| quoted(&path.to_string_lossy());
-        let urls = texts(&config.advertise_peer);
+        let urls = url_strings(&config.advertise_peer);
         let alone: Vec<String> = urls.iter().map(|url| format!("{}={url}", config.name)).collect();
         Self {
             root: path(&config.data_dir),
@@ -72,7 +72,7 @@ impl Advice {
     }
 
     /// Stops the member. A `disposable` directory is deleted first, if this startup created it.
-    pub fn exit(&self, rejection: Rejection, disposable: Option<&Founding>) -> ! {
+    pub fn exit(&self, rejection: Rejection, disposable: Option<&CreatedDirs>) -> ! {
         let Self { root, member, .. } = self;
         let (by, add, replace) = (rejection.by, self.add(), self.replace());
         if rejection.reason == Refusal::Removed {
@@ -105,7 +105,7 @@ impl Advice {
             ),
         };
         fail_after(
-            || disposable.into_iter().for_each(Founding::undo),
+            || disposable.into_iter().for_each(CreatedDirs::undo),
             ErrorKind::Rejected.with(message),
         )
     }

@@ -42,7 +42,7 @@ impl MemberStatus {
             tracing::warn!(%commit, %durable, %applied, "{cause}: transferring leadership");
         }
         if view.leader != before.leader {
-            self.note_leader(view.leader);
+            self.on_leader_change(view.leader);
         }
         let leader = view.leader.filter(|_| !is_paused);
         self.leader.send_if_modified(|known| std::mem::replace(known, leader) != leader);
@@ -78,11 +78,11 @@ impl MemberStatus {
     }
 
     /// Returns how long the current leader has been known.
-    pub fn led_for(&self) -> Duration {
+    pub fn leader_age(&self) -> Duration {
         self.since.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
     }
 
-    fn note_leader(&self, leader: Option<NodeId>) {
+    fn on_leader_change(&self, leader: Option<NodeId>) {
         let term = self.term();
         *self.since.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
         match leader {

@@ -11,9 +11,9 @@ pub const NEEDS_STORE: &str = "its backend is corrupted, and it needs a snapshot
 /// The condition that a starting member is waiting for.
 pub struct Waiting {
     /// Completes the message `this member cannot serve yet: ..`.
-    what: &'static str,
+    cause: &'static str,
     /// The latest error or progress message.
-    trouble: Mutex<String>,
+    detail: Mutex<String>,
     /// The member's IDs, if they are known yet.
     pub identity: Option<Identity>,
     /// When the wait started.
@@ -21,26 +21,26 @@ pub struct Waiting {
 }
 
 impl Waiting {
-    pub fn new(what: &'static str, identity: Option<Identity>) -> Arc<Self> {
-        Arc::new(Self { what, trouble: Mutex::default(), identity, since: Instant::now() })
+    pub fn new(cause: &'static str, identity: Option<Identity>) -> Arc<Self> {
+        Arc::new(Self { cause, detail: Mutex::default(), identity, since: Instant::now() })
     }
 
     /// Updates the detail. Returns whether it changed, so that the caller logs it only once.
-    pub fn note(&self, trouble: &str) -> bool {
-        let mut noted = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_news = *noted != trouble;
-        trouble.clone_into(&mut noted);
-        is_news
+    pub fn set_detail(&self, detail: &str) -> bool {
+        let mut current = self.detail.lock().unwrap_or_else(PoisonError::into_inner);
+        let has_changed = *current != detail;
+        detail.clone_into(&mut current);
+        has_changed
     }
 
     /// Returns the reason for peers. It never changes, so they log it only once.
     pub fn reason(&self) -> String {
-        format!("this member cannot serve yet: {}", self.what)
+        format!("this member cannot serve yet: {}", self.cause)
     }
 
     /// Returns the reason with the latest detail, for clients and operators.
     pub fn detailed_reason(&self) -> String {
-        let detail = self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let detail = self.detail.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let colon = if detail.is_empty() { "" } else { ": " };
         format!("{}{colon}{detail}", self.reason())
     }

@@ -6,7 +6,9 @@ use std::pin::Pin;
 
 use quorate_client::v2_discovery::Service;
 use quorate_common::clock::TICK;
-use quorate_core::discovery::{Answer, Input, Output, Question, Refusal, Registration};
+use quorate_core::discovery::{
+    Input, Output, Refusal, Registration, RegistryRequest, RegistryResponse,
+};
 use quorate_core::types::Ticks;
 use tokio::time::sleep;
 
@@ -14,31 +16,31 @@ use super::registry;
 use crate::diagnostics::waiting::Waiting;
 
 /// The interval between ticks of the state machine.
-const STEP: Ticks = Ticks(10);
+const TICK_INTERVAL: Ticks = Ticks(10);
 
 /// The request in flight, with its number.
-type Pending<'a> = Option<(u64, Pin<Box<dyn Future<Output = Answer> + Send + 'a>>)>;
+type Pending<'a> = Option<(u64, Pin<Box<dyn Future<Output = RegistryResponse> + Send + 'a>>)>;
 
 /// A v3 or v2 discovery service.
-pub enum Registrar<'a> {
+pub enum DiscoveryService<'a> {
     /// A v3 service, and the discovery token.
-    Cluster(registry::Asked, &'a str),
-    Service(&'a Service),
+    V3(registry::RegistryClient, &'a str),
+    V2(&'a Service),
 }
 
-impl Registrar<'_> {
-    async fn ask(&self, question: Question) -> Answer {
+impl DiscoveryService<'_> {
+    async fn send(&self, request: RegistryRequest) -> RegistryResponse {
         match self {
-            Self::Cluster(registry, token) => registry.ask(token, question).await,
-            Self::Service(service) => service.ask(question).await,
+            Self::V3(registry, token) => registry.send(token, request).await,
+            Self::V2(service) => service.send(request).await,
         }
     }
 
     /// Returns the TLS error that may explain a failed request.
-    fn trouble(&self) -> Option<String> {
+    fn tls_error(&self) -> Option<String> {
         match self {
-            Self::Cluster(registry, _) => registry.trouble(),
-            Self::Service(_) => None,
+            Self::V3(registry, _) => registry.tls_error(),
+            Self::V2(_) => None,
         }
     }
 }
@@ -46,7 +48,7 @@ impl Registrar<'_> {
 /// Runs the registration to completion, and returns the values that the initial members registered.
 pub async fn drive(
     mut machine: Registration,
-    registrar: &Registrar<'_>,
+    service: &DiscoveryService<'_>,
     waiting: &Waiting,
 ) -> Result<Vec<String>, Refusal> {
     let mut pending = None;
@@ -56,48 +58,48 @@ pub async fn drive(
         machine.step(input, &mut outputs);
         for output in outputs {
             match output {
-                Output::Ask(number, question) => {
-                    pending = Some((number, Box::pin(registrar.ask(question)) as Pin<Box<_>>));
+                Output::Ask(number, request) => {
+                    pending = Some((number, Box::pin(service.send(request)) as Pin<Box<_>>));
                 }
-                Output::Waiting(there, size) => {
-                    let text = format!("{there} of {size} initial members have registered");
-                    if waiting.note(&text) {
+                Output::Waiting(registered, size) => {
+                    let text = format!("{registered} of {size} initial members have registered");
+                    if waiting.set_detail(&text) {
                         tracing::info!("{text}");
                     }
                 }
-                Output::Trouble(why, pause) => {
+                Output::Trouble(error, pause) => {
                     pending = None;
-                    tell(&why, pause, registrar, waiting);
+                    report_failure(&error, pause, service, waiting);
                 }
                 Output::Found(values) => return Ok(values),
-                Output::Refused(refusal) => return Err(refusal),
+                Output::Refused(rejection) => return Err(rejection),
             }
         }
-        input = next(&mut pending).await;
+        input = next_input(&mut pending).await;
     }
 }
 
 /// Waits for the pending response or the next tick.
-async fn next(pending: &mut Pending<'_>) -> Input {
-    let passed = sleep(TICK * u32::try_from(STEP.0).unwrap_or(u32::MAX));
-    let Some((number, answer)) = pending else {
-        passed.await;
-        return Input::Tick(STEP);
+async fn next_input(pending: &mut Pending<'_>) -> Input {
+    let timer = sleep(TICK * u32::try_from(TICK_INTERVAL.0).unwrap_or(u32::MAX));
+    let Some((number, response)) = pending else {
+        timer.await;
+        return Input::Tick(TICK_INTERVAL);
     };
     let number = *number;
     tokio::select! {
-        answer = answer => {
+        response = response => {
             *pending = None;
-            Input::Answered(number, answer)
+            Input::Answered(number, response)
         }
-        () = passed => Input::Tick(STEP),
+        () = timer => Input::Tick(TICK_INTERVAL),
     }
 }
 
-fn tell(why: &str, pause: Ticks, registrar: &Registrar<'_>, waiting: &Waiting) {
-    let more = registrar.trouble().map_or(String::new(), |more| format!(" ({more})"));
-    if waiting.note(&format!("{why}{more}")) {
+fn report_failure(error: &str, pause: Ticks, service: &DiscoveryService<'_>, waiting: &Waiting) {
+    let detail = service.tls_error().map_or(String::new(), |detail| format!(" ({detail})"));
+    if waiting.set_detail(&format!("{error}{detail}")) {
         let pause = TICK * u32::try_from(pause.0).unwrap_or(u32::MAX);
-        tracing::warn!("discovery request failed: {why}{more}; retrying in {pause:?}");
+        tracing::warn!("discovery request failed: {error}{detail}; retrying in {pause:?}");
     }
 }

@@ -4,7 +4,7 @@ use quorate_core::discovery::Refusal;
 
 use super::registry::{prefix, size_key};
 use crate::config::discovery::Discovery;
-use crate::config::{Config, texts};
+use crate::config::{Config, url_strings};
 
 /// Names the discovery service, as the prefix of an error.
 pub fn source(discovery: &Discovery) -> String {
@@ -19,8 +19,8 @@ pub fn source(discovery: &Discovery) -> String {
 }
 
 /// Explains why the registration failed and how to fix it.
-pub fn refused(config: &Config, discovery: &Discovery, why: &Refusal) -> String {
-    let advice = match why {
+pub fn rejected(config: &Config, discovery: &Discovery, reason: &Refusal) -> String {
+    let advice = match reason {
         Refusal::NoSize | Refusal::BadSize(_) => {
             format!(
                 "if the token is correct, set the cluster size first, for example to 3: {}",
@@ -51,11 +51,11 @@ pub fn refused(config: &Config, discovery: &Discovery, why: &Refusal) -> String 
             }
         },
     };
-    format!("{}: {why}; {advice}", source(discovery))
+    format!("{}: {reason}; {advice}", source(discovery))
 }
 
 /// Explains that discovery cannot be used with `--initial-cluster-state existing`.
-pub fn joins_by_registry(config: &Config) -> String {
+pub fn cannot_join(config: &Config) -> String {
     format!(
         "--initial-cluster-state is existing, but discovery can only bootstrap a new cluster: {}",
         how_to_add(config)
@@ -68,7 +68,7 @@ fn how_to_add(config: &Config) -> String {
          --endpoints, and start it with the printed --initial-cluster and \
          --initial-cluster-state instead of the discovery flags",
         config.name,
-        texts(&config.advertise_peer).join(",")
+        url_strings(&config.advertise_peer).join(",")
     )
 }
 

@@ -9,7 +9,7 @@
 //! Difference from etcd: etcd overwrites its entry at every startup. Here an entry is only created,
 //! because another member may already have bootstrapped with the existing one.
 
-use quorate_client::client::{Client, Repeat};
+use quorate_client::client::{Client, RetryPolicy};
 use quorate_client::failure::Failure;
 use quorate_client::watchers::Watchers;
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
@@ -19,15 +19,15 @@ use quorate_core::api::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, WatchCreateRequest,
 };
 use quorate_core::api::mvccpb::KeyValue;
-use quorate_core::discovery::{Answer, Entry, MOST_MEMBERS, Question};
+use quorate_core::discovery::{Entry, MAX_MEMBERS, RegistryRequest, RegistryResponse};
 
 use crate::config::discovery::Registry;
 use crate::error::{Classify, Error, ErrorKind};
 
 /// The maximum number of entries read. It allows for members that registered too late.
-const MOST_ENTRIES: usize = 10 * MOST_MEMBERS;
+const MAX_ENTRIES: usize = 10 * MAX_MEMBERS;
 /// Errors that a retry cannot fix.
-const LASTING: [&str; 5] = [
+const PERMANENT_ERRORS: [&str; 5] = [
     "etcdserver: permission denied",
     "etcdserver: authentication failed, invalid user ID or password",
     "etcdserver: user name is empty",
@@ -36,7 +36,7 @@ const LASTING: [&str; 5] = [
 ];
 
 /// A connection to the discovery service.
-pub struct Asked {
+pub struct RegistryClient {
     client: Client,
     /// The key prefix of member entries.
     prefix: String,
@@ -52,7 +52,7 @@ pub fn size_key(token: &str) -> String {
     format!("{}_config/size", prefix(token))
 }
 
-impl Asked {
+impl RegistryClient {
     pub fn new(registry: &Registry) -> Result<Self, Error> {
         let client = Client::with_given_timeout(&registry.client)
             .map_err(Failure::into_text)
@@ -61,48 +61,54 @@ impl Asked {
     }
 
     /// Returns the error of the last connection attempt, if TLS caused it.
-    pub fn trouble(&self) -> Option<String> {
-        self.client.trouble()
+    pub fn tls_error(&self) -> Option<String> {
+        self.client.take_tls_error()
     }
 
     /// Sends one request.
-    pub async fn ask(&self, token: &str, question: Question) -> Answer {
-        let answer = match question {
-            Question::Size => self.size(token).await,
-            Question::Entries => self.entries().await,
-            Question::Register(entry) => self.register(entry).await,
-            Question::Changes(after) => Ok(self.change(after).await),
+    pub async fn send(&self, token: &str, request: RegistryRequest) -> RegistryResponse {
+        let response = match request {
+            RegistryRequest::Size => self.size(token).await,
+            RegistryRequest::Entries => self.entries().await,
+            RegistryRequest::Register(entry) => self.register(entry).await,
+            RegistryRequest::Changes(after) => Ok(self.wait_for_change(after).await),
         };
-        answer.unwrap_or_else(|failure| {
-            let why = failure.into_text();
-            let lasts = LASTING.iter().any(|text| why.starts_with(text));
-            let why = format!("the service returned: {why}");
-            if lasts { Answer::Refused(why) } else { Answer::Failed(why) }
+        response.unwrap_or_else(|failure| {
+            let reason = failure.into_text();
+            let is_permanent = PERMANENT_ERRORS.iter().any(|text| reason.starts_with(text));
+            let reason = format!("the service returned: {reason}");
+            if is_permanent {
+                RegistryResponse::Refused(reason)
+            } else {
+                RegistryResponse::Failed(reason)
+            }
         })
     }
 
-    async fn size(&self, token: &str) -> Result<Answer, Failure> {
+    async fn size(&self, token: &str) -> Result<RegistryResponse, Failure> {
         let key = size_key(token).into_bytes();
-        let answer =
+        let response =
             self.range(RangeRequest { key: key.into(), ..RangeRequest::default() }).await?;
         let text = |kv: &KeyValue| String::from_utf8_lossy(&kv.value).into_owned();
-        Ok(Answer::Size(answer.kvs.first().map(text)))
+        Ok(RegistryResponse::Size(response.kvs.first().map(text)))
     }
 
-    async fn entries(&self) -> Result<Answer, Failure> {
+    async fn entries(&self) -> Result<RegistryResponse, Failure> {
         let (key, range_end) = self.range_of_members();
-        let limit = MOST_ENTRIES as i64;
+        let limit = MAX_ENTRIES as i64;
         let request = RangeRequest {
             key: key.into(),
             range_end: range_end.into(),
             limit,
             ..Default::default()
         };
-        let answer = self.range(request).await?;
-        if answer.more {
-            return Ok(Answer::Refused(format!("the token has more than {MOST_ENTRIES} entries")));
+        let response = self.range(request).await?;
+        if response.more {
+            return Ok(RegistryResponse::Refused(format!(
+                "the token has more than {MAX_ENTRIES} entries"
+            )));
         }
-        let revision = answer.header.map_or(0, |header| header.revision);
+        let revision = response.header.map_or(0, |header| header.revision);
         let entry = |kv: &KeyValue| {
             let id = kv.key.get(self.prefix.len()..).unwrap_or_default();
             let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
@@ -112,11 +118,11 @@ impl Asked {
                 created: kv.create_revision.unsigned_abs(),
             }
         };
-        let entries = answer.kvs.iter().map(entry).collect();
-        Ok(Answer::Entries(entries, revision.unsigned_abs()))
+        let entries = response.kvs.iter().map(entry).collect();
+        Ok(RegistryResponse::Entries(entries, revision.unsigned_abs()))
     }
 
-    async fn register(&self, entry: Entry) -> Result<Answer, Failure> {
+    async fn register(&self, entry: Entry) -> Result<RegistryResponse, Failure> {
         let key = bytes::Bytes::from(format!("{}{}", self.prefix, entry.id));
         let put = PutRequest { key: key.clone(), value: entry.value.into(), ..Default::default() };
         let is_new = Compare {
@@ -132,15 +138,15 @@ impl Asked {
             failure: Vec::new(),
         };
         // The transaction is idempotent, so it is safe to retry.
-        let ask = |channel| {
+        let send = |channel| {
             let request = request.clone();
             async move { KvClient::new(channel).txn(request).await }
         };
-        self.client.call(Repeat::Harmless, ask).await.map(|_| Answer::Registered)
+        self.client.call(RetryPolicy::Harmless, send).await.map(|_| RegistryResponse::Registered)
     }
 
     /// Waits for a change after revision `after`.
-    async fn change(&self, after: u64) -> Answer {
+    async fn wait_for_change(&self, after: u64) -> RegistryResponse {
         let (key, range_end) = self.range_of_members();
         let start_revision = i64::try_from(after).unwrap_or(i64::MAX - 1) + 1;
         let mut watchers = Watchers::new(self.client.clone());
@@ -151,19 +157,19 @@ impl Asked {
             ..WatchCreateRequest::default()
         });
         loop {
-            let answer = watchers.next().await.answer;
-            if answer.canceled || !answer.events.is_empty() {
-                return Answer::Changed;
+            let response = watchers.next().await.answer;
+            if response.canceled || !response.events.is_empty() {
+                return RegistryResponse::Changed;
             }
         }
     }
 
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Failure> {
-        let ask = |channel| {
+        let send = |channel| {
             let request = request.clone();
             async move { KvClient::new(channel).range(request).await }
         };
-        self.client.call(Repeat::Harmless, ask).await
+        self.client.call(RetryPolicy::Harmless, send).await
     }
 
     /// Returns the key range of the member entries. Their prefix ends in a slash.

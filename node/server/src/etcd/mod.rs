@@ -29,7 +29,7 @@ use self::blocked::Blocked;
 use self::database::DatabaseFile;
 use self::replay::Replay;
 use self::wal::Log;
-use crate::datadir::foreign::is_of_etcd;
+use crate::datadir::foreign::belongs_to_etcd;
 
 pub use self::members::{Member, Members, Membership};
 pub use self::position::Position;
@@ -53,20 +53,20 @@ pub struct Etcd {
 }
 
 /// Returns the path of etcd's database.
-pub fn database_of(data: &Path) -> PathBuf {
+pub fn database_path(data: &Path) -> PathBuf {
     data.join("member/snap/db")
 }
 
 /// Returns the WAL directory, given `--data-dir` and `--wal-dir`.
-pub fn wal_of(data: &Path, wal: Option<&Path>) -> PathBuf {
+pub fn wal_path(data: &Path, wal: Option<&Path>) -> PathBuf {
     wal.map_or_else(|| data.join("member/wal"), Path::to_owned)
 }
 
 /// Whether this is the data directory of an etcd. Fails if it cannot be inspected.
-pub fn is_here(data: &Path) -> Result<bool, String> {
-    let database = database_of(data);
+pub fn is_data_dir(data: &Path) -> Result<bool, String> {
+    let database = database_path(data);
     let exists = database.try_exists().map_err(|error| format!("{}: {error}", database.display()));
-    Ok(exists? && is_of_etcd(&data.join("member")))
+    Ok(exists? && belongs_to_etcd(&data.join("member")))
 }
 
 /// Reads the directory of a stopped etcd. `wal` is the WAL directory, if that is elsewhere.
@@ -93,12 +93,12 @@ fn convert(
     wal: Option<&Path>,
     election: Ticks,
 ) -> Result<Result<Etcd, Blocked>, String> {
-    let path = database_of(data);
-    let in_database = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-    let file = DatabaseFile::open(&path).map_err(|why| in_database(&why))?;
-    let database = file.pin().map_err(|why| in_database(&why))?;
-    let backend = read_backend(&database).map_err(|why| in_database(&why))?;
-    let wal = wal_of(data, wal);
+    let path = database_path(data);
+    let in_database = |reason: &dyn std::fmt::Display| format!("{}: {reason}", path.display());
+    let file = DatabaseFile::open(&path).map_err(|reason| in_database(&reason))?;
+    let database = file.pin().map_err(|reason| in_database(&reason))?;
+    let backend = read_backend(&database).map_err(|reason| in_database(&reason))?;
+    let wal = wal_path(data, wal);
     let in_wal = |error| format!("{}: {error}", wal.display());
     let log = Log::read(&wal).map_err(in_wal)?;
     if log.is_torn {
@@ -107,7 +107,7 @@ fn convert(
     }
     let entries = log.after(backend.applied).map_err(in_wal)?;
     let store =
-        Store::restore(&database, Restoration::default()).map_err(|why| in_database(&why))?;
+        Store::restore(&database, Restoration::default()).map_err(|reason| in_database(&reason))?;
     let min_ttl = Seconds((3 * election.0).div_ceil(Ticks::from_millis(2000).0).cast_signed());
     let replayed = Replay::new(store, &backend, &log, min_ttl).run(entries);
     Ok(replayed.map(|store| Etcd {
@@ -121,7 +121,7 @@ fn convert(
 
 /// Keeps etcd from opening its database until the file is closed. Fails if etcd is running.
 pub fn lock(data: &Path) -> Result<File, String> {
-    let path = database_of(data);
+    let path = database_path(data);
     let file = File::open(&path).map_err(|error| format!("open {}: {error}", path.display()))?;
     match file.try_lock_shared() {
         Ok(()) => Ok(file),

@@ -8,7 +8,7 @@ use quorate_core::wal::Identity;
 
 use super::database::DatabaseFile;
 use super::wal::Log;
-use super::{Membership, database_of, members, read_backend, wal_of};
+use super::{Membership, database_path, members, read_backend, wal_path};
 
 /// The position of one member.
 pub struct Position {
@@ -27,12 +27,12 @@ pub struct Position {
 impl Position {
     /// Reads a data directory. `wal` is the WAL directory, if that is elsewhere.
     pub fn read(data: &Path, wal: Option<&Path>) -> Result<Self, String> {
-        let (path, wal) = (database_of(data), wal_of(data, wal));
-        let in_database = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-        let file = DatabaseFile::open(&path).map_err(|why| in_database(&why))?;
-        let database = file.pin().map_err(|why| in_database(&why))?;
-        let backend = read_backend(&database).map_err(|why| in_database(&why))?;
-        let log = Log::read(&wal).map_err(|why| format!("{}: {why}", wal.display()))?;
+        let (path, wal) = (database_path(data), wal_path(data, wal));
+        let in_database = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+        let file = DatabaseFile::open(&path).map_err(|error| in_database(&error))?;
+        let database = file.pin().map_err(|error| in_database(&error))?;
+        let backend = read_backend(&database).map_err(|error| in_database(&error))?;
+        let log = Log::read(&wal).map_err(|error| format!("{}: {error}", wal.display()))?;
         let (last, index) = (log.last(), Index(log.commit.max(backend.applied)));
         let is_restored = log.is_restored() && index <= last.index;
         // etcd 3.4 and its restore tool leave the term that a backup had.

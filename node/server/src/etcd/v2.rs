@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn v2_requests_are_told_from_v3_requests() {
+    fn distinguishes_v2_from_v3_requests() {
         let publish = Bytes::from_static(b"\x08\x07\x12\x03PUT\x1a\x02/0\x22\x02{}");
         assert!(Request::parse(&publish).is_some());
         assert!(examples().all(|request| Request::parse(&request).is_none()));

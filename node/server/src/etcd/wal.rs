@@ -100,18 +100,18 @@ impl Log {
             );
         }
         let (mut log, mut sum) = (Self::default(), 0);
-        for (place, (path, _)) in files.iter().enumerate() {
+        for (position, (path, _)) in files.iter().enumerate() {
             let name = path.file_name().unwrap_or_default().display();
             let unreadable = |error: io::Error| format!("{name}: {error}");
             let initial = sum;
             let mut end = read(&read_frames(path).map_err(unreadable)?, &mut sum, &mut log);
-            if end != Some(End::Whole) {
+            if end != Some(End::Complete) {
                 // Only the rest of the file tells a torn frame from a corrupted one.
                 sum = initial;
                 end = read(&fs::read(path).map_err(unreadable)?.into(), &mut sum, &mut log);
             }
             log.is_torn = end == Some(End::Torn);
-            let end = end.filter(|end| place + 1 == files.len() || *end == End::Whole);
+            let end = end.filter(|end| position + 1 == files.len() || *end == End::Complete);
             end.ok_or_else(|| format!("{name} is corrupted: its latest writes would be lost"))?;
         }
         Ok(log)
@@ -230,7 +230,7 @@ fn split_head(head: u64) -> (u64, u64) {
 /// How the frames of a file end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum End {
-    Whole,
+    Complete,
     /// A crash left the last frame incomplete.
     Torn,
 }
@@ -241,7 +241,7 @@ fn read(file: &Bytes, sum: &mut u32, log: &mut Log) -> Option<End> {
     while let Some(head) = file.get(at..).and_then(|rest| rest.first_chunk()) {
         let head = u64::from_le_bytes(*head);
         if head == 0 {
-            return Some(End::Whole);
+            return Some(End::Complete);
         }
         let (length, padding) = split_head(head);
         let (begin, length, padding) = (at + 8, usize::try_from(length).ok()?, padding as usize);
@@ -260,7 +260,7 @@ fn read(file: &Bytes, sum: &mut u32, log: &mut Log) -> Option<End> {
         log.add(record)?;
         at = end + padding;
     }
-    Some(End::Whole)
+    Some(End::Complete)
 }
 
 /// Whether a crash explains an invalid frame. As in etcd, the file must end inside the frame, or one
@@ -324,16 +324,16 @@ mod tests {
     }
 
     #[test]
-    fn what_a_crash_cuts_off_is_no_damage_and_all_else_is() {
-        assert_eq!(read_back(log(5)), (Some(End::Whole), 5));
+    fn distinguishes_torn_tail_from_corruption() {
+        assert_eq!(read_back(log(5)), (Some(End::Complete), 5));
         let whole = log(5).len() - 4096;
         let mut torn = log(5);
         torn[whole - 600..].fill(0);
         assert_eq!(read_back(torn), (Some(End::Torn), 4));
-        for place in [1500, whole - 100] {
-            let mut damaged = log(5);
-            damaged[place] ^= 1;
-            assert_eq!(read_back(damaged).0, None, "byte {place}");
+        for position in [1500, whole - 100] {
+            let mut corrupted = log(5);
+            corrupted[position] ^= 1;
+            assert_eq!(read_back(corrupted).0, None, "byte {position}");
         }
     }
 
@@ -379,13 +379,13 @@ mod tests {
 
     /// A follower writes the entries after a snapshot before it replaces its database.
     #[test]
-    fn a_gap_behind_the_database_is_refused_wherever_it_is() {
-        let behind = |log: &Log, applied| log.after(applied).map(Iterator::count);
+    fn any_gap_after_the_database_is_rejected() {
+        let count_after = |log: &Log, applied| log.after(applied).map(Iterator::count);
         let log = with_snapshot(&[4, 5, 6, 101], 100, 2);
-        let error = |log: &Log, applied| behind(log, applied).unwrap_err();
+        let error = |log: &Log, applied| count_after(log, applied).unwrap_err();
         assert!(error(&log, 2).contains("end at entry 2, but the WAL resumes at entry 4"));
         assert!(error(&log, 4).contains("end at entry 6, but the WAL resumes at entry 101"));
-        assert_eq!(behind(&log, 100), Ok(1));
+        assert_eq!(count_after(&log, 100), Ok(1));
         let log = with_snapshot(&[4, 5, 6], 100, 2);
         assert!(error(&log, 4).contains("end at entry 6, but the WAL resumes at entry 100"));
     }
@@ -400,7 +400,7 @@ mod tests {
     }
 
     /// Recomputes all checksums in a segment.
-    fn sum_up(file: &mut Vec<u8>) {
+    fn fix_checksums(file: &mut Vec<u8>) {
         let (mut summed, mut at, mut sum) = (Vec::new(), 0, 0);
         while let Some(head) = file.get(at..).and_then(|rest| rest.first_chunk()) {
             let length = (u64::from_le_bytes(*head) & 0xffff) as usize;
@@ -432,7 +432,7 @@ mod tests {
         let seeds = frames.iter().cloned().chain([frames.concat()]);
         Fuzz::new("etcd-log").seeds(seeds).memory(1000).run(|input| {
             let mut summed = input.to_vec();
-            sum_up(&mut summed);
+            fix_checksums(&mut summed);
             for file in [input.to_vec(), summed] {
                 let mut log = Log::default();
                 let _ = read(&file.into(), &mut 0, &mut log);

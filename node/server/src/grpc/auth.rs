@@ -41,12 +41,12 @@ impl Auth {
     ) -> Result<Option<ResponseHeader>, Status> {
         let from = Remote::ip_in(request.extensions()).map(display);
         let request = request.map(change);
-        let (what, user, role) = in_words(request.get_ref());
+        let (description, user, role) = describe(request.get_ref());
         let (user, role) = (user.cloned(), role.cloned());
-        let ask = |change| RouterRequest::Auth(AuthCommand { change: Some(change) });
-        match serve(&self.0, request, ask).await? {
+        let req = |change| RouterRequest::Auth(AuthCommand { change: Some(change) });
+        match serve(&self.0, request, req).await? {
             RouterResponse::Applied(Applied::Auth(header)) => {
-                tracing::info!(user, role, from, "{what}");
+                tracing::info!(user, role, from, "{description}");
                 Ok(header)
             }
             other => unexpected("change of users", &other),
@@ -64,7 +64,7 @@ impl Auth {
 }
 
 /// Returns the log message, user and role of a change.
-fn in_words(change: &Change) -> (&'static str, Option<&String>, Option<&String>) {
+fn describe(change: &Change) -> (&'static str, Option<&String>, Option<&String>) {
     match change {
         Change::Enable(_) => ("enabled authentication", None, None),
         Change::Disable(_) => ("disabled authentication", None, None),
@@ -98,13 +98,16 @@ impl auth_server::Auth for Auth {
         let (simple, token) = auth.new_token().map_err(Status::unavailable)?.unzip();
         let call = Call { caller, request: RouterRequest::LogIn { user: user.clone(), token } };
         let check = PasswordCheck { from, user, password };
-        let (header, token) = match self.0.calls().log_in(call, check).await.map_err(status)? {
-            RouterResponse::Applied(Applied::LoggedIn { header, index }) => {
-                (header, simple.map(|token| token.text(index)).unwrap_or_default())
-            }
-            RouterResponse::LoggedIn(header, login) => (header, auth.sign(&login).map_err(status)?),
-            other => unexpected("log-in", &other),
-        };
+        let (header, token) =
+            match self.0.calls().authenticate(call, check).await.map_err(status)? {
+                RouterResponse::Applied(Applied::LoggedIn { header, index }) => {
+                    (header, simple.map(|token| token.text(index)).unwrap_or_default())
+                }
+                RouterResponse::LoggedIn(header, login) => {
+                    (header, auth.sign(&login).map_err(status)?)
+                }
+                other => unexpected("log-in", &other),
+            };
         Ok(Response::new(AuthenticateResponse { header, token }))
     }
 
@@ -212,7 +215,7 @@ impl auth_server::Auth for Auth {
         request: Request<AuthStatusRequest>,
     ) -> Result<Response<AuthStatusResponse>, Status> {
         match serve(&self.0, request, |_| RouterRequest::AuthStatus).await? {
-            RouterResponse::AuthStatus(found) => Ok(Response::new(found)),
+            RouterResponse::AuthStatus(response) => Ok(Response::new(response)),
             other => unexpected("status of authentication", &other),
         }
     }
@@ -221,8 +224,8 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<AuthUserGetRequest>,
     ) -> Result<Response<AuthUserGetResponse>, Status> {
-        match serve(&self.0, request, |ask| RouterRequest::User(ask.name)).await? {
-            RouterResponse::User(found) => Ok(Response::new(found)),
+        match serve(&self.0, request, |req| RouterRequest::User(req.name)).await? {
+            RouterResponse::User(response) => Ok(Response::new(response)),
             other => unexpected("user", &other),
         }
     }
@@ -232,7 +235,7 @@ impl auth_server::Auth for Auth {
         request: Request<AuthUserListRequest>,
     ) -> Result<Response<AuthUserListResponse>, Status> {
         match serve(&self.0, request, |_| RouterRequest::Users).await? {
-            RouterResponse::Users(found) => Ok(Response::new(found)),
+            RouterResponse::Users(response) => Ok(Response::new(response)),
             other => unexpected("list of users", &other),
         }
     }
@@ -241,8 +244,8 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<AuthRoleGetRequest>,
     ) -> Result<Response<AuthRoleGetResponse>, Status> {
-        match serve(&self.0, request, |ask| RouterRequest::Role(ask.role)).await? {
-            RouterResponse::Role(found) => Ok(Response::new(found)),
+        match serve(&self.0, request, |req| RouterRequest::Role(req.role)).await? {
+            RouterResponse::Role(response) => Ok(Response::new(response)),
             other => unexpected("role", &other),
         }
     }
@@ -252,7 +255,7 @@ impl auth_server::Auth for Auth {
         request: Request<AuthRoleListRequest>,
     ) -> Result<Response<AuthRoleListResponse>, Status> {
         match serve(&self.0, request, |_| RouterRequest::Roles).await? {
-            RouterResponse::Roles(found) => Ok(Response::new(found)),
+            RouterResponse::Roles(response) => Ok(Response::new(response)),
             other => unexpected("list of roles", &other),
         }
     }

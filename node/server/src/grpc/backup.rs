@@ -20,16 +20,16 @@ use tonic::Status;
 use crate::member::Member;
 
 /// The bytes of records read per acquisition of the store's lock.
-const STEP: usize = 512 << 10;
+const STEP_BYTES: usize = 512 << 10;
 /// The same limit while records are only being counted, which takes a few milliseconds.
-const COUNTED: usize = 8 << 20;
+const COUNT_STEP_BYTES: usize = 8 << 20;
 /// The pause between counting steps, which lets the thread serve other connections.
 const PAUSE: Duration = Duration::from_millis(1);
 /// The size of a message. Difference from etcd: it sends 32 KiB, but larger messages cost both ends
 /// less.
-const PIECE: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 /// The memory of a backup in progress: its loaded values, their pages, and the pieces in transit.
-pub const MEMORY: usize = 3 * STEP;
+pub const MEMORY: usize = 3 * STEP_BYTES;
 
 /// The messages of one backup.
 pub struct BackupStream {
@@ -37,7 +37,7 @@ pub struct BackupStream {
     /// `None` once the checksum has been produced.
     backup: Option<(Backup, digest::Context)>,
     /// Bytes that are generated but not sent yet.
-    rest: Bytes,
+    unsent: Bytes,
     /// The bytes of the file that remain to be sent.
     remaining: Option<u64>,
     /// The cluster version, which the client displays.
@@ -48,10 +48,10 @@ pub struct BackupStream {
 impl BackupStream {
     /// Starts a backup of the current state.
     pub fn start(member: Arc<Member>) -> impl Stream<Item = Result<SnapshotResponse, Status>> {
-        let version = member.store().version().release.whole();
+        let version = member.store().version().release.to_semver();
         let backup = Some((member.store().back_up(), digest::Context::new(&SHA256)));
-        let (rest, begin) = (Bytes::new(), Instant::now());
-        let state = Self { member, backup, rest, remaining: None, version, begin };
+        let (unsent, begin) = (Bytes::new(), Instant::now());
+        let state = Self { member, backup, unsent, remaining: None, version, begin };
         let next = |mut state: Self| async { Ok(state.next().await?.map(|piece| (piece, state))) };
         stream::try_unfold(state, next).fuse()
     }
@@ -59,33 +59,34 @@ impl BackupStream {
     async fn next(&mut self) -> Result<Option<SnapshotResponse>, Status> {
         executor::leave_at_next_wait(); // Avoid delaying the connection's other requests.
         let mut values = Values::deferred();
-        while self.rest.is_empty() {
+        while self.unsent.is_empty() {
             let Some((backup, sum)) = &mut self.backup else { return Ok(None) };
-            let budget = if backup.is_counting() { COUNTED } else { STEP };
+            let budget = if backup.is_counting() { COUNT_STEP_BYTES } else { STEP_BYTES };
             let step = backup.step_with(&self.member.store(), budget, &mut values);
             match step {
                 Poll::Pending => self.member.loads.load(&mut values).await.map_err(status)?,
                 Poll::Ready(BackupStep::Counting) => sleep(PAUSE).await,
                 Poll::Ready(BackupStep::Part(bytes, size)) => {
                     sum.update(&bytes);
-                    self.rest = bytes.into();
+                    self.unsent = bytes.into();
                     self.remaining.get_or_insert(size);
                 }
                 Poll::Ready(BackupStep::Replaced) => {
-                    let why = "this lagging member has just installed a snapshot: retry the backup";
-                    return Err(Status::unavailable(why));
+                    let reason =
+                        "this lagging member has just installed a snapshot: retry the backup";
+                    return Err(Status::unavailable(reason));
                 }
                 Poll::Ready(BackupStep::Done) => {
-                    self.rest = Bytes::copy_from_slice(sum.clone().finish().as_ref());
+                    self.unsent = Bytes::copy_from_slice(sum.clone().finish().as_ref());
                     self.backup = None;
                 }
             }
         }
-        Ok(Some(self.piece()))
+        Ok(Some(self.take_chunk()))
     }
 
-    fn piece(&mut self) -> SnapshotResponse {
-        let blob = self.rest.split_to(self.rest.len().min(PIECE));
+    fn take_chunk(&mut self) -> SnapshotResponse {
+        let blob = self.unsent.split_to(self.unsent.len().min(CHUNK_BYTES));
         let remaining_bytes = self.remaining.unwrap_or(0).saturating_sub(blob.len() as u64);
         self.remaining = Some(remaining_bytes);
         let version = self.version.clone();

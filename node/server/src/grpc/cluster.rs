@@ -6,9 +6,9 @@ use quorate_common::grpc::protocol::status;
 use quorate_common::grpc::stubs::etcdserverpb::cluster_server;
 use quorate_common::url::Url;
 use quorate_core::api::etcdserverpb::{
-    Member as Listed, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
-    MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
-    MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
+    Member as MemberInfo, MemberAddRequest, MemberAddResponse, MemberListRequest,
+    MemberListResponse, MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest,
+    MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
 };
 use quorate_core::api::wire::MemberChange;
 use quorate_core::api::wire::member_change::Change;
@@ -17,25 +17,26 @@ use quorate_core::router::{Request as RouterRequest, Response as RouterResponse}
 use tonic::{Request, Response, Status, async_trait};
 
 use super::{serve, unexpected};
-use crate::config::membership::MemberChanges;
+use crate::config::membership::MembershipRules;
 use crate::member::Member;
-use crate::member::threads::fresh;
+use crate::member::threads::random_id;
 
 /// The Cluster service.
 pub struct Cluster(pub Arc<Member>);
 
 /// The result of a change: the header, the affected member and all members.
-type Changed = (Option<ResponseHeader>, Option<Listed>, Vec<Listed>);
+type ChangeResult = (Option<ResponseHeader>, Option<MemberInfo>, Vec<MemberInfo>);
 
 impl Cluster {
     async fn change<T>(
         &self,
         request: Request<T>,
         change: impl FnOnce(T) -> Change,
-    ) -> Result<Changed, Status> {
+    ) -> Result<ChangeResult, Status> {
         let changes = self.0.member_changes;
-        let ask = |request| RouterRequest::ChangeMembers(change_of(change(request), changes));
-        match serve(&self.0, request, ask).await? {
+        let translate =
+            |request| RouterRequest::ChangeMembers(member_change(change(request), changes));
+        match serve(&self.0, request, translate).await? {
             RouterResponse::Applied(Applied::Members { header, member, members }) => {
                 Ok((header, member, members))
             }
@@ -50,8 +51,9 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<MemberListRequest>,
     ) -> Result<Response<MemberListResponse>, Status> {
-        let ask = |MemberListRequest { linearizable }| RouterRequest::Members { linearizable };
-        match serve(&self.0, request, ask).await? {
+        let translate =
+            |MemberListRequest { linearizable }| RouterRequest::Members { linearizable };
+        match serve(&self.0, request, translate).await? {
             RouterResponse::Members(members) => Ok(Response::new(members)),
             other => unexpected("list of members", &other),
         }
@@ -81,7 +83,7 @@ impl cluster_server::Cluster for Cluster {
     ) -> Result<Response<MemberUpdateResponse>, Status> {
         check_urls(&request.get_ref().peer_ur_ls)?;
         let update = |MemberUpdateRequest { id, peer_ur_ls }| {
-            Change::Update(Listed { id, peer_ur_ls, ..Listed::default() })
+            Change::Update(MemberInfo { id, peer_ur_ls, ..MemberInfo::default() })
         };
         let (header, _, members) = self.change(request, update).await?;
         Ok(Response::new(MemberUpdateResponse { header, members }))
@@ -97,20 +99,20 @@ impl cluster_server::Cluster for Cluster {
 }
 
 /// Combines a change with this member's validation settings.
-pub fn change_of(change: Change, flags: MemberChanges) -> MemberChange {
-    let MemberChanges { strict, most_learners } = flags;
+pub fn member_change(change: Change, flags: MembershipRules) -> MemberChange {
+    let MembershipRules { strict, most_learners } = flags;
     MemberChange { change: Some(change), strict, most_learners, ..MemberChange::default() }
 }
 
 /// Builds the change that adds a member with these URLs.
 pub fn addition(peer_ur_ls: Vec<String>, is_learner: bool) -> Change {
     // A random ID is unused even if this member has not applied the latest removal yet.
-    Change::Add(Listed { id: fresh(), peer_ur_ls, is_learner, ..Listed::default() })
+    Change::Add(MemberInfo { id: random_id(), peer_ur_ls, is_learner, ..MemberInfo::default() })
 }
 
 /// Checks that there is at least one peer URL, and that all are valid.
 pub fn check_urls(urls: &[String]) -> Result<(), Status> {
-    let good = |url: &String| url.parse::<Url>().is_ok();
-    let all_good = !urls.is_empty() && urls.iter().all(good);
-    if all_good { Ok(()) } else { Err(status(Refusal::InvalidMemberUrls)) }
+    let is_valid = |url: &String| url.parse::<Url>().is_ok();
+    let all_valid = !urls.is_empty() && urls.iter().all(is_valid);
+    if all_valid { Ok(()) } else { Err(status(Refusal::InvalidMemberUrls)) }
 }

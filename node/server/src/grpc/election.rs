@@ -7,13 +7,13 @@ use quorate_core::api::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
-use quorate_core::lock::{Request as LockCall, Response as Told};
+use quorate_core::lock::{Request as LockCall, Response as LockResponse};
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, async_trait};
 
-use super::contention::{News, begin, serve};
+use super::lock_task::{LockReply, serve, spawn};
 use crate::member::Member;
 
 /// The Election service.
@@ -26,7 +26,7 @@ impl election_server::Election for Election {
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
         match serve(&self.0, request, LockCall::Campaign).await? {
-            Told::Campaign(elected) => Ok(Response::new(elected)),
+            LockResponse::Campaign(elected) => Ok(Response::new(elected)),
             other => panic!("unexpected response to Campaign: {other:?}"),
         }
     }
@@ -36,7 +36,7 @@ impl election_server::Election for Election {
         request: Request<ProclaimRequest>,
     ) -> Result<Response<ProclaimResponse>, Status> {
         match serve(&self.0, request, LockCall::Proclaim).await? {
-            Told::Proclaim(proclaimed) => Ok(Response::new(proclaimed)),
+            LockResponse::Proclaim(proclaimed) => Ok(Response::new(proclaimed)),
             other => panic!("unexpected response to Proclaim: {other:?}"),
         }
     }
@@ -52,8 +52,8 @@ impl election_server::Election for Election {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<BoxStream<LeaderResponse>>, Status> {
-        let news = ReceiverStream::new(begin(&self.0, request, LockCall::Observe));
-        Ok(Response::new(Box::pin(news.map(|news: News| news.read().map(leader)))))
+        let reply = ReceiverStream::new(spawn(&self.0, request, LockCall::Observe));
+        Ok(Response::new(Box::pin(reply.map(|reply: LockReply| reply.accept().map(leader)))))
     }
 
     async fn resign(
@@ -61,15 +61,15 @@ impl election_server::Election for Election {
         request: Request<ResignRequest>,
     ) -> Result<Response<ResignResponse>, Status> {
         match serve(&self.0, request, LockCall::Resign).await? {
-            Told::Resign(resigned) => Ok(Response::new(resigned)),
+            LockResponse::Resign(resigned) => Ok(Response::new(resigned)),
             other => panic!("unexpected response to Resign: {other:?}"),
         }
     }
 }
 
-fn leader(told: Told) -> LeaderResponse {
-    match told {
-        Told::Leader(leader) => leader,
+fn leader(response: LockResponse) -> LeaderResponse {
+    match response {
+        LockResponse::Leader(leader) => leader,
         other => panic!("unexpected response to Leader: {other:?}"),
     }
 }

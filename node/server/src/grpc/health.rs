@@ -43,7 +43,7 @@ impl health_server::Health for Health {
         if request.get_ref().service != ALL {
             return Err(Status::not_found("unknown service"));
         }
-        Ok(Response::new(response(present(&self.0))))
+        Ok(Response::new(response(serving_status(&self.0))))
     }
 
     async fn list(
@@ -51,7 +51,7 @@ impl health_server::Health for Health {
         _: Request<HealthListRequest>,
     ) -> Result<Response<HealthListResponse>, Status> {
         self.0.waiters.ready().await.map_err(status)?;
-        let statuses = [(ALL.to_owned(), response(present(&self.0)))].into();
+        let statuses = [(ALL.to_owned(), response(serving_status(&self.0)))].into();
         Ok(Response::new(HealthListResponse { statuses }))
     }
 
@@ -63,43 +63,45 @@ impl health_server::Health for Health {
     ) -> Result<Response<Self::WatchStream>, Status> {
         self.0.waiters.ready().await.map_err(status)?;
         let is_known = request.get_ref().service == ALL;
-        let (answers, stream) = channel(1);
+        let (responses, stream) = channel(1);
         let member = Arc::clone(&self.0);
-        tokio::spawn(async move { tell_changes(&member, is_known, &answers).await });
+        tokio::spawn(async move { send_updates(&member, is_known, &responses).await });
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 }
 
 /// Sends the status and each change of it, until the client disconnects or the member stops.
-async fn tell_changes(
+async fn send_updates(
     member: &Member,
     is_known: bool,
-    answers: &Sender<Result<HealthCheckResponse, Status>>,
+    responses: &Sender<Result<HealthCheckResponse, Status>>,
 ) {
     let mut defragmenting = member.space.defragmenting.subscribe();
-    let (mut space, mut told) = (member.space.watch_state(), None);
+    let (mut space, mut last_sent) = (member.space.watch_state(), None);
     loop {
         defragmenting.mark_unchanged();
         space.mark_unchanged();
-        let now = if is_known { present(member) } else { ServingStatus::ServiceUnknown };
-        if told.replace(now) != Some(now) && answers.send(Ok(response(now))).await.is_err() {
+        let current = if is_known { serving_status(member) } else { ServingStatus::ServiceUnknown };
+        if last_sent.replace(current) != Some(current)
+            && responses.send(Ok(response(current))).await.is_err()
+        {
             return;
         }
         tokio::select! {
             // This cannot fail, because `member` owns the sender.
             _ = defragmenting.changed() => {}
             _ = space.changed() => {}
-            () = answers.closed() => return,
+            () = responses.closed() => return,
             () = member.waiters.stopped() => {
-                let _ = answers.send(Err(status(Unavailable::Stopped))).await;
+                let _ = responses.send(Err(status(Unavailable::Stopped))).await;
                 return;
             }
         }
     }
 }
 
-fn present(member: &Member) -> ServingStatus {
-    if member.space.keeps_clients_away() {
+fn serving_status(member: &Member) -> ServingStatus {
+    if member.space.should_divert_clients() {
         ServingStatus::NotServing
     } else {
         ServingStatus::Serving

@@ -33,11 +33,11 @@ use crate::member::{Member, Renewal};
 use crate::metrics::calls::StreamKind;
 
 /// The number of responses that may wait for the connection.
-const SENDING: usize = 64;
+const RESPONSE_QUEUE: usize = 64;
 /// The maximum number of requests read before the task does other work.
-const AT_ONCE: usize = 4096;
+const READ_BATCH: usize = 4096;
 
-type Answers = mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>;
+type ResponseSender = mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>;
 
 /// The client of a stream.
 pub struct Client {
@@ -48,18 +48,18 @@ pub struct Client {
 }
 
 /// Spawns the task for a stream, and returns its responses.
-pub fn answer(
+pub fn spawn(
     member: &Arc<Member>,
     requests: Streaming<LeaseKeepAliveRequest>,
     client: Client,
     leader: LeaderWatch,
 ) -> BoxStream<LeaseKeepAliveResponse> {
-    let (answers, stream) = mpsc::channel(SENDING);
+    let (responses, stream) = mpsc::channel(RESPONSE_QUEUE);
     let member = Arc::clone(member);
     executor::spawn(async move {
-        if let Err(status) = serve(&member, requests, &client, leader, &answers).await {
+        if let Err(status) = serve(&member, requests, &client, leader, &responses).await {
             // This fails only if the client has disconnected.
-            let _ = answers.send(Err(status)).await;
+            let _ = responses.send(Err(status)).await;
         }
     });
     Box::pin(ReceiverStream::new(stream))
@@ -71,43 +71,43 @@ async fn serve(
     mut requests: Streaming<LeaseKeepAliveRequest>,
     client: &Client,
     leader: LeaderWatch,
-    answers: &Answers,
+    responses: &ResponseSender,
 ) -> Result<(), Status> {
     let mut stream = KeepAlives::new(KeepAliveLimits::REAL, None);
-    let mut asked: VecDeque<(LeaseId, Renewal<'_>)> = VecDeque::new();
+    let mut in_flight: VecDeque<(LeaseId, Renewal<'_>)> = VecDeque::new();
     let mut open = true;
     let mut lost = pin!(leader.lost());
     let mut stopped = pin!(member.waiters.stopped());
     while open || !stream.is_idle() {
         let mut due = DueRound::default();
-        let (revision, room) = (|| member.store().revision(), || member.waiters.room());
-        while let Some(lease) = stream.question(revision, room) {
-            client.token.iter().for_each(|token| drop(member.auth.find(token)));
+        let (revision, capacity) = (|| member.store().revision(), || member.waiters.capacity());
+        while let Some(lease) = stream.next_renewal(revision, capacity) {
+            client.token.iter().for_each(|token| drop(member.auth.lookup_token(token)));
             member.permit_renewal(&client.subject, lease).await.map_err(status)?;
             let (renewal, round) = member.renew(lease).map_err(status)?;
-            asked.push_back((lease, renewal));
+            in_flight.push_back((lease, renewal));
             due.join(round);
         }
         due.run().await;
-        let reads = open && stream.has_room();
+        let reads = open && stream.has_capacity();
         tokio::select! {
             // Poll the one-time events last.
             biased;
-            (lease, life) = first(asked.front_mut()) => {
-                asked.pop_front();
-                stream.answered(lease, life.map_err(status)?);
+            (lease, life) = oldest_result(in_flight.front_mut()) => {
+                in_flight.pop_front();
+                stream.on_renewed(lease, life.map_err(status)?);
             }
-            room = answers.reserve(), if stream.has_answer() => {
-                let Ok(room) = room else { break }; // The client has disconnected.
-                if let Some(answer) = stream.answer() {
-                    room.send(Ok(response(member, answer)));
+            capacity = responses.reserve(), if stream.has_response() => {
+                let Ok(capacity) = capacity else { break }; // The client has disconnected.
+                if let Some(renewed) = stream.next_response() {
+                    capacity.send(Ok(response(member, renewed)));
                 }
             }
             more = poll_fn(|context| read_requests(&mut requests, &mut stream, context)), if reads => {
                 let calls = &member.metrics.calls;
-                open = more.inspect_err(|why| calls.count_bad_stream(StreamKind::KeepAlive, why))?;
+                open = more.inspect_err(|error| calls.count_bad_stream(StreamKind::KeepAlive, error))?;
             }
-            gone = &mut lost => return Err(gone),
+            no_leader = &mut lost => return Err(no_leader),
             () = &mut stopped => return Err(status(Unavailable::Stopped)),
         }
     }
@@ -121,14 +121,14 @@ fn read_requests(
     stream: &mut KeepAlives,
     context: &mut Context<'_>,
 ) -> Poll<Result<bool, Status>> {
-    for count in 0..AT_ONCE {
+    for count in 0..READ_BATCH {
         match Pin::new(&mut *requests).poll_next(context) {
             Poll::Ready(Some(request)) => stream.request(LeaseId(request?.id)),
             Poll::Ready(None) => return Poll::Ready(Ok(false)),
             Poll::Pending if count == 0 => return Poll::Pending,
             Poll::Pending => break,
         }
-        if !stream.has_room() {
+        if !stream.has_capacity() {
             break;
         }
     }
@@ -136,18 +136,18 @@ fn read_requests(
 }
 
 /// Waits for the result of the oldest renewal. Never completes if there is none.
-async fn first(
+async fn oldest_result(
     head: Option<&mut (LeaseId, Renewal<'_>)>,
 ) -> (LeaseId, Result<Option<LeaseLife>, Failure>) {
     match head {
-        Some((lease, renewal)) => (*lease, renewal.answer().await),
+        Some((lease, renewal)) => (*lease, renewal.wait().await),
         None => std::future::pending().await,
     }
 }
 
 /// Builds a response. A lease that does not exist has a TTL of 0 (LE-9).
-fn response(member: &Member, answer: KeptAlive) -> LeaseKeepAliveResponse {
-    let KeptAlive { lease, life, revision } = answer;
+fn response(member: &Member, renewed: KeptAlive) -> LeaseKeepAliveResponse {
+    let KeptAlive { lease, life, revision } = renewed;
     let header = Some(member.header().at(revision));
     LeaseKeepAliveResponse { header, id: lease.0, ttl: life.map_or(0, |life| life.granted.0) }
 }

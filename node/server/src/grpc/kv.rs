@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use prost::Message;
 use quorate_common::grpc::protocol::status;
-use quorate_common::grpc::request_body::Received;
+use quorate_common::grpc::request_body::RequestBody;
 use quorate_core::api::etcdserverpb::ResponseHeader;
 use quorate_core::api::{Failure, Response as Applied, Unavailable};
 use quorate_core::router::{Call, Request as RouterRequest, Response as RouterResponse};
@@ -25,7 +25,7 @@ use super::unary::{self, receive, success};
 use super::{caller, range_stream, unexpected};
 use crate::member::Member;
 use crate::member::delivery::{Delivery, is_streamed};
-use crate::responses::{self, Client, Failing, Pieces, Pinned};
+use crate::responses::{self, Client, FailureMode, Pieces, Pinned};
 
 /// The path prefix of the service's methods.
 const SERVICE: &str = "/etcdserverpb.KV/";
@@ -39,7 +39,7 @@ enum Encoded {
 /// Serves a request of at most `limit` bytes.
 pub fn serve(
     member: Arc<Member>,
-    request: Request<Received>,
+    request: Request<RequestBody>,
     limit: usize,
     client: Client,
 ) -> BoxFuture<Response<Body>, Infallible> {
@@ -54,15 +54,15 @@ pub fn serve(
             Ok(response.unwrap_or_else(Status::into_http))
         }),
         method => {
-            let why = format!("unknown method {method} for service etcdserverpb.KV");
-            Box::pin(ready(Ok(Status::unimplemented(why).into_http())))
+            let reason = format!("unknown method {method} for service etcdserverpb.KV");
+            Box::pin(ready(Ok(Status::unimplemented(reason).into_http())))
         }
     }
 }
 
 fn serve_unary<Q: Message + Default + 'static>(
     member: Arc<Member>,
-    request: Request<Received>,
+    request: Request<RequestBody>,
     limit: usize,
     client: Client,
     translate: fn(Q) -> RouterRequest,
@@ -73,18 +73,20 @@ fn serve_unary<Q: Message + Default + 'static>(
     Box::pin(async move {
         let mut delivery = Delivery::new(Some(client));
         let result = match receive(body, limit).await.map(translate) {
-            Ok(request) => member.calls().call_for(Call { caller, request }, &mut delivery).await,
+            Ok(request) => {
+                member.calls().call_streaming(Call { caller, request }, &mut delivery).await
+            }
             Err(status) => return Ok(status.into_http()),
         };
         let (encoded, failing) = match result {
             Ok(response) => encode(&member, response, &mut delivery),
             Err(Failure::Unavailable(Unavailable::AnswerTooLarge)) => {
-                return Ok(too_large(Failing::Applied).into_http());
+                return Ok(too_large(FailureMode::Applied).into_http());
             }
             Err(failure) => return Ok(status(failure).into_http()),
         };
         // A read has reserved its memory already. It could have started over, but a write cannot.
-        if failing == Failing::Applied
+        if failing == FailureMode::Applied
             && !delivery.reservation.reserve(&member.responses, encoded.memory())
             && let Err(canceled) = Box::pin(delivery.reservation.wait()).await
         {
@@ -98,7 +100,7 @@ fn encode(
     member: &Member,
     response: RouterResponse,
     delivery: &mut Delivery,
-) -> (Encoded, Failing) {
+) -> (Encoded, FailureMode) {
     member.metrics.keys.count_read(&response);
     let is_streamed = is_streamed(&response);
     match response {
@@ -119,7 +121,7 @@ fn encode(
                 (None, Applied::Compact(compact)) => Encoded::Whole(unary::encode(&compact)),
                 (None, other) => unexpected("KV request", &RouterResponse::Applied(other)),
             };
-            (encoded, Failing::Applied)
+            (encoded, FailureMode::Applied)
         }
         other => unexpected("KV request", &other),
     }
@@ -131,21 +133,21 @@ fn encode_found<T: InParts>(
     header: Option<ResponseHeader>,
     is_streamed: bool,
     into_message: fn(T, Option<ResponseHeader>) -> LazyMessage,
-) -> (Encoded, Failing) {
+) -> (Encoded, FailureMode) {
     let encoded = match is_streamed {
         true => Encoded::Lazy(into_message(found, header)),
         false => Encoded::Whole(unary::encode_with(found.encoded_len(header), |out| {
             assert!(found.take_part(header, usize::MAX, out), "a small result is loaded");
         })),
     };
-    (encoded, Failing::Retryable)
+    (encoded, FailureMode::Retryable)
 }
 
 fn respond(
     member: Arc<Member>,
     encoded: Encoded,
     mut delivery: Delivery,
-    failing: Failing,
+    failing: FailureMode,
 ) -> Response<Body> {
     if let Some(ticket) = delivery.reservation.ticket() {
         ticket.shrink(encoded.memory());
@@ -173,10 +175,10 @@ fn respond(
 }
 
 /// gRPC cannot carry a message of 4 GiB.
-fn too_large(failing: Failing) -> Status {
+fn too_large(failing: FailureMode) -> Status {
     match failing {
-        Failing::Retryable => Status::resource_exhausted("the response is larger than 4 GiB"),
-        Failing::Applied => {
+        FailureMode::Retryable => Status::resource_exhausted("the response is larger than 4 GiB"),
+        FailureMode::Applied => {
             Status::internal("the request was applied, but its response is larger than 4 GiB")
         }
     }

@@ -56,7 +56,7 @@ impl lease_server::Lease for Lease {
         let subject = admit_stream(caller, &self.0).await?;
         let client = keep_alive::Client { subject, token };
         let leader = LeaderWatch::new(request.metadata(), &self.0);
-        Ok(Response::new(keep_alive::answer(&self.0, request.into_inner(), client, leader)))
+        Ok(Response::new(keep_alive::spawn(&self.0, request.into_inner(), client, leader)))
     }
 
     async fn lease_time_to_live(
@@ -92,7 +92,7 @@ async fn serve_list<T>(
     let mut delivery = Delivery::new(request.extensions().get().copied());
     let call = Call { caller, request: translate(request.into_inner()) };
     let mut response =
-        Response::new(member.calls().call_for(call, &mut delivery).await.map_err(status)?);
+        Response::new(member.calls().call_streaming(call, &mut delivery).await.map_err(status)?);
     if let Some(ticket) = delivery.reservation.ticket().cloned() {
         response.extensions_mut().insert(Supervision { ticket, pins_history: false });
     }

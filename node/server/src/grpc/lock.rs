@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use quorate_common::grpc::stubs::v3lockpb::lock_server;
 use quorate_core::api::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
-use quorate_core::lock::{Request as LockCall, Response as Told};
+use quorate_core::lock::{Request as LockCall, Response as LockResult};
 use tonic::{Request, Response, Status, async_trait};
 
-use super::contention::serve;
+use super::lock_task::serve;
 use crate::member::Member;
 
 /// The Lock service.
@@ -17,7 +17,7 @@ pub struct Lock(pub Arc<Member>);
 impl lock_server::Lock for Lock {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         match serve(&self.0, request, LockCall::Lock).await? {
-            Told::Lock(locked) => Ok(Response::new(locked)),
+            LockResult::Lock(locked) => Ok(Response::new(locked)),
             other => panic!("unexpected response to Lock: {other:?}"),
         }
     }
@@ -27,7 +27,7 @@ impl lock_server::Lock for Lock {
         request: Request<UnlockRequest>,
     ) -> Result<Response<UnlockResponse>, Status> {
         match serve(&self.0, request, LockCall::Unlock).await? {
-            Told::Unlock(unlocked) => Ok(Response::new(unlocked)),
+            LockResult::Unlock(unlocked) => Ok(Response::new(unlocked)),
             other => panic!("unexpected response to Unlock: {other:?}"),
         }
     }

@@ -27,7 +27,7 @@ use super::backup::{self, BackupStream};
 use super::{serve, unexpected};
 use crate::backend::space::PAUSED;
 use crate::member::Member;
-use crate::responses::{Failing, Supervision};
+use crate::responses::{FailureMode, Supervision};
 
 /// The Maintenance service.
 pub struct Maintenance(pub Arc<Member>);
@@ -41,7 +41,7 @@ impl maintenance_server::Maintenance for Maintenance {
         match serve(&self.0, request, |_| RouterRequest::Status).await? {
             RouterResponse::Status(status) => Ok(Response::new(StatusResponse {
                 errors: (status.errors.into_iter())
-                    .chain(self.0.catching_up.describe())
+                    .chain(self.0.snapshot_progress.describe())
                     .chain(self.0.space.is_paused().then(|| PAUSED.to_owned()))
                     .collect(),
                 version: version::ETCD.to_owned(),
@@ -58,18 +58,18 @@ impl maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
-        let ask = |ask: MoveLeaderRequest| RouterRequest::MoveLeader(NodeId(ask.target_id));
-        match serve(&self.0, request, ask).await? {
+        let req = |req: MoveLeaderRequest| RouterRequest::MoveLeader(NodeId(req.target_id));
+        match serve(&self.0, request, req).await? {
             RouterResponse::Moved => Ok(Response::new(MoveLeaderResponse { header: None })),
             other => unexpected("leadership transfer", &other),
         }
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        let begin = Instant::now();
+        let start = Instant::now();
         match serve(&self.0, request, |_| RouterRequest::Hash).await? {
             RouterResponse::Hash(hash) => {
-                self.0.metrics.keys.hashes.observe(begin.elapsed());
+                self.0.metrics.keys.hashes.observe(start.elapsed());
                 Ok(Response::new(hash))
             }
             other => unexpected("hash", &other),
@@ -80,10 +80,10 @@ impl maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<HashKvRequest>,
     ) -> Result<Response<HashKvResponse>, Status> {
-        let begin = Instant::now();
-        match serve(&self.0, request, |ask| RouterRequest::HashKv(ask.revision)).await? {
+        let start = Instant::now();
+        match serve(&self.0, request, |req| RouterRequest::HashKv(req.revision)).await? {
             RouterResponse::HashKv(hash) => {
-                self.0.metrics.keys.revision_hashes.observe(begin.elapsed());
+                self.0.metrics.keys.revision_hashes.observe(start.elapsed());
                 Ok(Response::new(hash))
             }
             other => unexpected("keyspace hash", &other),
@@ -95,7 +95,7 @@ impl maintenance_server::Maintenance for Maintenance {
         request: Request<AlarmRequest>,
     ) -> Result<Response<AlarmResponse>, Status> {
         if request.get_ref().action == AlarmAction::Get as i32 {
-            return match serve(&self.0, request, |ask| RouterRequest::Alarms(ask.alarm)).await? {
+            return match serve(&self.0, request, |req| RouterRequest::Alarms(req.alarm)).await? {
                 RouterResponse::Alarms(alarms) => Ok(Response::new(alarms)),
                 other => unexpected("list of alarms", &other),
             };
@@ -111,7 +111,7 @@ impl maintenance_server::Maintenance for Maintenance {
         request: Request<DowngradeRequest>,
     ) -> Result<Response<DowngradeResponse>, Status> {
         match serve(&self.0, request, RouterRequest::Downgrade).await? {
-            RouterResponse::Applied(Applied::Downgrade(answer)) => Ok(Response::new(answer)),
+            RouterResponse::Applied(Applied::Downgrade(response)) => Ok(Response::new(response)),
             other => unexpected("downgrade", &other),
         }
     }
@@ -129,7 +129,7 @@ impl maintenance_server::Maintenance for Maintenance {
         let ticket = client.map(|client| self.0.responses.open(client));
         if let Some(ticket) = &ticket {
             let acquired = ticket.acquire(backup::MEMORY).await;
-            acquired.map_err(|canceled| Failing::Retryable.status(canceled))?;
+            acquired.map_err(|canceled| FailureMode::Retryable.status(canceled))?;
         }
         tracing::info!(from, "sending a backup to a client");
         let backup: BoxStream<_> = Box::pin(BackupStream::start(Arc::clone(&self.0)));
@@ -148,12 +148,12 @@ impl maintenance_server::Maintenance for Maintenance {
             RouterResponse::Permitted => {}
             other => unexpected("defragmentation", &other),
         }
-        self.0.removal_of_history().await.map_err(status)?;
+        self.0.wait_for_compaction().await.map_err(status)?;
         let member = Arc::clone(&self.0);
         let merged = spawn_blocking(move || {
             let in_use = member.store().size_in_use();
             let merged = member.space.defragment(in_use, &member.metrics);
-            member.space.note_tables(|| member.store());
+            member.space.refresh_tables(|| member.store());
             merged
         });
         match merged.await {

@@ -4,13 +4,13 @@
 pub mod auth;
 mod backup;
 pub mod cluster;
-mod contention;
 pub mod election;
 pub mod health;
 mod keep_alive;
 pub mod kv;
 pub mod lease;
 pub mod lock;
+mod lock_task;
 pub mod maintenance;
 pub mod range_stream;
 pub mod tracking;
@@ -83,10 +83,10 @@ impl LeaderWatch {
     pub async fn lost(self) -> Status {
         let Some(mut leader) = self.leader else { return pending().await };
         loop {
-            let gone = leader.wait_for(Option::is_none).await.is_err();
-            let back = timeout(self.timeout, leader.wait_for(Option::is_some)).await;
+            let is_stopped = leader.wait_for(Option::is_none).await.is_err();
+            let regained = timeout(self.timeout, leader.wait_for(Option::is_some)).await;
             // The sender is dropped when the member stops.
-            if gone || back.is_err() {
+            if is_stopped || regained.is_err() {
                 return Status::unavailable(NO_LEADER);
             }
         }

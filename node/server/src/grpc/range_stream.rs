@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::stream;
 use http::{Request, Response};
 use quorate_common::grpc::protocol::status;
-use quorate_common::grpc::request_body::Received;
+use quorate_common::grpc::request_body::RequestBody;
 use quorate_core::api::{Failure, Refusal};
 use quorate_core::router::{
     Call, Next, Request as RouterRequest, Response as RouterResponse, Route,
@@ -24,7 +24,7 @@ use super::{caller, unexpected};
 use crate::diagnostics::slow::{Report, Stopwatch, Summary};
 use crate::member::Member;
 use crate::member::delivery::Delivery;
-use crate::responses::{self, Client, Failing, Pieces, Pinned};
+use crate::responses::{self, Client, FailureMode, Pieces, Pinned};
 
 /// The protobuf tag of the `RangeResponse` in a message of the stream.
 const RESPONSE: u8 = 0x0a;
@@ -41,7 +41,7 @@ struct Pages {
 /// Starts a stream for a request of at most `limit` bytes. An error before the first page has no body.
 pub async fn serve(
     member: Arc<Member>,
-    request: Request<Received>,
+    request: Request<RequestBody>,
     limit: usize,
     client: Client,
 ) -> Result<Response<Body>, Status> {
@@ -57,7 +57,7 @@ pub async fn serve(
     let ticket = delivery.reservation.into_ticket(&pages.member.responses);
     let pinned = if pages.route.is_some() { Pinned::Body } else { Pinned::Nothing };
     let body = responses::into_body(stream::try_unfold(pages, Pages::next_piece));
-    Ok(success(responses::supervise_and_hold(body, ticket, pinned, Failing::Retryable)))
+    Ok(success(responses::supervise_and_hold(body, ticket, pinned, FailureMode::Retryable)))
 }
 
 impl Pages {
@@ -65,9 +65,9 @@ impl Pages {
     async fn read_page(&mut self, delivery: &mut Delivery) -> Result<(), Failure> {
         self.page = None;
         let Some(mut route) = self.route.take() else { return Ok(()) };
-        let (member, mut watch) = (&self.member, Stopwatch::new());
-        let result = member.calls().advance(&mut route, None, delivery, &mut watch).await;
-        self.report.add_step(&watch, result.err());
+        let (member, mut stopwatch) = (&self.member, Stopwatch::new());
+        let result = member.calls().advance(&mut route, None, delivery, &mut stopwatch).await;
+        self.report.add_step(&stopwatch, result.err());
         result?;
         let (found, header) = if route.next() == Next::Send {
             (self.route.insert(route).page(), None)
@@ -83,7 +83,7 @@ impl Pages {
         self.report.add_page(found.pairs(), found.encoded_len(header));
         let message = found.into_message(header).into_field(RESPONSE);
         let message = responses::framed(message).expect("a page is small");
-        self.page = Some(Pieces::new(Arc::clone(member), message, Failing::Retryable));
+        self.page = Some(Pieces::new(Arc::clone(member), message, FailureMode::Retryable));
         Ok(())
     }
 
@@ -94,7 +94,9 @@ impl Pages {
             }
             self.read_page(&mut Delivery::new(None)).await.map_err(|failure| match failure {
                 // The revision was readable when the stream began.
-                Failure::Refused(Refusal::Compacted) => Failing::Retryable.status(ValuesRemoved),
+                Failure::Refused(Refusal::Compacted) => {
+                    FailureMode::Retryable.status(ValuesRemoved)
+                }
                 Failure::Refused(_) | Failure::Unavailable(_) => status(failure),
             })?;
         }
@@ -104,6 +106,6 @@ impl Pages {
 
 impl Drop for Pages {
     fn drop(&mut self) {
-        self.member.calls().note_call(&self.report);
+        self.member.calls().record_call(&self.report);
     }
 }

@@ -34,7 +34,11 @@ struct StreamBody {
 
 /// Finishes a call, or wraps a streamed body that will. `status` is the code in the headers, if
 /// any.
-pub fn answered(call: Call, status: Option<usize>, mut response: Response<Body>) -> Response<Body> {
+pub fn track_response(
+    call: Call,
+    status: Option<usize>,
+    mut response: Response<Body>,
+) -> Response<Body> {
     let times = response.extensions_mut().remove().map(|time| (call.elapsed(), time));
     if status.is_none() && (call.is_stream() || times.is_some()) {
         let (messages, call) = (Messages::default(), Some(call));

@@ -20,24 +20,24 @@ use prost::Message;
 use quorate_common::grpc::codec::{Codec, decode};
 use quorate_common::grpc::framing::PREFIX;
 use quorate_common::grpc::protocol::GRPC_STATUS;
-use quorate_common::grpc::request_body::Received;
+use quorate_common::grpc::request_body::RequestBody;
 use tonic::body::Body;
 use tonic::codec::Codec as _;
 use tonic::{Status, Streaming};
 
 /// Reads the only message of a request, of at most `limit` bytes.
 pub async fn receive<Q: Message + Default + 'static>(
-    mut body: Received,
+    mut body: RequestBody,
     limit: usize,
 ) -> Result<Q, Status> {
     match body.only_message().await? {
         Some(message) => decode(message),
-        None => Box::pin(put_together(body, limit)).await,
+        None => Box::pin(reassemble(body, limit)).await,
     }
 }
 
-async fn put_together<Q: Message + Default + 'static>(
-    body: Received,
+async fn reassemble<Q: Message + Default + 'static>(
+    body: RequestBody,
     limit: usize,
 ) -> Result<Q, Status> {
     let mut codec = Codec::<(), Q>::default();

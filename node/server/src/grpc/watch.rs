@@ -14,12 +14,12 @@ use std::sync::Arc;
 use http::{Request, Response};
 use quorate_common::grpc::codec::Codec;
 use quorate_common::grpc::protocol::asks_for_leader;
-use quorate_common::grpc::request_body::Received;
+use quorate_common::grpc::request_body::RequestBody;
 use quorate_core::api::Subject;
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::{WatchRequest, WatchResponse};
 use quorate_core::member::Urgency;
-use quorate_core::watch::{Ending, StreamId, WatchId, WatchInput};
+use quorate_core::watch::{CloseReason, StreamId, WatchId, WatchInput};
 use tonic::body::Body;
 use tonic::codec::Codec as _;
 use tonic::metadata::MetadataMap;
@@ -32,15 +32,15 @@ use crate::member::Member;
 use crate::member::queues::stream::{StreamQueue, WatchBody};
 use crate::member::threads::hub::HubTask;
 use crate::metrics::calls::StreamKind;
-use crate::responses::{Client, Failing, Pinned, supervise};
+use crate::responses::{Client, FailureMode, Pinned, supervise};
 
 /// The path of the service's only method.
 pub const PATH: &str = "/etcdserverpb.Watch/Watch";
 
 /// Opens a watch stream. `limit` is the maximum size of one request.
-pub async fn answer(
+pub async fn serve(
     member: &Arc<Member>,
-    request: Request<Received>,
+    request: Request<RequestBody>,
     limit: usize,
     client: Client,
 ) -> Response<Body> {
@@ -54,22 +54,23 @@ pub async fn answer(
     let requests = Streaming::new_request(codec.decoder(), body, None, Some(limit));
     let watchers = &member.watchers;
     let queue = Arc::new(StreamQueue::new(Arc::clone(&watchers.pending)));
-    let stream = watchers.number();
+    let stream = watchers.next_stream_id();
     let needs_leader = asks_for_leader(&metadata);
     let open = HubTask::Open(stream, Arc::clone(&queue), needs_leader, subject.clone());
     watchers.inbox.push(open);
-    let listening = listen(requests, (stream, subject), Arc::clone(member), Arc::clone(&queue));
+    let listening =
+        forward_requests(requests, (stream, subject), Arc::clone(member), Arc::clone(&queue));
     let listener = tokio::spawn(inherit(listening)).abort_handle();
     let (ticket, pinned) = (member.responses.open_watch(client), Pinned::Queue(Arc::clone(&queue)));
     let body = WatchBody::new(Arc::clone(member), stream, queue);
     let body = body.for_client(listener, Arc::clone(&ticket)).into_body();
-    success(supervise(body, ticket, pinned, Failing::Retryable))
+    success(supervise(body, ticket, pinned, FailureMode::Retryable))
 }
 
 /// Forwards a client's requests to the hub, in order. They are read immediately, because unread
 /// ones count against the whole connection and its other streams
 /// (`node/common/src/net/listener.rs`).
-async fn listen(
+async fn forward_requests(
     mut requests: Streaming<WatchRequest>,
     (stream, client): (StreamId, Subject),
     member: Arc<Member>,
@@ -83,10 +84,10 @@ async fn listen(
                     member.prepare_watch(&client, create).await;
                     log_watch(&client, create);
                 }
-                let Some(input) = read(stream, request) else { continue };
+                let Some(input) = to_input(stream, request) else { continue };
                 if watchers.inbox.offer(HubTask::Input(input), Urgency::Immediate).is_err() {
                     watchers.inbox.push(HubTask::Input(WatchInput::Close(stream)));
-                    return queue.end(Status::unavailable(Ending::TooManyRequests.reason()));
+                    return queue.end(Status::unavailable(CloseReason::TooManyRequests.reason()));
                 }
             }
             Ok(None) => return,
@@ -100,7 +101,7 @@ async fn listen(
 }
 
 /// Converts a request into a hub input. An empty request is ignored (WA-1).
-fn read(stream: StreamId, request: WatchRequest) -> Option<WatchInput> {
+fn to_input(stream: StreamId, request: WatchRequest) -> Option<WatchInput> {
     Some(match request.request_union? {
         RequestUnion::CreateRequest(create) => WatchInput::Create(stream, create),
         RequestUnion::CancelRequest(cancel) => WatchInput::Cancel(stream, WatchId(cancel.watch_id)),

@@ -6,7 +6,7 @@ use quorate_common::metrics::exposition::{Labels, Page, label};
 use quorate_common::metrics::process::Process;
 use quorate_common::version;
 use quorate_core::raft::RoleKind;
-use quorate_core::router::DiskRoom;
+use quorate_core::router::DiskSpace;
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 
@@ -17,22 +17,22 @@ use crate::member::Member;
 use crate::metrics::peers::{Connections, PeerMetrics, Received, Sent};
 
 /// The initial capacity of the response.
-const PAGE: usize = 256 << 10;
+const INITIAL_CAPACITY: usize = 256 << 10;
 
 /// Renders all metrics.
-pub fn page(member: &Member, peers: &Peers) -> String {
-    let mut page = Page::with_capacity(PAGE);
+pub fn render(member: &Member, peers: &Peers) -> String {
+    let mut page = Page::with_capacity(INITIAL_CAPACITY);
     let clients = &member.metrics.clients;
     clients.scraping.add(1);
-    show_server(member, &mut page);
-    show_store(member, &mut page);
-    show_disk_space(member, &mut page);
+    export_server(member, &mut page);
+    export_store(member, &mut page);
+    export_disk_space(member, &mut page);
     member.metrics.disk.show(&mut page);
-    member.metrics.calls.show(&mut page);
+    member.metrics.calls.export(&mut page);
     clients.show(&mut page);
     member.metrics.scrapes.show(&mut page);
-    show_peers(member.identity.member, peers, &mut page);
-    member.catching_up.show(&mut page);
+    export_peers(member.identity.member, peers, &mut page);
+    member.snapshot_progress.export(&mut page);
     Process::read().show(&mut page);
     clients.scraping.sub(1);
     member.metrics.scrapes.0.add(1);
@@ -40,9 +40,9 @@ pub fn page(member: &Member, peers: &Peers) -> String {
 }
 
 /// Renders the metrics of a starting member that is waiting for its peers.
-pub fn page_of_start(waiting: &Waiting) -> String {
+pub fn render_starting(waiting: &Waiting) -> String {
     let mut page = Page::default();
-    show_start(waiting.identity, &mut page);
+    export_starting(waiting.identity, &mut page);
     Process::read().show(&mut page);
     page.into_text()
 }
@@ -57,13 +57,13 @@ const FEATURES: [(&str, &str, bool); 5] = [
 ];
 
 /// Exports the Raft status, versions and feature gates.
-fn show_server(member: &Member, page: &mut Page) {
+fn export_server(member: &Member, page: &mut Page) {
     let applied = member.store().applied().index;
     let view = member.status.view();
-    let leads = u8::from(matches!(view.role, RoleKind::Leader));
-    let knows = u8::from(view.leader.is_some());
-    page.gauge("etcd_server_has_leader", "1 if this member knows a leader.", knows);
-    page.gauge("etcd_server_is_leader", "1 if this member is the leader.", leads);
+    let is_leader = u8::from(matches!(view.role, RoleKind::Leader));
+    let has_leader = u8::from(view.leader.is_some());
+    page.gauge("etcd_server_has_leader", "1 if this member knows a leader.", has_leader);
+    page.gauge("etcd_server_is_leader", "1 if this member is the leader.", is_leader);
     let learner = u8::from(member.is_learner());
     page.gauge("etcd_server_is_learner", "1 if this member is a learner.", learner);
     let changes = member.status.leader_changes();
@@ -94,13 +94,13 @@ fn show_server(member: &Member, page: &mut Page) {
     let cluster = member.store().version().release;
     labelled("etcd_cluster_version", vec![label("cluster_version", cluster)]);
     labelled("etcd_server_id", vec![label("server_id", member.identity.member)]);
-    let switched = [
-        (Feature::CompactHashCheck, member.compared.while_leading.compactions.is_some()),
-        (Feature::InitialCorruptCheck, member.compared.at_start),
+    let gates = [
+        (Feature::CompactHashCheck, member.corruption_checks.while_leading.compactions.is_some()),
+        (Feature::InitialCorruptCheck, member.corruption_checks.at_start),
         (Feature::StopGrpcServiceOnDefrag, member.space.stops_for_defragmentation),
     ];
-    let switched = switched.map(|(feature, is_on)| (feature.name(), "ALPHA", is_on));
-    let features = FEATURES.into_iter().chain(switched).map(|(name, stage, is_on)| {
+    let gates = gates.map(|(feature, is_on)| (feature.name(), "ALPHA", is_on));
+    let features = FEATURES.into_iter().chain(gates).map(|(name, stage, is_on)| {
         (vec![label("name", name), label("stage", stage)], u8::from(is_on))
     });
     let help = "1 if the feature gate is enabled, otherwise 0.";
@@ -108,7 +108,7 @@ fn show_server(member: &Member, page: &mut Page) {
 }
 
 /// Exports the server metrics of a starting member, which may not know its ID yet.
-pub fn show_start(identity: Option<Identity>, page: &mut Page) {
+pub fn export_starting(identity: Option<Identity>, page: &mut Page) {
     page.gauge("etcd_server_has_leader", "1 if this member knows a leader.", 0);
     page.gauge("etcd_server_is_leader", "1 if this member is the leader.", 0);
     let help = "Always 1; the label carries the value.";
@@ -119,7 +119,7 @@ pub fn show_start(identity: Option<Identity>, page: &mut Page) {
 }
 
 /// Exports the metrics of the store, leases and watchers.
-fn show_store(member: &Member, page: &mut Page) {
+fn export_store(member: &Member, page: &mut Page) {
     let store = member.store();
     let (size, in_use, keys) = (member.space.size(&store), store.size_in_use(), store.keys());
     let (revision, compacted) = (store.revision(), store.compact_revision());
@@ -155,35 +155,35 @@ fn show_store(member: &Member, page: &mut Page) {
     let help = "Current auth revision, which increases with each user or role change.";
     page.gauge("etcd_debugging_auth_revision", help, auth_revision);
     member.metrics.keys.show(page);
-    member.metrics.alarms.show(&alarms, page);
-    leases(member, page);
-    watchers(member, page);
+    member.metrics.alarms.export(&alarms, page);
+    export_leases(member, page);
+    export_watchers(member, page);
 }
 
 /// Exports the capacity of the data and WAL file systems, omitting any that reports no size.
-fn show_disk_space(member: &Member, page: &mut Page) {
+fn export_disk_space(member: &Member, page: &mut Page) {
     let (data, wal) = member.space.measured_disks();
     let disks = [("data", data, member.store().size_in_use()), ("wal", wal, 0)];
-    let mut show = |name, help, value: fn(DiskRoom, u64) -> u64| {
+    let mut show = |name, help, value: fn(DiskSpace, u64) -> u64| {
         let known = disks.iter().filter(|(_, disk, _)| disk.size < u64::MAX);
         let each = known.map(|(name, disk, used)| (vec![label("disk", name)], value(*disk, *used)));
         page.gauges(name, help, each);
     };
     show("quorate_disk_size_bytes", "Size of the file system.", |disk, _| disk.size);
     show("quorate_disk_free_bytes", "Free space on the file system.", |disk, _| disk.free);
-    show("quorate_disk_writable_bytes", "Free space beyond the member's reserve.", DiskRoom::left);
+    show("quorate_disk_writable_bytes", "Free space beyond the member's reserve.", DiskSpace::left);
 }
 
-fn leases(member: &Member, page: &mut Page) {
-    let led = member.status.view().leases;
+fn export_leases(member: &Member, page: &mut Page) {
+    let counts = member.status.view().leases;
     let help = "Leases renewed by this member as the leader.";
-    page.counter("etcd_debugging_lease_renewed_total", help, led.renewed);
+    page.counter("etcd_debugging_lease_renewed_total", help, counts.renewed);
     let help = "Leases that expired while this member was the leader.";
-    page.counter("etcd_debugging_server_lease_expired_total", help, led.expired);
+    page.counter("etcd_debugging_server_lease_expired_total", help, counts.expired);
     member.metrics.leases.show(page);
 }
 
-fn watchers(member: &Member, page: &mut Page) {
+fn export_watchers(member: &Member, page: &mut Page) {
     let watchers = &member.watchers;
     let [streams, all, slow] = watchers.counts.each_ref().map(|count| count.load(Relaxed));
     page.gauge("etcd_debugging_mvcc_watch_stream_total", "Open watch streams.", streams);
@@ -196,7 +196,7 @@ fn watchers(member: &Member, page: &mut Page) {
 }
 
 /// Exports the state and counters of each peer link.
-fn show_peers(own: NodeId, peers: &Peers, page: &mut Page) {
+fn export_peers(own: NodeId, peers: &Peers, page: &mut Page) {
     let links = peers.links();
     let links: Vec<&Link> = links.values().map(|link| &**link).collect();
     let both = |link: &Link| vec![label("Local", own), label("Remote", link.peer)];
@@ -206,15 +206,15 @@ fn show_peers(own: NodeId, peers: &Peers, page: &mut Page) {
     let active = links.iter().map(|link| (both(link), u8::from(link.is_active())));
     let help = "1 while there is a connection to the peer.";
     page.gauges("etcd_network_active_peers", help, active);
-    Connections::show_each(&each(&links, both, |metrics| &metrics.connections), page);
+    Connections::show_each(&per_link(&links, both, |metrics| &metrics.connections), page);
     let to = |link: &Link| vec![label("To", link.peer)];
-    Sent::show_each(&each(&links, to, |metrics| &metrics.sent), page);
+    Sent::show_each(&per_link(&links, to, |metrics| &metrics.sent), page);
     let from = |link: &Link| vec![label("From", link.peer)];
-    Received::show_each(&each(&links, from, |metrics| &metrics.received), page);
+    Received::show_each(&per_link(&links, from, |metrics| &metrics.received), page);
 }
 
 /// Returns one metric group of each link, with its labels.
-fn each<'a, G>(
+fn per_link<'a, G>(
     links: &[&'a Link],
     labels: impl Fn(&Link) -> Labels,
     group: impl Fn(&'a PeerMetrics) -> &'a G,

@@ -27,59 +27,59 @@ use crate::metrics::HealthCheck;
 use crate::metrics::server::{Check, READY};
 
 /// The path of the profile index.
-const PROFILES: &str = "/debug/pprof/";
+const PROFILE_INDEX: &str = "/debug/pprof/";
 const PROFILE_LIST: &str = "profile?seconds=30  CPU profile for go tool pprof\n\
                             cmdline             command line of the process\n";
 
 /// Serves a member's HTTP endpoints.
-pub struct Pages {
+pub struct HttpEndpoints {
     pub member: Arc<Member>,
     /// The peer links, for metrics.
     pub peers: Arc<Peers>,
     /// The allowed CORS origins. An empty list allows all.
     pub origins: Vec<String>,
     /// Whether to serve profiles.
-    pub profiles: bool,
+    pub enable_pprof: bool,
 }
 
 const LIVE: [Check; 1] = [Check::SerializableRead];
 
-impl Pages {
+impl HttpEndpoints {
     /// Handles a request.
-    pub async fn answer<B>(&self, request: &Request<B>) -> Response<Body> {
+    pub async fn serve<B>(&self, request: &Request<B>) -> Response<Body> {
         let (method, path) = (request.method(), request.uri().path());
         let query = request.uri().query().unwrap_or_default();
         let mut response = match path {
             _ if method == Method::OPTIONS => with_type(StatusCode::OK, TEXT, String::new()),
             "/metrics" => {
-                with_type(StatusCode::OK, METRICS, metrics::page(&self.member, &self.peers))
+                with_type(StatusCode::OK, METRICS, metrics::render(&self.member, &self.peers))
             }
             "/version" | "/health" if method != Method::GET => not_allowed(),
             "/version" => {
                 with_type(StatusCode::OK, JSON, version::json(Some(self.member.store().version())))
             }
             "/health" => self.health(query).await,
-            PROFILE if self.profiles => profile(query).await,
-            PROFILES if self.profiles => text(StatusCode::OK, PROFILE_LIST),
-            CMDLINE if self.profiles => cmdline(),
+            PROFILE if self.enable_pprof => profile(query).await,
+            PROFILE_INDEX if self.enable_pprof => text(StatusCode::OK, PROFILE_LIST),
+            CMDLINE if self.enable_pprof => cmdline(),
             "/debug/vars" => self.variables(),
             _ => self.checks(method, path, query).await,
         };
         if method == Method::HEAD {
             *response.body_mut() = Body::empty();
         }
-        self.restrict(request.headers().get(ORIGIN), response.headers_mut());
+        self.restrict_cors(request.headers().get(ORIGIN), response.headers_mut());
         response
     }
 
     /// Restricts the response's CORS header to the allowed origins.
-    pub fn restrict(&self, origin: Option<&HeaderValue>, response: &mut HeaderMap) {
-        restrict(&self.origins, origin, response);
+    pub fn restrict_cors(&self, origin: Option<&HeaderValue>, response: &mut HeaderMap) {
+        restrict_cors(&self.origins, origin, response);
     }
 
     /// Whether CORS allows `origin`.
-    pub fn allows(&self, origin: &HeaderValue) -> bool {
-        allows(&self.origins, origin)
+    pub fn allows_origin(&self, origin: &HeaderValue) -> bool {
+        allows_origin(&self.origins, origin)
     }
 
     /// Serves etcd's `/debug/vars`, except the Go runtime's variables. Unlike in etcd, the command
@@ -93,7 +93,7 @@ impl Pages {
             "lead": format!("{:x}", view.leader.map_or(0, |leader| leader.0)),
         });
         let mut variables = serde_json::json!({ "raft.status": status });
-        if self.profiles {
+        if self.enable_pprof {
             variables["cmdline"] = cmdline::arguments().into();
         }
         with_type(StatusCode::OK, JSON, format!("{variables}\n"))
@@ -107,8 +107,8 @@ impl Pages {
             return text(StatusCode::OK, "{\"health\":\"true\",\"reason\":\"\"}");
         };
         metrics.unhealthy.add(1);
-        let answer = serde_json::json!({ "health": "false", "reason": reason });
-        with_type(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{answer}\n"))
+        let body = serde_json::json!({ "health": "false", "reason": reason });
+        with_type(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{body}\n"))
     }
 
     async fn health_problem(&self, query: &str, serializable: bool) -> Option<String> {
@@ -133,23 +133,23 @@ impl Pages {
         if method != Method::GET {
             return not_allowed();
         }
-        let (mut lines, mut good) = (String::new(), true);
+        let (mut lines, mut is_healthy) = (String::new(), true);
         for check in checks {
             if !is_single && values(query, "exclude").any(|name| name == check.name()) {
                 continue;
             }
             let result = self.check(check).await;
-            let asked = HealthCheck { check, of_ready: path.starts_with("/readyz") };
-            self.member.metrics.server.count_check(asked, result.is_ok());
+            let labels = HealthCheck { check, is_readyz: path.starts_with("/readyz") };
+            self.member.metrics.server.count_check(labels, result.is_ok());
             match result {
                 Ok(()) => lines.push_str(&format!("[+]{} ok\n", check.name())),
                 Err(failure) => {
-                    good = false;
+                    is_healthy = false;
                     lines.push_str(&format!("[-]{} failed: {failure}\n", check.name()));
                 }
             }
         }
-        if !good {
+        if !is_healthy {
             return with_type(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{lines}\n"));
         }
         let verbose = values(query, "verbose").next().is_some();
@@ -183,29 +183,29 @@ impl Pages {
 }
 
 /// Restricts the response's CORS header to `origins`. An empty list allows all.
-pub fn restrict(origins: &[String], origin: Option<&HeaderValue>, response: &mut HeaderMap) {
+pub fn restrict_cors(origins: &[String], origin: Option<&HeaderValue>, response: &mut HeaderMap) {
     if origins.is_empty() {
         return;
     }
     response.remove(ACCESS_CONTROL_ALLOW_ORIGIN);
-    if let Some(origin) = origin.filter(|origin| allows(origins, origin)) {
+    if let Some(origin) = origin.filter(|origin| allows_origin(origins, origin)) {
         response.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
     }
 }
 
-fn allows(origins: &[String], origin: &HeaderValue) -> bool {
-    let is_it = |allowed: &String| allowed.as_bytes() == origin.as_bytes();
-    origins.is_empty() || origins.iter().any(is_it)
+fn allows_origin(origins: &[String], origin: &HeaderValue) -> bool {
+    let matches_origin = |allowed: &String| allowed.as_bytes() == origin.as_bytes();
+    origins.is_empty() || origins.iter().any(matches_origin)
 }
 
 /// Whether the metrics port also serves `path`.
-pub fn is_about_health(path: &str) -> bool {
+pub fn is_monitoring_path(path: &str) -> bool {
     matches!(path, "/metrics" | "/health") || checks_of(path).is_some()
 }
 
 /// Returns the checks for a path, and whether the path names a single one.
 pub fn checks_of(path: &str) -> Option<(Vec<Check>, bool)> {
-    let of = |all: &[Check], rest: &str| match rest.strip_prefix('/') {
+    let select = |all: &[Check], rest: &str| match rest.strip_prefix('/') {
         None => rest.is_empty().then(|| (all.to_vec(), false)),
         Some(name) => {
             let check = all.iter().find(|check| check.name() == name)?;
@@ -213,8 +213,8 @@ pub fn checks_of(path: &str) -> Option<(Vec<Check>, bool)> {
         }
     };
     match (path.strip_prefix("/livez"), path.strip_prefix("/readyz")) {
-        (Some(rest), _) => of(&LIVE, rest),
-        (_, Some(rest)) => of(&READY, rest),
+        (Some(rest), _) => select(&LIVE, rest),
+        (_, Some(rest)) => select(&READY, rest),
         (None, None) => None,
     }
 }

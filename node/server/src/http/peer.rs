@@ -4,7 +4,7 @@
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use quorate_common::http::response::{JSON, NOT_FOUND, text, unavailable};
 use quorate_common::version;
-use quorate_core::api::etcdserverpb::Member as Listed;
+use quorate_core::api::etcdserverpb::Member as MemberInfo;
 use quorate_core::startup::RunningCluster;
 use serde::Serialize;
 use tonic::body::Body;
@@ -27,7 +27,7 @@ struct Entry {
 }
 
 /// Responds to a request that is not part of the peer protocol.
-pub fn answer<B>(request: &Request<B>, member: &Member) -> Response<Body> {
+pub fn serve<B>(request: &Request<B>, member: &Member) -> Response<Body> {
     match request.uri().path() {
         "/members" | "/version" if request.method() != Method::GET => not_allowed(),
         "/members" => members(member),
@@ -41,7 +41,7 @@ fn members(member: &Member) -> Response<Body> {
     let Some(RunningCluster { id, members, .. }) = cluster else {
         return unavailable("this member does not have the member list yet".to_owned());
     };
-    let entry = |Listed { id, name, peer_ur_ls, client_ur_ls, is_learner }| Entry {
+    let entry = |MemberInfo { id, name, peer_ur_ls, client_ur_ls, is_learner }| Entry {
         id,
         peer_urls: peer_ur_ls,
         is_learner,

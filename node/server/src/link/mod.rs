@@ -25,7 +25,7 @@ use self::writer::Writer;
 use crate::metrics::peers::PeerMetrics;
 
 /// The size at which a new bundle starts. A full backlog drops whole bundles.
-const BUNDLE: usize = 4 << 20;
+const BUNDLE_BYTES: usize = 4 << 20;
 
 /// The links by member.
 type Links = BTreeMap<NodeId, Arc<Link>>;
@@ -135,11 +135,11 @@ impl Link {
 
     /// Replaces the active connection.
     pub fn set_route(&self, route: Option<Route>) {
-        let mut present = self.lock();
-        if present.is_some() && route.is_none() {
+        let mut current = self.lock();
+        if current.is_some() && route.is_none() {
             self.metrics.connections.lost.add(1);
         }
-        *present = route;
+        *current = route;
     }
 
     /// Sends a report if the peer can read it. A dropped one is replaced by the next.
@@ -155,7 +155,7 @@ impl Link {
         for envelope in envelopes {
             bundle.count += 1;
             bundle.size += frames::put(envelope, &mut bundle.bytes);
-            if bundle.size >= BUNDLE {
+            if bundle.size >= BUNDLE_BYTES {
                 self.send_bundle(std::mem::take(&mut bundle));
             }
         }

@@ -14,7 +14,7 @@
 //!
 //! Invariants:
 //! - Messages are written in order, and never interleaved.
-//! - At most `BACKLOG` bytes are queued.
+//! - At most `MAX_BACKLOG` bytes are queued.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -28,10 +28,10 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 
 /// The queue limit. Reaching it means that the peer reads too slowly or not at all.
-const BACKLOG: usize = 64 << 20;
+const MAX_BACKLOG: usize = 64 << 20;
 /// Larger messages are left to the connection's task, because copying them is slow. Small queued
 /// messages are coalesced up to this size.
-const AT_ONCE: usize = 64 << 10;
+const MAX_DIRECT_WRITE: usize = 64 << 10;
 /// Bytes that the task writes before it yields to other tasks.
 const STRIDE: usize = 256 << 10;
 
@@ -41,7 +41,7 @@ pub struct Writer {
     /// The socket for direct writes, or `None` if the task writes everything.
     stream: Option<OwnedWriteHalf>,
     backlog: Mutex<Backlog>,
-    grown: Notify,
+    has_backlog: Notify,
 }
 
 /// Where the task writes.
@@ -75,12 +75,12 @@ pub struct Dropped;
 impl Writer {
     /// Creates a writer that sends small messages directly to `stream`.
     pub fn direct(stream: OwnedWriteHalf) -> Self {
-        Self { stream: Some(stream), backlog: Mutex::default(), grown: Notify::new() }
+        Self { stream: Some(stream), backlog: Mutex::default(), has_backlog: Notify::new() }
     }
 
     /// Creates a writer that leaves all writes to the task.
     pub fn queued() -> Self {
-        Self { stream: None, backlog: Mutex::default(), grown: Notify::new() }
+        Self { stream: None, backlog: Mutex::default(), has_backlog: Notify::new() }
     }
 
     /// Writes `bytes`, and queues whatever cannot be written immediately.
@@ -89,7 +89,7 @@ impl Writer {
         let mut written = 0;
         if let Some(stream) = &self.stream
             && backlog.bytes == 0
-            && bytes.len() <= AT_ONCE
+            && bytes.len() <= MAX_DIRECT_WRITE
         {
             written = match stream.try_write(&bytes) {
                 Ok(written) => written,
@@ -103,14 +103,14 @@ impl Writer {
         }
         backlog.add(Piece { bytes, written })?;
         drop(backlog);
-        self.grown.notify_one();
+        self.has_backlog.notify_one();
         Ok(())
     }
 
     /// Writes the backlog until the connection fails.
     pub async fn drain(&self, sink: &mut Sink) -> io::Result<Infallible> {
         loop {
-            self.grown.notified().await;
+            self.has_backlog.notified().await;
             while let Some(piece) = self.next() {
                 let rest = &piece.bytes[piece.written..];
                 match sink {
@@ -156,12 +156,12 @@ impl Backlog {
     /// Joins small pieces, to save system calls.
     fn add(&mut self, piece: Piece) -> Result<(), Dropped> {
         let more = piece.bytes.len() - piece.written;
-        if self.bytes + more > BACKLOG {
+        if self.bytes + more > MAX_BACKLOG {
             return Err(Dropped);
         }
         self.bytes += more;
         match self.pieces.back_mut() {
-            Some(last) if last.bytes.len() + more <= AT_ONCE => {
+            Some(last) if last.bytes.len() + more <= MAX_DIRECT_WRITE => {
                 last.bytes.extend_from_slice(&piece.bytes[piece.written..]);
             }
             Some(_) | None => self.pieces.push_back(piece),
@@ -179,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    async fn both_ends() -> (Arc<Writer>, TcpStream) {
+    async fn connected_pair() -> (Arc<Writer>, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (other, _) = listener.accept().await.unwrap();
@@ -199,10 +199,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bytes_leave_in_order_whether_they_waited_or_not() {
-        let (writer, mut other) = both_ends().await;
+    async fn direct_and_queued_writes_stay_in_order() {
+        let (writer, mut other) = connected_pair().await;
         writer.stream.as_ref().unwrap().writable().await.unwrap();
-        let (mut sent, mut lengths) = (Vec::new(), [9, AT_ONCE, 1].iter().cycle());
+        let (mut sent, mut lengths) = (Vec::new(), [9, MAX_DIRECT_WRITE, 1].iter().cycle());
         let mut send = |n, length| {
             let piece = piece(n, length);
             sent.extend_from_slice(&piece);
@@ -212,14 +212,14 @@ mod tests {
         // With no reader, the socket fills up in the middle of a piece.
         let full = (0..1000).find(|n| send(*n, *lengths.next().unwrap()));
         assert!(full.is_some_and(|n| n > 2), "it never wrote at once, or never was full: {full:?}");
-        for length in [AT_ONCE + 1, 30, 30, 3 * STRIDE + 7, 1, 4 << 20, 100] {
+        for length in [MAX_DIRECT_WRITE + 1, 30, 30, 3 * STRIDE + 7, 1, 4 << 20, 100] {
             send(length, length);
         }
         assert_eq!(writer.lock().pieces.len(), 7, "two small ones become one");
         let drainer = tokio::spawn(drain(Arc::clone(&writer)));
-        let mut heard = vec![0; sent.len()];
-        other.read_exact(&mut heard).await.unwrap();
-        assert!(heard == sent, "bytes were changed, lost or came out of order");
+        let mut received = vec![0; sent.len()];
+        other.read_exact(&mut received).await.unwrap();
+        assert!(received == sent, "bytes were changed, lost or came out of order");
         while writer.lock().bytes > 0 {
             yield_now().await;
         }
@@ -230,9 +230,9 @@ mod tests {
 
     #[tokio::test]
     async fn another_thread_sends_while_the_task_drains() {
-        let (writer, mut other) = both_ends().await;
+        let (writer, mut other) = connected_pair().await;
         let drainer = tokio::spawn(drain(Arc::clone(&writer)));
-        let lengths = [20, 300, 7, 70_000, 1, AT_ONCE, 5000, 900_000];
+        let lengths = [20, 300, 7, 70_000, 1, MAX_DIRECT_WRITE, 5000, 900_000];
         let length = |n: usize| (lengths[n % lengths.len()] / (1 + n % 5)).max(1);
         let pieces: Vec<_> = (0..1200).map(|n| piece(n, length(n))).collect();
         let sent = pieces.concat();
@@ -242,41 +242,41 @@ mod tests {
                 let (mut tried, mut queued) = (0, 0);
                 for piece in pieces {
                     // Sometimes let the backlog empty, and never let it overflow.
-                    let most = if piece.len() % 3 == 0 { 0 } else { BACKLOG / 2 };
-                    while writer.lock().bytes > most {
+                    let max_queued = if piece.len() % 3 == 0 { 0 } else { MAX_BACKLOG / 2 };
+                    while writer.lock().bytes > max_queued {
                         std::thread::yield_now();
                     }
-                    let tries = writer.lock().bytes == 0 && piece.len() <= AT_ONCE;
+                    let tries = writer.lock().bytes == 0 && piece.len() <= MAX_DIRECT_WRITE;
                     *if tries { &mut tried } else { &mut queued } += 1;
                     assert_eq!(writer.send(piece), Ok(()));
                 }
                 (tried, queued)
             }
         });
-        let mut heard = vec![0; sent.len()];
-        for slow in heard.chunks_mut(1 << 20) {
+        let mut received = vec![0; sent.len()];
+        for slow in received.chunks_mut(1 << 20) {
             other.read_exact(slow).await.unwrap();
         }
-        assert!(heard == sent, "bytes were changed, lost or came out of order");
+        assert!(received == sent, "bytes were changed, lost or came out of order");
         let (tried, queued) = sender.join().unwrap();
         assert!(tried > 100 && queued > 100, "one way was hardly taken: {tried}, {queued}");
         drainer.abort();
     }
 
     #[tokio::test]
-    async fn what_has_no_room_is_dropped_whole() {
-        let (writer, _other) = both_ends().await;
-        let large = BACKLOG / 4;
+    async fn full_backlog_drops_whole_messages() {
+        let (writer, _other) = connected_pair().await;
+        let large = MAX_BACKLOG / 4;
         let sent = (0..9).filter(|_| writer.send(vec![0; large]).is_ok()).count();
         assert_eq!(sent, 4, "the backlog is bounded");
         assert_eq!(writer.send(vec![0]), Err(Dropped));
-        assert_eq!(writer.lock().bytes, BACKLOG);
+        assert_eq!(writer.lock().bytes, MAX_BACKLOG);
     }
 
     #[tokio::test]
-    async fn a_broken_connection_drops_and_ends_the_drainer() {
-        let (writer, other) = both_ends().await;
-        assert_eq!(writer.send(vec![0; BACKLOG]), Ok(()), "more than a socket takes");
+    async fn broken_connection_fails_drain_and_send() {
+        let (writer, other) = connected_pair().await;
+        assert_eq!(writer.send(vec![0; MAX_BACKLOG]), Ok(()), "more than a socket takes");
         other.set_zero_linger().unwrap();
         drop(other);
         drain(Arc::clone(&writer)).await;

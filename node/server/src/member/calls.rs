@@ -23,8 +23,8 @@ use super::queues::waiters::PendingRequest;
 use super::threads::consensus::DueRound;
 use crate::auth::PasswordCheck;
 use crate::diagnostics::requests;
-use crate::diagnostics::slow::{Part, Report, Stopwatch, Summary};
-use crate::metrics::Asked;
+use crate::diagnostics::slow::{Report, RequestPhase, Stopwatch, Summary};
+use crate::metrics::RequestKind;
 
 /// Executes calls on a member, by performing the steps that each call's [`Route`] requests.
 pub struct Calls<'a> {
@@ -39,8 +39,8 @@ impl<'a> Calls<'a> {
     /// Executes a call and returns its fully loaded response.
     pub async fn call(&self, call: Call) -> Result<Response, Failure> {
         let mut delivery = Delivery::new(None);
-        let response = self.carry_out(call, None, Values::deferred(), &mut delivery).await?;
-        delivery.report.inspect(|report| self.note_call(report));
+        let response = self.execute(call, None, Values::deferred(), &mut delivery).await?;
+        delivery.report.inspect(|report| self.record_call(report));
         match (delivery.omitted, response) {
             (Some(omitted), Response::Applied(partial)) => {
                 Ok(Response::Applied(Box::pin(self.load_omitted(*omitted, partial)).await?))
@@ -50,55 +50,59 @@ impl<'a> Calls<'a> {
     }
 
     /// Like [`Calls::call`], but a large response leaves its values to be loaded while it is sent.
-    pub fn call_for(
+    pub fn call_streaming(
         &self,
         call: Call,
         delivery: &mut Delivery,
     ) -> impl Future<Output = Result<Response, Failure>> {
-        self.carry_out(call, None, Values::deferred().streaming_after(EAGER_BYTES), delivery)
+        self.execute(call, None, Values::deferred().streaming_after(EAGER_BYTES), delivery)
     }
 
     /// Executes an authentication request.
-    pub async fn log_in(&self, call: Call, password: PasswordCheck) -> Result<Response, Failure> {
-        self.carry_out(call, Some(password), Values::deferred(), &mut Delivery::new(None)).await
+    pub async fn authenticate(
+        &self,
+        call: Call,
+        password: PasswordCheck,
+    ) -> Result<Response, Failure> {
+        self.execute(call, Some(password), Values::deferred(), &mut Delivery::new(None)).await
     }
 
-    async fn carry_out(
+    async fn execute(
         &self,
         call: Call,
         password: Option<PasswordCheck>,
         values: Values,
         delivery: &mut Delivery,
     ) -> Result<Response, Failure> {
-        let is_own = matches!(call.caller, Caller::System | Caller::Health);
+        let is_internal = matches!(call.caller, Caller::System | Caller::Health);
         let is_range = matches!(call.request, Request::Range(_));
         let summary = Summary::of_call(&call.request);
         self.admit(&call).await?;
         let mut route = self.route(call, values)?;
-        let mut watch = Stopwatch::new();
-        let done = self.advance(&mut route, password.as_ref(), delivery, &mut watch).await;
+        let mut stopwatch = Stopwatch::new();
+        let done = self.advance(&mut route, password.as_ref(), delivery, &mut stopwatch).await;
         let outcome = done.map(|()| self.finish(&mut route));
-        let report = || Report::new(watch, summary, &outcome, delivery.omitted.as_deref());
-        if !is_own && (delivery.omitted.is_some() || outcome.as_ref().is_ok_and(is_streamed)) {
+        let report = || Report::new(stopwatch, summary, &outcome, delivery.omitted.as_deref());
+        if !is_internal && (delivery.omitted.is_some() || outcome.as_ref().is_ok_and(is_streamed)) {
             delivery.report = Some(Box::new(report()));
-        } else if !is_own && self.member.slow.may_be_slow(&watch) {
-            self.note_call(&report());
+        } else if !is_internal && self.member.slow.may_be_slow(&stopwatch) {
+            self.record_call(&report());
         } else if is_range {
-            self.note_range(&watch, outcome.is_ok());
+            self.record_range(&stopwatch, outcome.is_ok());
         }
         outcome
     }
 
     /// Logs a client's call if it was slow, and times it if it is a range.
-    pub fn note_call(&self, report: &Report) {
-        if let Some((watch, is_ok)) = report.of_range() {
-            self.note_range(watch, is_ok);
+    pub fn record_call(&self, report: &Report) {
+        if let Some((stopwatch, is_ok)) = report.of_range() {
+            self.record_range(stopwatch, is_ok);
         }
-        self.member.slow.note_call(report);
+        self.member.slow.log_if_slow(report);
     }
 
-    fn note_range(&self, watch: &Stopwatch, is_ok: bool) {
-        let read = watch.part(Part::Store);
+    fn record_range(&self, stopwatch: &Stopwatch, is_ok: bool) {
+        let read = stopwatch.time_in(RequestPhase::Store);
         if !read.is_zero() {
             self.member.metrics.server.ranges.of(is_ok).observe(read);
         }
@@ -135,7 +139,7 @@ impl<'a> Calls<'a> {
         if route.may_need_features() {
             route.enable_features(&self.member.store(), &self.member.releases.levels())?;
         }
-        Ok(route.at_lone_member(self.member.status.is_alone()))
+        Ok(route.with_sole_voter(self.member.status.is_alone()))
     }
 
     /// Runs a call until it has a page to send or is done.
@@ -144,22 +148,22 @@ impl<'a> Calls<'a> {
         route: &mut Route,
         password: Option<&PasswordCheck>,
         delivery: &mut Delivery,
-        watch: &mut Stopwatch,
+        stopwatch: &mut Stopwatch,
     ) -> Result<(), Failure> {
         loop {
             match route.next() {
                 Next::Ask => {
-                    let (mut pending, asked, round) = self.ask(route)?;
-                    let unanswered = self.member.metrics.server.ask(asked);
+                    let (mut pending, kind, round) = self.submit(route)?;
+                    let in_flight = self.member.metrics.server.begin_request(kind);
                     round.run().await;
-                    let answer = pending.answer().await;
-                    unanswered.answered(&answer, watch.lap(Part::Consensus));
+                    let result = pending.wait().await;
+                    in_flight.finish(&result, stopwatch.lap(RequestPhase::Consensus));
                     delivery.omitted = pending.omitted.take();
-                    route.answered(answer)?;
+                    route.on_outcome(result)?;
                 }
                 Next::Look if delivery.reservation.is_waiting() => {
                     let granted = Box::pin(delivery.reservation.wait()).await;
-                    watch.lap(Part::Memory);
+                    stopwatch.lap(RequestPhase::Memory);
                     granted.or(Err(Unavailable::Timeout))?;
                 }
                 Next::Look if route.values().is_waiting() => {
@@ -167,8 +171,8 @@ impl<'a> Calls<'a> {
                     Box::pin(self.member.load_and_cache(route.values())).await?;
                 }
                 Next::Look => {
-                    let looked = self.look(route, delivery);
-                    watch.lap(Part::Store);
+                    let looked = self.read_store(route, delivery);
+                    stopwatch.lap(RequestPhase::Store);
                     self.member.loads.count_hits(route.values());
                     looked?;
                     if route.next() == Next::Look && !route.values().is_waiting() {
@@ -179,9 +183,9 @@ impl<'a> Calls<'a> {
                     let Some(password) = password else { panic!("{route:?} has no password") };
                     let check = self.member.auth.passwords.check(password, route.password());
                     // Boxed, to keep the future of every other call small.
-                    let right = Box::pin(check).await?;
-                    watch.lap(Part::Password);
-                    route.verified(right)?;
+                    let is_valid = Box::pin(check).await?;
+                    stopwatch.lap(RequestPhase::Password);
+                    route.verified(is_valid)?;
                 }
                 Next::Send | Next::Done => return Ok(()),
             }
@@ -199,9 +203,9 @@ impl<'a> Calls<'a> {
     pub async fn admit(&self, call: &Call) -> Result<(), Unavailable> {
         requests::note_call(call);
         loop {
-            match call.admission(self.standing(call)) {
+            match call.admission(self.admission_state(call)) {
                 Admission::Enter => return Ok(()),
-                Admission::Refuse(why) => return Err(why),
+                Admission::Refuse(error) => return Err(error),
                 Admission::Wait => self.member.waiters.ready().await?,
             }
         }
@@ -209,9 +213,9 @@ impl<'a> Calls<'a> {
 
     /// Returns the state that admission depends on. Checking for a leader takes a lock, so it is
     /// skipped unless the caller requires one.
-    fn standing(&self, call: &Call) -> MemberState {
-        let asks = matches!(call.caller, Caller::Client { needs_leader: true, .. });
-        let led = !asks || self.member.status.follows_leader();
+    fn admission_state(&self, call: &Call) -> MemberState {
+        let needs_leader = matches!(call.caller, Caller::Client { needs_leader: true, .. });
+        let led = !needs_leader || self.member.status.follows_leader();
         let outdated = self.member.releases.has_old_members();
         let versions = match call.request.needs_versions() {
             true => self.member.releases.can_read_versions(&self.member.store()),
@@ -222,27 +226,30 @@ impl<'a> Calls<'a> {
     }
 
     /// Submits the call's next request to consensus. Also returns its kind, for metrics.
-    fn ask(&self, route: &mut Route) -> Result<(PendingRequest<'_>, Asked, DueRound<'_>), Failure> {
+    fn submit(
+        &self,
+        route: &mut Route,
+    ) -> Result<(PendingRequest<'_>, RequestKind, DueRound<'_>), Failure> {
         let pending = self.member.waiters.begin(route.weight())?;
         let outdated = self.member.releases.has_old_members();
-        let room = self.member.space.room().among_old_members(outdated);
-        let request = route.ask(pending.id(), room, &self.member.limits)?;
-        let asked = match request {
-            ConsensusRequest::Propose(_) => Asked::Proposal,
-            ConsensusRequest::Read | ConsensusRequest::CatchUp => Asked::Read,
+        let capacity = self.member.space.capacity().among_old_members(outdated);
+        let request = route.consensus_request(pending.id(), capacity, &self.member.limits)?;
+        let kind = match request {
+            ConsensusRequest::Propose(_) => RequestKind::Proposal,
+            ConsensusRequest::Read | ConsensusRequest::CatchUp => RequestKind::Read,
             ConsensusRequest::KeepAlive(_)
             | ConsensusRequest::TimeToLive(_)
             | ConsensusRequest::MoveLeader(_)
-            | ConsensusRequest::Resign => Asked::Other,
+            | ConsensusRequest::Resign => RequestKind::Other,
         };
         let round = self.member.send(&pending, request)?;
-        Ok((pending, asked, round))
+        Ok((pending, kind, round))
     }
 
-    fn look(&self, route: &mut Route, delivery: &mut Delivery) -> Result<(), Failure> {
-        let find = |token: &TokenId| self.member.auth.find(token);
+    fn read_store(&self, route: &mut Route, delivery: &mut Delivery) -> Result<(), Failure> {
+        let find = |token: &TokenId| self.member.auth.lookup_token(token);
         let reserve = |bytes| delivery.reservation.reserve(&self.member.responses, bytes);
-        Ok(route.look_within(
+        Ok(route.read_store_within(
             &self.member.store(),
             find,
             || self.member.status.view(),

@@ -23,7 +23,7 @@ use quorate_core::api::{Header, Unavailable};
 use quorate_core::limits::Load;
 use quorate_core::member::{self, Config, INBOX_BYTES, Input, Urgency};
 use quorate_core::raft::Envelope;
-use quorate_core::request::{Answer, Request as ConsensusRequest};
+use quorate_core::request::{Request as ConsensusRequest, RequestOutcome};
 use quorate_core::router::Limits;
 use quorate_core::store::{Held, Store, Values};
 use quorate_core::types::NodeId;
@@ -35,19 +35,19 @@ use self::disk_health::PeerReports;
 use self::drain::Drain;
 use self::loads::Loads;
 use self::queues::inbox::{Inbox, Sleeper};
-use self::queues::waiters::{By, PendingRequest, Waiters};
+use self::queues::waiters::{PendingRequest, RunContext, Waiters};
 use self::releases::KnownReleases;
 use self::threads::consensus::{self, Driver, DueRound};
 use self::threads::hub::Watchers;
 use crate::auth::Authenticator;
 use crate::backend::space::Space;
-use crate::config::membership::MemberChanges;
-use crate::config::{self, Compared};
+use crate::config::membership::MembershipRules;
+use crate::config::{self, CorruptionCheckConfig};
 use crate::datadir::identity::DirectoryIdentity;
 use crate::datadir::rejection;
-use crate::diagnostics::catching_up::CatchingUp;
 use crate::diagnostics::requests::LogRequests;
 use crate::diagnostics::slow::SlowLog;
+use crate::diagnostics::snapshot_progress::SnapshotProgress;
 use crate::diagnostics::status::MemberStatus;
 use crate::metrics::Metrics;
 use crate::metrics::v2::Counts;
@@ -58,11 +58,11 @@ pub use self::store_mut::StoreMut;
 pub use self::streams::Renewal;
 
 /// The maximum number of client requests queued for consensus.
-const INBOX: usize = 65_536;
+const INBOX_LIMIT: usize = 65_536;
 /// How long a removed member still serves its clients.
-const FAREWELL: Duration = Duration::from_millis(500);
+const REMOVAL_GRACE: Duration = Duration::from_millis(500);
 /// How long an async task may block on the store's lock.
-const BRIEF: Duration = Duration::from_millis(1);
+const MAX_LOCK_WAIT: Duration = Duration::from_millis(1);
 /// The number of keys read per acquisition of the store's lock.
 const KEYS_PER_STEP: usize = 1000;
 
@@ -90,10 +90,10 @@ pub struct Member {
     /// What the peers have reported about their disks.
     pub peer_disks: PeerReports,
     /// The rules for membership changes.
-    pub member_changes: MemberChanges,
-    pub compared: Compared,
+    pub member_changes: MembershipRules,
+    pub corruption_checks: CorruptionCheckConfig,
     /// The progress of an incoming snapshot.
-    pub catching_up: CatchingUp,
+    pub snapshot_progress: SnapshotProgress,
     /// Notified when the membership changes.
     pub members_changed: Notify,
     is_learner: AtomicBool,
@@ -144,14 +144,14 @@ impl Member {
     /// Creates a member without starting its threads.
     pub fn new(config: &Config, flags: &config::Config, parts: MemberParts) -> Self {
         let MemberParts { directory, waiters, status, auth, space, store, lacks_store } = parts;
-        auth.note(&store);
+        auth.update_enabled(&store);
         let mut held = Held::default();
         held.synced(store.removed());
         let is_learner = AtomicBool::new(store.is_learner(config.id));
         Self {
             identity: directory.identity,
             directory,
-            inbox: Inbox::new(INBOX),
+            inbox: Inbox::new(INBOX_LIMIT),
             driver: OnceLock::new(),
             waiters,
             status,
@@ -163,8 +163,8 @@ impl Member {
             slow: SlowLog::new(flags.slow),
             log_requests: flags.log_requests,
             member_changes: flags.member_changes,
-            compared: flags.compared,
-            catching_up: CatchingUp::new(lacks_store),
+            corruption_checks: flags.compared,
+            snapshot_progress: SnapshotProgress::new(lacks_store),
             members_changed: Notify::new(),
             is_learner,
             drain: Drain::default(),
@@ -196,8 +196,8 @@ impl Member {
 
     /// Waits asynchronously for a long write to the store to finish. The single thread that serves
     /// all peers must not block on the lock.
-    pub async fn store_is_free(&self) {
-        while self.store.try_read_for(BRIEF).is_none() {
+    pub async fn wait_for_store(&self) {
+        while self.store.try_read_for(MAX_LOCK_WAIT).is_none() {
             tokio::time::sleep(TICK).await;
         }
     }
@@ -218,9 +218,9 @@ impl Member {
     }
 
     /// Queues an input for consensus, and runs a round on this thread if one is due.
-    pub fn tell(&self, input: Input) {
+    pub fn push_input(&self, input: Input) {
         let urgency = Urgency::of(&input);
-        self.stand_in(self.inbox.push_awake([(input, urgency)]), By::Thread);
+        self.run_inline(self.inbox.push_and_claim([(input, urgency)]), RunContext::Thread);
     }
 
     /// Notifies consensus that a peer appears to be down.
@@ -231,9 +231,9 @@ impl Member {
     }
 
     /// Runs a consensus round in place of its sleeping thread, if `thread` is set.
-    pub fn stand_in(&self, thread: Option<Sleeper<'_, Input>>, by: By) {
+    pub fn run_inline(&self, thread: Option<Sleeper<'_, Input>>, by: RunContext) {
         match (thread, self.driver.get()) {
-            (Some(thread), Some(driver)) => consensus::stand_in(self, driver, thread, by),
+            (Some(thread), Some(driver)) => consensus::run_inline(self, driver, thread, by),
             (Some(thread), None) => thread.wake(),
             (None, _) => {}
         }
@@ -242,28 +242,28 @@ impl Member {
     /// Queues a peer's messages for consensus. Returns how many were dropped because the queue is
     /// full.
     pub fn receive(&self, from: NodeId, envelopes: &mut Vec<Envelope>) -> usize {
-        let all = envelopes.len();
+        let total = envelopes.len();
         let mut received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut news = false;
+        let mut should_warn = false;
         envelopes.retain(|envelope| {
             let admitted = received.admit(envelope);
-            news |= admitted.is_err_and(|dropped| dropped.news);
+            should_warn |= admitted.is_err_and(|dropped| dropped.news);
             admitted.is_ok()
         });
         drop(received);
-        if news {
+        if should_warn {
             tracing::warn!(
                 %from,
                 "dropping peer messages: the receive queue is full"
             );
         }
-        let dropped = all - envelopes.len();
-        let thread = self.inbox.push_awake(envelopes.drain(..).map(|envelope| {
+        let dropped = total - envelopes.len();
+        let thread = self.inbox.push_and_claim(envelopes.drain(..).map(|envelope| {
             let input = Input::Receive(envelope);
             let urgency = Urgency::of(&input);
             (input, urgency)
         }));
-        self.stand_in(thread, By::Thread);
+        self.run_inline(thread, RunContext::Thread);
         dropped
     }
 
@@ -280,7 +280,7 @@ impl Member {
         let result = change(&mut held);
         let due = held.release();
         drop(held);
-        self.waiters.answer(due);
+        self.waiters.complete(due);
         result
     }
 
@@ -309,7 +309,7 @@ impl Member {
     }
 
     /// Handles a membership change in `store`.
-    pub fn note_members(&self, store: &Store) {
+    pub fn on_members_changed(&self, store: &Store) {
         self.is_learner.store(store.is_learner(self.identity.member), Ordering::Relaxed);
         self.members_changed.notify_one();
         self.releases.forget_removed(store);
@@ -323,19 +323,19 @@ impl Member {
     pub async fn removed(&self) {
         self.removed.notified().await;
         rejection::log_removal();
-        tokio::time::sleep(FAREWELL).await;
+        tokio::time::sleep(REMOVAL_GRACE).await;
     }
 
     /// Waits until all compacted history is gone from the disk, as a physical compaction does, unless
     /// readers block its removal.
-    pub async fn removal_of_history(&self) -> Result<(), Unavailable> {
-        let mark = self.store().compact_revision();
-        if mark > 0 {
+    pub async fn wait_for_compaction(&self) -> Result<(), Unavailable> {
+        let compacted = self.store().compact_revision();
+        if compacted > 0 {
             let mut pending = self.waiters.begin(0)?;
             let id = pending.id();
-            self.update_held(|held| held.hold(mark, id, Answer::Readable));
-            if let Answer::Failed(why) = pending.answer().await {
-                return Err(why);
+            self.update_held(|held| held.hold(compacted, id, RequestOutcome::Readable));
+            if let RequestOutcome::Failed(error) = pending.wait().await {
+                return Err(error);
             }
         }
         Ok(())
@@ -358,7 +358,7 @@ mod tests {
     use super::RwLock;
 
     #[test]
-    fn a_writer_that_waits_comes_before_the_next_page_of_a_read() {
+    fn waiting_writer_precedes_next_read() {
         let store = RwLock::new(0);
         for written in 1..=100 {
             thread::scope(|scope| {

@@ -22,31 +22,31 @@ use tokio::sync::Notify;
 /// The releases and feature levels that members have reported.
 #[derive(Debug)]
 pub struct KnownReleases {
-    told: Mutex<Releases>,
+    reported: Mutex<Releases>,
     levels: Mutex<ReportedLevels>,
     /// Members that are known to run the first release.
     old: Mutex<BTreeSet<NodeId>>,
     /// A lock-free copy of whether `old` is nonempty.
     has_old: AtomicBool,
     /// Notified when the cluster version no longer admits this release.
-    too_early: Notify,
+    unsupported: Notify,
 }
 
 impl KnownReleases {
     /// Starts with only this member's own release.
     pub fn new(own: NodeId) -> Self {
-        let mut told = Releases::default();
-        told.note(own, Some(version::RELEASE));
+        let mut reported = Releases::default();
+        reported.note(own, Some(version::RELEASE));
         let mut levels = ReportedLevels::default();
         levels.note(own, FeatureLevel::LATEST);
-        let (told, levels) = (Mutex::new(told), Mutex::new(levels));
+        let (reported, levels) = (Mutex::new(reported), Mutex::new(levels));
         let (old, has_old) = Default::default();
-        Self { told, levels, old, has_old, too_early: Notify::new() }
+        Self { reported, levels, old, has_old, unsupported: Notify::new() }
     }
 
     /// Records a peer's release, if it reported one, and its feature level.
-    pub fn note(&self, member: NodeId, release: Option<Release>, level: FeatureLevel) {
-        self.told().note(member, release);
+    pub fn record(&self, member: NodeId, release: Option<Release>, level: FeatureLevel) {
+        self.reported().note(member, release);
         self.levels().note(member, level);
     }
 
@@ -56,8 +56,8 @@ impl KnownReleases {
     }
 
     /// Records a peer's protocol version, which implies the commands that it supports.
-    pub fn note_protocol(&self, member: NodeId, protocol: u64) {
-        let is_old = !link::knows_users(protocol);
+    pub fn record_protocol(&self, member: NodeId, protocol: u64) {
+        let is_old = !link::supports_auth(protocol);
         self.change_old(|old| _ = if is_old { old.insert(member) } else { old.remove(&member) });
     }
 
@@ -73,21 +73,21 @@ impl KnownReleases {
 
     /// Checks that all members can read log entries about the cluster version.
     pub fn can_read_versions(&self, store: &Store) -> Result<(), Unavailable> {
-        store.may_require_versions(&self.told())
+        store.may_require_versions(&self.reported())
     }
 
     /// Handles a change of the cluster version.
-    pub fn follow(&self, store: &Store) {
+    pub fn on_version_change(&self, store: &Store) {
         let version = store.version();
         tracing::info!("the cluster version is {version}");
         if version.admit(version::RELEASE).is_err() {
-            self.too_early.notify_one();
+            self.unsupported.notify_one();
         }
     }
 
     /// Waits until the cluster version no longer admits this release.
-    pub async fn too_early(&self) {
-        self.too_early.notified().await;
+    pub async fn unsupported(&self) {
+        self.unsupported.notified().await;
     }
 
     fn change_old(&self, change: impl FnOnce(&mut BTreeSet<NodeId>)) {
@@ -96,7 +96,7 @@ impl KnownReleases {
         self.has_old.store(!old.is_empty(), Ordering::Relaxed);
     }
 
-    fn told(&self) -> MutexGuard<'_, Releases> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    fn reported(&self) -> MutexGuard<'_, Releases> {
+        self.reported.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,7 +3,7 @@
 
 use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::api::{Failure, Method, Subject};
-use quorate_core::request::{Answer, Request as ConsensusRequest};
+use quorate_core::request::{Request as ConsensusRequest, RequestOutcome};
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::store::Target;
 use quorate_core::types::{LeaseId, LeaseLife};
@@ -19,11 +19,14 @@ pub struct Renewal<'a>(PendingRequest<'a>);
 impl Renewal<'_> {
     /// Waits for the lease's remaining TTL, or `None` if it does not exist. The result arrives
     /// once, and this is cancel-safe.
-    pub async fn answer(&mut self) -> Result<Option<LeaseLife>, Failure> {
-        match self.0.answer().await {
-            Answer::Lease(life) => Ok(life),
-            Answer::Failed(unavailable) => Err(unavailable.into()),
-            other @ (Answer::Ready | Answer::Readable | Answer::Applied(_) | Answer::Moved) => {
+    pub async fn wait(&mut self) -> Result<Option<LeaseLife>, Failure> {
+        match self.0.wait().await {
+            RequestOutcome::Lease(life) => Ok(life),
+            RequestOutcome::Failed(unavailable) => Err(unavailable.into()),
+            other @ (RequestOutcome::Ready
+            | RequestOutcome::Readable
+            | RequestOutcome::Applied(_)
+            | RequestOutcome::Moved) => {
                 unreachable!("{} is a lease renewal, but got {other:?}", self.0.id())
             }
         }

@@ -21,7 +21,7 @@ use quorate_common::grpc::deadline::{TIMEOUT, read_timeout};
 use quorate_common::grpc::methods::{METHODS, Method};
 use quorate_common::metrics::exposition::{Labels, MetricType, Page, label};
 use quorate_common::metrics::values::{By, Counter, Label};
-use quorate_common::net::remote::VersionPlace;
+use quorate_common::net::remote::VersionIndex;
 use tonic::{Code, Status};
 
 use super::Metrics;
@@ -57,9 +57,9 @@ const DEADLINE_EXCEEDED: usize = 4;
 const GRACE: u64 = 30;
 
 /// The maximum number of distinct client version labels.
-const VERSIONS: usize = 32;
+const MAX_VERSIONS: usize = 32;
 /// The maximum length of a client version.
-const LONGEST_VERSION: usize = 64;
+const MAX_VERSION_LEN: usize = 64;
 
 static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-api-version");
 
@@ -77,8 +77,8 @@ const ENDLESS: [&str; 4] = [
 #[derive(Debug, Default)]
 #[repr(align(64))]
 struct Counts {
-    begun: Counter,
-    ended: [Counter; CODES.len()],
+    started: Counter,
+    handled: [Counter; CODES.len()],
     /// Stream messages. The counts for unary calls are derived.
     received: Arc<Counter>,
     sent: Counter,
@@ -90,7 +90,7 @@ pub struct Calls {
     methods: [Counts; METHODS.len()],
     /// The latency of each method, if enabled.
     times: Option<Vec<Histogram<histogram::Calls>>>,
-    versions: [Version; VERSIONS],
+    versions: [Version; MAX_VERSIONS],
     /// Streams on which a client sent an invalid message.
     bad_streams: By<StreamKind, Counter>,
 }
@@ -133,18 +133,18 @@ impl Call {
         metrics: &Arc<Metrics>,
         path: &str,
         headers: &HeaderMap,
-        version: &OnceLock<VersionPlace>,
+        version: &OnceLock<VersionIndex>,
     ) -> Option<Self> {
         let method = METHODS.iter().position(|method| method.path == path)?;
         let calls = &metrics.calls;
-        calls.methods[method].begun.add(1);
+        calls.methods[method].started.add(1);
         let version = version.get_or_init(|| {
             let version = headers.get(&CLIENT_VERSION).and_then(|version| version.to_str().ok());
             calls.version(version.unwrap_or("unknown"))
         });
         let is_stream = METHODS[method].kind != UNARY;
         calls.versions[version.0].calls[usize::from(is_stream)].add(1);
-        let timeout = headers.get(&TIMEOUT).and_then(|timeout| Timeout::keep(timeout.as_bytes()));
+        let timeout = headers.get(&TIMEOUT).and_then(|timeout| Timeout::new(timeout.as_bytes()));
         let timeout = timeout.map(|timeout| (metrics.clock.get(), timeout));
         let begin = calls.times.is_some().then(Instant::now);
         Some(Self { metrics: Arc::clone(metrics), method, begin, timeout, has_ended: false })
@@ -189,7 +189,7 @@ impl Call {
             code if code < CODES.len() => code,
             _ => UNKNOWN,
         };
-        calls.methods[self.method].ended[code].add(1);
+        calls.methods[self.method].handled[code].add(1);
         if let (Some(times), Some(begin)) = (&calls.times, self.begin) {
             times[self.method].observe(begin.elapsed());
         }
@@ -215,7 +215,7 @@ struct Timeout([u8; 9]);
 
 impl Timeout {
     /// Copies the value, or returns `None` if it is too long.
-    fn keep(text: &[u8]) -> Option<Self> {
+    fn new(text: &[u8]) -> Option<Self> {
         let mut kept = [0; 9];
         kept.get_mut(..text.len())?.copy_from_slice(text);
         Some(Self(kept))
@@ -240,14 +240,14 @@ impl Calls {
 
     /// Returns the slot for a client version. The last slot, `other`, is shared by overlong
     /// versions and those that find no free slot.
-    fn version(&self, version: &str) -> VersionPlace {
-        let last = VERSIONS - 1;
-        let is_its = |place: &Version| match place.name.get() {
+    fn version(&self, version: &str) -> VersionIndex {
+        let last = MAX_VERSIONS - 1;
+        let claims = |slot: &Version| match slot.name.get() {
             Some(name) => **name == *version,
-            None => **place.name.get_or_init(|| version.into()) == *version,
+            None => **slot.name.get_or_init(|| version.into()) == *version,
         };
-        let places = if version.len() <= LONGEST_VERSION { last } else { 0 };
-        VersionPlace(self.versions[..places].iter().position(is_its).unwrap_or_else(|| {
+        let slots = if version.len() <= MAX_VERSION_LEN { last } else { 0 };
+        VersionIndex(self.versions[..slots].iter().position(claims).unwrap_or_else(|| {
             self.versions[last].name.get_or_init(|| "other".into());
             last
         }))
@@ -255,48 +255,48 @@ impl Calls {
 
     /// Counts a stream error if it means that the client sent an invalid message, rather than
     /// disconnected.
-    pub fn count_bad_stream(&self, kind: StreamKind, why: &Status) {
-        if matches!(why.code(), Code::Internal | Code::OutOfRange) {
+    pub fn count_bad_stream(&self, kind: StreamKind, status: &Status) {
+        if matches!(status.code(), Code::Internal | Code::OutOfRange) {
             self.bad_streams.of(kind).add(1);
         }
     }
 
     /// Exports these metrics.
-    pub fn show(&self, page: &mut Page) {
+    pub fn export(&self, page: &mut Page) {
         let received = |method: &Method, counts: &Counts| match method.kind {
-            UNARY => counts.begun.get(),
+            UNARY => counts.started.get(),
             _ => counts.received.get(),
         };
         let sent = |method: &Method, counts: &Counts| match method.kind {
-            UNARY => counts.ended[OK].get(),
+            UNARY => counts.handled[OK].get(),
             _ => counts.sent.get(),
         };
-        self.show_number(page, "started", "RPCs started.", |_, counts| counts.begun.get());
-        self.show_number(page, "msg_received", "gRPC messages received.", received);
-        self.show_number(page, "msg_sent", "gRPC messages sent.", sent);
+        self.export_counter(page, "started", "RPCs started.", |_, counts| counts.started.get());
+        self.export_counter(page, "msg_received", "gRPC messages received.", received);
+        self.export_counter(page, "msg_sent", "gRPC messages sent.", sent);
         page.head(
             "grpc_server_handled_total",
             MetricType::COUNTER,
             "RPCs completed, by status code.",
         );
         for (method, counts) in METHODS.iter().zip(&self.methods) {
-            for (code, ended) in CODES.iter().zip(&counts.ended) {
+            for (code, handled) in CODES.iter().zip(&counts.handled) {
                 let labels = [vec![label("grpc_code", code)], method.labels()].concat();
-                page.sample(labels, ended.get());
+                page.sample(labels, handled.get());
             }
         }
         if let Some(times) = &self.times {
             let each = METHODS.iter().map(Method::labels).zip(times);
             page.counted("grpc_server_handling_seconds", "RPC latency in seconds.", each);
         }
-        self.show_versions(page);
+        self.export_versions(page);
         let name = "etcd_network_server_stream_failures_total";
         let help = "Client streams that failed with a receive error.";
         page.counted(name, help, std::iter::once((Labels::new(), &self.bad_streams)));
     }
 
     /// Exports one counter per method, including zeros.
-    fn show_number(
+    fn export_counter(
         &self,
         page: &mut Page,
         name: &str,
@@ -310,7 +310,7 @@ impl Calls {
         }
     }
 
-    fn show_versions(&self, page: &mut Page) {
+    fn export_versions(&self, page: &mut Page) {
         let name = "etcd_server_client_requests_total";
         let known = |version: &Version| {
             Some((version.name.get()?.clone(), version.calls.each_ref().map(Counter::get)))
@@ -333,8 +333,8 @@ impl Label for StreamKind {
         self as usize
     }
 
-    fn labels(place: usize) -> Labels {
-        let api = ["lease-keepalive", "watch"][place];
+    fn labels(slot: usize) -> Labels {
+        let api = ["lease-keepalive", "watch"][slot];
         vec![label("API", api), label("Type", "receive")]
     }
 }
@@ -348,24 +348,24 @@ mod tests {
     #[test]
     fn deadlines_are_read_as_grpc_writes_them() {
         for (text, read) in [("5S", Some(5000)), ("1500m", Some(1500)), ("2000000u", Some(2000))] {
-            let timeout = Timeout::keep(text.as_bytes()).unwrap();
+            let timeout = Timeout::new(text.as_bytes()).unwrap();
             assert_eq!(timeout.milliseconds(), read, "{text}");
         }
         for text in ["", "S", "5", "-1S", "5x"] {
-            assert_eq!(Timeout::keep(text.as_bytes()).unwrap().milliseconds(), None, "{text}");
+            assert_eq!(Timeout::new(text.as_bytes()).unwrap().milliseconds(), None, "{text}");
         }
-        assert!(Timeout::keep(b"999999999S").is_none());
+        assert!(Timeout::new(b"999999999S").is_none());
     }
 
     #[test]
-    fn versions_have_places_and_the_rest_share_one() {
+    fn excess_client_versions_share_one_label() {
         let calls = Calls::new(false);
         let versions = (0..100).map(|n| n.to_string()).chain(["3".to_owned()]);
         for version in ["9".repeat(65)].into_iter().chain(versions) {
             calls.versions[calls.version(&version).0].calls[0].add(1);
         }
         let mut page = Page::default();
-        calls.show_versions(&mut page);
+        calls.export_versions(&mut page);
         let page = page.into_text();
         assert!(page.contains("{client_api_version=\"3\",type=\"unary\"} 2\n"), "{page}");
         assert!(page.contains("{client_api_version=\"other\",type=\"unary\"} 70\n"), "{page}");
@@ -376,7 +376,7 @@ mod tests {
     fn fuzz_timeouts() {
         let seeds = ["5S", "1500m", "2000000u", "99999999H", "18446744073709551615n"];
         Fuzz::new("timeouts").seeds(seeds).run(|text| {
-            if let Some(kept) = Timeout::keep(text) {
+            if let Some(kept) = Timeout::new(text) {
                 let _ = kept.milliseconds();
             }
             let _ = read_timeout(text);

@@ -20,7 +20,7 @@ pub mod server;
 mod store;
 pub mod v2;
 
-pub use self::server::{Asked, HealthCheck, Op, Outcome};
+pub use self::server::{HealthCheck, Op, Outcome, RequestKind};
 use std::sync::Arc;
 
 use quorate_common::metrics::clients::{Clients, Scrapes};

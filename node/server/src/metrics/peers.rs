@@ -73,22 +73,22 @@ impl Sent {
 
 impl Received {
     /// Records the outcome of receiving a snapshot, which started at `begin`.
-    pub fn end_snapshot(&self, begin: Instant, is_whole: bool) {
+    pub fn end_snapshot(&self, begin: Instant, is_complete: bool) {
         self.open_snapshots.sub(1);
         let counts = (&self.snapshots, &self.lost_snapshots, &self.snapshot_times);
-        count_snapshot(counts, begin, is_whole);
+        count_snapshot(counts, begin, is_complete);
     }
 }
 
 fn count_snapshot(
-    (good, bad, times): (&Counter, &Counter, &Histogram<Snapshots>),
+    (successes, failures, times): (&Counter, &Counter, &Histogram<Snapshots>),
     begin: Instant,
-    is_good: bool,
+    is_ok: bool,
 ) {
-    if is_good {
-        good.add(1);
+    if is_ok {
+        successes.add(1);
         times.observe(begin.elapsed());
     } else {
-        bad.add(1);
+        failures.add(1);
     }
 }

@@ -7,7 +7,7 @@ use quorate_common::metric_group;
 use quorate_common::metrics::exposition::{Labels, MetricType, Page, label};
 use quorate_common::metrics::values::{By, Counter, Gauge, Label, Metric};
 use quorate_core::api::Refusal;
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::store::Operation;
 
 use super::histogram::{Histogram, Memory};
@@ -54,7 +54,7 @@ pub struct Outcome(pub bool);
 
 /// The kind of a request to consensus.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Asked {
+pub enum RequestKind {
     /// A command to append to the Raft log.
     Proposal,
     /// A ReadIndex request.
@@ -80,7 +80,7 @@ const NOT_PROMOTED: [Refusal; 4] = [
 pub struct HealthCheck {
     pub check: Check,
     /// Whether the endpoint was `/readyz` rather than `/livez`.
-    pub of_ready: bool,
+    pub is_readyz: bool,
 }
 
 /// The result of a check.
@@ -92,29 +92,29 @@ pub struct CheckStatus(bool);
 pub struct LastResult(AtomicU8);
 
 /// Tracks a request that is waiting for consensus. As in etcd, an abandoned proposal has failed.
-pub struct Unanswered<'a> {
+pub struct InFlight<'a> {
     server: &'a Server,
-    asked: Asked,
+    kind: RequestKind,
     /// True until the request succeeds.
     has_failed: bool,
 }
 
-impl Unanswered<'_> {
+impl InFlight<'_> {
     /// Records the request's result and latency.
-    pub fn answered(mut self, answer: &Answer, time: Duration) {
-        self.has_failed = matches!(answer, Answer::Failed(_));
-        if self.asked == Asked::Read && self.has_failed {
+    pub fn finish(mut self, result: &RequestOutcome, time: Duration) {
+        self.has_failed = matches!(result, RequestOutcome::Failed(_));
+        if self.kind == RequestKind::Read && self.has_failed {
             self.server.failed_reads.add(1);
         }
-        if self.asked == Asked::Read && time > SLOW_READ {
+        if self.kind == RequestKind::Read && time > SLOW_READ {
             self.server.slow_reads.add(1);
         }
     }
 }
 
-impl Drop for Unanswered<'_> {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        if self.asked == Asked::Proposal && self.has_failed {
+        if self.kind == RequestKind::Proposal && self.has_failed {
             self.server.failed_proposals.add(1);
         }
     }
@@ -122,22 +122,22 @@ impl Drop for Unanswered<'_> {
 
 impl Server {
     /// Starts tracking a request to consensus.
-    pub fn ask(&self, asked: Asked) -> Unanswered<'_> {
-        Unanswered { server: self, asked, has_failed: true }
+    pub fn begin_request(&self, kind: RequestKind) -> InFlight<'_> {
+        InFlight { server: self, kind, has_failed: true }
     }
 
     /// Counts the result of a learner promotion, on the leader.
     pub fn count_promotion(&self, done: Result<(), Refusal>) {
         match done {
             Ok(()) => self.promotions.add(1),
-            Err(why) => self.refused_promotions.of(NotPromoted(why)).add(1),
+            Err(reason) => self.refused_promotions.of(NotPromoted(reason)).add(1),
         }
     }
 
     /// Counts the result of a health check.
-    pub fn count_check(&self, check: HealthCheck, is_good: bool) {
-        self.checks.of(check).0.store(1 + u8::from(is_good), Ordering::Relaxed);
-        self.checked.of(check).of(CheckStatus(is_good)).add(1);
+    pub fn count_check(&self, check: HealthCheck, is_ok: bool) {
+        self.checks.of(check).0.store(1 + u8::from(is_ok), Ordering::Relaxed);
+        self.checked.of(check).of(CheckStatus(is_ok)).add(1);
     }
 }
 
@@ -152,8 +152,8 @@ impl Label for Op {
         self.0 as usize
     }
 
-    fn labels(place: usize) -> Labels {
-        vec![label("op", format_args!("{:?}", Operation::ALL[place]))]
+    fn labels(index: usize) -> Labels {
+        vec![label("op", format_args!("{:?}", Operation::ALL[index]))]
     }
 }
 
@@ -164,8 +164,8 @@ impl Label for Outcome {
         self.0.place()
     }
 
-    fn labels(place: usize) -> Labels {
-        [bool::labels(place), vec![label("version", "v3")]].concat()
+    fn labels(index: usize) -> Labels {
+        [bool::labels(index), vec![label("version", "v3")]].concat()
     }
 }
 
@@ -173,12 +173,12 @@ impl Label for NotPromoted {
     const COUNT: usize = NOT_PROMOTED.len();
 
     fn place(self) -> usize {
-        let place = NOT_PROMOTED.iter().position(|why| *why == self.0);
-        place.unwrap_or_else(|| unreachable!("{:?} is not a promotion error", self.0))
+        let index = NOT_PROMOTED.iter().position(|reason| *reason == self.0);
+        index.unwrap_or_else(|| unreachable!("{:?} is not a promotion error", self.0))
     }
 
-    fn labels(place: usize) -> Labels {
-        vec![label("Reason", NOT_PROMOTED[place].status().1)]
+    fn labels(index: usize) -> Labels {
+        vec![label("Reason", NOT_PROMOTED[index].status().1)]
     }
 }
 
@@ -186,12 +186,12 @@ impl Label for HealthCheck {
     const COUNT: usize = 2 * READY.len();
 
     fn place(self) -> usize {
-        2 * self.check as usize + usize::from(self.of_ready)
+        2 * self.check as usize + usize::from(self.is_readyz)
     }
 
-    fn labels(place: usize) -> Labels {
-        let page = if place % 2 == 1 { "readyz" } else { "livez" };
-        vec![label("name", READY[place / 2].name()), label("type", page)]
+    fn labels(index: usize) -> Labels {
+        let page = if index % 2 == 1 { "readyz" } else { "livez" };
+        vec![label("name", READY[index / 2].name()), label("type", page)]
     }
 }
 
@@ -202,8 +202,8 @@ impl Label for CheckStatus {
         usize::from(self.0)
     }
 
-    fn labels(place: usize) -> Labels {
-        vec![label("status", if place == 1 { "success" } else { "error" })]
+    fn labels(index: usize) -> Labels {
+        vec![label("status", if index == 1 { "success" } else { "error" })]
     }
 }
 

@@ -82,8 +82,8 @@ impl KeySpace {
     }
 
     /// Counts the operations of a read.
-    pub fn count_read(&self, told: &RouterResponse) {
-        match told {
+    pub fn count_read(&self, response: &RouterResponse) {
+        match response {
             RouterResponse::Range(_) => self.ranges.add(1),
             RouterResponse::Txn(found) => {
                 self.ranges.add(found.ranges() as u64);
@@ -184,22 +184,22 @@ impl Leases {
 pub struct RaisedAlarms(Mutex<BTreeSet<(u64, i32)>>);
 
 /// Above this number, disarmed alarms are forgotten, because a client can raise one for any ID.
-const REMEMBERED: usize = 100;
+const MAX_ALARMS: usize = 100;
 
 impl RaisedAlarms {
     /// Records the active alarms.
-    pub fn note(&self, alarms: &[AlarmMember]) {
+    pub fn record(&self, alarms: &[AlarmMember]) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.len() > REMEMBERED {
+        if known.len() > MAX_ALARMS {
             known.clear();
         }
-        known.extend(alarms.iter().map(place));
+        known.extend(alarms.iter().map(alarm_key));
     }
 
-    pub fn show(&self, now: &[AlarmMember], page: &mut Page) {
-        self.note(now);
+    pub fn export(&self, now: &[AlarmMember], page: &mut Page) {
+        self.record(now);
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let now: BTreeSet<_> = now.iter().map(place).collect();
+        let now: BTreeSet<_> = now.iter().map(alarm_key).collect();
         let value = |alarm: &(u64, i32)| {
             let (member, kind) = (NodeId(alarm.0), alarm_name(alarm.1));
             let labels = vec![label("alarm_type", kind), label("server_id", member)];
@@ -210,6 +210,6 @@ impl RaisedAlarms {
     }
 }
 
-fn place(alarm: &AlarmMember) -> (u64, i32) {
+fn alarm_key(alarm: &AlarmMember) -> (u64, i32) {
     (alarm.member_id, alarm.alarm)
 }

@@ -24,7 +24,7 @@ pub struct Counts {
     pub start: (Instant, i64),
     gets: [AtomicU64; 2],
     changes: [[AtomicU64; 2]; CHANGES.len()],
-    ended: AtomicU64,
+    expired: AtomicU64,
     waiting: AtomicU64,
 }
 
@@ -34,48 +34,48 @@ impl Counts {
             start: (Instant::now(), now()),
             gets: Default::default(),
             changes: Default::default(),
-            ended: AtomicU64::default(),
+            expired: AtomicU64::default(),
             waiting: AtomicU64::default(),
         })
     }
 
-    pub fn note_get(&self, is_good: bool) {
-        self.gets[usize::from(is_good)].fetch_add(1, Ordering::Relaxed);
+    pub fn count_get(&self, is_ok: bool) {
+        self.gets[usize::from(is_ok)].fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts an applied change, regardless of which member proposed it.
-    pub fn note_change(&self, (action, is_good): (V2Action, bool)) {
+    pub fn count_change(&self, (action, is_ok): (V2Action, bool)) {
         match CHANGES.iter().position(|(counted, _)| *counted == action) {
-            Some(at) => &self.changes[at][usize::from(is_good)],
-            None => &self.ended,
+            Some(at) => &self.changes[at][usize::from(is_ok)],
+            None => &self.expired,
         }
         .fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts a long-polling request until the guard is dropped.
-    pub fn begin_wait(self: &Arc<Self>) -> Waiting {
+    pub fn begin_wait(self: &Arc<Self>) -> WaitGuard {
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        Waiting(Arc::clone(self))
+        WaitGuard(Arc::clone(self))
     }
 
     pub fn json(&self) -> Value {
         let number = |counter: &AtomicU64| Value::from(counter.load(Ordering::Relaxed));
         let mut all = Map::new();
         let changes = CHANGES.iter().zip(&self.changes).map(|((_, name), counts)| (*name, counts));
-        for (name, [bad, good]) in [("gets", &self.gets)].into_iter().chain(changes) {
-            all.insert(format!("{name}Success"), number(good));
-            all.insert(format!("{name}Fail"), number(bad));
+        for (name, [failures, successes]) in [("gets", &self.gets)].into_iter().chain(changes) {
+            all.insert(format!("{name}Success"), number(successes));
+            all.insert(format!("{name}Fail"), number(failures));
         }
-        all.insert("expireCount".to_owned(), number(&self.ended));
+        all.insert("expireCount".to_owned(), number(&self.expired));
         all.insert("watchers".to_owned(), number(&self.waiting));
         all.into()
     }
 }
 
 /// Keeps a long-polling request counted.
-pub struct Waiting(Arc<Counts>);
+pub struct WaitGuard(Arc<Counts>);
 
-impl Drop for Waiting {
+impl Drop for WaitGuard {
     fn drop(&mut self) {
         self.0.waiting.fetch_sub(1, Ordering::Relaxed);
     }

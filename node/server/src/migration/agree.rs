@@ -18,25 +18,26 @@ use crate::config::Config;
 use crate::datadir::fence::Fence;
 use crate::diagnostics::waiting::Waiting;
 use crate::error::{Error, ErrorKind};
-use crate::startup::waiting::Doors;
+use crate::startup::waiting::StartupListeners;
 use crate::supervisor::{Phase, Supervisor};
 
 const INTERVAL: Duration = TICK.saturating_mul(EXCHANGE_INTERVAL.0 as u32);
 
 /// Returns this member's status once it has decided, or `None` after a shutdown.
 pub fn run(
-    doors: &Doors<'_>,
+    listeners: &StartupListeners<'_>,
     supervisor: &Supervisor,
     participant: Participant,
     obstacle: Option<Error>,
     on_wait: &dyn Fn(),
 ) -> Result<Option<Status>, Error> {
-    let (config, own) = (doors.config, participant.agreement().status());
+    let (config, own) = (listeners.config, participant.agreement().status());
     let mut urls = own.log.members.iter().flat_map(|member| &member.peer_ur_ls);
-    let dialer = doors.dialer(urls.any(|url| url.parse().is_ok_and(|url: Url| url.is_secure())))?;
+    let dialer =
+        listeners.dialer(urls.any(|url| url.parse().is_ok_and(|url: Url| url.is_secure())))?;
     let waiting = Waiting::new("it is migrating from etcd", Some(own.identity()));
     let exchange = Exchange::new(participant, Fence::of(&config.data_dir), dialer);
-    let _telling = doors.tell_clients(&waiting, MigrationPort(Arc::clone(&exchange)))?;
+    let _serving = listeners.report_to_clients(&waiting, MigrationPort(Arc::clone(&exchange)))?;
     let mut driver = Driver {
         exchange,
         config,
@@ -49,7 +50,7 @@ pub fn run(
         on_wait: Some(on_wait),
     };
     // This thread is not one of the runtime's workers, so a conversion or an fsync delays no exchange.
-    doors.runtimes.members.block_on(async {
+    listeners.runtimes.peers.block_on(async {
         tokio::select! {
             decided = driver.run() => decided.map(Some),
             () = supervisor.reached(Phase::Stopping) => Ok(None),
@@ -104,8 +105,8 @@ impl Driver<'_> {
                 }
                 Action::GiveUp => {
                     let error = self.obstacle.take().expect("only a blocked member gives up");
-                    return Err(error.map_message(|why| {
-                        report::blocked(self.config, &participant.lock(), &why)
+                    return Err(error.map_message(|reason| {
+                        report::blocked(self.config, &participant.lock(), &reason)
                     }));
                 }
                 Action::Diverged(chosen) => {
@@ -118,11 +119,11 @@ impl Driver<'_> {
     }
 
     fn convert(&mut self) {
-        self.waiting.note("converting its data");
+        self.waiting.set_detail("converting its data");
         match convert::prepare(self.config, &self.exchange.fence) {
             Ok(status) => self.exchange.participant.lock().converted(status),
-            Err(why) => {
-                self.obstacle = Some(why);
+            Err(reason) => {
+                self.obstacle = Some(reason);
                 self.exchange.participant.lock().blocked();
             }
         }
@@ -175,10 +176,10 @@ impl Driver<'_> {
         let reason = report::waiting(&self.exchange.participant.lock(), &errors);
         let reason = match (&self.download_error, &self.obstacle) {
             (Some(error), _) => format!("cannot download the chosen data: {error}"),
-            (None, Some(why)) => format!("{reason}; its conversion failed: {why}"),
+            (None, Some(cause)) => format!("{reason}; its conversion failed: {cause}"),
             (None, None) => reason,
         };
-        if self.waiting.note(&reason) {
+        if self.waiting.set_detail(&reason) {
             tracing::warn!("migrating from etcd: {reason}");
             self.supervisor.notify(&format!("STATUS=migrating from etcd: {reason}"));
         }

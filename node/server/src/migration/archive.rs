@@ -12,7 +12,7 @@ use std::{fs, io};
 use quorate_common::fs::{make_directory, sync_directory};
 
 use crate::datadir::quarantine::QUARANTINE;
-use crate::etcd::{numbered_files, wal_of};
+use crate::etcd::{numbered_files, wal_path};
 
 const ETCD: &str = "etcd";
 const QUORATE: &str = "quorate";
@@ -27,7 +27,11 @@ pub struct Archive {
 
 impl Archive {
     pub fn of(root: &Path, wal: Option<&Path>) -> Self {
-        Self { member: root.join("member"), snap: root.join("member/snap"), wal: wal_of(root, wal) }
+        Self {
+            member: root.join("member"),
+            snap: root.join("member/snap"),
+            wal: wal_path(root, wal),
+        }
     }
 
     /// Returns the directories of etcd's archived database and WAL.

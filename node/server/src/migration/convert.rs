@@ -7,7 +7,7 @@ use std::fs;
 use quorate_common::url::Url;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::migration::{Log, Status, Voters};
-use quorate_core::snap::room_for_tables;
+use quorate_core::snap::space_for_tables;
 use quorate_core::store::Store;
 use quorate_core::types::{LogId, NodeId, Term};
 use quorate_core::wal::Identity;
@@ -85,7 +85,7 @@ impl Source {
             "the WAL in {} is older than the database: it ends at entry {index}@{term}, but the \
              database has applied entry {applied}; set --wal-dir to the directory that etcd used, \
              or restart etcd and stop it when it has caught up",
-            etcd::wal_of(&config.data_dir, config.wal_dir.as_deref()).display()
+            etcd::wal_path(&config.data_dir, config.wal_dir.as_deref()).display()
         )))
     }
 }
@@ -205,8 +205,8 @@ fn check_v2(config: &Config, has_keys: bool) -> Result<(), Error> {
 /// leaves a disk below its reserve, the first write raises the NOSPACE alarm.
 fn check_space(config: &Config, store: &Store, keeps_reserve: bool) -> Result<(), Error> {
     let size = store.size_in_use();
-    let wal = etcd::wal_of(&config.data_dir, config.wal_dir.as_deref());
-    let data = 2 * size + room_for_tables(size) + (32 << 20);
+    let wal = etcd::wal_path(&config.data_dir, config.wal_dir.as_deref());
+    let data = 2 * size + space_for_tables(size) + (32 << 20);
     for (directory, needed) in [(config.data_dir.join("member/snap"), data), (wal, 16 << 20)] {
         let disk = measure(&directory);
         let reserve = disk.reserve();

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 
 use quorate_common::descriptors;
 use quorate_common::net::tcp::Dialer;
-use quorate_common::url::{Place, Url};
+use quorate_common::url::{ListenAddress, Url};
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::quorum::majority;
 
@@ -29,7 +29,7 @@ pub async fn check(config: &Config) -> Result<String, Error> {
     announce::configuration(config);
     let security = Security::read(config)?;
     let root = &config.data_dir;
-    if !etcd::is_here(root).or_kind(ErrorKind::Storage)? {
+    if !etcd::is_data_dir(root).or_kind(ErrorKind::Storage)? {
         return Err(ErrorKind::Startup
             .with(format!("{} does not contain the data of an etcd member", root.display())));
     }
@@ -71,7 +71,8 @@ pub async fn check(config: &Config) -> Result<String, Error> {
 fn check_addresses(config: &Config) -> Result<(), Error> {
     for url in config.listen_client.iter().chain(&config.listen_peer).chain(&config.listen_metrics)
     {
-        if let Place::Address(mut address) = url.listen_place().or_kind(ErrorKind::Listen)?
+        if let ListenAddress::Address(mut address) =
+            url.bind_address().or_kind(ErrorKind::Listen)?
             && !address.ip().is_unspecified()
         {
             address.set_port(0);

@@ -30,7 +30,7 @@ use super::data_file::DataFile;
 use crate::datadir::fence::Fence;
 use crate::error::Cause;
 use crate::peer::error::RequestError;
-use crate::peer::handshake::Greeting;
+use crate::peer::handshake::Handshake;
 use crate::peer::migration_request::{self, PATH, TIMEOUT, downloaded_member, timed_out};
 
 const READ_BYTES: u64 = 1 << 20;
@@ -146,7 +146,7 @@ impl Exchange {
     async fn respond(&self, request: Request<Incoming>) -> Result<Response<Body>, String> {
         let downloaded = downloaded_member(request.uri().path());
         if downloaded.is_none() && request.uri().path() != PATH {
-            if Greeting::parse(request.headers()).is_ok_and(|it| it.recipient() == self.own) {
+            if Handshake::parse(request.headers()).is_ok_and(|it| it.recipient() == self.own) {
                 self.participant.lock().on_handshake();
                 self.received.notify_one();
             }

@@ -18,15 +18,15 @@ use crate::config::Config;
 use crate::datadir::fence::Fence;
 use crate::disk::Disk;
 use crate::error::{Error, ErrorKind};
-use crate::etcd::wal_of;
-use crate::member::threads::fresh;
+use crate::etcd::wal_path;
+use crate::member::threads::random_id;
 use crate::startup::load::LAYOUT;
 
 /// Installs the decision in `status`, and records that the migration is complete.
 pub fn run(config: &Config, fence: &Fence, mut status: Status) -> Result<(), Error> {
     let (root, snap, store) =
         (&config.data_dir, fence.snap(), config.data_dir.join("member/store"));
-    let wal = wal_of(root, config.wal_dir.as_deref());
+    let wal = wal_path(root, config.wal_dir.as_deref());
     let failed = |error: io::Error| Error::file("migrate", root, error);
     let chosen = status.decision().expect("the agreement has decided");
     let Log { term, index, owner, .. } = *chosen;
@@ -56,7 +56,7 @@ pub fn run(config: &Config, fence: &Fence, mut status: Status) -> Result<(), Err
     } else {
         Wal::create_empty(status.identity(), LAYOUT, &mut new_wal);
         // It is already a member, so it need not wait for a quorum that may depend on its own vote.
-        let mut roster = Roster::new(Incarnation(fresh()));
+        let mut roster = Roster::new(Incarnation(random_id()));
         roster.join();
         new_roster = roster.save();
     }

@@ -36,7 +36,7 @@ use crate::datadir::lock_directory;
 use crate::disk::Disk;
 use crate::error::{Classify, Error, ErrorKind};
 use crate::etcd::{self, Position};
-use crate::startup::waiting::Doors;
+use crate::startup::waiting::StartupListeners;
 use crate::supervisor::Supervisor;
 
 /// A migration that is not complete.
@@ -56,7 +56,7 @@ impl Migration {
     pub fn begin(config: &Config) -> Result<Option<Self>, Error> {
         let (root, fence) = (&config.data_dir, Fence::of(&config.data_dir));
         // The normal startup reports a directory that cannot be inspected.
-        let has_etcd = etcd::is_here(root).unwrap_or(false);
+        let has_etcd = etcd::is_data_dir(root).unwrap_or(false);
         if !has_etcd && !fence.exists() {
             return Ok(None);
         }
@@ -71,12 +71,12 @@ impl Migration {
     /// them indefinitely. Returns `false` after a shutdown.
     pub fn finish(
         self,
-        doors: &Doors<'_>,
+        listeners: &StartupListeners<'_>,
         supervisor: &Supervisor,
         on_wait: &dyn Fn(),
     ) -> Result<bool, Error> {
-        let (config, (participant, obstacle)) = (doors.config, self.start);
-        let agreed = agree::run(doors, supervisor, participant, obstacle, on_wait);
+        let (config, (participant, obstacle)) = (listeners.config, self.start);
+        let agreed = agree::run(listeners, supervisor, participant, obstacle, on_wait);
         let Some(decided) = agreed.or_kind(ErrorKind::Startup)? else { return Ok(false) };
         rehearsal::remove_scratch(&config.data_dir, config.wal_dir.as_deref());
         install::run(config, &self.fence, decided)?;
@@ -109,7 +109,7 @@ fn inspect(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<Star
         )));
     }
     let source = Source::read(config)
-        .map_err(|error| error.map_message(|why| report::unreadable(config, &why)))?;
+        .map_err(|error| error.map_message(|reason| report::unreadable(config, &reason)))?;
     let obstacle = source.check_wal(config).err();
     Ok(Some((Participant::new(source.status, source.committed), obstacle)))
 }
@@ -123,7 +123,7 @@ fn unfinished(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<S
             "the return of {shown} to etcd was interrupted: repeat `quorate utl unfence --force`"
         )));
     }
-    let wal = Disk::new(&etcd::wal_of(&config.data_dir, config.wal_dir.as_deref()));
+    let wal = Disk::new(&etcd::wal_path(&config.data_dir, config.wal_dir.as_deref()));
     match fence.read()? {
         Some(status) if status.stage() < Stage::Complete => Ok(Some(status)),
         status if has_etcd && (status.is_some() || wal::owner(&wal).is_some()) => {

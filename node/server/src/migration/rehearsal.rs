@@ -22,10 +22,10 @@ use crate::config::Config;
 use crate::datadir::DataDir;
 use crate::datadir::fence::Fence;
 use crate::error::{Error, ErrorKind};
-use crate::etcd::wal_of;
+use crate::etcd::wal_path;
 use crate::startup::existing::Joining;
 use crate::startup::load::load_scratch;
-use crate::startup::peers::Others;
+use crate::startup::peers::ClusterLocator;
 use crate::startup::security::Security;
 
 const SCRATCH: &str = "quorate-rehearsal-";
@@ -40,7 +40,7 @@ pub struct Rehearsal<'a> {
 
 impl<'a> Rehearsal<'a> {
     pub fn new(real: &'a Config) -> Result<Self, Error> {
-        let (root, wal) = (&real.data_dir, wal_of(&real.data_dir, real.wal_dir.as_deref()));
+        let (root, wal) = (&real.data_dir, wal_path(&real.data_dir, real.wal_dir.as_deref()));
         check_permissions(root, &wal)?;
         let failed = |error: io::Error| Error::file("write to", root, error);
         let lock = File::open(root.join("member/snap")).map_err(failed)?;
@@ -69,15 +69,16 @@ impl<'a> Rehearsal<'a> {
 
     /// Starts as if this member's log had been chosen.
     pub fn run(self, status: &Status) -> Result<(), Error> {
-        let explain = |why: String| {
+        let explain = |reason: String| {
             let paths = |config: &Config| {
-                [wal_of(&config.data_dir, config.wal_dir.as_deref()), config.data_dir.clone()]
+                [wal_path(&config.data_dir, config.wal_dir.as_deref()), config.data_dir.clone()]
                     .map(|path| path.display().to_string())
             };
             let names = paths(&self.scratch).into_iter().zip(paths(self.real));
-            let why = names.fold(why, |why, (scratch, real)| why.replace(&scratch, &real));
+            let reason =
+                names.fold(reason, |reason, (scratch, real)| reason.replace(&scratch, &real));
             format!(
-                "Quorate would not start from the converted data: {why}; check the disk, and move \
+                "Quorate would not start from the converted data: {reason}; check the disk, and move \
                  away any file there that etcd did not create"
             )
         };
@@ -118,7 +119,7 @@ impl Drop for Rehearsal<'_> {
 
 struct NoPeers;
 
-impl Others for NoPeers {
+impl ClusterLocator for NoPeers {
     fn find(&self, _: Option<Identity>, _: &'static str) -> Result<Joining, Error> {
         Err(ErrorKind::Startup.with("it would need a snapshot from a peer"))
     }
@@ -126,7 +127,7 @@ impl Others for NoPeers {
 
 /// Deletes all scratch directories, including those of killed processes.
 pub fn remove_scratch(root: &Path, wal: Option<&Path>) {
-    let listings = [root.join("member"), wal_of(root, wal)].into_iter().flat_map(fs::read_dir);
+    let listings = [root.join("member"), wal_path(root, wal)].into_iter().flat_map(fs::read_dir);
     for file in listings.flatten().flatten() {
         if file.file_name().to_string_lossy().starts_with(SCRATCH)
             && let Err(error) = remove_all_if_there(&file.path())
@@ -151,7 +152,7 @@ fn mirror(real: &Path, scratch: &Path) -> io::Result<()> {
     make_directory(scratch)?;
     fs::read_dir(real)?.try_for_each(|file| {
         let file = file?;
-        let stand_in = scratch.join(file.file_name());
-        if file.path().is_dir() { fs::create_dir(stand_in) } else { fs::write(stand_in, "") }
+        let placeholder = scratch.join(file.file_name());
+        if file.path().is_dir() { fs::create_dir(placeholder) } else { fs::write(placeholder, "") }
     })
 }

@@ -48,20 +48,20 @@ pub fn waiting(participant: &Participant, errors: &BTreeMap<NodeId, String>) -> 
 }
 
 /// Explains that the member cannot read its log position, and so has not contacted its peers.
-pub fn unreadable(config: &Config, why: &str) -> String {
+pub fn unreadable(config: &Config, reason: &str) -> String {
     format!(
-        "cannot migrate from etcd: {why}; nothing was changed{}. If this cannot be fixed, migrate \
+        "cannot migrate from etcd: {reason}; nothing was changed{}. If this cannot be fixed, migrate \
          the other members, then {REPLACE}; if they are not a quorum, restore a backup",
         unfence_hint(config, ", and etcd needs")
     )
 }
 
 /// Explains that the conversion failed and the peers have not taken over.
-pub fn blocked(config: &Config, participant: &Participant, why: &str) -> String {
+pub fn blocked(config: &Config, participant: &Participant, reason: &str) -> String {
     let (agreement, root) = (participant.agreement(), config.data_dir.display());
     let way_back = unfence_hint(config, " after");
     let mut text =
-        format!("cannot migrate from etcd: {why}; etcd can start on {root} again{way_back}");
+        format!("cannot migrate from etcd: {reason}; etcd can start on {root} again{way_back}");
     let fenced = agreement.peers().into_iter().filter(|(id, _)| agreement.is_fenced(*id));
     let fenced = fenced.map(|(_, member)| describe(member)).collect::<Vec<_>>().join(", ");
     if !fenced.is_empty() {

@@ -11,7 +11,7 @@ use crate::datadir::fence::Fence;
 use crate::datadir::foreign::is_ours;
 use crate::datadir::{lock_directory, lock_member};
 use crate::disk::Disk;
-use crate::etcd::{self, Position, numbered_files, wal_of};
+use crate::etcd::{self, Position, numbered_files, wal_path};
 
 /// What `--force` risks.
 pub const FORCE_WARNING: &str = "all Quorate members of this cluster must be stopped before etcd \
@@ -34,8 +34,8 @@ pub fn unfence_with(root: &Path, wal: Option<&Path>, force: bool) -> Result<Unfe
     let locks = lock_directory(root, "--data-dir").and_then(|it| Ok((it, lock_member(root)?)));
     let _locks = locks.map_err(|error| error.to_string())?;
     let is_restored = is_freshly_restored(root, wal);
-    let wal_dir = wal_of(root, wal);
-    if etcd::is_here(root)? && wal::owner(&Disk::new(&wal_dir)).is_some() {
+    let wal_dir = wal_path(root, wal);
+    if etcd::is_data_dir(root)? && wal::owner(&Disk::new(&wal_dir)).is_some() {
         return Err(format!(
             "{} has etcd's database, but {} still has Quorate's WAL: replace the files there with \
              the WAL that belongs to that database",
@@ -70,7 +70,7 @@ pub fn unfence_with(root: &Path, wal: Option<&Path>, force: bool) -> Result<Unfe
 /// Whether etcd's tools have restored `member/`, and neither etcd nor a migration has run on it.
 pub fn is_freshly_restored(root: &Path, wal: Option<&Path>) -> bool {
     let [archive, _] = Archive::of(root, wal).etcd();
-    etcd::is_here(root) == Ok(true)
+    etcd::is_data_dir(root) == Ok(true)
         && !archive.exists()
         && Position::read(root, wal).is_ok_and(|position| {
             position.is_restored && !Fence::of(root).converted(position.owner.member).exists()
@@ -112,7 +112,7 @@ fn roll_back(
         return missing("database", &old_snap, "Put it back");
     }
     // The WAL returns after the database. Until then, a WAL outside the archive is a stale one.
-    if old_snap.exists() && !archive.has_wal() && (is_archived || !has_wal(&wal_of(root, wal))) {
+    if old_snap.exists() && !archive.has_wal() && (is_archived || !has_wal(&wal_path(root, wal))) {
         return missing("WAL", &old_wal, "Pass the member's --wal-dir");
     }
     let earlier = archive.quorate().into_iter().find(|path| path.exists());

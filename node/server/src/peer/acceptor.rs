@@ -28,15 +28,15 @@ use tokio::time::sleep;
 use tonic::body::Body;
 
 use super::connections::PeerConnections;
-use super::handshake::{self, Greeting, Refusal};
+use super::handshake::{self, Handshake, PeerRejection};
 use super::{deferral, identity_check, release_headers};
 use crate::link::Peers;
 use crate::member::Member;
 
 /// How long connections to a removed member stay open, so that it can learn of its removal.
-const FAREWELL: Duration = Duration::from_secs(3);
+const REMOVAL_GRACE: Duration = Duration::from_secs(3);
 /// The maximum number of connected peers that are not in the local member list.
-const UNLISTED: usize = 16;
+const MAX_UNLISTED: usize = 16;
 
 thread_local! {
     /// The last wrong recipient that was logged. Each member serves its peers on its own thread.
@@ -53,17 +53,17 @@ pub struct Acceptor {
 impl Acceptor {
     /// Connects to all peers. Must be called inside the runtime.
     pub fn new(member: Arc<Member>, peers: Arc<Peers>) -> Arc<Self> {
-        let begin = |link| PeerConnections::begin(link, Arc::clone(&member));
+        let begin = |link| PeerConnections::start(link, Arc::clone(&member));
         let links = peers.links();
         let open = links.iter().map(|(peer, link)| (*peer, begin(Arc::clone(link)))).collect();
         let acceptor = Arc::new(Self { member, peers, open: Mutex::new(open) });
-        acceptor.follow_members();
+        acceptor.update_members();
         acceptor
     }
 
     /// Updates the connections for added, readdressed and removed members. Must be called inside
     /// the runtime.
-    pub fn follow_members(&self) {
+    pub fn update_members(&self) {
         let (members, removed) = {
             let store = self.member.store();
             let removed = |peer: &NodeId| store.has_removed(*peer);
@@ -79,8 +79,8 @@ impl Acceptor {
             connections.readdress();
             let peers = Arc::clone(&self.peers);
             tokio::spawn(async move {
-                sleep(FAREWELL).await;
-                connections.end();
+                sleep(REMOVAL_GRACE).await;
+                connections.close();
                 peers.remove(peer);
             });
         }
@@ -95,7 +95,7 @@ impl Acceptor {
             match open.get(&peer) {
                 Some(connections) => connections.readdress(),
                 None => {
-                    open.insert(peer, PeerConnections::begin(link, Arc::clone(&self.member)));
+                    open.insert(peer, PeerConnections::start(link, Arc::clone(&self.member)));
                 }
             }
         }
@@ -104,21 +104,21 @@ impl Acceptor {
     /// Keeps the connection of a peer that has passed the identity check.
     fn accept(
         &self,
-        greeting: Greeting,
+        incoming: Handshake,
         process: Option<Start>,
         request: Request<Incoming>,
-    ) -> Result<Response<Body>, Refusal> {
+    ) -> Result<Response<Body>, PeerRejection> {
         // Release 0.1.0 takes no part in the identity check.
-        let removed = self.member.store().has_removed(greeting.from);
-        let connections = (!removed).then(|| self.connections(greeting.from)).flatten();
-        let connections = connections.ok_or_else(|| greeting.unknown_member())?;
-        release_headers::meet(&self.member, greeting.from, request.headers())?;
-        connections.accept(hyper::upgrade::on(request), greeting.protocol, process);
-        let mut agreed = Response::new(Body::empty());
-        *agreed.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-        handshake::agree(agreed.headers_mut());
-        release_headers::write(agreed.headers_mut());
-        Ok(agreed)
+        let removed = self.member.store().has_removed(incoming.from);
+        let connections = (!removed).then(|| self.connections(incoming.from)).flatten();
+        let connections = connections.ok_or_else(|| incoming.unknown_member())?;
+        release_headers::check_and_record(&self.member, incoming.from, request.headers())?;
+        connections.accept(hyper::upgrade::on(request), incoming.protocol, process);
+        let mut response = Response::new(Body::empty());
+        *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+        handshake::accept(response.headers_mut());
+        release_headers::write(response.headers_mut());
+        Ok(response)
     }
 
     /// Returns the connections to a peer, creating them for an unlisted one if the limit allows.
@@ -128,12 +128,12 @@ impl Acceptor {
             return Some(Arc::clone(connections));
         }
         let unlisted = self.peers.links().values().filter(|link| link.urls().is_empty()).count();
-        if peer == self.member.identity.member || unlisted >= UNLISTED {
+        if peer == self.member.identity.member || unlisted >= MAX_UNLISTED {
             return None;
         }
         tracing::info!(%peer, "accepting a peer that is not in the local member list yet");
         let link = self.peers.add(peer, Vec::new());
-        let connections = PeerConnections::begin(link, Arc::clone(&self.member));
+        let connections = PeerConnections::start(link, Arc::clone(&self.member));
         open.insert(peer, Arc::clone(&connections));
         Some(connections)
     }
@@ -144,43 +144,43 @@ impl Acceptor {
 }
 
 /// Responds to a handshake. The identity check runs even before there is an `acceptor`.
-pub fn answer(
+pub fn respond(
     member: &Member,
     acceptor: Option<&Acceptor>,
     request: Request<Incoming>,
-) -> Result<Response<Body>, Refusal> {
+) -> Result<Response<Body>, PeerRejection> {
     // HTTP/2 cannot upgrade a whole connection.
     if request.version() != Version::HTTP_11 {
         let text = format!("the peer handshake requires HTTP/1.1, not {:?}", request.version());
-        return Err(handshake::refuse(StatusCode::HTTP_VERSION_NOT_SUPPORTED, text));
+        return Err(handshake::reject(StatusCode::HTTP_VERSION_NOT_SUPPORTED, text));
     }
-    let greeting = Greeting::parse(request.headers())?;
-    let hello = identity_check::read(greeting.from, greeting.recipient(), request.headers())?;
+    let incoming = Handshake::parse(request.headers())?;
+    let hello = identity_check::read(incoming.from, incoming.recipient(), request.headers())?;
     if let Err(deferred) = identity_check::screen(member, hello.as_ref()) {
-        greeting.check(member.identity)?;
-        if let Some(connections) = acceptor.and_then(|it| it.lock().get(&greeting.from).cloned()) {
+        incoming.check(member.identity)?;
+        if let Some(connections) = acceptor.and_then(|it| it.lock().get(&incoming.from).cloned()) {
             connections.wake();
         }
-        return Ok(deferral::response(member, greeting.from, deferred));
+        return Ok(deferral::response(member, incoming.from, deferred));
     }
     // A handshake for another member can also show that this one is stale.
     let checked = identity_check::check(member, hello.as_ref());
-    log_wrong_recipient(greeting, member.identity);
-    greeting.check(member.identity)?;
+    log_wrong_recipient(incoming, member.identity);
+    incoming.check(member.identity)?;
     let mut response = checked
-        .and_then(|()| acceptor.ok_or_else(|| identity_check::not_joined(greeting.to)))
-        .and_then(|acceptor| acceptor.accept(greeting, hello.map(|it| it.from.start), request))
-        .unwrap_or_else(Refusal::into_response);
-    identity_check::write(member, greeting.from, response.headers_mut());
+        .and_then(|()| acceptor.ok_or_else(|| identity_check::not_joined(incoming.to)))
+        .and_then(|acceptor| acceptor.accept(incoming, hello.map(|it| it.from.start), request))
+        .unwrap_or_else(PeerRejection::into_response);
+    identity_check::write(member, incoming.from, response.headers_mut());
     Ok(response)
 }
 
 /// Logs etcd's line if peers expect another member at this address, as after a replacement.
-fn log_wrong_recipient(greeting: Greeting, own: Identity) {
-    let Identity { cluster, member: expected } = greeting.recipient();
+fn log_wrong_recipient(incoming: Handshake, own: Identity) {
+    let Identity { cluster, member: expected } = incoming.recipient();
     let is_wrong = cluster == own.cluster && expected != own.member;
     if is_wrong && LOGGED.replace(Some(expected)) != Some(expected) {
-        tracing::warn!(peer = %greeting.from, %expected, "ignored streaming request; ID mismatch");
+        tracing::warn!(peer = %incoming.from, %expected, "ignored streaming request; ID mismatch");
     }
 }
 

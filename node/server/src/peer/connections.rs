@@ -15,7 +15,9 @@ use hyper::upgrade::OnUpgrade;
 use quorate_common::clock::{TICK, passed};
 use quorate_common::net::tcp::DialError;
 use quorate_common::stream::Stream;
-use quorate_core::link::{self, ConnectionId, DISK_REPORTS, Input, News, Output, PROBES, TWO_WAY};
+use quorate_core::link::{
+    self, ConnectionId, DISK_REPORTS, Input, LinkNotice, Output, PROBES, TWO_WAY,
+};
 use quorate_core::member;
 use quorate_core::startup::{PeerProcesses, Start};
 use quorate_core::types::Ticks;
@@ -60,12 +62,12 @@ struct Connection {
     /// None until the handshake is complete.
     route: Option<Route>,
     /// Whether data has arrived since the last tick.
-    heard: Arc<AtomicBool>,
+    has_received: Arc<AtomicBool>,
 }
 
 impl PeerConnections {
     /// Starts maintaining connections to a peer. Must be called inside the runtime.
-    pub fn begin(link: Arc<Link>, member: Arc<Member>) -> Arc<Self> {
+    pub fn start(link: Arc<Link>, member: Arc<Member>) -> Arc<Self> {
         let state = State {
             machine: link::Link::new(link.urls().len(), None).with_prompt_redial(),
             open: BTreeMap::new(),
@@ -85,7 +87,7 @@ impl PeerConnections {
     }
 
     /// Closes all connections permanently.
-    pub fn end(&self) {
+    pub fn close(&self) {
         self.clock.get().inspect(|clock| clock.abort());
         for (_, connection) in std::mem::take(&mut self.lock().open) {
             connection.task.abort();
@@ -143,9 +145,9 @@ impl PeerConnections {
             }
             Output::Beat(id, beat) => {
                 if let Some(Route { writer, protocol }) = state.route(id) {
-                    let mut bytes = frames::beat(&beat);
+                    let mut bytes = frames::keepalive(&beat);
                     if *protocol >= PROBES {
-                        bytes.extend(frames::probe(Probe::Question(probe::now())));
+                        bytes.extend(frames::probe(Probe::Ping(probe::now())));
                     }
                     // A full backlog may drop this, but then the queued bytes show that the
                     // connection is alive.
@@ -158,26 +160,26 @@ impl PeerConnections {
                     connection.task.abort();
                 }
             }
-            Output::Tell(news) => self.log(news),
+            Output::Tell(event) => self.log(event),
         }
     }
 
-    fn log(&self, news: News) {
+    fn log(&self, event: LinkNotice) {
         let peer = self.link.peer;
-        match news {
-            News::Unreached { address, why } => {
+        match event {
+            LinkNotice::Unreached { address, why: reason } => {
                 let url = self.link.urls().get(address).cloned();
-                let error = why.contains(OTHER_CLUSTER).then_some("cluster ID mismatch");
-                tracing::warn!(%peer, url, error, "cannot connect to peer: {why}");
+                let error = reason.contains(OTHER_CLUSTER).then_some("cluster ID mismatch");
+                tracing::warn!(%peer, url, error, "cannot connect to peer: {reason}");
             }
-            News::Detour => {
+            LinkNotice::Detour => {
                 tracing::info!(%peer, "routing messages over the connection that the peer opened");
             }
-            News::Reached => tracing::info!(%peer, "peer became active"),
-            News::Lost(why) => {
-                tracing::info!(%peer, "lost TCP streaming connection with remote peer: {why}");
+            LinkNotice::Reached => tracing::info!(%peer, "peer became active"),
+            LinkNotice::Lost(reason) => {
+                tracing::info!(%peer, "lost TCP streaming connection with remote peer: {reason}");
             }
-            News::OneWay => tracing::warn!(
+            LinkNotice::OneWay => tracing::warn!(
                 %peer,
                 "peer is reachable, but has not connected to this member for 10 s: check that it \
                  can reach this member's --initial-advertise-peer-urls"
@@ -201,15 +203,15 @@ impl PeerConnections {
         let ticks = passed(&mut state.clock);
         self.tick_processes(&state, ticks);
         // Report received data first, so that a connection cannot time out despite it.
-        let heard = |(id, connection): (&ConnectionId, &Connection)| {
-            connection.heard.swap(false, Ordering::Relaxed).then_some(*id)
+        let has_received = |(id, connection): (&ConnectionId, &Connection)| {
+            connection.has_received.swap(false, Ordering::Relaxed).then_some(*id)
         };
-        for id in state.open.iter().filter_map(heard).collect::<Vec<_>>() {
+        for id in state.open.iter().filter_map(has_received).collect::<Vec<_>>() {
             self.processes().on_received(self.link.peer, id);
             self.step_in(&mut state, Input::Heard(id));
         }
         self.step_in(&mut state, Input::Tick(ticks));
-        state.machine.rest()
+        state.machine.next_wakeup()
     }
 
     fn tick_processes(&self, state: &State, ticks: Ticks) {
@@ -222,7 +224,7 @@ impl PeerConnections {
         let due = due.iter().filter_map(|id| state.route(*id));
         for Route { writer, .. } in due.filter(|route| route.protocol >= PROBES) {
             // If this probe is dropped, the one sent with the next keepalive replaces it.
-            let _ = writer.send(frames::probe(Probe::Question(now)));
+            let _ = writer.send(frames::probe(Probe::Ping(now)));
         }
     }
 
@@ -267,8 +269,8 @@ impl PeerConnections {
             Ok((stream, received)) => {
                 self.serve(id, Established { stream, received, protocol, process }).await;
             }
-            Err(why) => {
-                tracing::debug!(peer = %self.link.peer, "closed after the handshake: {why}");
+            Err(reason) => {
+                tracing::debug!(peer = %self.link.peer, "closed after the handshake: {reason}");
                 self.lock().open.remove(&id);
             }
         }
@@ -283,24 +285,24 @@ impl PeerConnections {
         };
         let (read, writer, mut sink) = split(stream);
         let writer = Arc::new(writer);
-        let heard = {
+        let has_received = {
             let mut state = self.lock();
             // The state machine may have closed it meanwhile.
             let Some(connection) = state.open.get_mut(&id) else { return };
             connection.route = Some(Route { writer: Arc::clone(&writer), protocol });
-            let heard = Arc::clone(&connection.heard);
+            let has_received = Arc::clone(&connection.has_received);
             let replaced = process.map(|it| self.processes().on_open(self.link.peer, id, it));
             for old in replaced.unwrap_or_default() {
                 self.execute(&mut state, Output::Close(old));
                 self.step_in(&mut state, Input::Broken(old, "the peer has restarted".to_owned()));
             }
             self.step_in(&mut state, opened);
-            heard
+            has_received
         };
         self.changed.notify_one();
         let peer = self.link.peer;
         tracing::debug!(%peer, "{id} is open, protocol {protocol}");
-        self.member.releases.note_protocol(peer, protocol);
+        self.member.releases.record_protocol(peer, protocol);
         if protocol < DISK_REPORTS {
             self.member.peer_disks.insert(peer, None);
         }
@@ -311,20 +313,20 @@ impl PeerConnections {
                 // the reason why the peer closes it.
                 ConnectionId::Dialled(_) if protocol < TWO_WAY => reader.read_reason(read).await,
                 ConnectionId::Dialled(_) | ConnectionId::Accepted(_) => {
-                    reader.listen(read, &writer, &heard, |input| self.step(input), id).await
+                    reader.listen(read, &writer, &has_received, |input| self.step(input), id).await
                 }
             }
         };
-        let why = tokio::select! {
+        let reason = tokio::select! {
             // Prefer the peer's reason, which is more informative than a failed write.
             biased;
-            why = ended => why,
+            reason = ended => reason,
             Err(broken) = writer.drain(&mut sink) => broken.to_string(),
         };
-        tracing::debug!(%peer, "{id} closed: {why}");
+        tracing::debug!(%peer, "{id} closed: {reason}");
         self.lock().open.remove(&id);
         self.processes().on_close(peer, id);
-        self.step(Input::Broken(id, why));
+        self.step(Input::Broken(id, reason));
     }
 
     fn processes(&self) -> MutexGuard<'_, PeerProcesses> {
@@ -358,6 +360,6 @@ impl State {
 
 impl Connection {
     fn new(task: AbortHandle) -> Self {
-        Self { task, route: None, heard: Arc::default() }
+        Self { task, route: None, has_received: Arc::default() }
     }
 }

@@ -11,8 +11,8 @@ use quorate_core::startup::{Deferral, Start};
 use quorate_core::types::NodeId;
 use tonic::body::Body;
 
-use super::directory_headers::{start, start_text};
-use super::handshake::refuse;
+use super::directory_headers::{format_start, parse_start};
+use super::handshake::reject;
 use crate::member::Member;
 
 const DEFERRED_BY: HeaderName = HeaderName::from_static("quorate-deferred-by");
@@ -20,9 +20,9 @@ const DEFERRED_BY: HeaderName = HeaderName::from_static("quorate-deferred-by");
 /// Builds the response to a deferred request from `peer`.
 pub fn response(member: &Member, peer: NodeId, deferral: Deferral) -> Response<Body> {
     let text = describe(member, peer, deferral);
-    let mut response = refuse(StatusCode::SERVICE_UNAVAILABLE, text).into_response();
+    let mut response = reject(StatusCode::SERVICE_UNAVAILABLE, text).into_response();
     // Hex digits and dots are always valid in a header.
-    if let Ok(value) = HeaderValue::try_from(start_text(member.directory.introduce().start)) {
+    if let Ok(value) = HeaderValue::try_from(format_start(member.directory.introduce().start)) {
         response.headers_mut().insert(DEFERRED_BY, value);
     }
     response
@@ -30,7 +30,7 @@ pub fn response(member: &Member, peer: NodeId, deferral: Deferral) -> Response<B
 
 /// Returns the process that deferred a request, if this is such a response.
 pub fn read(headers: &HeaderMap) -> Option<Start> {
-    start(headers.get(DEFERRED_BY)?.to_str().ok()?)
+    parse_start(headers.get(DEFERRED_BY)?.to_str().ok()?)
 }
 
 /// Explains why a message from `peer` is deferred, for the log output of either side.

@@ -15,14 +15,14 @@ use quorate_core::types::NodeId;
 use tokio::task::AbortHandle;
 
 use super::error::RequestError;
-use super::handshake::{self, Greeting, PATH};
+use super::handshake::{self, Handshake, PATH};
 use super::{deferral, directory_headers, identity_check, release_headers};
 use crate::datadir::identity::DirectoryIdentity;
 use crate::link::Link;
 use crate::member::Member;
 
 /// The maximum number of bytes read from a peer's rejection message.
-pub const REASON: usize = 4096;
+pub const MAX_REASON_BYTES: usize = 4096;
 /// Every release of Quorate serves the handshake's path.
 const RUNS_ETCD: &str = "404 Not Found: it runs etcd, or is not a member. After a migration, etcd \
     serves stale serializable reads and silent watches: restart it as Quorate with --migrate-from-etcd";
@@ -50,7 +50,7 @@ pub async fn connect(
         let url = url.parse()?;
         let stream = link.dialer.dial(&url).await?;
         reached();
-        Ok::<_, DialError>(greet(stream, &url, peer, member).await?)
+        Ok::<_, DialError>(send_handshake(stream, &url, peer, member).await?)
     };
     let exchange = exchange.await;
     let process = exchange.as_ref().ok().and_then(|(response, _)| {
@@ -66,7 +66,7 @@ pub async fn connect(
 }
 
 /// Sends the handshake request. Returns the response, and the task that drives the connection.
-async fn greet(
+async fn send_handshake(
     stream: Stream,
     url: &Url,
     peer: NodeId,
@@ -76,7 +76,7 @@ async fn greet(
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection.with_upgrades());
     let mut request = request(url, PATH, peer, &member.directory)?;
-    member.store_is_free().await;
+    member.wait_for_store().await;
     identity_check::write(member, peer, request.headers_mut());
     let response = sender.send_request(request).await.map_err(|error| describe(&error))?;
     Ok((response, connection.abort_handle()))
@@ -88,17 +88,19 @@ async fn upgrade(
     process: Option<Start>,
     member: &Member,
 ) -> Result<Established, String> {
-    member.store_is_free().await;
+    member.wait_for_store().await;
     identity_check::check_response(member, peer, response.headers()).map_err(|it| it.text)?;
     if response.status() == StatusCode::NOT_FOUND {
         return Err(RUNS_ETCD.to_owned());
     }
     let agreed = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     if !agreed || !handshake::upgrades(response.headers()) {
-        return Err(refusal(response).await);
+        return Err(rejection_text(response).await);
     }
-    release_headers::meet(member, peer, response.headers()).map_err(|why| why.text)?;
-    let protocol = handshake::common_protocol(response.headers()).map_err(|why| why.to_string())?;
+    release_headers::check_and_record(member, peer, response.headers())
+        .map_err(|reason| reason.text)?;
+    let protocol =
+        handshake::common_protocol(response.headers()).map_err(|reason| reason.to_string())?;
     let upgraded = hyper::upgrade::on(response).await.map_err(|error| describe(&error))?;
     let parts = upgraded.downcast::<TokioIo<Stream>>();
     let parts = parts.map_err(|_| "unexpected connection type".to_owned())?;
@@ -114,22 +116,22 @@ pub fn request(
 ) -> Result<Request<Empty<Bytes>>, String> {
     let request = Request::get(path).header(HOST, url.authority()).body(Empty::new());
     let mut request = request.map_err(|error| error.to_string())?;
-    Greeting::new(directory.identity, peer).write(request.headers_mut());
+    Handshake::new(directory.identity, peer).write(request.headers_mut());
     directory_headers::write(&directory.introduce(), request.headers_mut());
     release_headers::write(request.headers_mut());
     Ok(request)
 }
 
 /// Formats the status and body of a rejection.
-pub async fn refusal(response: Response<Incoming>) -> String {
+pub async fn rejection_text(response: Response<Incoming>) -> String {
     read_error(response).await.to_string()
 }
 
 /// Reads the status and the reason from an error response.
 pub async fn read_error(response: Response<Incoming>) -> RequestError {
     let status = response.status();
-    let body = Limited::new(response.into_body(), REASON).collect().await;
+    let body = Limited::new(response.into_body(), MAX_REASON_BYTES).collect().await;
     let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());
     let text = text.unwrap_or_default();
-    RequestError::Rejected(handshake::Refusal { status, text, directory: None })
+    RequestError::Rejected(handshake::PeerRejection { status, text, directory: None })
 }

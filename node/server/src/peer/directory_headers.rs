@@ -21,17 +21,17 @@ const JOINED: HeaderName = HeaderName::from_static("quorate-joined");
 const REFUSED: HeaderName = HeaderName::from_static("quorate-refused");
 
 /// Adds the headers for a data directory.
-pub fn write(said: &Introduction, headers: &mut HeaderMap) {
+pub fn write(introduction: &Introduction, headers: &mut HeaderMap) {
     // Hex digits and dots are always valid in a header.
-    if let Ok(value) = HeaderValue::try_from(start_text(said.start)) {
+    if let Ok(value) = HeaderValue::try_from(format_start(introduction.start)) {
         headers.insert(DIRECTORY, value);
     }
-    let earlier = said.earlier.known().iter();
+    let earlier = introduction.earlier.known().iter();
     let earlier: Vec<String> = earlier.map(|token| format!("{token:x}")).collect();
     if let Ok(value) = HeaderValue::try_from(earlier.join(".")) {
         headers.insert(EARLIER, value);
     }
-    if said.joined {
+    if introduction.joined {
         headers.insert(JOINED, HeaderValue::from_static("1"));
     }
 }
@@ -40,45 +40,45 @@ pub fn write(said: &Introduction, headers: &mut HeaderMap) {
 pub fn read(
     headers: &HeaderMap,
     member: NodeId,
-) -> Result<Option<Introduction>, handshake::Refusal> {
+) -> Result<Option<Introduction>, handshake::PeerRejection> {
     let Some(value) = headers.get(DIRECTORY) else { return Ok(None) };
-    let refusal =
-        |text| handshake::Refusal { status: StatusCode::BAD_REQUEST, text, directory: None };
-    let Some(start) = value.to_str().ok().and_then(start) else {
-        return Err(refusal(format!("invalid handshake: malformed {DIRECTORY} header")));
+    let bad_request =
+        |text| handshake::PeerRejection { status: StatusCode::BAD_REQUEST, text, directory: None };
+    let Some(start) = value.to_str().ok().and_then(parse_start) else {
+        return Err(bad_request(format!("invalid handshake: malformed {DIRECTORY} header")));
     };
     let earlier = headers
         .get(EARLIER)
-        .map_or(Some(Earlier::default()), |value| earlier(value.to_str().ok()?));
+        .map_or(Some(Earlier::default()), |value| parse_earlier(value.to_str().ok()?));
     let Some(earlier) = earlier else {
-        return Err(refusal(format!("invalid handshake: malformed {EARLIER} header")));
+        return Err(bad_request(format!("invalid handshake: malformed {EARLIER} header")));
     };
     Ok(Some(Introduction { member, start, earlier, joined: headers.contains_key(JOINED) }))
 }
 
-pub fn start_text(Start { directory, number, token }: Start) -> String {
+pub fn format_start(Start { directory, number, token }: Start) -> String {
     format!("{directory}.{number:x}.{token:x}")
 }
 
-pub fn start(text: &str) -> Option<Start> {
+pub fn parse_start(text: &str) -> Option<Start> {
     let mut numbers = text.split('.').map(|number| u64::from_str_radix(number, 16).ok());
     let mut next = || numbers.next().flatten();
     let start = Start { directory: Incarnation(next()?), number: next()?, token: next()? };
     numbers.next().is_none().then_some(start)
 }
 
-fn earlier(text: &str) -> Option<Earlier> {
+fn parse_earlier(text: &str) -> Option<Earlier> {
     let mut earlier = Earlier::default();
     let tokens = text.split('.').filter(|token| !token.is_empty());
-    for (place, token) in earlier.0.iter_mut().zip(tokens) {
-        *place = u64::from_str_radix(token, 16).ok()?;
+    for (slot, token) in earlier.0.iter_mut().zip(tokens) {
+        *slot = u64::from_str_radix(token, 16).ok()?;
     }
     Some(earlier)
 }
 
 /// Builds the rejection of a member's data directory.
-pub fn refusal(member: NodeId, why: Refusal) -> handshake::Refusal {
-    let text = match why {
+pub fn rejection(member: NodeId, reason: Refusal) -> handshake::PeerRejection {
+    let text = match reason {
         Refusal::Seen | Refusal::Replaced => {
             format!("{member} is registered with another data directory")
         }
@@ -87,16 +87,20 @@ pub fn refusal(member: NodeId, why: Refusal) -> handshake::Refusal {
         }
         Refusal::Removed => format!("{member} was removed from this cluster"),
     };
-    handshake::Refusal { status: StatusCode::PRECONDITION_FAILED, text, directory: Some(why) }
+    handshake::PeerRejection {
+        status: StatusCode::PRECONDITION_FAILED,
+        text,
+        directory: Some(reason),
+    }
 }
 
 /// Adds the header with the reason for rejecting a directory.
-pub fn write_refusal(why: Refusal, headers: &mut HeaderMap) {
-    headers.insert(REFUSED, HeaderValue::from_static(why.name()));
+pub fn write_rejection(reason: Refusal, headers: &mut HeaderMap) {
+    headers.insert(REFUSED, HeaderValue::from_static(reason.name()));
 }
 
 /// Reads the reason why the peer rejected this member's directory, if it did.
-pub fn read_refusal(headers: &HeaderMap) -> Option<Refusal> {
+pub fn read_rejection(headers: &HeaderMap) -> Option<Refusal> {
     Refusal::from_name(headers.get(REFUSED)?.to_str().ok()?)
 }
 
@@ -104,7 +108,7 @@ pub fn read_refusal(headers: &HeaderMap) -> Option<Refusal> {
 mod tests {
     use super::*;
 
-    const SAID: Introduction = Introduction {
+    const INTRODUCTION: Introduction = Introduction {
         member: NodeId(9),
         start: Start { directory: Incarnation(u64::MAX), number: 3, token: 0xab },
         earlier: Earlier([7; 32]),
@@ -112,23 +116,23 @@ mod tests {
     };
 
     #[test]
-    fn a_directory_reads_back_and_earlier_releases_say_nothing() {
+    fn directory_headers_round_trip_and_are_optional() {
         let mut gap = Earlier::default();
         gap.0[1] = 7;
-        for said in [
-            SAID,
-            Introduction { joined: false, earlier: Earlier::default(), ..SAID },
-            Introduction { earlier: gap, ..SAID },
+        for introduction in [
+            INTRODUCTION,
+            Introduction { joined: false, earlier: Earlier::default(), ..INTRODUCTION },
+            Introduction { earlier: gap, ..INTRODUCTION },
         ] {
             let mut headers = HeaderMap::new();
-            write(&said, &mut headers);
-            assert_eq!(read(&headers, NodeId(9)), Ok(Some(said)));
+            write(&introduction, &mut headers);
+            assert_eq!(read(&headers, NodeId(9)), Ok(Some(introduction)));
         }
         assert_eq!(read(&HeaderMap::new(), NodeId(9)), Ok(None));
     }
 
     #[test]
-    fn what_is_no_directory_is_refused() {
+    fn malformed_directory_header_is_rejected() {
         for text in ["", "1.2", "1.2.x", "1.2.3.4"] {
             let headers = HeaderMap::from_iter([(DIRECTORY, HeaderValue::from_static(text))]);
             assert!(read(&headers, NodeId(9)).is_err(), "{text:?}");
@@ -136,10 +140,10 @@ mod tests {
     }
 
     #[test]
-    fn the_reason_of_a_refusal_comes_across() {
-        for why in [Refusal::Seen, Refusal::Replaced, Refusal::Copy, Refusal::Removed] {
-            let response = refusal(NodeId(9), why).into_response();
-            assert_eq!(read_refusal(response.headers()), Some(why));
+    fn rejection_reason_round_trips() {
+        for reason in [Refusal::Seen, Refusal::Replaced, Refusal::Copy, Refusal::Removed] {
+            let response = rejection(NodeId(9), reason).into_response();
+            assert_eq!(read_rejection(response.headers()), Some(reason));
         }
     }
 }

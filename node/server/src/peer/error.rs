@@ -4,13 +4,13 @@ use std::fmt;
 
 use http::StatusCode;
 
-use super::handshake::{OTHER_CLUSTER, Refusal};
+use super::handshake::{OTHER_CLUSTER, PeerRejection};
 
 /// Why a request to a peer failed.
 #[derive(PartialEq, Eq, Debug)]
 pub enum RequestError {
     /// The peer responded with an error.
-    Rejected(Refusal),
+    Rejected(PeerRejection),
     /// The error for a peer that has not been replaced.
     RunsEtcd,
     /// The peer was unreachable, or its response was invalid.

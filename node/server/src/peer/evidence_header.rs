@@ -11,8 +11,8 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use quorate_core::startup::{Evidence, Known};
 use quorate_core::types::NodeId;
 
-use super::directory_headers::{start, start_text};
-use super::handshake::{Refusal, malformed};
+use super::directory_headers::{format_start, parse_start};
+use super::handshake::{PeerRejection, malformed};
 
 const EVIDENCE: HeaderName = HeaderName::from_static("quorate-evidence");
 /// The maximum number of IDs in a list. Leaving one out only withholds evidence.
@@ -24,7 +24,7 @@ pub fn write(evidence: &Evidence, headers: &mut HeaderMap) {
         ids.iter().take(MAX_IDS).map(NodeId::to_string).collect::<Vec<_>>().join(".")
     };
     let mut text = format!("voters={} cut-off={}", ids(&evidence.voters), ids(&evidence.cut_off));
-    text.extend(evidence.known.map(|known| format!(" known={}", start_text(known.start))));
+    text.extend(evidence.known.map(|known| format!(" known={}", format_start(known.start))));
     let flags = [
         (" joined", evidence.known.is_some_and(|known| known.joined)),
         (" connected", evidence.connected),
@@ -41,7 +41,7 @@ pub fn write(evidence: &Evidence, headers: &mut HeaderMap) {
 }
 
 /// Reads the header; `None` if the peer's release does not send it.
-pub fn read(headers: &HeaderMap) -> Result<Option<Evidence>, Refusal> {
+pub fn read(headers: &HeaderMap) -> Result<Option<Evidence>, PeerRejection> {
     let parse = |value: &HeaderValue| parse(value.to_str().ok()?);
     headers.get(EVIDENCE).map(|value| parse(value).ok_or_else(|| malformed(&EVIDENCE))).transpose()
 }
@@ -58,7 +58,7 @@ fn parse(text: &str) -> Option<Evidence> {
             ("cut-off", list) => evidence.cut_off = ids(list)?,
             ("known", known) => {
                 evidence.known =
-                    Some(Known { start: start(known)?, founder: false, joined: false });
+                    Some(Known { start: parse_start(known)?, founder: false, joined: false });
             }
             ("joined", _) => evidence.known.as_mut()?.joined = true,
             ("connected", _) => evidence.connected = true,

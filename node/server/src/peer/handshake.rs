@@ -38,9 +38,9 @@ pub const PATH: &str = "/quorate/peer";
 
 /// The protocol version that every release supports. A version covers the handshake, the frames and
 /// the envelopes.
-const PROTOCOL: u64 = 2;
+const BASE_PROTOCOL: u64 = 2;
 /// The versions that this release supports.
-const SPOKEN: RangeInclusive<u64> = PROTOCOLS;
+const SUPPORTED: RangeInclusive<u64> = PROTOCOLS;
 /// The name of the protocol.
 const NAME: HeaderValue = HeaderValue::from_static("quorate-peer");
 
@@ -61,7 +61,7 @@ thread_local! {
 
 /// A handshake request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Greeting {
+pub struct Handshake {
     cluster: ClusterId,
     /// The sender.
     pub from: NodeId,
@@ -73,7 +73,7 @@ pub struct Greeting {
 
 /// Why a peer's request is rejected.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Refusal {
+pub struct PeerRejection {
     /// The status of the response.
     pub status: StatusCode,
     /// The error message.
@@ -94,13 +94,13 @@ pub fn upgrade(headers: &mut HeaderMap) {
 }
 
 /// Adds the headers that accept a handshake.
-pub fn agree(headers: &mut HeaderMap) {
+pub fn accept(headers: &mut HeaderMap) {
     upgrade(headers);
-    tell_versions(headers);
+    write_versions(headers);
 }
 
 /// Returns the newest version that both sides support, given the peer's headers.
-pub fn common_protocol(headers: &HeaderMap) -> Result<u64, Refusal> {
+pub fn common_protocol(headers: &HeaderMap) -> Result<u64, PeerRejection> {
     let theirs = match headers.get(VERSIONS) {
         Some(versions) => {
             versions.to_str().ok().and_then(range).ok_or_else(|| malformed(&VERSIONS))?
@@ -109,49 +109,53 @@ pub fn common_protocol(headers: &HeaderMap) -> Result<u64, Refusal> {
             let only = field(headers, &VERSION)?;
             only..=only
         }
-        None => PROTOCOL..=PROTOCOL,
+        None => BASE_PROTOCOL..=BASE_PROTOCOL,
     };
-    let newest = *SPOKEN.end().min(theirs.end());
-    if newest < *SPOKEN.start().max(theirs.start()) {
+    let newest = *SUPPORTED.end().min(theirs.end());
+    if newest < *SUPPORTED.start().max(theirs.start()) {
         return Err(forbid(format!(
             "this member supports Quorate peer protocol {}, not {}",
-            Versions(&SPOKEN),
+            Versions(&SUPPORTED),
             Versions(&theirs)
         )));
     }
     Ok(newest)
 }
 
-impl Greeting {
+impl Handshake {
     /// Creates a handshake from `identity` to `peer`.
     pub fn new(identity: Identity, peer: NodeId) -> Self {
         let Identity { cluster, member: from } = identity;
-        Self { cluster, from, to: peer, protocol: *SPOKEN.end() }
+        Self { cluster, from, to: peer, protocol: *SUPPORTED.end() }
     }
 
     /// Adds its headers to a request.
     pub fn write(&self, headers: &mut HeaderMap) {
         upgrade(headers);
-        let fields =
-            [(CLUSTER, self.cluster.0), (FROM, self.from.0), (TO, self.to.0), (VERSION, PROTOCOL)];
+        let fields = [
+            (CLUSTER, self.cluster.0),
+            (FROM, self.from.0),
+            (TO, self.to.0),
+            (VERSION, BASE_PROTOCOL),
+        ];
         for (name, value) in fields {
             // Hex digits are always valid in a header.
             if let Ok(value) = HeaderValue::try_from(format!("{value:x}")) {
                 headers.insert(name, value);
             }
         }
-        tell_versions(headers);
+        write_versions(headers);
     }
 
     /// Parses a handshake and checks its recipient. The caller checks that `from` is a member.
-    pub fn read(headers: &HeaderMap, identity: Identity) -> Result<Self, Refusal> {
+    pub fn read(headers: &HeaderMap, identity: Identity) -> Result<Self, PeerRejection> {
         Self::parse(headers)?.check(identity)
     }
 
     /// Parses a handshake without checking its recipient.
-    pub fn parse(headers: &HeaderMap) -> Result<Self, Refusal> {
+    pub fn parse(headers: &HeaderMap) -> Result<Self, PeerRejection> {
         if !upgrades(headers) {
-            return Err(refuse(
+            return Err(reject(
                 StatusCode::UPGRADE_REQUIRED,
                 "this endpoint requires the Quorate peer protocol",
             ));
@@ -169,7 +173,7 @@ impl Greeting {
     }
 
     /// Rejects a handshake that is not addressed to `identity`.
-    pub fn check(self, identity: Identity) -> Result<Self, Refusal> {
+    pub fn check(self, identity: Identity) -> Result<Self, PeerRejection> {
         let Self { cluster, to, .. } = self;
         if cluster != identity.cluster {
             // The sender keeps retrying, so log it only once.
@@ -185,27 +189,27 @@ impl Greeting {
     }
 
     /// Builds the rejection for a sender that is not a peer.
-    pub fn unknown_member(&self) -> Refusal {
+    pub fn unknown_member(&self) -> PeerRejection {
         forbid(format!("{} is not a peer in this cluster", self.from))
     }
 }
 
-impl Refusal {
+impl PeerRejection {
     /// Converts the rejection to an HTTP response.
     pub fn into_response(self) -> Response<Body> {
-        let mut refused = Response::new(Body::new(self.text));
-        *refused.status_mut() = self.status;
+        let mut response = Response::new(Body::new(self.text));
+        *response.status_mut() = self.status;
         if self.status == StatusCode::UPGRADE_REQUIRED {
-            upgrade(refused.headers_mut());
+            upgrade(response.headers_mut());
         }
-        if let Some(why) = self.directory {
-            directory_headers::write_refusal(why, refused.headers_mut());
+        if let Some(reason) = self.directory {
+            directory_headers::write_rejection(reason, response.headers_mut());
         }
-        refused
+        response
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for PeerRejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.status, self.text)
     }
@@ -221,8 +225,8 @@ impl fmt::Display for Versions<'_> {
     }
 }
 
-fn tell_versions(headers: &mut HeaderMap) {
-    let versions = format!("{:x}-{:x}", SPOKEN.start(), SPOKEN.end());
+fn write_versions(headers: &mut HeaderMap) {
+    let versions = format!("{:x}-{:x}", SUPPORTED.start(), SUPPORTED.end());
     if let Ok(value) = HeaderValue::try_from(versions) {
         headers.insert(VERSIONS, value);
     }
@@ -234,7 +238,7 @@ fn range(text: &str) -> Option<RangeInclusive<u64>> {
     Some(u64::from_str_radix(oldest, 16).ok()?..=u64::from_str_radix(newest, 16).ok()?)
 }
 
-fn field(headers: &HeaderMap, name: &HeaderName) -> Result<u64, Refusal> {
+fn field(headers: &HeaderMap, name: &HeaderName) -> Result<u64, PeerRejection> {
     number(headers, name).ok_or_else(|| malformed(name))
 }
 
@@ -244,16 +248,16 @@ pub fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
     text.and_then(|text| u64::from_str_radix(text, 16).ok())
 }
 
-pub(super) fn malformed(name: &HeaderName) -> Refusal {
-    refuse(StatusCode::BAD_REQUEST, format!("invalid handshake: {name} is missing or not a number"))
+pub(super) fn malformed(name: &HeaderName) -> PeerRejection {
+    reject(StatusCode::BAD_REQUEST, format!("invalid handshake: {name} is missing or not a number"))
 }
 
-pub(super) fn forbid(text: impl Into<String>) -> Refusal {
-    refuse(StatusCode::PRECONDITION_FAILED, text)
+pub(super) fn forbid(text: impl Into<String>) -> PeerRejection {
+    reject(StatusCode::PRECONDITION_FAILED, text)
 }
 
-pub(super) fn refuse(status: StatusCode, text: impl Into<String>) -> Refusal {
-    Refusal { status, text: text.into(), directory: None }
+pub(super) fn reject(status: StatusCode, text: impl Into<String>) -> PeerRejection {
+    PeerRejection { status, text: text.into(), directory: None }
 }
 
 #[cfg(test)]
@@ -263,68 +267,68 @@ mod tests {
     const A: Identity = Identity { cluster: ClusterId(7), member: NodeId(1) };
     const B: Identity = Identity { cluster: ClusterId(7), member: NodeId(2) };
 
-    fn said(greeting: Greeting) -> HeaderMap {
+    fn headers_of(handshake: Handshake) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        greeting.write(&mut headers);
+        handshake.write(&mut headers);
         headers
     }
 
-    fn hear(headers: &HeaderMap) -> Result<Greeting, Refusal> {
-        Greeting::read(headers, B)
+    fn receive(headers: &HeaderMap) -> Result<Handshake, PeerRejection> {
+        Handshake::read(headers, B)
     }
 
     #[test]
-    fn members_of_one_cluster_understand_each_other() {
-        let greeting = Greeting::new(A, B.member);
-        assert_eq!(hear(&said(greeting)).unwrap(), greeting);
+    fn handshake_round_trips() {
+        let handshake = Handshake::new(A, B.member);
+        assert_eq!(receive(&headers_of(handshake)).unwrap(), handshake);
     }
 
     /// Both the request and the response list their versions, except in the first release.
     #[test]
-    fn the_newest_common_version_is_spoken() {
-        let mut headers = said(Greeting::new(A, B.member));
+    fn negotiates_newest_common_version() {
+        let mut headers = headers_of(Handshake::new(A, B.member));
         assert_eq!(headers[VERSION], "2", "the first released version takes no other");
-        for (theirs, spoken) in [("2-2", PROTOCOL), ("1-ff", *SPOKEN.end()), ("2-3", 3)] {
+        for (theirs, expected) in [("2-2", BASE_PROTOCOL), ("1-ff", *SUPPORTED.end()), ("2-3", 3)] {
             headers.insert(VERSIONS, HeaderValue::from_static(theirs));
-            assert_eq!(hear(&headers).unwrap().protocol, spoken, "{theirs}");
+            assert_eq!(receive(&headers).unwrap().protocol, expected, "{theirs}");
         }
         headers.insert(VERSIONS, HeaderValue::from_static("a-b"));
-        assert!(hear(&headers).unwrap_err().text.ends_with("protocol 2 to 5, not 10 to 11"));
+        assert!(receive(&headers).unwrap_err().text.ends_with("protocol 2 to 5, not 10 to 11"));
         headers.remove(VERSIONS);
-        assert_eq!(hear(&headers).unwrap().protocol, PROTOCOL);
+        assert_eq!(receive(&headers).unwrap().protocol, BASE_PROTOCOL);
 
-        let mut answer = HeaderMap::new();
-        agree(&mut answer);
-        assert!(upgrades(&answer));
-        assert_eq!(common_protocol(&answer), Ok(*SPOKEN.end()));
-        answer.remove(VERSIONS);
-        assert_eq!(common_protocol(&answer), Ok(PROTOCOL));
+        let mut response = HeaderMap::new();
+        accept(&mut response);
+        assert!(upgrades(&response));
+        assert_eq!(common_protocol(&response), Ok(*SUPPORTED.end()));
+        response.remove(VERSIONS);
+        assert_eq!(common_protocol(&response), Ok(BASE_PROTOCOL));
     }
 
     #[test]
-    fn strangers_are_refused_with_the_reason() {
-        let stranger = Identity { cluster: ClusterId(8), member: NodeId(1) };
-        let refusal = hear(&said(Greeting::new(stranger, B.member))).unwrap_err();
-        assert_eq!(refusal, forbid(OTHER_CLUSTER));
-        let elsewhere = hear(&said(Greeting::new(A, NodeId(3)))).unwrap_err();
+    fn wrong_cluster_or_recipient_is_rejected() {
+        let foreign = Identity { cluster: ClusterId(8), member: NodeId(1) };
+        let rejection = receive(&headers_of(Handshake::new(foreign, B.member))).unwrap_err();
+        assert_eq!(rejection, forbid(OTHER_CLUSTER));
+        let elsewhere = receive(&headers_of(Handshake::new(A, NodeId(3)))).unwrap_err();
         assert_eq!(elsewhere.text, format!("this is member {}, not {}", B.member, NodeId(3)));
     }
 
     #[test]
-    fn what_is_no_greeting_is_told_so() {
-        let nothing = hear(&HeaderMap::new()).unwrap_err();
+    fn malformed_handshake_is_rejected() {
+        let nothing = receive(&HeaderMap::new()).unwrap_err();
         assert_eq!(nothing.status, StatusCode::UPGRADE_REQUIRED);
-        let mut headers = said(Greeting::new(A, B.member));
+        let mut headers = headers_of(Handshake::new(A, B.member));
         headers.remove(VERSIONS);
         headers.insert(VERSION, HeaderValue::from_static("1"));
-        let older = hear(&headers).unwrap_err();
+        let older = receive(&headers).unwrap_err();
         assert_eq!(older, forbid("this member supports Quorate peer protocol 2 to 5, not 1"));
-        headers = said(Greeting::new(A, B.member));
+        headers = headers_of(Handshake::new(A, B.member));
         headers.insert(VERSIONS, HeaderValue::from_static("2"));
-        assert_eq!(hear(&headers).unwrap_err().status, StatusCode::BAD_REQUEST);
-        headers = said(Greeting::new(A, B.member));
+        assert_eq!(receive(&headers).unwrap_err().status, StatusCode::BAD_REQUEST);
+        headers = headers_of(Handshake::new(A, B.member));
         headers.insert(FROM, HeaderValue::from_static("-1"));
-        let half = hear(&headers).unwrap_err();
+        let half = receive(&headers).unwrap_err();
         assert_eq!(half.status, StatusCode::BAD_REQUEST);
         assert!(half.text.contains("quorate-from"), "{half}");
     }

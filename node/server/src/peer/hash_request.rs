@@ -16,8 +16,8 @@ use quorate_core::store::KvHash;
 use quorate_core::types::NodeId;
 use tonic::body::Body;
 
-use super::dial::{refusal, request};
-use super::handshake::{Greeting, Refusal, number};
+use super::dial::{rejection_text, request};
+use super::handshake::{Handshake, PeerRejection, number};
 use crate::link::Peers;
 use crate::member::Member;
 
@@ -29,30 +29,30 @@ const HASH: HeaderName = HeaderName::from_static("quorate-hash");
 const COMPACTED: HeaderName = HeaderName::from_static("quorate-compacted");
 
 /// Computes this member's keyspace hash up to `revision`.
-pub async fn own(member: &Member, revision: i64) -> Result<KvHash, String> {
+pub async fn local_hash(member: &Member, revision: i64) -> Result<KvHash, String> {
     // Call as a health check, which is served even before the member is ready.
     let call = Call { caller: Caller::Health, request: RouterRequest::HashKv(revision) };
     match member.calls().call(call).await {
-        Ok(RouterResponse::HashKv(told)) => Ok(KvHash {
-            hash: told.hash,
+        Ok(RouterResponse::HashKv(reported)) => Ok(KvHash {
+            hash: reported.hash,
             revision,
-            compacted: told.compact_revision,
+            compacted: reported.compact_revision,
             current: revision,
         }),
         Ok(other) => Err(format!("unexpected response: {other:?}")),
-        Err(why) => Err(why.to_string()),
+        Err(error) => Err(error.to_string()),
     }
 }
 
 /// Serves a hash request. Once the sender is known to be a peer, runs the callback that keeps the
 /// connection open.
-pub async fn answer(
+pub async fn respond(
     headers: HeaderMap,
     member: &Member,
     peers: &Peers,
-    stay: impl FnOnce(),
+    keep_open: impl FnOnce(),
 ) -> Response<Body> {
-    match receive(&headers, member, peers, stay).await {
+    match receive(&headers, member, peers, keep_open).await {
         Ok(hash) => {
             let mut response = Response::new(Body::empty());
             for (name, value) in
@@ -65,7 +65,7 @@ pub async fn answer(
             }
             response
         }
-        Err(refusal) => refusal.into_response(),
+        Err(rejection) => rejection.into_response(),
     }
 }
 
@@ -73,17 +73,19 @@ async fn receive(
     headers: &HeaderMap,
     member: &Member,
     peers: &Peers,
-    stay: impl FnOnce(),
-) -> Result<KvHash, Refusal> {
-    let greeting = Greeting::read(headers, member.identity)?;
+    keep_open: impl FnOnce(),
+) -> Result<KvHash, PeerRejection> {
+    let greeting = Handshake::read(headers, member.identity)?;
     peers.urls(greeting.from).ok_or_else(|| greeting.unknown_member())?;
-    stay();
-    let refuse = |status, text| Refusal { status, text, directory: None };
+    keep_open();
+    let reject = |status, text| PeerRejection { status, text, directory: None };
     let revision = number(headers, &REVISION).map(u64::cast_signed);
     let revision = revision.ok_or_else(|| {
-        refuse(StatusCode::BAD_REQUEST, "missing or invalid revision header".to_owned())
+        reject(StatusCode::BAD_REQUEST, "missing or invalid revision header".to_owned())
     })?;
-    own(member, revision).await.map_err(|why| refuse(StatusCode::RANGE_NOT_SATISFIABLE, why))
+    local_hash(member, revision)
+        .await
+        .map_err(|error| reject(StatusCode::RANGE_NOT_SATISFIABLE, error))
 }
 
 /// Requests the hash up to `revision` from `peer`, trying each of its URLs. The caller sets the
@@ -94,14 +96,14 @@ pub async fn send(
     peer: NodeId,
     revision: i64,
 ) -> Result<KvHash, String> {
-    let mut trouble = "the member has no peer URL".to_owned();
+    let mut last_error = "the member has no peer URL".to_owned();
     for url in peers.urls(peer).unwrap_or_default() {
         match send_to(&url.parse()?, member, peers, peer, revision).await {
             Ok(hash) => return Ok(hash),
-            Err(error) => trouble = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(trouble)
+    Err(last_error)
 }
 
 async fn send_to(
@@ -115,17 +117,18 @@ async fn send_to(
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection);
-    let mut question = request(url, PATH, peer, &member.directory)?;
-    let up_to = HeaderValue::try_from(format!("{revision:x}")).map_err(|why| why.to_string())?;
-    question.headers_mut().insert(REVISION, up_to);
-    let response = sender.send_request(question).await.map_err(|error| describe(&error))?;
-    let told = |name| number(response.headers(), name);
-    let told = match (told(&HASH).map(u32::try_from), told(&COMPACTED)) {
+    let mut hash_request = request(url, PATH, peer, &member.directory)?;
+    let up_to =
+        HeaderValue::try_from(format!("{revision:x}")).map_err(|reason| reason.to_string())?;
+    hash_request.headers_mut().insert(REVISION, up_to);
+    let response = sender.send_request(hash_request).await.map_err(|error| describe(&error))?;
+    let reported = |name| number(response.headers(), name);
+    let reported = match (reported(&HASH).map(u32::try_from), reported(&COMPACTED)) {
         (Some(Ok(hash)), Some(compacted)) if response.status() == StatusCode::OK => {
             Ok(KvHash { hash, revision, compacted: compacted.cast_signed(), current: revision })
         }
-        _ => Err(refusal(response).await),
+        _ => Err(rejection_text(response).await),
     };
     connection.abort();
-    told
+    reported
 }

@@ -5,7 +5,7 @@ use quorate_core::startup::{Admission, Deferral, HandshakeError, Hello};
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 
-use super::handshake::{Refusal, forbid, refuse};
+use super::handshake::{PeerRejection, forbid, reject};
 use super::{deferral, directory_headers, evidence_header};
 use crate::member::Member;
 
@@ -18,7 +18,11 @@ pub fn write(member: &Member, peer: NodeId, headers: &mut HeaderMap) {
 }
 
 /// Reads the half that `peer` has addressed to `to`. Release 0.1.0 sends none.
-pub fn read(peer: NodeId, to: Identity, headers: &HeaderMap) -> Result<Option<Hello>, Refusal> {
+pub fn read(
+    peer: NodeId,
+    to: Identity,
+    headers: &HeaderMap,
+) -> Result<Option<Hello>, PeerRejection> {
     let Some(from) = directory_headers::read(headers, peer)? else { return Ok(None) };
     Ok(Some(Hello::new(to, from, evidence_header::read(headers)?.unwrap_or_default())))
 }
@@ -30,13 +34,13 @@ pub fn screen(member: &Member, hello: Option<&Hello>) -> Result<(), Deferral> {
 }
 
 /// Evaluates the peer's half.
-pub fn check(member: &Member, hello: Option<&Hello>) -> Result<(), Refusal> {
+pub fn check(member: &Member, hello: Option<&Hello>) -> Result<(), PeerRejection> {
     let Some(hello) = hello else { return Ok(()) };
     let outcome = member.directory.with(|admission| admission.on_hello(hello, &member.store()));
     let peer = hello.from.member;
     let own = member.identity.member;
     outcome.map_err(|error| match error {
-        HandshakeError::PeerStale(reason) => directory_headers::refusal(peer, reason),
+        HandshakeError::PeerStale(reason) => directory_headers::rejection(peer, reason),
         HandshakeError::NotJoined => {
             not_joined(if member.directory.is_admitted() { peer } else { own })
         }
@@ -50,14 +54,18 @@ pub fn check(member: &Member, hello: Option<&Hello>) -> Result<(), Refusal> {
 }
 
 /// Evaluates the response of a peer that this member has dialed.
-pub fn check_response(member: &Member, peer: NodeId, headers: &HeaderMap) -> Result<(), Refusal> {
+pub fn check_response(
+    member: &Member,
+    peer: NodeId,
+    headers: &HeaderMap,
+) -> Result<(), PeerRejection> {
     if deferral::read(headers).is_some() {
         member.directory.with(Admission::on_deferred);
     }
     let hello = read(peer, member.identity, headers)?;
     screen(member, hello.as_ref()).map_err(|it| forbid(deferral::describe(member, peer, it)))?;
     if let (Some(reason), None) =
-        (directory_headers::read_refusal(headers), evidence_header::read(headers)?)
+        (directory_headers::read_rejection(headers), evidence_header::read(headers)?)
     {
         member.directory.with(|admission| admission.on_refusal(peer, reason));
     }
@@ -65,8 +73,8 @@ pub fn check_response(member: &Member, peer: NodeId, headers: &HeaderMap) -> Res
 }
 
 /// Builds the rejection for while `member` accepts no connections yet.
-pub fn not_joined(member: NodeId) -> Refusal {
-    refuse(
+pub fn not_joined(member: NodeId) -> PeerRejection {
+    reject(
         StatusCode::SERVICE_UNAVAILABLE,
         format!("member {member} has not joined its cluster yet"),
     )

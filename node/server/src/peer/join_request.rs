@@ -21,7 +21,7 @@ use tonic::body::Body;
 
 use super::dial::{read_error, request};
 use super::error::RequestError;
-use super::handshake::{Greeting, Refusal};
+use super::handshake::{Handshake, PeerRejection};
 use super::{deferral, directory_headers, release_headers};
 use crate::datadir::identity::DirectoryIdentity;
 use crate::member::Member;
@@ -38,34 +38,34 @@ pub const PATH: &str = "/quorate/directory";
 const FOUNDER: HeaderName = HeaderName::from_static("quorate-founder");
 
 /// Serves a peer's join request.
-pub fn answer(headers: &HeaderMap, member: &Member) -> Response<Body> {
-    receive(headers, member).unwrap_or_else(Refusal::into_response)
+pub fn respond(headers: &HeaderMap, member: &Member) -> Response<Body> {
+    receive(headers, member).unwrap_or_else(PeerRejection::into_response)
 }
 
 /// Evaluates a join request. The sender may be unknown, because this member may not have applied
 /// its addition yet.
-fn receive(headers: &HeaderMap, member: &Member) -> Result<Response<Body>, Refusal> {
-    let from = Greeting::read(headers, member.identity)?.from;
-    let Some(said) = directory_headers::read(headers, from)? else {
+fn receive(headers: &HeaderMap, member: &Member) -> Result<Response<Body>, PeerRejection> {
+    let from = Handshake::read(headers, member.identity)?.from;
+    let Some(introduction) = directory_headers::read(headers, from)? else {
         let text = "missing data directory header".to_owned();
-        return Err(Refusal { status: StatusCode::BAD_REQUEST, text, directory: None });
+        return Err(PeerRejection { status: StatusCode::BAD_REQUEST, text, directory: None });
     };
     let screened = member.directory.with(|it| {
-        it.screen_join_request(&said, &member.store(), &mut member.directory.processes())
+        it.screen_join_request(&introduction, &member.store(), &mut member.directory.processes())
     });
     if let Err(deferred) = screened {
         return Ok(deferral::response(member, from, deferred));
     }
     release_headers::check(member, from, headers)?;
     let term = member.status.view().term;
-    match member.directory.with(|it| it.on_join_request(&said, &member.store(), term)) {
-        startup::JoinReply::Refused(why) => {
-            let refusal = directory_headers::refusal(from, why);
-            tracing::warn!(peer = %from, "rejected a join request: {}", refusal.text);
-            Err(refusal)
+    match member.directory.with(|it| it.on_join_request(&introduction, &member.store(), term)) {
+        startup::JoinReply::Refused(reason) => {
+            let rejection = directory_headers::rejection(from, reason);
+            tracing::warn!(peer = %from, "rejected a join request: {}", rejection.text);
+            Err(rejection)
         }
         reply => {
-            release_headers::meet(member, from, headers)?;
+            release_headers::check_and_record(member, from, headers)?;
             let mut response = Response::new(Body::empty());
             let headers = response.headers_mut();
             directory_headers::write(&member.directory.introduce(), headers);
@@ -83,26 +83,28 @@ pub async fn send(
     peer: NodeId,
     directory: &DirectoryIdentity,
 ) -> Result<startup::JoinReply, RequestError> {
-    let mut trouble = RequestError::Failed("the member has no peer URL".to_owned());
+    let mut last_error = RequestError::Failed("the member has no peer URL".to_owned());
     for url in urls {
         let url = url.parse()?;
-        let answered = async {
+        let result = async {
             let stream = dialer.open(&url).await?;
-            let answered = timeout(TIMEOUT, send_to((stream, &url), peer, directory)).await;
-            answered.map_err(|_| format!("no response within {TIMEOUT:?}"))?
+            let result = timeout(TIMEOUT, send_to((stream, &url), peer, directory)).await;
+            result.map_err(|_| format!("no response within {TIMEOUT:?}"))?
         };
-        match answered.await {
-            Ok((answer, said)) => {
-                let met = said.map(|said| directory.with(|it| it.on_join_response(&said)));
-                if !matches!(met, Some(Err(_))) {
-                    return Ok(answer);
+        match result.await {
+            Ok((reply, introduction)) => {
+                let checked = introduction
+                    .map(|introduction| directory.with(|it| it.on_join_response(&introduction)));
+                if !matches!(checked, Some(Err(_))) {
+                    return Ok(reply);
                 }
-                trouble = RequestError::Failed("the peer's data directory has changed".to_owned());
+                last_error =
+                    RequestError::Failed("the peer's data directory has changed".to_owned());
             }
-            Err(error) => trouble = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(trouble)
+    Err(last_error)
 }
 
 async fn send_to(
@@ -116,18 +118,21 @@ async fn send_to(
     let response = sender.send_request(request(url, PATH, peer, directory)?).await;
     let response = response.map_err(|error| describe(&error))?;
     let (status, headers) = (response.status(), response.headers());
-    let answered =
-        match (directory_headers::read_refusal(headers), directory_headers::read(headers, peer)) {
-            (Some(why), _) => Ok((startup::JoinReply::Refused(why), None)),
-            (None, Ok(Some(said))) if status == StatusCode::OK => {
-                let founder = headers.contains_key(FOUNDER);
-                Ok((startup::JoinReply::Remembered { founder, joined: said.joined }, Some(said)))
-            }
-            (None, _) if status == StatusCode::NOT_FOUND => {
-                Ok((startup::JoinReply::CannotTell, None))
-            }
-            (None, _) => Err(read_error(response).await),
-        };
+    let result = match (
+        directory_headers::read_rejection(headers),
+        directory_headers::read(headers, peer),
+    ) {
+        (Some(reason), _) => Ok((startup::JoinReply::Refused(reason), None)),
+        (None, Ok(Some(introduction))) if status == StatusCode::OK => {
+            let founder = headers.contains_key(FOUNDER);
+            Ok((
+                startup::JoinReply::Remembered { founder, joined: introduction.joined },
+                Some(introduction),
+            ))
+        }
+        (None, _) if status == StatusCode::NOT_FOUND => Ok((startup::JoinReply::CannotTell, None)),
+        (None, _) => Err(read_error(response).await),
+    };
     connection.abort();
-    answered
+    result
 }

@@ -39,10 +39,10 @@ const VERSION: HeaderName = HeaderName::from_static("quorate-cluster-version");
 /// The response timeout. It excludes DNS resolution, because a resolver may wait this long for its
 /// first server.
 const TIMEOUT: Duration = Duration::from_secs(5);
-const MOST_BYTES: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// Serves the member list to any client of the peer port.
-pub fn answer(member: &Member) -> Response<Body> {
+pub fn respond(member: &Member) -> Response<Body> {
     let (table, version) = {
         let store = member.store();
         let Some(RunningCluster { members, .. }) =
@@ -71,8 +71,8 @@ pub async fn send(
     dialer: &Dialer,
 ) -> Result<(RunningCluster, ClusterVersion), RequestError> {
     let stream = dialer.open(url).await?;
-    let answered = timeout(TIMEOUT, send_to(stream, url)).await;
-    answered.map_err(|_| format!("no response within {TIMEOUT:?}"))?
+    let result = timeout(TIMEOUT, send_to(stream, url)).await;
+    result.map_err(|_| format!("no response within {TIMEOUT:?}"))?
 }
 
 async fn send_to(
@@ -82,9 +82,9 @@ async fn send_to(
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection);
-    let question = Request::get(PATH).header(HOST, url.authority());
-    let question = question.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
-    let response = sender.send_request(question).await.map_err(|error| describe(&error))?;
+    let request = Request::get(PATH).header(HOST, url.authority());
+    let request = request.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
+    let response = sender.send_request(request).await.map_err(|error| describe(&error))?;
     let id = number(response.headers(), &CLUSTER).map(ClusterId);
     let Some(id) = id.filter(|_| response.status() == StatusCode::OK) else {
         return Err(read_error(response).await);
@@ -92,7 +92,7 @@ async fn send_to(
     let version = response.headers().get(VERSION).and_then(|value| value.to_str().ok());
     let release = version.and_then(Release::parse).unwrap_or(Release::FIRST);
     let version = ClusterVersion { release, target: None };
-    let body = Limited::new(response.into_body(), MOST_BYTES).collect().await;
+    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
     connection.abort();
     let bytes = body.map_err(|error| error.to_string())?.to_bytes();
     let table = Configuration::decode(bytes).map_err(|error| error.to_string())?;

@@ -13,10 +13,10 @@ use quorate_core::types::NodeId;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::deferral;
-use super::dial::REASON;
+use super::dial::MAX_REASON_BYTES;
 use super::probe::age;
 use crate::link::Link;
-use crate::link::frames::{self, Frame, Frames, Probe, Refused};
+use crate::link::frames::{self, Frame, FrameError, Frames, Probe};
 use crate::link::writer::Writer;
 use crate::member::Member;
 
@@ -31,41 +31,41 @@ pub struct Reader<'a> {
 
 /// Why a connection closed, other than by a plain end of stream.
 #[derive(Debug)]
-enum Ended {
+enum Disconnect {
     /// The peer violated the protocol.
     Invalid(String),
     /// The peer closed it with a reason.
-    Farewell(String),
+    Closed(String),
     /// The connection broke.
     Broken(io::Error),
 }
 
 impl<'a> Reader<'a> {
     /// Creates a reader that starts with the bytes already received.
-    pub fn new(member: &'a Member, link: &'a Link, two_way: bool, said: &[u8]) -> Self {
-        Self { member, link, two_way, frames: Frames::new(two_way, said) }
+    pub fn new(member: &'a Member, link: &'a Link, two_way: bool, received: &[u8]) -> Self {
+        Self { member, link, two_way, frames: Frames::new(two_way, received) }
     }
 
-    /// Receives envelopes until the connection closes, and returns the reason. Sets `heard`
+    /// Receives envelopes until the connection closes, and returns the reason. Sets `has_received`
     /// whenever bytes arrive.
     pub async fn listen(
         &mut self,
         mut stream: impl AsyncRead + Unpin,
         writer: &Writer,
-        heard: &AtomicBool,
-        tell: impl Fn(link::Input),
+        has_received: &AtomicBool,
+        report: impl Fn(link::Input),
         id: ConnectionId,
     ) -> String {
-        match self.receive(&mut stream, writer, heard, tell, id).await {
+        match self.receive(&mut stream, writer, has_received, report, id).await {
             Ok(()) => "connection closed".to_owned(),
-            Err(Ended::Farewell(why)) => why,
-            Err(Ended::Broken(error)) => describe(&error),
-            Err(Ended::Invalid(what)) => {
+            Err(Disconnect::Closed(reason)) => reason,
+            Err(Disconnect::Broken(error)) => describe(&error),
+            Err(Disconnect::Invalid(violation)) => {
                 self.link.metrics.received.dropped.add(1);
-                tracing::warn!(peer = %self.link.peer, "closed a peer stream: {what}");
+                tracing::warn!(peer = %self.link.peer, "closed a peer stream: {violation}");
                 // This is only for the peer's log output, so it may be dropped.
-                let _ = writer.send(frames::farewell(&what, self.two_way));
-                what
+                let _ = writer.send(frames::close(&violation, self.two_way));
+                violation
             }
         }
     }
@@ -73,7 +73,7 @@ impl<'a> Reader<'a> {
     /// Reads why the peer closes a connection on which it sends nothing else.
     pub async fn read_reason(&mut self, stream: impl AsyncRead + Unpin) -> String {
         let mut reason = self.frames.rest().to_vec();
-        let result = stream.take(REASON as u64).read_to_end(&mut reason).await;
+        let result = stream.take(MAX_REASON_BYTES as u64).read_to_end(&mut reason).await;
         // Prefer a reason that arrived before the connection failed.
         match result {
             Ok(_) if reason.is_empty() => "connection closed".to_owned(),
@@ -86,12 +86,12 @@ impl<'a> Reader<'a> {
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
         writer: &Writer,
-        heard: &AtomicBool,
+        has_received: &AtomicBool,
         tell: impl Fn(link::Input),
         id: ConnectionId,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), Disconnect> {
         let (own, peer, mut is_first) = (self.member.identity.member, self.link.peer, true);
-        let (sent, counted) = (&self.link.metrics.sent, &self.link.metrics.received);
+        let (sent, metrics) = (&self.link.metrics.sent, &self.link.metrics.received);
         let mut envelopes = Vec::new();
         // Some bytes may have arrived with the handshake.
         let mut received = self.frames.rest().len();
@@ -100,55 +100,55 @@ impl<'a> Reader<'a> {
             // next tick (`connections.rs`).
             if received > 0 && std::mem::take(&mut is_first) {
                 tell(link::Input::Heard(id));
-            } else if received > 0 && !heard.load(Ordering::Relaxed) {
-                heard.store(true, Ordering::Relaxed);
+            } else if received > 0 && !has_received.load(Ordering::Relaxed) {
+                has_received.store(true, Ordering::Relaxed);
             }
             self.frames.each(|frame| {
                 match frame {
                     Frame::Envelope(bytes) => {
-                        counted.bytes.add(bytes.len() as u64);
+                        metrics.bytes.add(bytes.len() as u64);
                         envelopes.push(decode(bytes, peer, own)?);
                     }
-                    Frame::Beat(beat) => tell(link::Input::Beat(id, beat)),
-                    Frame::Probe(Probe::Question(time)) => {
+                    Frame::Keepalive(beat) => tell(link::Input::Beat(id, beat)),
+                    Frame::Probe(Probe::Ping(time)) => {
                         // If this is dropped, the peer only misses one measurement.
-                        let _ = writer.send(frames::probe(Probe::Answer(time)));
+                        let _ = writer.send(frames::probe(Probe::Pong(time)));
                     }
-                    Frame::Probe(Probe::Answer(time)) => {
+                    Frame::Probe(Probe::Pong(time)) => {
                         sent.round_trips.count(age(time));
                         on_probe_response(self.member, peer, time);
                     }
                     Frame::DiskReport(report) => self.member.peer_disks.insert(peer, Some(report)),
-                    Frame::Farewell(why) => return Err(Ended::Farewell(why)),
+                    Frame::Close(reason) => return Err(Disconnect::Closed(reason)),
                 }
-                Ok::<_, Ended>(())
+                Ok::<_, Disconnect>(())
             })?;
-            counted.dropped.add(self.member.receive(peer, &mut envelopes) as u64);
+            metrics.dropped.add(self.member.receive(peer, &mut envelopes) as u64);
             received = self.frames.read(stream).await?;
             if received == 0 {
                 break;
             }
         }
         if !self.frames.rest().is_empty() {
-            return Err(Ended::Broken(io::ErrorKind::UnexpectedEof.into()));
+            return Err(Disconnect::Broken(io::ErrorKind::UnexpectedEof.into()));
         }
         Ok(())
     }
 }
 
-impl From<io::Error> for Ended {
+impl From<io::Error> for Disconnect {
     fn from(error: io::Error) -> Self {
         Self::Broken(error)
     }
 }
 
-impl From<Refused> for Ended {
-    fn from(what: Refused) -> Self {
-        Self::Invalid(what.to_string())
+impl From<FrameError> for Disconnect {
+    fn from(violation: FrameError) -> Self {
+        Self::Invalid(violation.to_string())
     }
 }
 
-impl From<CodecError> for Ended {
+impl From<CodecError> for Disconnect {
     fn from(error: CodecError) -> Self {
         Self::Invalid(format!("invalid peer message: {error}"))
     }
@@ -160,10 +160,10 @@ fn on_probe_response(member: &Member, peer: NodeId, time: u64) {
     }
 }
 
-fn decode(bytes: &[u8], from: NodeId, to: NodeId) -> Result<Envelope, Ended> {
+fn decode(bytes: &[u8], from: NodeId, to: NodeId) -> Result<Envelope, Disconnect> {
     let envelope = Envelope::decode(bytes)?;
     if envelope.from != from || envelope.to != to {
-        return Err(Ended::Invalid(format!(
+        return Err(Disconnect::Invalid(format!(
             "wrong sender or recipient for this stream: {envelope}"
         )));
     }

@@ -14,7 +14,7 @@ use quorate_core::member::Input;
 use quorate_core::types::NodeId;
 use quorate_core::version::Release;
 
-use super::handshake::{Refusal, forbid, malformed};
+use super::handshake::{PeerRejection, forbid, malformed};
 use crate::member::Member;
 
 const RELEASE: HeaderName = HeaderName::from_static("quorate-release");
@@ -30,11 +30,11 @@ pub fn write(headers: &mut HeaderMap) {
 }
 
 /// Reads the peer's release, if it reports one.
-fn read(headers: &HeaderMap) -> Result<Option<Release>, Refusal> {
+fn read(headers: &HeaderMap) -> Result<Option<Release>, PeerRejection> {
     let Some(value) = headers.get(RELEASE) else { return Ok(None) };
     match value.to_str().ok().and_then(Release::parse) {
         Some(release) => Ok(Some(release)),
-        None => Err(Refusal {
+        None => Err(PeerRejection {
             status: StatusCode::BAD_REQUEST,
             text: format!("invalid handshake: {RELEASE} is not a version such as 3.6"),
             directory: None,
@@ -42,23 +42,27 @@ fn read(headers: &HeaderMap) -> Result<Option<Release>, Refusal> {
     }
 }
 
-fn read_level(headers: &HeaderMap) -> Result<FeatureLevel, Refusal> {
+fn read_level(headers: &HeaderMap) -> Result<FeatureLevel, PeerRejection> {
     let Some(value) = headers.get(FEATURE_LEVEL) else { return Ok(FeatureLevel::BASE) };
     let level = value.to_str().ok().and_then(|text| text.parse().ok());
     level.map(FeatureLevel).ok_or_else(|| malformed(&FEATURE_LEVEL))
 }
 
 /// Checks and records the release of a peer that has passed the identity check.
-pub fn meet(member: &Member, other: NodeId, headers: &HeaderMap) -> Result<(), Refusal> {
+pub fn check_and_record(
+    member: &Member,
+    other: NodeId,
+    headers: &HeaderMap,
+) -> Result<(), PeerRejection> {
     check(member, other, headers)?;
     let release = read(headers)?;
-    member.releases.note(other, release, read_level(headers)?);
+    member.releases.record(other, release, read_level(headers)?);
     member.inbox.push(Input::Runs(other, release));
     Ok(())
 }
 
 /// Rejects a peer whose release is too old for this cluster.
-pub fn check(member: &Member, other: NodeId, headers: &HeaderMap) -> Result<(), Refusal> {
+pub fn check(member: &Member, other: NodeId, headers: &HeaderMap) -> Result<(), PeerRejection> {
     let (release, level) = (read(headers)?, read_level(headers)?);
     let required = member.store().feature_level();
     if level < required {
@@ -67,10 +71,10 @@ pub fn check(member: &Member, other: NodeId, headers: &HeaderMap) -> Result<(), 
              {level}: upgrade it to a later release of Quorate"
         )));
     }
-    let refused = {
+    let rejection = {
         let store = member.store();
         match release {
-            Some(release) => store.version().admit(release).err().map(|why| why.to_string()),
+            Some(release) => store.version().admit(release).err().map(|error| error.to_string()),
             None => store.needs_versions().then(|| {
                 "release 0.1.0 cannot read this cluster's Raft log, which contains cluster \
                  version entries: upgrade the member to a later release of Quorate"
@@ -78,8 +82,12 @@ pub fn check(member: &Member, other: NodeId, headers: &HeaderMap) -> Result<(), 
             }),
         }
     };
-    if let Some(text) = refused {
-        return Err(Refusal { status: StatusCode::PRECONDITION_FAILED, text, directory: None });
+    if let Some(text) = rejection {
+        return Err(PeerRejection {
+            status: StatusCode::PRECONDITION_FAILED,
+            text,
+            directory: None,
+        });
     }
     Ok(())
 }
@@ -89,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_release_reads_back_and_an_early_one_says_nothing() {
+    fn release_header_round_trips_and_is_optional() {
         let mut headers = HeaderMap::new();
         assert_eq!(read(&headers), Ok(None));
         write(&mut headers);

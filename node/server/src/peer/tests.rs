@@ -6,9 +6,9 @@ use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wal::Identity;
 use quorate_reached::fuzz::Fuzz;
 
-use super::handshake::{self, Greeting};
+use super::handshake::{self, Handshake};
 use super::{directory_headers, evidence_header};
-use crate::link::frames::{self, Frame, Frames, Probe, Refused};
+use crate::link::frames::{self, Frame, FrameError, Frames, Probe};
 
 const US: Identity = Identity { cluster: ClusterId(7), member: NodeId(2) };
 
@@ -31,30 +31,30 @@ fn headers(text: &[u8]) -> HeaderMap {
 
 #[test]
 fn fuzz_greetings() {
-    let mut said = HeaderMap::new();
-    Greeting::new(Identity { member: NodeId(1), ..US }, US.member).write(&mut said);
+    let mut sent = HeaderMap::new();
+    Handshake::new(Identity { member: NodeId(1), ..US }, US.member).write(&mut sent);
     let start = Start { directory: Incarnation(5), number: 3, token: 0xab };
     let earlier = Earlier([7; 32]);
     let ours = Introduction { member: NodeId(1), start, earlier, joined: true };
-    directory_headers::write(&ours, &mut said);
-    said.insert("quorate-refused", HeaderValue::from_static("replaced"));
+    directory_headers::write(&ours, &mut sent);
+    sent.insert("quorate-refused", HeaderValue::from_static("replaced"));
     let evidence = "voters=1.2 cut-off=3 known=a.2.b joined published removed sole-voter";
-    said.insert("quorate-evidence", HeaderValue::from_static(evidence));
+    sent.insert("quorate-evidence", HeaderValue::from_static(evidence));
     let words = ["quorate-", "ffffffffffffffff", "-", ".", ": ", "\n"];
-    Fuzz::new("greetings").seeds([text(&said)]).words(words).run(|input| {
+    Fuzz::new("greetings").seeds([text(&sent)]).words(words).run(|input| {
         let headers = headers(input);
         let _ = handshake::common_protocol(&headers);
-        let _ = directory_headers::read_refusal(&headers);
+        let _ = directory_headers::read_rejection(&headers);
         if let Ok(Some(evidence)) = evidence_header::read(&headers) {
             let mut again = HeaderMap::new();
             evidence_header::write(&evidence, &mut again);
             assert_eq!(evidence_header::read(&again), Ok(Some(evidence)));
         }
-        let Ok(greeting) = Greeting::read(&headers, US) else { return };
-        if let Ok(Some(said)) = directory_headers::read(&headers, greeting.from) {
+        let Ok(parsed) = Handshake::read(&headers, US) else { return };
+        if let Ok(Some(sent)) = directory_headers::read(&headers, parsed.from) {
             let mut again = HeaderMap::new();
-            directory_headers::write(&said, &mut again);
-            assert_eq!(directory_headers::read(&again, greeting.from), Ok(Some(said)));
+            directory_headers::write(&sent, &mut again);
+            assert_eq!(directory_headers::read(&again, parsed.from), Ok(Some(sent)));
         }
     });
 }
@@ -64,9 +64,9 @@ fn fuzz_greetings() {
 fn fuzz_frames() {
     let envelope = [&4_u32.to_be_bytes()[..], b"\x08\x01\x10\x02"].concat();
     let seeds = [
-        frames::probe(Probe::Question(9)),
-        frames::probe(Probe::Answer(9)),
-        frames::farewell("it stops", true),
+        frames::probe(Probe::Ping(9)),
+        frames::probe(Probe::Pong(9)),
+        frames::close("it stops", true),
         [&16_u32.to_be_bytes()[..], &[7; 16]].concat(),
         envelope,
     ];
@@ -74,24 +74,24 @@ fn fuzz_frames() {
     Fuzz::new("frames").seeds(seeds.into_iter().chain([all])).run(|stream| {
         for two_way in [false, true] {
             let (whole, halves) = (stream.len(), stream.len() / 2);
-            assert_eq!(heard(stream, two_way, whole), heard(stream, two_way, halves));
+            assert_eq!(decode_split(stream, two_way, whole), decode_split(stream, two_way, halves));
         }
     });
 }
 
-fn heard(stream: &[u8], two_way: bool, cut: usize) -> (Vec<String>, Option<Refused>) {
-    let (mut heard, mut rest) = (Vec::new(), Vec::new());
-    for piece in [&stream[..cut], &stream[cut..]] {
+fn decode_split(stream: &[u8], two_way: bool, split: usize) -> (Vec<String>, Option<FrameError>) {
+    let (mut decoded, mut rest) = (Vec::new(), Vec::new());
+    for piece in [&stream[..split], &stream[split..]] {
         rest.extend_from_slice(piece);
         let mut frames = Frames::new(two_way, &rest);
         let result = frames.each(|frame: Frame<'_>| {
-            heard.push(format!("{frame:?}"));
-            Ok::<_, Refused>(())
+            decoded.push(format!("{frame:?}"));
+            Ok::<_, FrameError>(())
         });
-        if let Err(refused) = result {
-            return (heard, Some(refused));
+        if let Err(error) = result {
+            return (decoded, Some(error));
         }
         rest = frames.rest().to_vec();
     }
-    (heard, None)
+    (decoded, None)
 }

@@ -43,7 +43,7 @@ pub enum Pinned {
 
 /// The error that a client gets for an incomplete response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Failing {
+pub enum FailureMode {
     /// `Unavailable`, with the cause.
     Retryable,
     /// A timeout, because a retry would apply the write twice.
@@ -75,7 +75,7 @@ struct Unsent {
 struct Supervised {
     sending: Arc<Sending>,
     _ticket: Arc<Ticket>,
-    failing: Failing,
+    failing: FailureMode,
     has_ended: bool,
     max_frame: usize,
     /// When the last large frame was handed out.
@@ -83,7 +83,7 @@ struct Supervised {
 }
 
 /// Makes a body cancelable.
-pub fn supervise(body: Body, ticket: Arc<Ticket>, pinned: Pinned, failing: Failing) -> Body {
+pub fn supervise(body: Body, ticket: Arc<Ticket>, pinned: Pinned, failing: FailureMode) -> Body {
     let unsent = Mutex::new(Some(Unsent { body, rest: Bytes::new(), pinned }));
     let sending = Arc::new(Sending { unsent, was_polled: true.into(), is_idle: false.into() });
     ticket.attach(Arc::clone(&sending));
@@ -104,7 +104,7 @@ pub fn supervise_if_marked(mut response: Response<Body>) -> Response<Body> {
         return response;
     };
     let pinned = if pins_history { Pinned::Body } else { Pinned::Nothing };
-    response.map(|body| supervise_and_hold(body, ticket, pinned, Failing::Retryable))
+    response.map(|body| supervise_and_hold(body, ticket, pinned, FailureMode::Retryable))
 }
 
 /// Makes a body cancelable, and keeps its memory reserved until its last frame is sent.
@@ -112,7 +112,7 @@ pub fn supervise_and_hold(
     body: Body,
     ticket: Arc<Ticket>,
     pinned: Pinned,
-    failing: Failing,
+    failing: FailureMode,
 ) -> Body {
     hold(supervise(body, Arc::clone(&ticket), pinned, failing), ticket)
 }
@@ -134,7 +134,7 @@ pub fn hold(body: Body, ticket: Arc<Ticket>) -> Body {
     Body::new(body.map_frame(move |frame| frame.map_data(&attach)))
 }
 
-impl Failing {
+impl FailureMode {
     pub fn status(self, cause: impl fmt::Display) -> Status {
         match self {
             Self::Retryable => Status::unavailable(cause.to_string()),

@@ -24,7 +24,7 @@ use quorate_core::types::Ticks;
 
 use self::body::Sending;
 pub use self::body::{
-    Failing, Pinned, Supervision, hold, supervise, supervise_and_hold, supervise_if_marked,
+    FailureMode, Pinned, Supervision, hold, supervise, supervise_and_hold, supervise_if_marked,
 };
 pub use self::pieces::{LoadTime, Pieces, framed, into_body};
 use crate::member::Member;

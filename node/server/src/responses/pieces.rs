@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::Failing;
+use super::FailureMode;
 use crate::diagnostics::slow::Report;
 use crate::member::Member;
 use crate::member::queues::stream::trailers;
@@ -28,7 +28,7 @@ const LARGE_DROP_BYTES: usize = 1 << 20;
 pub struct Pieces {
     member: Arc<Member>,
     message: LazyMessage,
-    failing: Failing,
+    failing: FailureMode,
     /// Completed when the message is sent or abandoned.
     report: Option<(Box<Report>, LoadTime)>,
 }
@@ -63,7 +63,7 @@ pub fn into_body(pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'sta
 }
 
 impl Pieces {
-    pub fn new(member: Arc<Member>, message: LazyMessage, failing: Failing) -> Self {
+    pub fn new(member: Arc<Member>, message: LazyMessage, failing: FailureMode) -> Self {
         Self { member, message, failing, report: None }
     }
 
@@ -102,7 +102,7 @@ impl Drop for Pieces {
     fn drop(&mut self) {
         if let Some((mut report, time)) = self.report.take() {
             report.add_load_time(time.get());
-            self.member.calls().note_call(&report);
+            self.member.calls().record_call(&report);
         }
         // Free a large unread message on a blocking thread, so that it does not delay other
         // clients.

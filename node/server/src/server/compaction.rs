@@ -45,8 +45,8 @@ async fn compact(member: &Member, revision: i64) -> bool {
             true
         }
         Err(Failure::Refused(Refusal::Compacted)) => true,
-        Err(why) => {
-            tracing::warn!(revision, "cannot compact history yet: {why}");
+        Err(error) => {
+            tracing::warn!(revision, "cannot compact history yet: {error}");
             false
         }
     }

@@ -1,4 +1,4 @@
-//! Drives the core's `Comparison`, which detects corruption by comparing the members' keyspace
+//! Drives the core's `HashCheck`, which detects corruption by comparing the members' keyspace
 //! hashes.
 
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use quorate_common::clock::passed;
 use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_core::api::etcdserverpb::{AlarmRequest, AlarmType};
 use quorate_core::maintenance::{
-    Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
+    HashCheck, HashCheckInput, HashCheckOutput, HashCheckSchedule, HashQuery, MemberSample,
 };
 use quorate_core::raft::RoleKind;
 use quorate_core::router::{Call, Caller, Request};
@@ -24,22 +24,22 @@ use crate::peer::hash_request;
 use crate::supervisor::fail;
 
 /// The interval between ticks of the state machine.
-const STEP: Duration = Duration::from_millis(200);
+const TICK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs the periodic checks until the runtime shuts down, and raises a CORRUPT alarm for each
 /// mismatch.
-pub async fn compare_members(member: Arc<Member>, peers: Arc<Peers>, when: Comparisons) {
-    let comparison = Comparison::new(everybody(&member, &peers), when);
-    let mut comparison = Running::new(member, peers, comparison);
+pub async fn compare_members(member: Arc<Member>, peers: Arc<Peers>, schedule: HashCheckSchedule) {
+    let comparison = HashCheck::new(all_members(&member, &peers), schedule);
+    let mut comparison = CheckDriver::new(member, peers, comparison);
     loop {
         for wrong in comparison.next().await {
-            raise(&comparison.member, wrong).await;
+            raise_alarm(&comparison.member, wrong).await;
         }
         // etcd's messages for its two checks. One comparison serves as both.
-        if when.compactions.is_some() {
+        if schedule.compactions.is_some() {
             tracing::info!("finished compaction hash check");
         }
-        if when.regular.is_some() {
+        if schedule.regular.is_some() {
             tracing::info!("finished peer corruption check");
         }
     }
@@ -49,8 +49,8 @@ pub async fn compare_members(member: Arc<Member>, peers: Arc<Peers>, when: Compa
 /// keyspace differs.
 pub async fn compare_at_start(member: &Arc<Member>, peers: &Arc<Peers>) {
     let revision = member.store().revision();
-    let comparison = Comparison::once(everybody(member, peers), revision);
-    let mut comparison = Running::new(Arc::clone(member), Arc::clone(peers), comparison);
+    let comparison = HashCheck::once(all_members(member, peers), revision);
+    let mut comparison = CheckDriver::new(Arc::clone(member), Arc::clone(peers), comparison);
     let own = member.identity.member;
     if comparison.next().await.contains(&own) {
         fail(
@@ -64,26 +64,26 @@ pub async fn compare_at_start(member: &Arc<Member>, peers: &Arc<Peers>) {
     }
 }
 
-fn everybody(member: &Member, peers: &Peers) -> Vec<NodeId> {
+fn all_members(member: &Member, peers: &Peers) -> Vec<NodeId> {
     peers.links().keys().copied().chain([member.identity.member]).collect()
 }
 
 /// The state machine and its hash requests.
-struct Running {
+struct CheckDriver {
     member: Arc<Member>,
     peers: Arc<Peers>,
-    machine: Comparison,
+    machine: HashCheck,
     clock: Interval,
     /// The time up to which ticks have been delivered.
     last: Instant,
     /// The requests of the current check. They are canceled with it, because hashing is expensive.
-    asking: JoinSet<(HashQuestion, Option<KvHash>)>,
+    requests: JoinSet<(HashQuery, Option<KvHash>)>,
 }
 
-impl Running {
-    fn new(member: Arc<Member>, peers: Arc<Peers>, machine: Comparison) -> Self {
-        let (clock, last) = (interval(STEP), Instant::now());
-        Self { member, peers, machine, clock, last, asking: JoinSet::new() }
+impl CheckDriver {
+    fn new(member: Arc<Member>, peers: Arc<Peers>, machine: HashCheck) -> Self {
+        let (clock, last) = (interval(TICK_INTERVAL), Instant::now());
+        Self { member, peers, machine, clock, last, requests: JoinSet::new() }
     }
 
     /// Waits for a check to finish, and returns the members whose keyspace differs.
@@ -92,30 +92,30 @@ impl Running {
         loop {
             let input = tokio::select! {
                 _ = self.clock.tick() => {
-                    if self.machine.among(everybody(&self.member, &self.peers)) {
-                        self.asking = JoinSet::new();
+                    if self.machine.set_members(all_members(&self.member, &self.peers)) {
+                        self.requests = JoinSet::new();
                     }
-                    ComparisonInput::Tick(passed(&mut self.last), sight(&self.member))
+                    HashCheckInput::Tick(passed(&mut self.last), local_state(&self.member))
                 }
-                Some(Ok((question, hash))) = self.asking.join_next() => {
-                    ComparisonInput::Told(question, hash)
+                Some(Ok((request, hash))) = self.requests.join_next() => {
+                    HashCheckInput::Told(request, hash)
                 }
             };
             self.machine.step(input, &mut out);
             for output in out.drain(..) {
                 match output {
-                    ComparisonOutput::Ask(question) => self.ask(question),
-                    ComparisonOutput::Differs(member) => {
+                    HashCheckOutput::Ask(request) => self.request_hash(request),
+                    HashCheckOutput::Differs(member) => {
                         tracing::error!(%member, "keyspace hash differs from other members");
                         wrong.push(member);
                     }
-                    ComparisonOutput::Compared(members) => {
+                    HashCheckOutput::Compared(members) => {
                         tracing::info!(
                             members,
                             wrong = wrong.len(),
                             "compared the members' keyspace hashes"
                         );
-                        self.asking = JoinSet::new();
+                        self.requests = JoinSet::new();
                         return wrong;
                     }
                 }
@@ -123,37 +123,37 @@ impl Running {
         }
     }
 
-    fn ask(&mut self, question: HashQuestion) {
-        let HashQuestion { member: who, revision, .. } = question;
+    fn request_hash(&mut self, request: HashQuery) {
+        let HashQuery { member: target, revision, .. } = request;
         let (member, peers) = (Arc::clone(&self.member), Arc::clone(&self.peers));
-        self.asking.spawn(async move {
-            let hash = if who == member.identity.member {
-                hash_request::own(&member, revision).await
+        self.requests.spawn(async move {
+            let hash = if target == member.identity.member {
+                hash_request::local_hash(&member, revision).await
             } else {
-                hash_request::send(&member, &peers, who, revision).await
+                hash_request::send(&member, &peers, target, revision).await
             };
-            let hash = hash.inspect_err(|why| {
-                tracing::info!(peer = %who, revision, "cannot get a keyspace hash: {why}");
+            let hash = hash.inspect_err(|error| {
+                tracing::info!(peer = %target, revision, "cannot get a keyspace hash: {error}");
             });
-            (question, hash.ok())
+            (request, hash.ok())
         });
     }
 }
 
-fn sight(member: &Member) -> Sight {
+fn local_state(member: &Member) -> MemberSample {
     let leads = member.status.view().role == RoleKind::Leader;
     let store = member.store();
-    Sight { leads, revision: store.revision(), compacted: store.compact_revision() }
+    MemberSample { leads, revision: store.revision(), compacted: store.compact_revision() }
 }
 
-async fn raise(member: &Member, wrong: NodeId) {
+async fn raise_alarm(member: &Member, wrong: NodeId) {
     let request = AlarmRequest {
         action: AlarmAction::Activate.into(),
         member_id: wrong.0,
         alarm: AlarmType::Corrupt.into(),
     };
     let call = Call { caller: Caller::System, request: Request::Alarm(request) };
-    if let Err(why) = member.calls().call(call).await {
-        tracing::warn!(member = %wrong, "cannot raise the CORRUPT alarm: {why}");
+    if let Err(error) = member.calls().call(call).await {
+        tracing::warn!(member = %wrong, "cannot raise the CORRUPT alarm: {error}");
     }
 }

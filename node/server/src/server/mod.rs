@@ -22,7 +22,7 @@ use quorate_common::net::listener::Settings;
 use quorate_common::net::tcp::Dialer;
 use quorate_common::{descriptors, systemd};
 use quorate_core::limits;
-use quorate_core::maintenance::Comparisons;
+use quorate_core::maintenance::HashCheckSchedule;
 use quorate_core::types::NodeId;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
@@ -39,24 +39,24 @@ use crate::datadir::fence::Fence;
 use crate::http::v2;
 use crate::link::Peers;
 use crate::member::Member;
-use crate::member::queues::responses::{AnswerQueue, Wakeup};
+use crate::member::queues::responses::{ReplyQueue, Wakeup};
 use crate::member::threads::Threads;
 use crate::member::threads::hub::HubTask;
 use crate::migration::Migration;
 use crate::migration::cleanup::Cleanup;
 use crate::peer::acceptor::OnceJoined;
 use crate::startup::join::{exit_when_rejected, join};
-use crate::startup::load::load_or_found;
-use crate::startup::peers::NamedOthers;
+use crate::startup::load::load_or_bootstrap;
+use crate::startup::peers::ConfiguredPeers;
 use crate::startup::publish::{publish, resign};
 use crate::startup::security::Security;
-use crate::startup::waiting::Doors;
+use crate::startup::waiting::StartupListeners;
 use crate::startup::{self, existing};
 use crate::transport::sockets::{Addresses, Ports, Runtimes};
-use crate::transport::{Apis, ClientPort, PagesPort, PeerPort};
+use crate::transport::{Apis, ClientPort, MetricsPort, PeerPort};
 
 /// How long client connections may take to finish their requests at shutdown.
-const PATIENCE: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a member until it has stopped and released everything. Sends its addresses to `opened` once
 /// it owns its ports and its data directory.
@@ -73,7 +73,7 @@ pub fn run(
         descriptors::check().or_kind(ErrorKind::System)?;
         let runtimes = &*runtimes.insert(Runtimes {
             clients: supervisor.runtime("clients", config.workers)?,
-            members: supervisor.runtime("members", 1)?,
+            peers: supervisor.runtime("members", 1)?,
         });
         let ports = Ports::bind(&config, runtimes, peer_listener)?;
         if supervisor.hooks.is_none() {
@@ -84,8 +84,9 @@ pub fn run(
             supervisor.hooks.map(|_| StartTimeout::extend_while_loading(&runtimes.clients));
         let report_addresses = || _ = opened.send(ports.addresses(&config));
         if let Some(migration) = Migration::begin(&config)? {
-            let doors = Doors { ports: &ports, runtimes, config: &config, security: &security };
-            if !migration.finish(&doors, supervisor, &report_addresses)? {
+            let listeners =
+                StartupListeners { ports: &ports, runtimes, config: &config, security: &security };
+            if !migration.finish(&listeners, supervisor, &report_addresses)? {
                 return Ok(());
             }
         }
@@ -96,7 +97,7 @@ pub fn run(
     supervisor.run(|| start().unwrap_or_else(|error| supervisor.record(|| error)));
     match runtimes {
         // A process that is about to exit need not wait for a slow DNS lookup.
-        Some(runtimes) if supervisor.hooks.is_some() => runtimes.members.shutdown_background(),
+        Some(runtimes) if supervisor.hooks.is_some() => runtimes.peers.shutdown_background(),
         runtimes => drop(runtimes),
     }
     supervisor.join();
@@ -111,9 +112,9 @@ fn serve(
     data: &DataDir,
     start_timeout: Option<StartTimeout>,
 ) -> Result<(), Error> {
-    let doors = Doors { ports: &ports, runtimes, config, security: &security };
-    let others = NamedOthers { doors, supervisor, migration: data.migration() };
-    let state = match load_or_found(config, data, &others) {
+    let listeners = StartupListeners { ports: &ports, runtimes, config, security: &security };
+    let others = ConfiguredPeers { listeners, supervisor, migration: data.migration() };
+    let state = match load_or_bootstrap(config, data, &others) {
         Err(_) if supervisor.phase() == Phase::Stopping => return Ok(()),
         state => state.or_kind(ErrorKind::Startup)?,
     };
@@ -130,43 +131,43 @@ fn serve(
     let voters = state.started.voters.clone().map(|voters| {
         let (sender, voters) = watch::channel(voters);
         let cluster = state.started.wal.identity.cluster;
-        runtimes.members.spawn(critical(existing::follow_voters(
+        runtimes.peers.spawn(critical(existing::follow_voters(
             Arc::clone(&peers),
             cluster,
             sender,
         )));
         voters
     });
-    let (answers, wakeup) = AnswerQueue::new()
-        .map_err(|error| ErrorKind::System.wrap("cannot create a pipe", error))?;
+    let (replies, wakeup) =
+        ReplyQueue::new().map_err(|error| ErrorKind::System.wrap("cannot create a pipe", error))?;
     supervisor.advance(Phase::Running);
     let (member, threads) =
-        Threads::start(config, state, data.snap(), &peers, answers).or_kind(ErrorKind::Startup)?;
+        Threads::start(config, state, data.snap(), &peers, replies).or_kind(ErrorKind::Startup)?;
     let cleanup = Cleanup::new(Arc::clone(&member), Fence::of(data.root()));
     let publish = publish(Arc::clone(&member), Arc::clone(supervisor), config.clone());
-    runtimes.members.spawn(critical(exit_when_rejected(Arc::clone(&member))));
+    runtimes.peers.spawn(critical(exit_when_rejected(Arc::clone(&member))));
     let acceptor = OnceJoined::default();
     let (joining, others) = (Arc::clone(&member), Arc::clone(&peers));
-    let (once_joined, compared) = (Arc::clone(&acceptor), config.compared);
-    runtimes.members.spawn(critical(async move {
-        if compared.at_start {
+    let (once_joined, checks) = (Arc::clone(&acceptor), config.compared);
+    runtimes.peers.spawn(critical(async move {
+        if checks.at_start {
             compare_at_start(&joining, &others).await;
         }
         join(joining, others, once_joined, voters).await;
     }));
     let served = runtimes.clients.block_on(async {
-        tokio::spawn(critical(deliver_answers(Arc::clone(&member), wakeup)));
+        tokio::spawn(critical(deliver_replies(Arc::clone(&member), wakeup)));
         tokio::spawn(critical(publish));
         tokio::spawn(critical(crate::responses::watch_clients(Arc::clone(&member))));
         tokio::spawn(critical(Arc::clone(&cleanup).run()));
         if let Some(retention) = config.space.retention {
             tokio::spawn(critical(compact_history(Arc::clone(&member), retention)));
         }
-        if config.compared.while_leading != Comparisons::default() {
+        if config.compared.while_leading != HashCheckSchedule::default() {
             let (member, peers) = (Arc::clone(&member), Arc::clone(&peers));
             tokio::spawn(critical(compare_members(member, peers, config.compared.while_leading)));
         }
-        tokio::spawn(critical(v2::end_keys(Arc::clone(&member))));
+        tokio::spawn(critical(v2::expire_keys(Arc::clone(&member))));
         tokio::spawn(critical(wake_hub_for_leader(Arc::clone(&member))));
         if let Some(start_timeout) = start_timeout {
             tokio::spawn(systemd::watchdog());
@@ -174,7 +175,7 @@ fn serve(
         }
         let served = serve_ports(
             ports,
-            &runtimes.members,
+            &runtimes.peers,
             (&member, &peers),
             acceptor,
             (config, security),
@@ -213,26 +214,26 @@ async fn serve_ports(
     let port = PeerPort::new(member, Arc::clone(peers), acceptor, Arc::clone(&connections));
     let (http2, hosts) = (config.http2, Hosts::default());
     let settings = Settings { metrics: None, tls: security.members, http2, hosts };
-    let members = runtime.spawn(ports.members.serve(port, connections, settings, end));
+    let members = runtime.spawn(ports.peers.serve(port, connections, settings, end));
     let limit = config.requests.message_bytes();
     let pages = (config.origins.clone(), config.profiles);
     let apis = Apis { gateway: config.gateway, v2: config.v2 };
     let port = ClientPort::new(member, Arc::clone(peers), pages, apis, limit);
     let connections = limits::Connections::of_clients(shares.clients);
     let connections = Connections::new("clients", connections);
-    let end = (stopped, PATIENCE);
+    let end = (stopped, DRAIN_TIMEOUT);
     let hosts = Hosts::default();
     let settings = Settings { metrics: None, tls: security.clients, http2, hosts };
-    let pages = (PagesPort::of(&port), Arc::clone(&connections), settings.clone());
+    let pages = (MetricsPort::new(&port), Arc::clone(&connections), settings.clone());
     tokio::spawn(critical(ports.metrics.serve(pages.0, pages.1, pages.2, end)));
     let (drain, draining) = watch::channel(false);
-    let end = (draining, PATIENCE);
+    let end = (draining, DRAIN_TIMEOUT);
     let (metrics, hosts) = (Some(Arc::clone(&member.metrics.clients)), config.hosts.clone());
     let settings = Settings { metrics, hosts, ..settings };
     let clients = tokio::spawn(ports.clients.serve(port, connections, settings, end));
-    let ended = tokio::select! {
+    let result = tokio::select! {
         () = supervisor.reached(Phase::Stopping) => Ok(()),
-        () = member.releases.too_early() => {
+        () = member.releases.unsupported() => {
             startup::load::check_release(&member.store())
         }
         () = member.removed() => {
@@ -255,10 +256,10 @@ async fn serve_ports(
     let _ = stop.send(true);
     // The panic hook has reported any error.
     let _ = (clients.await, members.await);
-    ended
+    result
 }
 
-async fn deliver_answers(member: Arc<Member>, wakeup: Wakeup) {
+async fn deliver_replies(member: Arc<Member>, wakeup: Wakeup) {
     member.waiters.deliver(wakeup).await;
 }
 

@@ -49,7 +49,7 @@ impl StartTimeout {
             if member.waiters.is_ready() {
                 return;
             }
-            let (current, snapshot) = (position(), &member.catching_up);
+            let (current, snapshot) = (position(), &member.snapshot_progress);
             if current != previous || snapshot.lacks_store() || snapshot.describe().is_some() {
                 notify(EXTEND);
             }

@@ -13,7 +13,7 @@ use quorate_core::version::ClusterVersion;
 use quorate_core::wal::Identity;
 use tracing::field::display;
 
-use crate::config::{Config, texts};
+use crate::config::{Config, url_strings};
 
 /// Logs the effective configuration.
 pub fn configuration(config: &Config) {
@@ -24,15 +24,15 @@ pub fn configuration(config: &Config) {
         name = config.name,
         "data-dir" = %config.data_dir.display(),
         "wal-dir" = wal_dir,
-        "heartbeat-interval" = ?time(config.heartbeat),
-        "election-timeout" = ?time(config.election),
+        "heartbeat-interval" = ?to_duration(config.heartbeat),
+        "election-timeout" = ?to_duration(config.election),
         "snapshot-count" = config.snapshot_count,
         "snapshot-catchup-entries" = config.catchup_entries,
         "max-request-bytes" = config.requests.bytes,
         "v2-deprecation" = if config.v2 { "not-yet" } else { "write-only" },
         "starting a member"
     );
-    let urls = |urls: &[Url]| (!urls.is_empty()).then(|| texts(urls).join(","));
+    let urls = |urls: &[Url]| (!urls.is_empty()).then(|| url_strings(urls).join(","));
     tracing::info!(
         "listen-client-urls" = urls(&config.listen_client),
         "advertise-client-urls" = urls(&config.advertise_client),
@@ -40,10 +40,10 @@ pub fn configuration(config: &Config) {
         "listen-metrics-urls" = urls(&config.listen_metrics),
         "configured URLs"
     );
-    for remark in &config.remarks {
-        match remark.is_warning {
-            true => tracing::warn!("{}", remark.text),
-            false => tracing::info!("{}", remark.text),
+    for notice in &config.remarks {
+        match notice.is_warning {
+            true => tracing::warn!("{}", notice.text),
+            false => tracing::info!("{}", notice.text),
         }
     }
 }
@@ -54,7 +54,7 @@ pub fn identity(identity: Identity, members: &[Member], version: ClusterVersion)
     tracing::info!(
         "local-member-id" = %identity.member,
         "cluster-id" = %identity.cluster,
-        "cluster-version" = version.release.whole(),
+        "cluster-version" = version.release.to_semver(),
         members = members.len(),
         // Use the stored URLs, because the flag takes effect only at bootstrap.
         "advertise-peer-urls" = own.map(|own| own.peer_ur_ls.join(",")),
@@ -77,6 +77,6 @@ pub fn serving(config: &Config) {
     }
 }
 
-fn time(ticks: Ticks) -> Duration {
+fn to_duration(ticks: Ticks) -> Duration {
     TICK * u32::try_from(ticks.0).unwrap_or(u32::MAX)
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use quorate_common::clock::TICK;
 use quorate_common::net::tcp::Dialer;
-use quorate_common::url::{Url, same_places};
+use quorate_common::url::{Url, urls_are_equivalent};
 use quorate_common::version;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::startup::{RunningCluster, Search, SearchStep};
@@ -23,7 +23,7 @@ use quorate_core::wal::Identity;
 use tokio::sync::watch::Sender;
 use tokio::time::{sleep, timeout};
 
-use crate::config::{Config, texts};
+use crate::config::{Config, url_strings};
 use crate::datadir::rejection::{Advice, WITHOUT_QUORUM};
 use crate::diagnostics::waiting::Waiting;
 use crate::error::{Error, ErrorKind};
@@ -32,19 +32,19 @@ use crate::peer::http_request::is_etcd;
 use crate::peer::members_request;
 
 /// The interval between requests for the current voters.
-const PAUSE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This member's IDs, and the cluster that lists it.
 pub type Joining = (Identity, RunningCluster);
 
 /// Queries the peers until one of them lists this member.
-pub async fn find(
+pub async fn find_cluster(
     config: &Config,
     dialer: &Dialer,
     own: Option<Identity>,
     waiting: &Waiting,
 ) -> Result<Joining, Error> {
-    let others = others(config);
+    let others = peer_urls(config);
     if others.is_empty() && own.is_some() {
         return Err(ErrorKind::Startup.with(
             "if this member has peers, list them in --initial-cluster so that it can fetch a \
@@ -58,48 +58,50 @@ pub async fn find(
              member add prints",
         ));
     }
-    let (mut search, mut trouble) = (Search::new(others.len()), Vec::new());
+    let (mut search, mut errors) = (Search::new(others.len()), Vec::new());
     // A peer that runs etcd, and whether another one runs Quorate.
     let (mut etcd, mut has_quorate) = (None, false);
     loop {
         match search.step() {
-            SearchStep::Ask(place) => {
-                let url = others[place];
+            SearchStep::Ask(index) => {
+                let url = others[index];
                 match members_request::send(url, dialer).await {
                     Ok((cluster, cluster_version)) => {
                         cluster_version
                             .admit(version::RELEASE)
-                            .map_err(|why| ErrorKind::Startup.with(why))?;
+                            .map_err(|error| ErrorKind::Startup.with(error))?;
                         if let Some(own) = cluster.identify(own, |it| is_advertised(config, it)) {
                             return Ok((own, cluster));
                         }
                         search.not_listed();
                         has_quorate = true;
                     }
-                    Err(why) if why.is_not_found() && runs_etcd(url, dialer).await => {
-                        trouble.push(format!("{url}: it runs etcd"));
+                    Err(error) if error.is_not_found() && runs_etcd(url, dialer).await => {
+                        errors.push(format!("{url}: it runs etcd"));
                         etcd = Some(url);
                     }
-                    Err(why) => trouble.push(format!("{url}: {why}")),
+                    Err(error) => errors.push(format!("{url}: {error}")),
                 }
             }
             SearchStep::Pause(pause) => {
                 if let Some(url) = etcd.filter(|_| own.is_none() && !has_quorate) {
                     return Err(ErrorKind::Startup.with(added_to_etcd(url)));
                 }
-                let trouble = std::mem::take(&mut trouble).join("; ");
-                if waiting.note(&trouble) && !trouble.is_empty() {
-                    tracing::warn!("looking for the other members: {trouble}");
+                let errors = std::mem::take(&mut errors).join("; ");
+                if waiting.set_detail(&errors) && !errors.is_empty() {
+                    tracing::warn!("looking for the other members: {errors}");
                 }
                 sleep(TICK * u32::try_from(pause.0).unwrap_or(u32::MAX)).await;
             }
-            SearchStep::GiveUp => return Err(ErrorKind::Startup.with(no_member(config, own))),
+            SearchStep::GiveUp => {
+                return Err(ErrorKind::Startup.with(not_listed_error(config, own)));
+            }
         }
     }
 }
 
 async fn runs_etcd(url: &Url, dialer: &Dialer) -> bool {
-    timeout(5 * PAUSE, is_etcd(url, dialer)).await.unwrap_or(false)
+    timeout(5 * POLL_INTERVAL, is_etcd(url, dialer)).await.unwrap_or(false)
 }
 
 fn added_to_etcd(url: &Url) -> String {
@@ -110,7 +112,7 @@ fn added_to_etcd(url: &Url) -> String {
     )
 }
 
-fn no_member(config: &Config, own: Option<Identity>) -> String {
+fn not_listed_error(config: &Config, own: Option<Identity>) -> String {
     if let Some(Identity { member, cluster }) = own {
         return format!(
             "member {member} is no longer in cluster {cluster}, or the listed peers belong to \
@@ -119,7 +121,7 @@ fn no_member(config: &Config, own: Option<Identity>) -> String {
             Advice::new(config, Some(member)).add()
         );
     }
-    let urls = texts(&config.advertise_peer).join(",");
+    let urls = url_strings(&config.advertise_peer).join(",");
     format!(
         "the cluster has no member with the peer URLs {urls}: add it with quorate ctl member add {} \
          --peer-urls={urls}, and then start it. {WITHOUT_QUORUM}",
@@ -128,16 +130,16 @@ fn no_member(config: &Config, own: Option<Identity>) -> String {
 }
 
 /// Polls the peers for the current voters and publishes them, until the receiver is dropped.
-pub async fn follow_voters(peers: Arc<Peers>, own: ClusterId, told: Sender<BTreeSet<NodeId>>) {
-    while !told.is_closed() {
-        sleep(PAUSE).await;
+pub async fn follow_voters(peers: Arc<Peers>, own: ClusterId, sender: Sender<BTreeSet<NodeId>>) {
+    while !sender.is_closed() {
+        sleep(POLL_INTERVAL).await;
         let urls: Vec<String> = peers.links().values().flat_map(|link| link.urls()).collect();
         for url in urls.iter().filter_map(|url| url.parse().ok()) {
             // The address of a member that is down may belong to another cluster by now.
             if let Ok((cluster, _)) = members_request::send(&url, &peers.dialer).await
                 && cluster.id == own
             {
-                told.send_if_modified(|voters| {
+                sender.send_if_modified(|voters| {
                     std::mem::replace(voters, cluster.voters.clone()) != cluster.voters
                 });
                 break;
@@ -147,7 +149,7 @@ pub async fn follow_voters(peers: Arc<Peers>, own: ClusterId, told: Sender<BTree
 }
 
 /// Returns the URLs of the other members in `--initial-cluster`.
-pub fn others(config: &Config) -> Vec<&Url> {
+pub fn peer_urls(config: &Config) -> Vec<&Url> {
     let others = config.founders.iter().filter(|(name, _)| **name != config.listed_as);
     others.flat_map(|(_, urls)| urls).collect()
 }
@@ -155,5 +157,5 @@ pub fn others(config: &Config) -> Vec<&Url> {
 /// Whether a member has the peer URLs that the flags advertise.
 pub fn is_advertised(config: &Config, member: &Member) -> bool {
     let urls: Vec<Url> = member.peer_ur_ls.iter().filter_map(|url| url.parse().ok()).collect();
-    same_places(&urls, &config.advertise_peer)
+    urls_are_equivalent(&urls, &config.advertise_peer)
 }

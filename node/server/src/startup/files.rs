@@ -62,7 +62,7 @@ impl<'a> Files<'a> {
             Operation::OpenBackend => {
                 self.take_recovery().and_then(Recovery::open).map(|it| self.storage = Some(it))
             }
-            Operation::SyncBackend => self.open_storage().renew(),
+            Operation::SyncBackend => self.open_storage().rewrite_journal(),
             Operation::InstallSnapshot(cluster, snapshot) => {
                 self.open_storage().refill(cluster, &snapshots.join(file_name(snapshot)))
             }
@@ -120,7 +120,7 @@ impl Directory for Files<'_> {
     }
 
     fn backend_flaw(&self) -> Option<String> {
-        self.recovery.as_ref()?.flaw()
+        self.recovery.as_ref()?.corruption()
     }
 
     fn load_backend(&mut self) -> Result<Store, BackendError> {
@@ -136,8 +136,8 @@ impl Directory for Files<'_> {
 impl From<StorageError> for BackendError {
     fn from(error: StorageError) -> Self {
         match error {
-            StorageError::Damage(what) => Self::Corrupt(what),
-            StorageError::Failed(what) => Self::Io(what),
+            StorageError::Corrupt(reason) => Self::Corrupt(reason),
+            StorageError::Failed(reason) => Self::Io(reason),
         }
     }
 }

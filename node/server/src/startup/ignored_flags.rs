@@ -9,10 +9,10 @@ use quorate_core::types::NodeId;
 use crate::config::Config;
 
 /// Logs the ignored flags, as a warning if they contradict the stored configuration.
-pub fn name_ignored_flags(config: &Config, root: &Path, own: NodeId, members: &[Member]) {
-    let other = other_flags(config, own, members);
+pub fn log_ignored_flags(config: &Config, root: &Path, own: NodeId, members: &[Member]) {
+    let conflicting = conflicting_flags(config, own, members);
     let state = (!config.may_found).then_some("--initial-cluster-state=existing");
-    let names: Vec<&str> = state.into_iter().chain(other.iter().copied()).collect();
+    let names: Vec<&str> = state.into_iter().chain(conflicting.iter().copied()).collect();
     if names.is_empty() {
         return;
     }
@@ -20,7 +20,7 @@ pub fn name_ignored_flags(config: &Config, root: &Path, own: NodeId, members: &[
     let (names, root, members) = (names.join(", "), root.display(), listed(members));
     let text =
         format!("{names} {verb} no effect: {root} already belongs to member {own} of {members}");
-    if other.is_empty() {
+    if conflicting.is_empty() {
         tracing::info!("{text}");
     } else {
         tracing::warn!("{text}; the stored configuration takes precedence");
@@ -29,16 +29,16 @@ pub fn name_ignored_flags(config: &Config, root: &Path, own: NodeId, members: &[
 
 /// Returns the flags that contradict the stored membership. The cluster ID is not compared, because
 /// a restored cluster's does not derive from the flags.
-fn other_flags(config: &Config, own: NodeId, members: &[Member]) -> Vec<&'static str> {
+fn conflicting_flags(config: &Config, own: NodeId, members: &[Member]) -> Vec<&'static str> {
     if !config.founders_given {
         return Vec::new();
     }
-    let by_flags = config.founders().members();
+    let by_flags = config.initial_cluster().members();
     let ids = |members: &[Member]| members.iter().map(|member| member.id).collect::<Vec<_>>();
     let urls = |members: &[Member]| -> BTreeSet<_> {
         members.iter().map(|member| member.peer_ur_ls.clone()).collect()
     };
-    let is_own = config.founders().identity(&by_flags).member == own;
+    let is_own = config.initial_cluster().identity(&by_flags).member == own;
     if urls(&by_flags) != urls(members) {
         // After a peer URL update, the IDs still match the flags.
         return if is_own && ids(&by_flags) == ids(members) {

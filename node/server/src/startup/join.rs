@@ -20,9 +20,9 @@ use crate::peer::error::RequestError;
 use crate::peer::join_request;
 
 /// The interval between ticks of the state machine.
-const STEP: Ticks = Ticks(5);
+const TICK_INTERVAL: Ticks = Ticks(5);
 /// How long joining may take before a warning lists the awaited peers.
-const SILENCE: Duration = Duration::from_secs(2);
+const WARN_AFTER: Duration = Duration::from_secs(2);
 /// How long a rejected member waits for its handshake response to leave before it exits.
 const LAST_RESPONSE: Duration = Duration::from_millis(50);
 
@@ -45,8 +45,8 @@ pub async fn join(
     let accepting = connect();
     loop {
         member.members_changed.notified().await;
-        member.store_is_free().await;
-        accepting.follow_members();
+        member.wait_for_store().await;
+        accepting.update_members();
     }
 }
 
@@ -63,8 +63,8 @@ async fn wait_for_admission(
     peers: &Arc<Peers>,
     mut voters: Option<watch::Receiver<BTreeSet<NodeId>>>,
 ) {
-    let (answers, mut answered) = mpsc::unbounded_channel();
-    let mut clock = interval(TICK * u32::try_from(STEP.0).unwrap_or(1));
+    let (reply_sender, mut replies) = mpsc::unbounded_channel();
+    let mut clock = interval(TICK * u32::try_from(TICK_INTERVAL.0).unwrap_or(1));
     // Time during which this thread did not run must not count as time spent listening.
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut elapsed = Ticks(0); // The first tick is immediate.
@@ -75,23 +75,23 @@ async fn wait_for_admission(
                 Some(voters) if voters.has_changed().unwrap_or(false) => {
                     Input::Voters(voters.borrow_and_update().clone())
                 }
-                Some(_) | None => Input::Tick(std::mem::replace(&mut elapsed, STEP)),
+                Some(_) | None => Input::Tick(std::mem::replace(&mut elapsed, TICK_INTERVAL)),
             },
-            Some((peer, answer)) = answered.recv() => log.note(peer, answer),
+            Some((peer, reply)) = replies.recv() => log.on_reply(peer, reply),
         };
-        let asked = directory.with(|admission| {
-            let asked = admission.step(input);
+        let targets = directory.with(|admission| {
+            let targets = admission.step(input);
             admission.newcomer().inspect(|newcomer| log.warn_if_slow(newcomer));
-            asked
+            targets
         });
-        for peer in asked {
-            let (directory, peers, answers) =
-                (Arc::clone(directory), Arc::clone(peers), answers.clone());
+        for peer in targets {
+            let (directory, peers, reply_sender) =
+                (Arc::clone(directory), Arc::clone(peers), reply_sender.clone());
             tokio::spawn(async move {
                 let urls = peers.urls(peer).unwrap_or_default();
-                let answer = join_request::send((&urls, &peers.dialer), peer, &directory).await;
+                let reply = join_request::send((&urls, &peers.dialer), peer, &directory).await;
                 // This fails only if the decision was made without this reply.
-                let _ = answers.send((peer, answer));
+                let _ = reply_sender.send((peer, reply));
             });
         }
     }
@@ -111,9 +111,9 @@ impl JoinLog {
         Self { since: Instant::now(), warned: String::new(), errors: BTreeMap::new() }
     }
 
-    fn note(&mut self, peer: NodeId, answer: Result<startup::JoinReply, RequestError>) -> Input {
-        match answer {
-            Ok(answer) => Input::Answered(peer, answer),
+    fn on_reply(&mut self, peer: NodeId, reply: Result<startup::JoinReply, RequestError>) -> Input {
+        match reply {
+            Ok(reply) => Input::Answered(peer, reply),
             Err(error) => {
                 if self.errors.get(&peer) != Some(&error) {
                     tracing::info!(%peer, "not contacted yet: {error}");
@@ -125,12 +125,12 @@ impl JoinLog {
     }
 
     fn warn_if_slow(&mut self, newcomer: &Newcomer) {
-        if self.since.elapsed() < SILENCE || newcomer.verdict().is_some() {
+        if self.since.elapsed() < WARN_AFTER || newcomer.verdict().is_some() {
             return;
         }
-        let others = newcomer.answers().map(|(peer, answer)| match answer {
+        let others = newcomer.answers().map(|(peer, reply)| match reply {
             None => match self.errors.get(&peer) {
-                Some(why) => format!("{peer} could not be queried ({why})"),
+                Some(error) => format!("{peer} could not be queried ({error})"),
                 None => format!("{peer} is unreachable"),
             },
             Some(startup::JoinReply::Remembered { joined: true, .. }) => {
@@ -147,9 +147,8 @@ impl JoinLog {
             }
         });
         let others = others.collect::<Vec<_>>().join(", ");
-        let is_other_cluster = newcomer.answers().any(|(peer, answer)| {
-            answer.is_none()
-                && self.errors.get(&peer).is_some_and(RequestError::is_cluster_mismatch)
+        let is_other_cluster = newcomer.answers().any(|(peer, reply)| {
+            reply.is_none() && self.errors.get(&peer).is_some_and(RequestError::is_cluster_mismatch)
         });
         let added = if is_other_cluster {
             "; if it was added to a running cluster, empty its --data-dir and start it with \

@@ -9,56 +9,56 @@ use quorate_core::startup::{self, Incarnation, Options, Planner, StartError, Ste
 use quorate_core::store::Store;
 use quorate_core::wal::{self, Layout};
 
-use super::existing::{is_advertised, others};
+use super::existing::{is_advertised, peer_urls};
 use super::files::Files;
-use super::ignored_flags::name_ignored_flags;
-use super::peers::Others;
+use super::ignored_flags::log_ignored_flags;
+use super::peers::ClusterLocator;
 use crate::config::Config;
 use crate::datadir::identity::DirectoryIdentity;
 use crate::datadir::rejection::Advice;
 use crate::datadir::{CHECK_DISK, DataDir};
 use crate::diagnostics::waiting::NEEDS_STORE;
 use crate::error::{Classify, Error, ErrorKind};
-use crate::member::threads::{DurableState, fresh};
+use crate::member::threads::{DurableState, random_id};
 
 /// The size of a preallocated WAL segment: enough for tens of thousands of small puts, yet
 /// acceptable for a nearly empty member.
 const SEGMENT_BYTES: u64 = 8 << 20;
 pub const LAYOUT: Layout = Layout { segment_size: SEGMENT_BYTES, planted: None };
 
-const JOINS: &str = "it is contacting the cluster to join";
+const JOINING: &str = "it is contacting the cluster to join";
 
 /// Reads the data directory, after bootstrapping or joining a cluster if it is empty. A startup that
 /// fails leaves no new directory behind.
-pub fn load_or_found(
+pub fn load_or_bootstrap(
     config: &Config,
     data: &DataDir,
-    cluster: &dyn Others,
+    cluster: &dyn ClusterLocator,
 ) -> Result<DurableState, Error> {
-    load(config, data, cluster, explain).inspect_err(|_| data.founding().undo())
+    load(config, data, cluster, explain).inspect_err(|_| data.created().undo())
 }
 
 /// Loads a scratch directory. Errors omit the recovery steps, which apply only to a real member.
 pub fn load_scratch(
     config: &Config,
     data: &DataDir,
-    cluster: &dyn Others,
+    cluster: &dyn ClusterLocator,
 ) -> Result<DurableState, Error> {
     load(config, data, cluster, |_, _, error| error.cause.clone())
 }
 
 /// Rejects a cluster whose version is later than that of this member.
 pub fn check_release(store: &Store) -> Result<(), Error> {
-    store.version().admit(version::RELEASE).map_err(|why| ErrorKind::Version.with(why))
+    store.version().admit(version::RELEASE).map_err(|reason| ErrorKind::Version.with(reason))
 }
 
 fn load(
     config: &Config,
     data: &DataDir,
-    cluster: &dyn Others,
+    cluster: &dyn ClusterLocator,
     explain: fn(&Config, &Files<'_>, &StartError) -> String,
 ) -> Result<DurableState, Error> {
-    let mut planner = Planner::new(options(config), Incarnation(fresh()), fresh());
+    let mut planner = Planner::new(options(config), Incarnation(random_id()), random_id());
     let mut files = Files::new(data, config.space.cache_bytes);
     let started = loop {
         let step = planner.step(&mut files, |member| is_advertised(config, member));
@@ -71,7 +71,7 @@ fn load(
             }
             Step::Bootstrap => {
                 let discovered = cluster.discover()?;
-                let initial = discovered.as_ref().unwrap_or(config).founders();
+                let initial = discovered.as_ref().unwrap_or(config).initial_cluster();
                 initial.check().or_kind(ErrorKind::Startup)?;
                 let members = initial.members();
                 planner.bootstrap(initial.identity(&members), members);
@@ -81,7 +81,7 @@ fn load(
                 let migrated = data.migration().map(Status::identity);
                 let own = own.or_else(|| migrated.filter(|it| wal::owner(&files.wal) == Some(*it)));
                 let (identity, found) = match corruption {
-                    None => cluster.find(own, JOINS)?,
+                    None => cluster.find(own, JOINING)?,
                     Some(cause) => {
                         let salvage = Advice::new(config, None).salvage();
                         tracing::warn!(
@@ -89,7 +89,7 @@ fn load(
                              {salvage}"
                         );
                         let failed =
-                            |why| format!("{cause}; nothing was changed; {why}. {salvage}");
+                            |reason| format!("{cause}; nothing was changed; {reason}. {salvage}");
                         cluster.find(own, NEEDS_STORE).map_err(|error| error.map_message(failed))?
                     }
                 };
@@ -100,7 +100,7 @@ fn load(
     };
     let own = started.wal.identity.member;
     if started.voters.is_none() {
-        name_ignored_flags(config, data.root(), own, &started.members);
+        log_ignored_flags(config, data.root(), own, &started.members);
     }
     let Files { member, mut wal, snapshots, storage, .. } = files;
     wal.close_all(); // The WAL thread keeps the last files open, and a marker is not a segment.
@@ -113,7 +113,7 @@ fn load(
 fn options(config: &Config) -> Options {
     let mut options = Options::new(LAYOUT, version::RELEASE);
     options.joins_existing = !config.may_found;
-    options.names_peers = !others(config).is_empty();
+    options.names_peers = !peer_urls(config).is_empty();
     options.force_new_cluster = config.force_new_cluster;
     options.quota = config.space.quota;
     options
@@ -123,7 +123,8 @@ fn options(config: &Config) -> Options {
 fn explain(config: &Config, files: &Files<'_>, error: &StartError) -> String {
     // Intact segments that do not belong together cannot be salvaged.
     let is_mixed_up = error.kind == startup::ErrorKind::StateLost
-        && wal::recover(&files.wal, LAYOUT).is_err_and(|damage| !damage.is_of_the_disk());
+        && wal::recover(&files.wal, LAYOUT)
+            .is_err_and(|corruption| !corruption.may_be_disk_fault());
     let is_mismatch = is_mixed_up || error.kind == startup::ErrorKind::Mismatch;
     // A WAL that does not match may belong to a healthy member, which must not be removed.
     let owner = wal::owner(&files.wal).filter(|_| !is_mismatch);
@@ -156,7 +157,7 @@ fn with_peers(config: &Config, files: &Files<'_>, advice: &Advice, alone: &str) 
     // The flags of the first member of a cluster that has grown name no peer.
     let has_met_none =
         startup::read(&files.member).is_ok_and(|roster| roster.is_some_and(|it| !it.has_peers()));
-    if has_met_none && others(config).is_empty() && config.discovery.is_none() {
+    if has_met_none && peer_urls(config).is_empty() && config.discovery.is_none() {
         return alone.to_owned();
     }
     format!("{}. {alone}", advice.replace())

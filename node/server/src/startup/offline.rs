@@ -16,7 +16,7 @@ pub use self::salvage::{Salvage, salvage_stopped};
 use super::files::{Files, write_error};
 use super::load::LAYOUT;
 use crate::backend::error::salvage_advice;
-use crate::backend::space::{check_room_for_merge, measure};
+use crate::backend::space::{check_space_for_merge, measure};
 use crate::backend::{Recovery, SMALL_CACHE, StorageError};
 use crate::datadir::DataDir;
 use crate::error::{Error, ErrorKind};
@@ -50,9 +50,9 @@ pub fn read_stopped(data: &DataDir) -> Result<(Store, Option<LogId>), String> {
     let wal = match wal::recover(&files.wal, LAYOUT) {
         Ok(Found::Log(wal)) => wal,
         Ok(Found::Nothing) => return Err(with_advice(data, format!("no WAL in {path}"))),
-        Err(damage) => {
-            let is_salvageable = salvage::is_salvageable(&damage);
-            let error = StartError::of_wal(damage, &path).to_string();
+        Err(corruption) => {
+            let is_salvageable = salvage::is_salvageable(&corruption);
+            let error = StartError::of_wal(corruption, &path).to_string();
             return Err(if is_salvageable { with_advice(data, error) } else { error });
         }
     };
@@ -65,8 +65,8 @@ pub fn read_stopped(data: &DataDir) -> Result<(Store, Option<LogId>), String> {
 
 /// Reads a stopped member's keyspace from its backend only, ignoring the WAL.
 pub fn read_without_log(data: &DataDir) -> Result<Store, String> {
-    let found = Recovery::read(&data.store()).map_err(|error| read_error(data, error))?;
-    let store = found.load(SMALL_CACHE).map_err(|error| read_error(data, error))?;
+    let recovery = Recovery::read(&data.store()).map_err(|error| read_error(data, error))?;
+    let store = recovery.load(SMALL_CACHE).map_err(|error| read_error(data, error))?;
     if store.applied().index == Index(0) {
         return Err(format!("the backend in {} is empty", data.store().display()));
     }
@@ -76,20 +76,20 @@ pub fn read_without_log(data: &DataDir) -> Result<Store, String> {
 /// Defragments a stopped member's backend. A backend with a missing or torn file is left unchanged,
 /// because only the WAL could show whether data is lost.
 pub fn defragment_stopped(data: &DataDir) -> Result<(), String> {
-    let found = Recovery::read(&data.store()).map_err(|error| read_error(data, error))?;
-    if let Some(flaw) = found.flaw() {
-        return Err(format!("{flaw}; nothing was changed; start the member first"));
+    let recovery = Recovery::read(&data.store()).map_err(|error| read_error(data, error))?;
+    if let Some(corruption) = recovery.corruption() {
+        return Err(format!("{corruption}; nothing was changed; start the member first"));
     }
-    if found.position().map_err(|error| read_error(data, error))?.is_none() {
+    if recovery.position().map_err(|error| read_error(data, error))?.is_none() {
         return Ok(());
     }
-    let (free, tables) = (|| measure(&data.store()).free, found.table_bytes());
+    let (free, tables) = (|| measure(&data.store()).free, recovery.table_bytes());
     // Load the records to measure them only if space is tight.
-    let store = (free() < tables).then(|| found.load(SMALL_CACHE)).transpose();
+    let store = (free() < tables).then(|| recovery.load(SMALL_CACHE)).transpose();
     let in_use = store.map_err(|error| read_error(data, error))?.map(|store| store.size_in_use());
-    let storage = found.open().map_err(|error| write_error(data, &error))?;
+    let storage = recovery.open().map_err(|error| write_error(data, &error))?;
     // Opening the backend has removed the leftovers of earlier merges.
-    check_room_for_merge(in_use.unwrap_or(0).min(tables), free())?;
+    check_space_for_merge(in_use.unwrap_or(0).min(tables), free())?;
     storage.defragment().map_err(|error| write_error(data, &error))
 }
 

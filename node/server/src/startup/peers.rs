@@ -6,7 +6,7 @@ use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 
 use super::existing::{self, Joining};
-use super::waiting::Doors;
+use super::waiting::StartupListeners;
 use crate::config::Config;
 use crate::config::discovery::Discovery;
 use crate::diagnostics::waiting::Waiting;
@@ -15,7 +15,7 @@ use crate::error::{Error, ErrorKind};
 use crate::supervisor::{Phase, Supervisor};
 
 /// Locates a starting member's cluster.
-pub trait Others {
+pub trait ClusterLocator {
     /// Runs discovery, if it is configured, and returns the configuration with the discovered
     /// initial members.
     fn discover(&self) -> Result<Option<Config>, Error> {
@@ -28,20 +28,20 @@ pub trait Others {
 }
 
 /// Locates the cluster through `--initial-cluster` or discovery.
-pub struct NamedOthers<'a> {
+pub struct ConfiguredPeers<'a> {
     /// The configuration, and the ports that report the wait to clients.
-    pub doors: Doors<'a>,
+    pub listeners: StartupListeners<'a>,
     pub supervisor: &'a Supervisor,
     /// The record of a migration from etcd, which names peers that the flags may lack.
     pub migration: Option<&'a Status>,
 }
 
-impl NamedOthers<'_> {
+impl ConfiguredPeers<'_> {
     fn until_shutdown<T>(
         &self,
         search: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        self.doors.runtimes.members.block_on(async {
+        self.listeners.runtimes.peers.block_on(async {
             tokio::select! {
                 found = search => found,
                 () = self.supervisor.reached(Phase::Stopping) => {
@@ -52,30 +52,31 @@ impl NamedOthers<'_> {
     }
 }
 
-impl Others for NamedOthers<'_> {
+impl ClusterLocator for ConfiguredPeers<'_> {
     fn discover(&self) -> Result<Option<Config>, Error> {
-        let config = self.doors.config;
+        let config = self.listeners.config;
         let Some(discovery) = &config.discovery else { return Ok(None) };
         let waiting = Waiting::new("it is discovering the initial members", None);
-        let _telling = self.doors.tell(&waiting)?;
-        let found = self.until_shutdown(discovery::find(config, discovery, &waiting));
+        let _serving = self.listeners.report(&waiting)?;
+        let found = self.until_shutdown(discovery::discover(config, discovery, &waiting));
         found.map(Some)
     }
 
     fn find(&self, own: Option<Identity>, what: &'static str) -> Result<Joining, Error> {
         // A discovery service is only for bootstrap, and may no longer exist.
-        let is_in_dns = matches!(self.doors.config.discovery, Some(Discovery::Domain(_)));
+        let is_in_dns = matches!(self.listeners.config.discovery, Some(Discovery::Domain(_)));
         let found = if own.is_none() || is_in_dns { self.discover()? } else { None };
-        let config = &mut found.unwrap_or_else(|| self.doors.config.clone());
+        let config = &mut found.unwrap_or_else(|| self.listeners.config.clone());
         let migration = self.migration.filter(|status| Some(status.identity()) == own);
         let members = migration.and_then(Status::decision).into_iter().flat_map(|log| &log.members);
         for peer in members.filter(|peer| own.is_some_and(|own| own.member.0 != peer.id)) {
             let urls = peer.peer_ur_ls.iter().filter_map(|url| url.parse().ok());
             config.founders.insert(NodeId(peer.id).to_string(), urls.collect());
         }
-        let dialer = self.doors.dialer(config.founders.values().flatten().any(Url::is_secure))?;
+        let dialer =
+            self.listeners.dialer(config.founders.values().flatten().any(Url::is_secure))?;
         let waiting = Waiting::new(what, own);
-        let _telling = self.doors.tell(&waiting)?;
-        self.until_shutdown(existing::find(config, &dialer, own, &waiting))
+        let _serving = self.listeners.report(&waiting)?;
+        self.until_shutdown(existing::find_cluster(config, &dialer, own, &waiting))
     }
 }

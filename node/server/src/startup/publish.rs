@@ -19,7 +19,7 @@ use tokio::task::block_in_place;
 use tokio::time::sleep;
 
 use super::announce;
-use crate::config::{Config, texts};
+use crate::config::{Config, url_strings};
 use crate::datadir::quarantine;
 use crate::member::Member;
 use crate::supervisor::{Phase, Supervisor};
@@ -27,7 +27,7 @@ use crate::supervisor::{Phase, Supervisor};
 /// Publishes this member's name and client URLs through Raft, and repeats that whenever the store
 /// does not list them. The member becomes ready once they are first applied and it has caught up.
 pub async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, config: Config) {
-    let (name, urls) = (config.name.clone(), texts(&config.advertise_client));
+    let (name, urls) = (config.name.clone(), url_strings(&config.advertise_client));
     let mut machine = Publish::new(None);
     let mut leader = member.status.leader();
     let mut input = PublishInput::Led(leader.borrow_and_update().is_some());
@@ -37,8 +37,8 @@ pub async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, config: C
             PublishStep::Look => PublishInput::Listed(member.store().lists(id, &name, &urls)),
             PublishStep::Ask => {
                 let request = Request::Publish(name.clone(), urls.clone());
-                let answer = member.calls().call(Call { caller: Caller::System, request }).await;
-                if let Err(failure) = &answer {
+                let result = member.calls().call(Call { caller: Caller::System, request }).await;
+                if let Err(failure) = &result {
                     tracing::warn!("cannot publish this member's name yet: {failure}");
                 } else if !ready && becomes_ready(&member).await {
                     ready = true;
@@ -49,7 +49,7 @@ pub async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, config: C
                     supervisor.notify(systemd::READY);
                     supervisor.advance(Phase::Ready);
                 }
-                PublishInput::Answered(answer.is_ok())
+                PublishInput::Answered(result.is_ok())
             }
             PublishStep::Wait(time) => tokio::select! {
                 changed = leader.changed() => {
@@ -81,7 +81,7 @@ pub async fn resign(member: &Member) {
     let mut machine = Resign::new(None);
     let request = Call { caller: Caller::System, request: Request::Resign };
     let calls = member.calls();
-    let mut answer = pin!(calls.call(request));
+    let mut result = pin!(calls.call(request));
     let mut input = ResignInput::Told { leads: leads() };
     let resigned = loop {
         input = match machine.step(input) {
@@ -90,7 +90,7 @@ pub async fn resign(member: &Member) {
             ResignStep::Ask => ResignInput::Tick(Ticks(0)),
             ResignStep::Wait(time) => tokio::select! {
                 biased;
-                answer = &mut answer => ResignInput::Answered(answer.map(drop).map_err(reason)),
+                result = &mut result => ResignInput::Answered(result.map(drop).map_err(reason)),
                 passed = wait(Some(time)) => ResignInput::Tick(passed),
             },
         };
@@ -99,7 +99,7 @@ pub async fn resign(member: &Member) {
         Resigned::Followed => {}
         Resigned::HandedOver if leads() => {} // There is no other member.
         Resigned::HandedOver => tracing::info!("transferred leadership"),
-        Resigned::Refused(why) => tracing::warn!("stopping as leader: {why}"),
+        Resigned::Refused(error) => tracing::warn!("stopping as leader: {error}"),
         Resigned::Late => {
             tracing::warn!("stopping as leader: leadership transfer timed out");
         }
@@ -115,9 +115,9 @@ async fn wait(time: Option<Ticks>) -> Ticks {
 
 fn reason(failure: Failure) -> Unavailable {
     match failure {
-        Failure::Unavailable(why) => why,
-        Failure::Refused(refusal) => {
-            unreachable!("a resignation never reaches the store: {refusal:?}")
+        Failure::Unavailable(reason) => reason,
+        Failure::Refused(rejection) => {
+            unreachable!("a resignation never reaches the store: {rejection:?}")
         }
     }
 }

@@ -24,11 +24,11 @@ use quorate_core::wal::{Identity, Wal};
 use super::load::LAYOUT;
 use crate::backend::Storage;
 use crate::config::ids::restored_cluster_id;
-use crate::config::initial_cluster::Founders;
+use crate::config::initial_cluster::InitialCluster;
 use crate::datadir::fence::FENCE;
 use crate::datadir::{DRAFT, LOST_AND_FOUND};
 use crate::disk::Disk;
-use crate::member::threads::fresh;
+use crate::member::threads::random_id;
 
 /// Where a restored member's data goes.
 #[derive(Clone, Debug)]
@@ -43,11 +43,11 @@ impl Target {
     /// Rejects a data directory that is not empty, or a WAL directory that exists.
     pub fn check(&self) -> Result<(), String> {
         let data = self.data.display();
-        let is_no_data = |file: fs::DirEntry| {
+        let is_ignorable = |file: fs::DirEntry| {
             [DRAFT, FENCE, LOST_AND_FOUND].iter().any(|it| file.file_name() == *it)
         };
         let is_free = match fs::read_dir(&self.data) {
-            Ok(mut files) => files.all(|file| file.is_ok_and(is_no_data)),
+            Ok(mut files) => files.all(|file| file.is_ok_and(is_ignorable)),
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
         if !is_free {
@@ -63,10 +63,10 @@ impl Target {
 
     /// Creates the data directory of the local member in the given initial cluster. `store` must
     /// come from [`Store::restore`].
-    pub fn make(&self, founders: &Founders<'_>, store: &Store) -> Result<Identity, String> {
-        let founded = founders.identity(store.members());
-        let cluster = restored_cluster_id(founded.cluster, store.state_hash());
-        let identity = Identity { cluster, ..founded };
+    pub fn create(&self, initial: &InitialCluster<'_>, store: &Store) -> Result<Identity, String> {
+        let bootstrap = initial.identity(store.members());
+        let cluster = restored_cluster_id(bootstrap.cluster, store.state_hash());
+        let identity = Identity { cluster, ..bootstrap };
         self.undo_on_failure(|| self.write(identity, store))?;
         Ok(identity)
     }
@@ -86,7 +86,7 @@ impl Target {
 
     /// Returns where to write the WAL. A path under `member` is mapped into `draft`, which is
     /// renamed later.
-    fn wal_beside(&self, draft: &Path, member: &Path) -> PathBuf {
+    fn draft_wal_path(&self, draft: &Path, member: &Path) -> PathBuf {
         let Some(wal) = &self.wal else { return draft.join("wal") };
         let below = || {
             let (wal, member) = (path::absolute(wal).ok()?, path::absolute(member).ok()?);
@@ -97,16 +97,16 @@ impl Target {
 
     fn write(&self, identity: Identity, store: &Store) -> Result<(), String> {
         let (draft, member) = (self.data.join(DRAFT), self.data.join("member"));
-        let failed = |what: &Path, error: &dyn std::fmt::Display| {
-            format!("cannot write {}: {error}", what.display())
+        let failed = |path: &Path, error: &dyn std::fmt::Display| {
+            format!("cannot write {}: {error}", path.display())
         };
         remove_all_if_there(&draft).map_err(|error| failed(&draft, &error))?;
-        let (wal, rows) = (self.wal_beside(&draft, &member), draft.join("store"));
+        let (wal, rows) = (self.draft_wal_path(&draft, &member), draft.join("store"));
         for directory in [&draft, &wal, &rows, &draft.join("snap")] {
             make_directory(directory).map_err(|error| failed(directory, &error))?;
         }
         Storage::create(&rows, identity.cluster, store).map_err(|error| failed(&rows, &error))?;
-        let marker = Markers::of_restored(identity.cluster, fresh());
+        let marker = Markers::of_restored(identity.cluster, random_id());
         let mut plan = marker.clone();
         Wal::create_behind(identity, LAYOUT, RESTORED, &mut plan);
         for (mut disk, ops) in [(Disk::new(&wal), plan), (Disk::new(&draft), marker)] {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use quorate_common::tls::client::{Client, SharedClient};
 use quorate_common::tls::server::{Server, SharedServer};
-use quorate_common::tls::{Options, doubts_about_revoked, problems_of};
+use quorate_common::tls::{Options, crl_warnings, host_warnings};
 use quorate_common::url::Url;
 
 use crate::config::{Config, PortTls};
@@ -31,17 +31,17 @@ impl Security {
         if let Some(jwt) = &config.auth.jwt {
             jwt.check().or_kind(ErrorKind::Tls)?;
         }
-        let server = |tls: &PortTls, advertised, whom| -> Result<Option<SharedServer>, Error> {
+        let server = |tls: &PortTls, advertised, audience| -> Result<Option<SharedServer>, Error> {
             tls.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
             if tls.is_used && !tls.makes_certificate() {
-                warn(&tls.options, advertised, whom);
+                warn(&tls.options, advertised, audience);
                 return Ok(Some(Arc::new(
                     Server::new(tls.options.clone()).or_kind(ErrorKind::Tls)?,
                 )));
             }
             if let Some(pair) = &tls.options.own {
                 let file = pair.certificate.display();
-                tracing::warn!("{file} is not used: no URL for {whom} begins with https://");
+                tracing::warn!("{file} is not used: no URL for {audience} begins with https://");
             }
             Ok(None)
         };
@@ -95,12 +95,12 @@ pub fn tls_client(tls: &PortTls, data_dir: &Path) -> Result<SharedClient, Error>
     client.map(Arc::new).or_kind(ErrorKind::Tls)
 }
 
-fn warn(options: &Options, advertised: &[Url], whom: &str) {
+fn warn(options: &Options, advertised: &[Url], audience: &str) {
     let hosts = advertised.iter().filter(|url| url.is_secure()).map(Url::server_name);
-    for problem in problems_of(options, hosts) {
-        tracing::warn!("{whom} will reject this member: {problem}");
+    for problem in host_warnings(options, hosts) {
+        tracing::warn!("{audience} will reject this member: {problem}");
     }
-    for doubt in doubts_about_revoked(options) {
-        tracing::warn!("{doubt}");
+    for warning in crl_warnings(options) {
+        tracing::warn!("{warning}");
     }
 }

@@ -26,9 +26,9 @@ use quorate_core::wal::{Identity, Recovered, Wal, Write};
 use tempfile::TempDir;
 
 use super::existing::Joining;
-use super::load::{LAYOUT, load_or_found};
+use super::load::{LAYOUT, load_or_bootstrap};
 use super::offline::defragment_stopped;
-use super::peers::Others;
+use super::peers::ClusterLocator;
 use crate::backend::tests::writer::entry;
 use crate::backend::tests::{files, scratch, written};
 use crate::backend::{Recovery, Storage};
@@ -65,9 +65,9 @@ struct Member {
 
 /// A fake cluster: this member's IDs in it, and the store that it would send. `None` if there are
 /// no peers.
-type Given = Option<(Identity, Store)>;
+type FakePeers = Option<(Identity, Store)>;
 
-impl Others for Given {
+impl ClusterLocator for FakePeers {
     fn find(&self, own: Option<Identity>, _: &str) -> Result<Joining, Error> {
         let (identity, store) =
             self.clone().ok_or("there is no other member").or_kind(ErrorKind::Startup)?;
@@ -77,10 +77,10 @@ impl Others for Given {
 }
 
 impl Member {
-    fn found(root: &Path, data: &DataDir) -> Self {
+    fn bootstrap(root: &Path, data: &DataDir) -> Self {
         let DurableState {
             started: Started { wal: recovered, mut store, .. }, storage, disk, ..
-        } = load_or_found(&config(root), data, &Given::None).unwrap();
+        } = load_or_bootstrap(&config(root), data, &FakePeers::None).unwrap();
         let mut image = Image::new(None);
         recovered.entries.iter().for_each(|entry| image.push(store.apply(from_ref(entry)).rows));
         Self { recovered, store, storage, disk, image, writes: 0 }
@@ -96,7 +96,7 @@ impl Member {
     }
 
     /// Writes the entries up to `last` to the WAL, the store and the backend.
-    fn go_on(&mut self, last: u64) {
+    fn advance_to(&mut self, last: u64) {
         for index in self.store.applied().index.0 + 1..=last {
             let entry = entry(SEED, index, &self.store);
             self.persist(vec![entry.clone()], None);
@@ -131,37 +131,37 @@ impl Member {
 }
 
 /// Returns a killed member's data directory, the hash of its store, and peers with the same state.
-fn killed(installing: bool) -> (TempDir, u64, Given) {
+fn killed(installing: bool) -> (TempDir, u64, FakePeers) {
     let directory = scratch();
     let root = directory.path().join("data");
     let data = DataDir::open(&root, None).unwrap();
-    let mut member = Member::found(&root, &data);
-    member.go_on(HEAD);
+    let mut member = Member::bootstrap(&root, &data);
+    member.advance_to(HEAD);
     member.storage.rows.rotate_memtable_and_wait().unwrap();
     member.storage.sync().unwrap();
     member.persist(Vec::new(), Some(member.store.applied()));
-    member.go_on(ENTRIES);
+    member.advance_to(ENTRIES);
     if installing {
         member.receive_snapshot(&data.snap());
     }
-    let (hash, given) =
+    let (hash, peers) =
         (member.store.full_hash(), (member.recovered.identity, member.store.clone()));
     drop(member);
     // Drop the journal's preallocated space, which every test case would copy.
     let journal = data.store().join("0.jnl");
     let used = written(&fs::read(&journal).unwrap());
     File::options().write(true).open(journal).unwrap().set_len(used as u64 + 1).unwrap();
-    (directory, hash, Some(given))
+    (directory, hash, Some(peers))
 }
 
 /// Runs startup, replays the WAL and returns the store's hash.
-fn start(root: &Path, others: &Given) -> Result<u64, String> {
+fn start(root: &Path, others: &FakePeers) -> Result<u64, String> {
     let data = DataDir::open(root, None).map_err(|error| error.to_string())?;
     let Started { wal: recovered, mut store, lacks_store, .. } =
-        load_or_found(&config(root), &data, others).map_err(|error| error.to_string())?.started;
-    if let Some((_, given)) = others.as_ref().filter(|_| lacks_store) {
-        assert!(given.applied().index >= recovered.base.index, "the peer's snapshot is too old");
-        store = given.clone();
+        load_or_bootstrap(&config(root), &data, others).map_err(|error| error.to_string())?.started;
+    if let Some((_, peers)) = others.as_ref().filter(|_| lacks_store) {
+        assert!(peers.applied().index >= recovered.base.index, "the peer's snapshot is too old");
+        store = peers.clone();
     }
     let applied = store.applied().index;
     let replayed = recovered.entries.iter().filter(|entry| entry.index > applied);
@@ -172,45 +172,49 @@ fn start(root: &Path, others: &Given) -> Result<u64, String> {
 /// The member exited while catching up. Its log has the bootstrap entry, but not the one that adds
 /// it.
 #[test]
-fn an_added_member_that_its_own_log_does_not_list_asks_the_others() {
-    let (_other, _, given) = killed(false);
-    let (identity, store) = given.clone().unwrap();
+fn added_member_missing_from_own_log_queries_peers() {
+    let (_other, _, peers) = killed(false);
+    let (identity, store) = peers.clone().unwrap();
     let directory = scratch();
     let root = directory.path().join("data");
     let data = DataDir::open(&root, None).unwrap();
-    let founder = etcdserverpb::Member { id: 7, ..Default::default() };
-    let founding = Entry { index: Index(1), term: Term(1), command: request::found(vec![founder]) };
+    let initial_member = etcdserverpb::Member { id: 7, ..Default::default() };
+    let bootstrap = Entry {
+        index: Index(1),
+        term: Term(1),
+        command: request::bootstrap_command(vec![initial_member]),
+    };
     let (mut disk, mut plan) = (Disk::new(&data.wal()), Vec::new());
-    Wal::create(identity, LAYOUT, founding, &mut plan);
+    Wal::create(identity, LAYOUT, bootstrap, &mut plan);
     plan.iter().for_each(|op| disk.execute(op).unwrap());
-    let state = load_or_found(&config(&root), &data, &given).unwrap();
+    let state = load_or_bootstrap(&config(&root), &data, &peers).unwrap();
     assert_eq!(state.started.members, store.members());
 }
 
 #[derive(Debug)]
-enum Damage {
+enum Corruption {
     Flip { at: u64, bit: u64 },
-    Cut { at: u64 },
+    Truncate { at: u64 },
     Remove,
 }
 
-impl Damage {
-    fn some(random: &mut Random, bytes: &[u8]) -> Vec<Self> {
+impl Corruption {
+    fn sample(random: &mut Random, bytes: &[u8]) -> Vec<Self> {
         let used = written(bytes) as u64;
         let count = std::env::var("FLIPS").map_or(FLIPS, |count| count.parse().unwrap());
         let flips = (0..count).map(|_| Self::Flip { at: random.below(used), bit: random.below(8) });
         let mut some: Vec<Self> = flips.collect();
-        some.extend([Self::Cut { at: random.below(used) }, Self::Remove]);
+        some.extend([Self::Truncate { at: random.below(used) }, Self::Remove]);
         some
     }
 
-    fn make(&self, path: &Path, bytes: &[u8]) {
+    fn apply(&self, path: &Path, bytes: &[u8]) {
         let file = || File::options().write(true).open(path).unwrap();
         match *self {
             Self::Flip { at, bit } => {
                 file().write_all_at(&[bytes[at as usize] ^ 1 << bit], at).unwrap();
             }
-            Self::Cut { at } => file().set_len(at).unwrap(),
+            Self::Truncate { at } => file().set_len(at).unwrap(),
             Self::Remove => fs::remove_file(path).unwrap(),
         }
     }
@@ -219,14 +223,14 @@ impl Damage {
 /// Starts from a copy of the directory with one corrupt file. Returns whether startup was rejected,
 /// or an error if it misbehaved.
 fn try_with(
-    whole: &[(PathBuf, Bytes)],
+    intact: &[(PathBuf, Bytes)],
     path: &Path,
-    damage: &Damage,
-    (hash, others): (u64, &Given),
+    corruption: &Corruption,
+    (hash, others): (u64, &FakePeers),
 ) -> Result<bool, String> {
     let directory = scratch();
     let root = directory.path().join("data");
-    for (path, bytes) in whole {
+    for (path, bytes) in intact {
         fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
         fs::write(root.join(path), &bytes[..written(bytes)]).unwrap();
         File::options()
@@ -237,7 +241,7 @@ fn try_with(
             .unwrap();
     }
     let file = root.join(path);
-    damage.make(&file, &fs::read(&file).unwrap());
+    corruption.apply(&file, &fs::read(&file).unwrap());
     // If a directory lost its only file, startup cannot know that file's name.
     let directory = file.parent().unwrap();
     let is_mark = |file: fs::DirEntry| file.file_name().as_encoded_bytes().starts_with(b"cluster-");
@@ -247,53 +251,57 @@ fn try_with(
     match start(&root, others) {
         Ok(found) if found == hash => Ok(false),
         Ok(_) => Err("it starts without something".to_owned()),
-        Err(said) if !said.contains(name) => Err(format!("not named: {said}")),
-        Err(said) if files(&root) != before => Err(format!("files were changed: {said}")),
+        Err(error) if !error.contains(name) => Err(format!("not named: {error}")),
+        Err(error) if files(&root) != before => Err(format!("files were changed: {error}")),
         Err(_) => Ok(true),
     }
 }
 
 /// Corrupts each file in several ways, and calls `check` with its path and whether startup was
 /// rejected.
-fn damage_all(installing: bool, with_others: bool, mut check: impl FnMut(&Path, bool)) {
-    let (directory, hash, given) = killed(installing);
-    let others = given.filter(|_| with_others);
+fn corrupt_each_file(installing: bool, with_others: bool, mut check: impl FnMut(&Path, bool)) {
+    let (directory, hash, peers) = killed(installing);
+    let others = peers.filter(|_| with_others);
     let root = directory.path().join("data");
-    let whole: Vec<(PathBuf, Bytes)> = files(&root)
+    let intact: Vec<(PathBuf, Bytes)> = files(&root)
         .into_iter()
         .map(|(path, bytes)| (path.strip_prefix(&root).unwrap().to_owned(), bytes.into()))
         .collect();
-    let (mut random, mut wrong) = (Random::new(SEED), Vec::new());
-    for (path, bytes) in whole.iter().filter(|(_, bytes)| written(bytes) > 0) {
-        for damage in Damage::some(&mut random, bytes) {
-            match try_with(&whole, path, &damage, (hash, &others)) {
-                Ok(was_refused) => check(path, was_refused),
-                Err(what) => wrong.push(format!("{} {damage:?}: {what}", path.display())),
+    let (mut random, mut failures) = (Random::new(SEED), Vec::new());
+    for (path, bytes) in intact.iter().filter(|(_, bytes)| written(bytes) > 0) {
+        for corruption in Corruption::sample(&mut random, bytes) {
+            match try_with(&intact, path, &corruption, (hash, &others)) {
+                Ok(was_rejected) => check(path, was_rejected),
+                Err(problem) => {
+                    failures.push(format!("{} {corruption:?}: {problem}", path.display()));
+                }
             }
         }
     }
-    assert!(wrong.is_empty(), "installing: {installing}\n{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "installing: {installing}\n{}", failures.join("\n"));
     assert_eq!(start(&root, &None), Ok(hash));
 }
 
 #[test]
-fn a_damaged_file_does_no_harm_or_is_named() {
+fn corrupt_file_is_harmless_or_reported() {
     for installing in [false, true] {
-        let mut refused = 0;
-        damage_all(installing, false, |_, was_refused| refused += usize::from(was_refused));
-        assert!(refused > 20, "only {refused} were rejected");
+        let mut rejected = 0;
+        corrupt_each_file(installing, false, |_, was_rejected| {
+            rejected += usize::from(was_rejected);
+        });
+        assert!(rejected > 20, "only {rejected} were rejected");
     }
 }
 
 #[test]
-fn a_damaged_key_space_is_replaced_by_that_of_another_member() {
+fn corrupt_backend_is_replaced_from_peer() {
     for installing in [false, true] {
         let mut started = 0;
-        damage_all(installing, true, |path, was_refused| {
+        corrupt_each_file(installing, true, |path, was_rejected| {
             let is_log = ["member/wal", "member/identity"].iter().any(|log| path.starts_with(log));
             // A later release may have written a store of another version.
             if !is_log && !path.ends_with("version") {
-                assert!(!was_refused, "{}", path.display());
+                assert!(!was_rejected, "{}", path.display());
                 started += 1;
             }
         });
@@ -302,19 +310,19 @@ fn a_damaged_key_space_is_replaced_by_that_of_another_member() {
 }
 
 #[test]
-fn a_lost_key_space_comes_from_the_log_or_another_member() {
-    let (directory, hash, given) = killed(false);
+fn lost_backend_is_rebuilt_from_wal_or_peer() {
+    let (directory, hash, peers) = killed(false);
     let root = directory.path().join("data");
     fs::remove_dir_all(root.join("member/store")).unwrap();
     let alone = start(&root, &None).unwrap_err();
     assert!(alone.contains("member/store"), "{alone}");
-    assert_eq!(start(&root, &given), Ok(hash));
+    assert_eq!(start(&root, &peers), Ok(hash));
 
     let directory = scratch();
     let root = directory.path().join("data");
     let data = DataDir::open(&root, None).unwrap();
-    let mut member = Member::found(&root, &data);
-    member.go_on(HEAD);
+    let mut member = Member::bootstrap(&root, &data);
+    member.advance_to(HEAD);
     let hash = member.store.full_hash();
     drop((member, data));
     fs::remove_dir_all(root.join("member/store")).unwrap();
@@ -322,31 +330,31 @@ fn a_lost_key_space_comes_from_the_log_or_another_member() {
 }
 
 #[test]
-fn only_a_later_format_keeps_a_key_space_from_being_replaced() {
+fn only_newer_format_prevents_backend_replacement() {
     for (version, is_replaced) in [("", true), ("FJL", true), ("GJL\x04", true), ("FJL\x04", false)]
     {
-        let (directory, hash, given) = killed(false);
+        let (directory, hash, peers) = killed(false);
         let root = directory.path().join("data");
         fs::write(root.join("member/store/version"), version).unwrap();
-        assert_eq!(start(&root, &given).ok(), is_replaced.then_some(hash), "{version:?}");
+        assert_eq!(start(&root, &peers).ok(), is_replaced.then_some(hash), "{version:?}");
     }
 }
 
 #[test]
-fn a_key_space_with_a_flaw_is_not_defragmented() {
+fn incomplete_backend_is_not_defragmented() {
     let (directory, hash, _) = killed(false);
     let root = directory.path().join("data");
     let (keyspace, away) = (root.join("member/store/keyspaces/1"), root.join("away"));
     fs::rename(&keyspace, &away).unwrap();
-    let said = defragment_stopped(&DataDir::open(&root, None).unwrap()).unwrap_err();
-    assert!(said.contains("keyspaces/1/current is missing"), "{said}");
+    let error = defragment_stopped(&DataDir::open(&root, None).unwrap()).unwrap_err();
+    assert!(error.contains("keyspaces/1/current is missing"), "{error}");
     fs::rename(away, keyspace).unwrap();
     assert_eq!(start(&root, &None), Ok(hash));
 }
 
 /// The partial snapshot may have filled the disk.
 #[test]
-fn half_a_snapshot_is_removed_before_the_key_space_is_read() {
+fn partial_snapshot_is_removed_before_reading_backend() {
     let (directory, ..) = killed(false);
     let root = directory.path().join("data");
     let name = file_name(LogId { index: Index(200), term: Term(1) });
@@ -372,14 +380,14 @@ fn removing_unlisted_tables_spares_listed_tables_and_stray_files() {
 
 /// A directory in place of the file simulates a permission error, even for root.
 #[test]
-fn a_snapshot_that_cannot_be_read_is_not_given_up_like_one_that_is_cut_short() {
-    let (directory, _, given) = killed(true);
+fn truncated_snapshot_is_discarded_but_unreadable_one_is_not() {
+    let (directory, _, peers) = killed(true);
     let root = directory.path().join("data");
     let file = files(&root.join("member/snap")).into_keys().next().unwrap();
     let file = root.join("member/snap").join(file);
     let lacks_store = || {
         let data = DataDir::open(&root, None)?;
-        load_or_found(&config(&root), &data, &given).map(|state| state.started.lacks_store)
+        load_or_bootstrap(&config(&root), &data, &peers).map(|state| state.started.lacks_store)
     };
     fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
     assert!(lacks_store().unwrap_err().to_string().contains("nothing was changed"));
@@ -389,16 +397,16 @@ fn a_snapshot_that_cannot_be_read_is_not_given_up_like_one_that_is_cut_short() {
 
 /// Operators may leave the flag set while the cluster grows again.
 #[test]
-fn a_new_cluster_that_was_forced_earlier_keeps_no_key_space_from_being_replaced() {
-    let (directory, _, given) = killed(false);
+fn leftover_force_new_cluster_allows_backend_replacement() {
+    let (directory, _, peers) = killed(false);
     let root = directory.path().join("data");
     fs::remove_dir_all(root.join("member/store")).unwrap();
     let config = Config { force_new_cluster: true, ..*config(&root) };
-    let asks_others = || {
+    let needs_snapshot = || {
         let data = DataDir::open(&root, None)?;
-        load_or_found(&config, &data, &given).map(|state| state.started.lacks_store)
+        load_or_bootstrap(&config, &data, &peers).map(|state| state.started.lacks_store)
     };
-    assert!(asks_others().unwrap_err().to_string().contains("restore a backup"));
+    assert!(needs_snapshot().unwrap_err().to_string().contains("restore a backup"));
     File::create(root.join("member/forced")).unwrap();
-    assert_eq!(asks_others(), Ok(true));
+    assert_eq!(needs_snapshot(), Ok(true));
 }

@@ -26,15 +26,15 @@ use crate::config::{Config, PortTls};
 use crate::diagnostics::waiting::Waiting;
 use crate::error::Error;
 use crate::transport::sockets::{Ports, Runtimes};
-use crate::transport::starting::{StartingPort, Whose};
+use crate::transport::starting::{PortKind, StartingPort};
 
 /// The delay before the ports start reporting the wait.
-const SILENCE: Duration = Duration::from_millis(500);
+const REPORT_DELAY: Duration = Duration::from_millis(500);
 /// How long these connections may take to close once startup continues.
-const PATIENCE: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The bound ports, and what is needed to serve them before the member exists.
-pub struct Doors<'a> {
+pub struct StartupListeners<'a> {
     pub ports: &'a Ports,
     pub runtimes: &'a Runtimes,
     pub config: &'a Config,
@@ -43,21 +43,23 @@ pub struct Doors<'a> {
 }
 
 /// Keeps the ports reporting the wait until it is dropped.
-pub struct Telling(#[expect(dead_code, reason = "the ports wait for its end")] watch::Sender<bool>);
+pub struct ReportGuard(
+    #[expect(dead_code, reason = "the ports wait for its end")] watch::Sender<bool>,
+);
 
-impl Doors<'_> {
+impl StartupListeners<'_> {
     /// Starts reporting the wait on all ports.
-    pub fn tell(&self, waiting: &Arc<Waiting>) -> Result<Telling, Error> {
-        let peers = StartingPort::new(Arc::clone(waiting), Whose::Members, &self.config.origins);
-        self.open(waiting, peers, SILENCE)
+    pub fn report(&self, waiting: &Arc<Waiting>) -> Result<ReportGuard, Error> {
+        let peers = StartingPort::new(Arc::clone(waiting), PortKind::Peers, &self.config.origins);
+        self.open(waiting, peers, REPORT_DELAY)
     }
 
     /// Starts reporting the wait to clients, and immediately serves the peer port with `peers`.
-    pub fn tell_clients(
+    pub fn report_to_clients(
         &self,
         waiting: &Arc<Waiting>,
         peers: impl Handler,
-    ) -> Result<Telling, Error> {
+    ) -> Result<ReportGuard, Error> {
         self.open(waiting, peers, Duration::ZERO)
     }
 
@@ -75,34 +77,34 @@ impl Doors<'_> {
         waiting: &Arc<Waiting>,
         peers: impl Handler,
         delay: Duration,
-    ) -> Result<Telling, Error> {
+    ) -> Result<ReportGuard, Error> {
         let (stop, stopped) = watch::channel(false);
         let Self { ports, runtimes, config, security } = self;
         let shares = descriptors::shares();
         let settings = |tls, hosts| Settings { metrics: None, tls, http2: config.http2, hosts };
         let tls = self.certificate(&security.clients, &config.client_tls, "client")?;
-        for (port, whose, hosts) in [
-            (&ports.clients, Whose::Clients, config.hosts.clone()),
-            (&ports.metrics, Whose::Pages, Hosts::default()),
+        for (port, kind, hosts) in [
+            (&ports.clients, PortKind::Clients, config.hosts.clone()),
+            (&ports.metrics, PortKind::Metrics, Hosts::default()),
         ] {
-            let handler = StartingPort::new(Arc::clone(waiting), whose, &config.origins);
+            let handler = StartingPort::new(Arc::clone(waiting), kind, &config.origins);
             let service = (handler, shares.clients, settings(tls.clone(), hosts));
-            runtimes.clients.spawn(serve(port.clone(), service, SILENCE, stopped.clone()));
+            runtimes.clients.spawn(serve(port.clone(), service, REPORT_DELAY, stopped.clone()));
         }
         let tls = self.certificate(&security.members, &config.peer_tls, "peer")?;
         let service = (peers, shares.members, settings(tls, Hosts::default()));
-        runtimes.members.spawn(serve(ports.members.clone(), service, delay, stopped));
-        Ok(Telling(stop))
+        runtimes.peers.spawn(serve(ports.peers.clone(), service, delay, stopped));
+        Ok(ReportGuard(stop))
     }
 
     fn certificate(
         &self,
-        read: &Option<SharedServer>,
+        loaded: &Option<SharedServer>,
         tls: &PortTls,
         name: &str,
     ) -> Result<Option<SharedServer>, Error> {
-        if read.is_some() || !tls.is_used {
-            return Ok(read.clone());
+        if loaded.is_some() || !tls.is_used {
+            return Ok(loaded.clone());
         }
         tls_server(tls, &self.config.data_dir, name).map(Some)
     }
@@ -121,5 +123,5 @@ async fn serve(
     }
     let connections = limits::Connections::of_clients(max_connections);
     let connections = Connections::new("a starting member", connections);
-    port.serve(handler, connections, settings, (stopped, PATIENCE)).await;
+    port.serve(handler, connections, settings, (stopped, DRAIN_TIMEOUT)).await;
 }

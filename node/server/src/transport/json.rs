@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderName, ORIGIN};
-use http::{Method as Verb, Request, Response, Uri};
+use http::{Method as HttpMethod, Request, Response, Uri};
 use hyper::body::Incoming;
 use quorate_common::grpc::deadline::{self, TIMEOUT, timeout};
 use quorate_common::grpc::request_body::Source;
@@ -19,10 +19,10 @@ use crate::http::gateway::requests::{self, JsonRequests};
 use crate::http::gateway::{paths, responses};
 
 /// Prefix of the HTTP headers that are forwarded as gRPC metadata.
-const METADATA: &str = "grpc-metadata-";
+const METADATA_PREFIX: &str = "grpc-metadata-";
 
 /// Serves a gateway request, over HTTP or a websocket.
-pub async fn answer(
+pub async fn serve(
     port: ClientPort,
     request: Request<Incoming>,
     mut remote: Arc<Remote>,
@@ -36,19 +36,19 @@ pub async fn answer(
     if headers.contains_key(ORIGIN) {
         remote = remote.without_certificate();
     }
-    if websocket::is_wanted(headers) {
+    if websocket::is_upgrade(headers) {
         // Browsers do not apply CORS to websockets, so the server must check the origin.
-        if headers.get(ORIGIN).is_some_and(|origin| !port.allows(origin)) {
+        if headers.get(ORIGIN).is_some_and(|origin| !port.allows_origin(origin)) {
             let text = "--cors does not allow this origin to use the gateway";
             return responses::failure(&Status::permission_denied(text), false);
         }
         websocket::read_token(headers, &mut metadata);
-        let limit = requests::letters(port.limit());
+        let limit = requests::max_json_bytes(port.limit());
         return websocket::open(request, (port.share(), limit), move |body| async move {
             call(&port, method, metadata, (body, None), &remote).await
         });
     }
-    if request.method() != Verb::POST {
+    if request.method() != HttpMethod::POST {
         let text = format!("Method Not Allowed: {path} takes POST, not {}", request.method());
         return responses::failure(&Status::unimplemented(text), false);
     }
@@ -65,8 +65,8 @@ async fn call(
     (body, length): (Body, Option<usize>),
     remote: &Arc<Remote>,
 ) -> Response<Body> {
-    let due = match due(&metadata) {
-        Ok(due) => due,
+    let deadline = match parse_deadline(&metadata) {
+        Ok(deadline) => deadline,
         Err(status) => return responses::failure(&status, false),
     };
     let requests = JsonRequests::new(body, method, port.limit(), length);
@@ -76,10 +76,10 @@ async fn call(
     let response = async {
         // The error type is `Infallible`.
         let Ok(response) = port.call(call, remote).await;
-        responses::answer(response, method, due).await
+        responses::transcode(response, method, deadline).await
     };
-    match due {
-        Some(due) => timeout_at(due, response)
+    match deadline {
+        Some(deadline) => timeout_at(deadline, response)
             .await
             .unwrap_or_else(|_| responses::failure(&deadline::exceeded(), method.is_stream)),
         None => response.await,
@@ -87,7 +87,7 @@ async fn call(
 }
 
 /// Returns the deadline set by `grpc-timeout`, if any.
-fn due(metadata: &HeaderMap) -> Result<Option<Instant>, Status> {
+fn parse_deadline(metadata: &HeaderMap) -> Result<Option<Instant>, Status> {
     let Some(text) = metadata.get(&TIMEOUT).filter(|text| !text.is_empty()) else {
         return Ok(None);
     };
@@ -106,7 +106,7 @@ fn due(metadata: &HeaderMap) -> Result<Option<Instant>, Status> {
 fn metadata(headers: &HeaderMap) -> HeaderMap {
     let mut metadata = HeaderMap::new();
     for (name, value) in headers {
-        let name = match name.as_str().strip_prefix(METADATA) {
+        let name = match name.as_str().strip_prefix(METADATA_PREFIX) {
             Some(rest) => HeaderName::try_from(rest).ok(),
             None => [&AUTHORIZATION, &TIMEOUT].into_iter().find(|own| *own == name).cloned(),
         };

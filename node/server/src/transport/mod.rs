@@ -30,7 +30,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use quorate_common::grpc::deadline;
 use quorate_common::grpc::protocol::{self, STREAMS, WAITING, correct_too_large, is_grpc};
-use quorate_common::grpc::request_body::{AllReceived, Share, Source};
+use quorate_common::grpc::request_body::{RequestBudget, Share, Source};
 use quorate_common::grpc::stubs::etcdserverpb::auth_server::AuthServer;
 use quorate_common::grpc::stubs::etcdserverpb::cluster_server::ClusterServer;
 use quorate_common::grpc::stubs::etcdserverpb::lease_server::LeaseServer;
@@ -47,7 +47,7 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
 use tonic::{Code, Status};
 
-use self::starting::{StartingPort, Whose};
+use self::starting::{PortKind, StartingPort};
 use crate::diagnostics::waiting::{NEEDS_STORE, Waiting};
 use crate::diagnostics::{requests, slow};
 use crate::grpc::auth::Auth;
@@ -102,11 +102,11 @@ struct ClientServices {
     election: ElectionServer<Election>,
     health: HealthServer<Health>,
     keyspace: KeyspaceServer<Keyspace>,
-    pages: Arc<web::Pages>,
+    endpoints: Arc<web::HttpEndpoints>,
     apis: Apis,
     /// Maximum size of a request message, in bytes.
     limit: usize,
-    received: AllReceived,
+    received: RequestBudget,
     /// Set if the member started without a keyspace.
     without_store: Option<WithoutStore>,
 }
@@ -118,7 +118,7 @@ struct WithoutStore {
 
 /// The request handler of the metrics port, which serves only metrics and health endpoints.
 #[derive(Clone)]
-pub struct PagesPort(Arc<ClientServices>);
+pub struct MetricsPort(Arc<ClientServices>);
 
 /// The request handler of the peer port.
 #[derive(Clone)]
@@ -149,7 +149,7 @@ impl ClientPort {
     pub fn new(
         member: &Arc<Member>,
         peers: Arc<Peers>,
-        (origins, profiles): (Vec<String>, bool),
+        (origins, enable_pprof): (Vec<String>, bool),
         apis: Apis,
         limit: usize,
     ) -> Self {
@@ -159,9 +159,9 @@ impl ClientPort {
         let auth = AuthServer::new(Auth(Arc::clone(member)));
         let lock = LockServer::new(Lock(Arc::clone(member)));
         let election = ElectionServer::new(Election(Arc::clone(member)));
-        let without_store = member.catching_up.lacks_store().then(|| {
+        let without_store = member.snapshot_progress.lacks_store().then(|| {
             let waiting = Waiting::new(NEEDS_STORE, Some(member.identity));
-            let port = StartingPort::new(Arc::clone(&waiting), Whose::Clients, &origins);
+            let port = StartingPort::new(Arc::clone(&waiting), PortKind::Clients, &origins);
             WithoutStore { waiting, port }
         });
         Self(Arc::new(ClientServices {
@@ -173,10 +173,15 @@ impl ClientPort {
             election: election.max_decoding_message_size(limit),
             health: HealthServer::new(Health(Arc::clone(member))),
             keyspace: KeyspaceServer::new(Keyspace(Arc::clone(member))),
-            pages: Arc::new(web::Pages { member: Arc::clone(member), peers, origins, profiles }),
+            endpoints: Arc::new(web::HttpEndpoints {
+                member: Arc::clone(member),
+                peers,
+                origins,
+                enable_pprof,
+            }),
             apis,
             limit,
-            received: AllReceived::default(),
+            received: RequestBudget::default(),
             without_store,
         }))
     }
@@ -192,24 +197,25 @@ impl ClientPort {
     }
 
     /// Returns whether the CORS policy allows `origin`.
-    pub fn allows(&self, origin: &HeaderValue) -> bool {
-        self.0.pages.allows(origin)
+    pub fn allows_origin(&self, origin: &HeaderValue) -> bool {
+        self.0.endpoints.allows_origin(origin)
     }
 
-    fn answer_v2(
+    fn serve_v2(
         &self,
         request: Request<Incoming>,
         remote: &Arc<Remote>,
     ) -> BoxFuture<Response<Body>, Infallible> {
         let services = &self.0;
-        let member = (Arc::clone(&services.pages.member), Arc::clone(&services.pages.peers));
-        let logged = requests::begin_v2(&services.pages.member, &request, remote);
-        let (pages, remote) = (Arc::clone(&services.pages), Arc::clone(remote));
-        let room = (self.share(), services.limit);
+        let member =
+            (Arc::clone(&services.endpoints.member), Arc::clone(&services.endpoints.peers));
+        let logged = requests::begin_v2(&services.endpoints.member, &request, remote);
+        let (endpoints, remote) = (Arc::clone(&services.endpoints), Arc::clone(remote));
+        let budget = (self.share(), services.limit);
         let response = Box::pin(async move {
             let origin = request.headers().get(ORIGIN).cloned();
-            let mut response = v2::answer(member, request, remote, room).await;
-            pages.restrict(origin.as_ref(), response.headers_mut());
+            let mut response = v2::serve(member, request, remote, budget).await;
+            endpoints.restrict_cors(origin.as_ref(), response.headers_mut());
             Ok(response)
         });
         requests::follow(logged, response)
@@ -218,15 +224,15 @@ impl ClientPort {
     /// Dispatches a gRPC request, which may come from the JSON gateway, to its service.
     pub fn call(&self, mut request: Request<Source>, remote: &Arc<Remote>) -> ResponseFuture {
         let services = &self.0;
-        let manages_users = service_of(request.uri().path()) == Some(AUTH);
-        if manages_users || remote.certificate.is_some() {
+        let is_auth = service_of(request.uri().path()) == Some(AUTH);
+        if is_auth || remote.certificate.is_some() {
             request.extensions_mut().insert(Arc::clone(remote));
         }
         let limit = services.limit;
         let (mut head, body) = request.into_parts();
-        let metrics = &services.pages.member.metrics;
+        let metrics = &services.endpoints.member.metrics;
         let call = Call::begin(metrics, head.uri.path(), &head.headers, &remote.version);
-        let logged = requests::begin_grpc(&services.pages.member, head.uri.path(), remote);
+        let logged = requests::begin_grpc(&services.endpoints.member, head.uri.path(), remote);
         let counter = call.as_ref().filter(|call| call.is_stream()).map(Call::received);
         let takes_stream = STREAMS.contains(&head.uri.path());
         // The JSON gateway enforces the deadline itself.
@@ -247,7 +253,7 @@ impl ClientPort {
         let request = Request::from_parts(head, body);
         let response: BoxFuture<_, _> = match service_of(request.uri().path()) {
             Some("etcdserverpb.KV") => {
-                kv::serve(Arc::clone(&services.pages.member), request, limit, client)
+                kv::serve(Arc::clone(&services.endpoints.member), request, limit, client)
             }
             Some("etcdserverpb.Lease") => {
                 Box::pin(services.lease.clone().call(request).map_ok(supervise_if_marked))
@@ -262,8 +268,8 @@ impl ClientPort {
             Some("grpc.health.v1.Health") => services.health.clone().call(request),
             Some("quoratepb.Keyspace") => services.keyspace.clone().call(request),
             Some("etcdserverpb.Watch") if request.uri().path() == watch::PATH => {
-                let member = Arc::clone(&services.pages.member);
-                Box::pin(async move { Ok(watch::answer(&member, request, limit, client).await) })
+                let member = Arc::clone(&services.endpoints.member);
+                Box::pin(async move { Ok(watch::serve(&member, request, limit, client).await) })
             }
             _ => ready(unknown_service(&request)),
         };
@@ -277,18 +283,20 @@ impl Handler for ClientPort {
     type Future = ResponseFuture;
 
     fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> ResponseFuture {
-        if let Some(port) = self.0.starting(request.uri().path()) {
-            return ResponseFuture::of(port.handle(request, remote));
+        if let Some(port) = self.0.starting_port(request.uri().path()) {
+            return ResponseFuture::untracked(port.handle(request, remote));
         }
         if self.0.apis.v2
-            && v2::is_of_v2(request.uri().path())
+            && v2::is_v2_path(request.uri().path())
             && request.method() != Method::OPTIONS
         {
-            return ResponseFuture::of(self.answer_v2(request, remote));
+            return ResponseFuture::untracked(self.serve_v2(request, remote));
         }
-        let is_json = self.0.apis.gateway && gateway::is_of_gateway(request.uri().path());
-        if self.0.pages.member.drain.turns_away() && is_any_members(request.uri().path()) {
-            return ResponseFuture::of(ready(unprocessed()));
+        let is_json = self.0.apis.gateway && gateway::is_gateway_path(request.uri().path());
+        if self.0.endpoints.member.drain.rejects_calls()
+            && any_member_can_serve(request.uri().path())
+        {
+            return ResponseFuture::untracked(ready(unprocessed()));
         }
         if !is_json || request.method() == Method::OPTIONS {
             // Require the gRPC content type: any web page can make a browser POST plain text with
@@ -296,60 +304,62 @@ impl Handler for ClientPort {
             if request.method() == Method::POST && is_grpc(request.headers()) {
                 return self.call(request.map(Source::Grpc), remote);
             }
-            let (pages, request) = (Arc::clone(&self.0.pages), request.map(drop));
-            return ResponseFuture::of(Box::pin(async move { Ok(pages.answer(&request).await) }));
+            let (endpoints, request) = (Arc::clone(&self.0.endpoints), request.map(drop));
+            return ResponseFuture::untracked(Box::pin(async move {
+                Ok(endpoints.serve(&request).await)
+            }));
         }
         let (port, remote) = (self.clone(), Arc::clone(remote));
         let response = Box::pin(async move {
             let origin = request.headers().get(ORIGIN).cloned();
-            let mut response = json::answer(port.clone(), request, remote).await;
-            port.0.pages.restrict(origin.as_ref(), response.headers_mut());
+            let mut response = json::serve(port.clone(), request, remote).await;
+            port.0.endpoints.restrict_cors(origin.as_ref(), response.headers_mut());
             Ok(response)
         });
-        ResponseFuture::of(response)
+        ResponseFuture::untracked(response)
     }
 }
 
 impl ClientServices {
     /// Returns the handler to use while the member has no keyspace. Metrics are still served
     /// normally.
-    fn starting(&self, path: &str) -> Option<&StartingPort> {
-        let member = &self.pages.member;
+    fn starting_port(&self, path: &str) -> Option<&StartingPort> {
+        let member = &self.endpoints.member;
         let WithoutStore { waiting, port } =
-            self.without_store.as_ref().filter(|_| member.catching_up.lacks_store())?;
-        waiting.note(&member.catching_up.describe().unwrap_or_default());
+            self.without_store.as_ref().filter(|_| member.snapshot_progress.lacks_store())?;
+        waiting.set_detail(&member.snapshot_progress.describe().unwrap_or_default());
         (path != METRICS).then_some(port)
     }
 }
 
-impl PagesPort {
+impl MetricsPort {
     /// Creates a handler that shares the HTTP endpoints of `port`.
-    pub fn of(port: &ClientPort) -> Self {
+    pub fn new(port: &ClientPort) -> Self {
         Self(Arc::clone(&port.0))
     }
 }
 
-impl Handler for PagesPort {
+impl Handler for MetricsPort {
     type Future = ResponseFuture;
 
     fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> ResponseFuture {
-        let is_page = web::is_about_health(request.uri().path());
-        if is_page && let Some(port) = self.0.starting(request.uri().path()) {
-            return ResponseFuture::of(port.handle(request, remote));
+        let is_health_or_metrics = web::is_monitoring_path(request.uri().path());
+        if is_health_or_metrics && let Some(port) = self.0.starting_port(request.uri().path()) {
+            return ResponseFuture::untracked(port.handle(request, remote));
         }
-        let response: BoxFuture<_, _> = if is_page {
-            let pages = Arc::clone(&self.0.pages);
-            Box::pin(async move { Ok(pages.answer(&request).await) })
+        let response: BoxFuture<_, _> = if is_health_or_metrics {
+            let endpoints = Arc::clone(&self.0.endpoints);
+            Box::pin(async move { Ok(endpoints.serve(&request).await) })
         } else {
             ready(response::text(StatusCode::NOT_FOUND, response::NOT_FOUND))
         };
-        ResponseFuture::of(response)
+        ResponseFuture::untracked(response)
     }
 }
 
 impl ResponseFuture {
     /// Wraps a response that is not tracked as a gRPC call.
-    fn of(response: BoxFuture<Response<Body>, Infallible>) -> Self {
+    fn untracked(response: BoxFuture<Response<Body>, Infallible>) -> Self {
         Self { response, limit: usize::MAX, call: None, _share: None, remote: None }
     }
 }
@@ -359,14 +369,14 @@ impl Future for ResponseFuture {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let remote = self.remote;
-        let polled = slow::serving(remote, || self.response.as_mut().poll(context));
+        let polled = slow::with_remote(remote, || self.response.as_mut().poll(context));
         let mut response = task::ready!(polled)?;
         let mut status = protocol::status_code(response.headers());
         if status == Some(Code::OutOfRange as usize) {
             status = Some(correct_too_large(response.headers_mut(), self.limit) as usize);
         }
         Poll::Ready(Ok(match self.call.take() {
-            Some(call) => tracking::answered(call, status, response),
+            Some(call) => tracking::track_response(call, status, response),
             None => response,
         }))
     }
@@ -388,37 +398,38 @@ impl Handler for PeerPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
     fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future {
-        let (services, number) = (Arc::clone(&self.0), remote.number);
-        Box::pin(async move { Ok(services.answer(request, number).await) })
+        let (services, connection_id) = (Arc::clone(&self.0), remote.number);
+        Box::pin(async move { Ok(services.serve(request, connection_id).await) })
     }
 }
 
 impl PeerServices {
     /// Routes a peer's request by its path.
-    async fn answer(&self, request: Request<Incoming>, number: u64) -> Response<Body> {
+    async fn serve(&self, request: Request<Incoming>, connection_id: u64) -> Response<Body> {
         let Self { member, peers, connections, acceptor } = self;
-        member.store_is_free().await;
+        member.wait_for_store().await;
         match request.uri().path() {
-            handshake::PATH => acceptor::answer(member, acceptor.get().map(Arc::as_ref), request)
-                .unwrap_or_else(handshake::Refusal::into_response),
-            join_request::PATH => join_request::answer(request.headers(), member),
-            members_request::PATH => members_request::answer(member),
+            handshake::PATH => acceptor::respond(member, acceptor.get().map(Arc::as_ref), request)
+                .unwrap_or_else(handshake::PeerRejection::into_response),
+            join_request::PATH => join_request::respond(request.headers(), member),
+            members_request::PATH => members_request::respond(member),
             migration_request::PATH => {
                 // A directory restored later has the same IDs, and must not adopt this decision.
                 migration_request::respond(member.directory.pending_migration(&member.store()))
             }
             hash_request::PATH => {
-                let (headers, stay) = (request.into_parts().0.headers, || connections.stay(number));
-                hash_request::answer(headers, member, peers, stay).await
+                let (headers, keep_open) =
+                    (request.into_parts().0.headers, || connections.stay(connection_id));
+                hash_request::respond(headers, member, peers, keep_open).await
             }
             _ if is_grpc(request.headers()) => unknown_service(&request),
-            _ => web::peer::answer(&request, member),
+            _ => web::peer::serve(&request, member),
         }
     }
 }
 
 /// Returns whether any other member could serve this method equally well.
-fn is_any_members(path: &str) -> bool {
+fn any_member_can_serve(path: &str) -> bool {
     let services = ["etcdserverpb.KV", "etcdserverpb.Lease", "etcdserverpb.Cluster", AUTH];
     service_of(path).is_some_and(|service| services.contains(&service))
 }

@@ -6,21 +6,21 @@ use quorate_common::net::listener::Port;
 use quorate_common::url::Url;
 use tokio::runtime::Runtime;
 
-use crate::config::{Config, texts};
+use crate::config::{Config, url_strings};
 use crate::error::{Classify, Error, ErrorKind};
 
 /// The runtimes that serve connections. Peer traffic has its own single-threaded runtime: its
 /// messages are sequential, so multiple threads would only wake each other for every message.
 pub struct Runtimes {
     pub clients: Runtime,
-    pub members: Runtime,
+    pub peers: Runtime,
 }
 
 /// The bound client, metrics and peer ports.
 pub struct Ports {
     pub clients: Port,
     pub metrics: Port,
-    pub members: Port,
+    pub peers: Port,
 }
 
 impl Ports {
@@ -31,7 +31,7 @@ impl Ports {
         peer_listener: Option<TcpListener>,
     ) -> Result<Self, Error> {
         let (clients, metrics) = {
-            let _inside = runtimes.clients.enter();
+            let _guard = runtimes.clients.enter();
             (
                 Port::bind(&config.listen_client, "--listen-client-urls")
                     .or_kind(ErrorKind::Listen)?,
@@ -39,21 +39,21 @@ impl Ports {
                     .or_kind(ErrorKind::Listen)?,
             )
         };
-        let _inside = runtimes.members.enter();
-        let members = match peer_listener {
+        let _guard = runtimes.peers.enter();
+        let peers = match peer_listener {
             Some(socket) => Port::adopt(socket, config.listen_peer.iter().any(Url::is_secure))
                 .map_err(|error| ErrorKind::Listen.wrap("cannot use the peer listener", error))?,
             None => {
                 Port::bind(&config.listen_peer, "--listen-peer-urls").or_kind(ErrorKind::Listen)?
             }
         };
-        Ok(Self { clients, metrics, members: members.for_peers() })
+        Ok(Self { clients, metrics, peers: peers.for_peers() })
     }
 
     /// Replaces port 0 in the URLs that the member advertises.
     pub fn assign_free_ports(&self, config: &mut Config) {
         let listed = config.founders.get_mut(&config.listed_as).into_iter().flatten();
-        let peers = config.advertise_peer.iter_mut().chain(listed).map(|url| (url, &self.members));
+        let peers = config.advertise_peer.iter_mut().chain(listed).map(|url| (url, &self.peers));
         let clients = config.advertise_client.iter_mut().map(|url| (url, &self.clients));
         for (url, bound) in peers.chain(clients) {
             if let Some(first) = bound.addresses().first() {
@@ -64,9 +64,9 @@ impl Ports {
 
     pub fn addresses(&self, config: &Config) -> Addresses {
         Addresses {
-            client_urls: texts(&config.advertise_client),
+            client_urls: url_strings(&config.advertise_client),
             clients: self.clients.addresses(),
-            peers: self.members.addresses(),
+            peers: self.peers.addresses(),
             metrics: self.metrics.addresses(),
         }
     }

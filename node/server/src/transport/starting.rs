@@ -6,7 +6,7 @@
 //!   /metrics             process metrics and snapshot transfer progress
 //!   Maintenance/Status   the reason, in `errors`
 //!   other gRPC calls     refused as unprocessed, or with the reason if the client
-//!                        has no other endpoint (see `TurningAway`)
+//!                        has no other endpoint (see `NotReadyResponder`)
 //!   everything else      503 with the reason
 //! ```
 
@@ -26,7 +26,7 @@ use quorate_common::net::listener::{Handler, unprocessed};
 use quorate_common::net::remote::Remote;
 use quorate_common::version;
 use quorate_core::api::etcdserverpb::{ResponseHeader, StatusResponse};
-use quorate_core::startup::{TurnedAway, TurningAway};
+use quorate_core::startup::{NotReadyResponder, NotReadyResponse};
 use quorate_core::types::Ticks;
 use tokio::time::sleep;
 use tonic::Status;
@@ -41,15 +41,15 @@ use crate::metrics::server::Check;
 
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 /// Maximum size of a request body that is hashed to recognize retries.
-const COMPARED: usize = 64 << 10;
+const MAX_HASHED_BYTES: usize = 64 << 10;
 
 /// The kind of traffic that a port serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Whose {
+pub enum PortKind {
     Clients,
     /// Metrics and health endpoints only.
-    Pages,
-    Members,
+    Metrics,
+    Peers,
 }
 
 /// The request handler of a member that is not ready to serve.
@@ -58,17 +58,17 @@ pub struct StartingPort(Arc<State>);
 
 struct State {
     waiting: Arc<Waiting>,
-    whose: Whose,
+    kind: PortKind,
     /// Allowed CORS origins. Empty allows all.
     origins: Vec<String>,
-    calls: Mutex<TurningAway>,
+    calls: Mutex<NotReadyResponder>,
 }
 
 impl StartingPort {
     /// Creates a handler that reports what startup is waiting for.
-    pub fn new(waiting: Arc<Waiting>, whose: Whose, origins: &[String]) -> Self {
+    pub fn new(waiting: Arc<Waiting>, kind: PortKind, origins: &[String]) -> Self {
         let (origins, calls) = (origins.to_vec(), Mutex::default());
-        Self(Arc::new(State { waiting, whose, origins, calls }))
+        Self(Arc::new(State { waiting, kind, origins, calls }))
     }
 }
 
@@ -78,10 +78,12 @@ impl Handler for StartingPort {
     fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future {
         let (state, remote) = (Arc::clone(&self.0), Arc::clone(remote));
         Box::pin(async move {
-            Ok(match state.whose {
-                Whose::Clients if is_grpc(request.headers()) => state.call(request, &remote).await,
-                Whose::Clients | Whose::Pages => state.page(&request),
-                Whose::Members => unavailable(state.waiting.reason()),
+            Ok(match state.kind {
+                PortKind::Clients if is_grpc(request.headers()) => {
+                    state.serve_grpc(request, &remote).await
+                }
+                PortKind::Clients | PortKind::Metrics => state.serve_http(&request),
+                PortKind::Peers => unavailable(state.waiting.reason()),
             })
         })
     }
@@ -89,30 +91,31 @@ impl Handler for StartingPort {
 
 impl State {
     /// Rejects a gRPC call, unless it is `Status`.
-    async fn call(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Response<Body> {
+    async fn serve_grpc(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Response<Body> {
         let path = request.uri().path().to_owned();
         if path == STATUS {
             return self.status();
         }
-        let explained = || Status::unavailable(self.waiting.detailed_reason()).into_http();
+        let unavailable_with_reason =
+            || Status::unavailable(self.waiting.detailed_reason()).into_http();
         // Client libraries reopen failed streams on another member.
         if STREAMS.contains(&&*path) {
-            return explained();
+            return unavailable_with_reason();
         }
         let mut digest = DefaultHasher::new();
         // The address of the `Remote` identifies the connection.
         (Arc::as_ptr(remote) as usize, path).hash(&mut digest);
-        if let Ok(body) = Limited::new(request.into_body(), COMPARED).collect().await {
+        if let Ok(body) = Limited::new(request.into_body(), MAX_HASHED_BYTES).collect().await {
             body.to_bytes().hash(&mut digest);
         }
         let (age, now) = (ticks_since(remote.since), ticks_since(self.waiting.since));
-        let turned_away = {
+        let rejection = {
             let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
             calls.call(digest.finish(), age, now)
         };
-        match turned_away {
-            TurnedAway::Explained => explained(),
-            TurnedAway::Unprocessed(pause) => {
+        match rejection {
+            NotReadyResponse::Explained => unavailable_with_reason(),
+            NotReadyResponse::Unprocessed(pause) => {
                 sleep(TICK * u32::try_from(pause.0).unwrap_or(u32::MAX)).await;
                 unprocessed()
             }
@@ -120,9 +123,9 @@ impl State {
     }
 
     fn status(&self) -> Response<Body> {
-        let header = self.waiting.identity.map(|own| ResponseHeader {
-            cluster_id: own.cluster.0,
-            member_id: own.member.0,
+        let header = self.waiting.identity.map(|identity| ResponseHeader {
+            cluster_id: identity.cluster.0,
+            member_id: identity.member.0,
             ..ResponseHeader::default()
         });
         let status = StatusResponse {
@@ -134,27 +137,29 @@ impl State {
         unary::success(unary::body(unary::encode(&status)))
     }
 
-    fn page(&self, request: &Request<Incoming>) -> Response<Body> {
+    fn serve_http(&self, request: &Request<Incoming>) -> Response<Body> {
         let (is_get, path) = (request.method() == Method::GET, request.uri().path());
         let mut response = match path {
-            _ if self.whose == Whose::Pages && !web::is_about_health(path) => {
+            _ if self.kind == PortKind::Metrics && !web::is_monitoring_path(path) => {
                 response::text(StatusCode::NOT_FOUND, response::NOT_FOUND)
             }
-            _ if gateway::is_of_gateway(path) => {
-                gateway::refusal(&Status::unavailable(self.waiting.detailed_reason()))
+            _ if gateway::is_gateway_path(path) => {
+                gateway::rejection(&Status::unavailable(self.waiting.detailed_reason()))
             }
-            "/metrics" => {
-                with_type(StatusCode::OK, response::METRICS, metrics::page_of_start(&self.waiting))
-            }
+            "/metrics" => with_type(
+                StatusCode::OK,
+                response::METRICS,
+                metrics::render_starting(&self.waiting),
+            ),
             "/version" if is_get => with_type(StatusCode::OK, response::JSON, version::json(None)),
             "/health" if is_get => {
-                let answer = serde_json::json!({ "health": "false", "reason": self.waiting.detailed_reason() });
-                with_type(StatusCode::SERVICE_UNAVAILABLE, response::TEXT, format!("{answer}\n"))
+                let body = serde_json::json!({ "health": "false", "reason": self.waiting.detailed_reason() });
+                with_type(StatusCode::SERVICE_UNAVAILABLE, response::TEXT, format!("{body}\n"))
             }
             _ => match web::checks_of(path).filter(|_| is_get) {
                 Some((checks, is_single)) => {
                     let query = request.uri().query().unwrap_or_default();
-                    self.checks(path.starts_with("/livez"), query, (&checks, is_single))
+                    self.serve_checks(path.starts_with("/livez"), query, (&checks, is_single))
                 }
                 None => unavailable(self.waiting.detailed_reason()),
             },
@@ -163,15 +168,15 @@ impl State {
             *response.body_mut() = Body::empty();
         }
         let origin = request.headers().get(ORIGIN);
-        web::restrict(&self.origins, origin, response.headers_mut());
+        web::restrict_cors(&self.origins, origin, response.headers_mut());
         response
     }
 
     /// Serves `/livez` and `/readyz`. Liveness checks are reported as excluded, since a restart
     /// would only start the wait over. All readiness checks fail.
-    fn checks(
+    fn serve_checks(
         &self,
-        is_live: bool,
+        is_livez: bool,
         query: &str,
         (checks, is_single): (&[Check], bool),
     ) -> Response<Body> {
@@ -179,11 +184,12 @@ impl State {
         let is_excluded = |check: &Check| {
             !is_single && response::values(query, "exclude").any(|name| name == check.name())
         };
-        let asked = checks.iter().filter(|check| !is_excluded(check));
-        let (sign, result) = if is_live { ('+', "excluded") } else { ('-', "failed") };
-        let lines: String =
-            asked.map(|check| format!("[{sign}]{} {result}: {reason}\n", check.name())).collect();
-        if !is_live && !lines.is_empty() {
+        let selected = checks.iter().filter(|check| !is_excluded(check));
+        let (sign, result) = if is_livez { ('+', "excluded") } else { ('-', "failed") };
+        let lines: String = selected
+            .map(|check| format!("[{sign}]{} {result}: {reason}\n", check.name()))
+            .collect();
+        if !is_livez && !lines.is_empty() {
             return with_type(StatusCode::SERVICE_UNAVAILABLE, response::TEXT, lines + "\n");
         }
         let is_verbose = response::values(query, "verbose").next().is_some();
@@ -192,7 +198,7 @@ impl State {
     }
 }
 
-fn ticks_since(begin: Instant) -> Ticks {
-    let ticks = begin.elapsed().as_millis() / TICK.as_millis();
+fn ticks_since(start: Instant) -> Ticks {
+    let ticks = start.elapsed().as_millis() / TICK.as_millis();
     Ticks(u64::try_from(ticks).unwrap_or(u64::MAX))
 }

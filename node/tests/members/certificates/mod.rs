@@ -21,9 +21,9 @@ use self::issue::Keys;
 use self::table::{Files, SHAPES, Shape};
 use crate::common::dns::Dns;
 use crate::common::etcd::{self, free_address};
-use crate::common::front::Front;
+use crate::common::front::ProxyProcess;
 use crate::common::tls::{members, secure};
-use crate::common::{SOON, Server, ended, quorate, wait};
+use crate::common::{SOON, Server, quorate, run_to_exit, wait};
 
 /// A member with mTLS on both ports, not yet started.
 fn member(files: &Files) -> Server {
@@ -122,9 +122,10 @@ fn both_proxies_verify_client_certificates() {
     command.arg(format!("--listen-client-urls=https://{address}"));
     command.arg(format!("--initial-cluster=m0={}", server.peer_url));
     let flags = flags.each_ref().map(String::as_str);
-    for proxy in
-        [Front::run(command, address), Front::start("grpc-proxy", &[&server.client_url], &flags)]
-    {
+    for proxy in [
+        ProxyProcess::run(command, address),
+        ProxyProcess::start("grpc-proxy", &[&server.client_url], &flags),
+    ] {
         assert_accepts(&["valid", "client"], |shape| serves(&proxy.url(), shape, &TLS13));
     }
 }
@@ -196,7 +197,7 @@ fn members_and_proxies_reject_invalid_servers() {
         server.start();
         wait(name, || server.log().contains(&shape.reason).then_some(()));
 
-        let proxy = Front::start("grpc-proxy", &[&url], &["--cacert", &files.ca]);
+        let proxy = ProxyProcess::start("grpc-proxy", &[&url], &["--cacert", &files.ca]);
         assert_eq!(crate::common::http_get(&proxy.url(), "/health").0, 503);
         wait(name, || proxy.log().contains(&shape.reason).then_some(()));
 
@@ -205,7 +206,7 @@ fn members_and_proxies_reject_invalid_servers() {
         gateway.args(["gateway", "start", "--discovery-srv=example.test"]);
         gateway.args(["--listen-addr", &free_address(), "--trusted-ca-file", &files.ca]);
         gateway.arg(format!("--discovery-dns={}", dns.address));
-        let (code, text) = ended(gateway);
+        let (code, text) = run_to_exit(gateway);
         assert!(code == Some(1) && text.contains(&shape.reason), "{name}: {text}");
     }
 }
@@ -218,7 +219,7 @@ fn a_member_and_ctl_can_present_what_etcd_accepts() {
     server.run();
     let mut command = get(ctl(), &secure(&server.client_url), &files);
     command.args(["--cert", &client.cert, "--key", &client.key]);
-    assert_eq!(ended(command), (Some(0), String::new()));
+    assert_eq!(run_to_exit(command), (Some(0), String::new()));
 }
 
 #[test]

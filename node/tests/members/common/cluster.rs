@@ -70,7 +70,7 @@ pub async fn assert_equal(members: &[Server]) {
 }
 
 /// Retries a put until it succeeds, as a script would during an election.
-pub async fn put_somehow(client: &Client, key: &str, value: &str) {
+pub async fn put_with_retry(client: &Client, key: &str, value: &str) {
     let begin = Instant::now();
     while let Err(status) = client.put(key, value).await {
         assert!(begin.elapsed() < SOON, "{status}");

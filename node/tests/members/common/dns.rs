@@ -30,8 +30,8 @@ struct State {
     zone: Mutex<Zone>,
     is_silent: AtomicBool,
     fails: AtomicBool,
-    asked: AtomicUsize,
-    is_over: AtomicBool,
+    queries: AtomicUsize,
+    is_stopped: AtomicBool,
 }
 
 impl Dns {
@@ -69,33 +69,33 @@ impl Dns {
     }
 
     /// Returns the number of queries received.
-    pub fn asked(&self) -> usize {
-        self.state.asked.load(Ordering::Relaxed)
+    pub fn query_count(&self) -> usize {
+        self.state.queries.load(Ordering::Relaxed)
     }
 }
 
 impl Drop for Dns {
     fn drop(&mut self) {
-        self.state.is_over.store(true, Ordering::Relaxed);
+        self.state.is_stopped.store(true, Ordering::Relaxed);
         self.thread.take().expect("it runs until here").join().ok();
     }
 }
 
 fn serve(socket: &UdpSocket, state: &State) {
     let mut buffer = [0; 1500];
-    while !state.is_over.load(Ordering::Relaxed) {
+    while !state.is_stopped.load(Ordering::Relaxed) {
         let Ok((length, from)) = socket.recv_from(&mut buffer) else { continue };
-        state.asked.fetch_add(1, Ordering::Relaxed);
+        state.queries.fetch_add(1, Ordering::Relaxed);
         if !state.is_silent.load(Ordering::Relaxed) {
             let unknown = if state.fails.load(Ordering::Relaxed) { SERVFAIL } else { NXDOMAIN };
-            let reply = answer(&buffer[..length], &state.zone.lock().unwrap(), unknown);
+            let reply = respond(&buffer[..length], &state.zone.lock().unwrap(), unknown);
             socket.send_to(&reply, from).unwrap();
         }
     }
 }
 
 /// Builds the response to a single query. `unknown` is the code for a name without records.
-fn answer(message: &[u8], zone: &Zone, unknown: u16) -> Vec<u8> {
+fn respond(message: &[u8], zone: &Zone, unknown: u16) -> Vec<u8> {
     const HEADER: usize = 12;
     let (mut name, mut at) = (String::new(), HEADER);
     while message[at] != 0 {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use super::ports::free_port;
 
 /// A short interval for progress notifications. Both servers accept this flag.
-pub const SOON_PROGRESS: &str = "--experimental-watch-progress-notify-interval=500ms";
+pub const FAST_PROGRESS: &str = "--experimental-watch-progress-notify-interval=500ms";
 
 /// A storage quota small enough for a test to fill. Both servers accept this flag.
 pub const QUOTA: &str = "--quota-backend-bytes=16777216";
@@ -57,7 +57,7 @@ impl Etcd {
             .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
             .arg(format!("--initial-cluster=m0={peer_url}"))
             // On a busy machine, the default bcrypt cost exceeds etcdctl's timeout.
-            .args([SOON_PROGRESS, QUOTA, "--bcrypt-cost=4"])
+            .args([FAST_PROGRESS, QUOTA, "--bcrypt-cost=4"])
             .args(flags)
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -68,14 +68,14 @@ impl Etcd {
 
     /// Waits until etcd is healthy. Returns `None` if it exits instead.
     fn ready(mut self) -> Option<Self> {
-        let give_up = Instant::now() + Duration::from_secs(20);
+        let deadline = Instant::now() + Duration::from_secs(20);
         while self.process.try_wait().unwrap().is_none() {
             let mut health = Command::new("etcdctl");
             health.args(["--endpoints", &self.endpoint, "endpoint", "health"]);
             if health.env("ETCDCTL_API", "3").output().unwrap().status.success() {
                 return Some(self);
             }
-            assert!(Instant::now() < give_up, "etcd did not come up");
+            assert!(Instant::now() < deadline, "etcd did not come up");
             std::thread::sleep(Duration::from_millis(100));
         }
         None
@@ -127,13 +127,13 @@ pub fn is_installed(test: &str) -> bool {
 pub fn can_run(test: &str, programs: &[[&str; 2]]) -> bool {
     let run = |[program, argument]: &[&str; 2]| {
         let result = Command::new(program).arg(argument).output();
-        result.err().map(|why| format!("{program} cannot be run: {why}"))
+        result.err().map(|reason| format!("{program} cannot be run: {reason}"))
     };
-    let Some(why) = programs.iter().find_map(run) else { return true };
+    let Some(reason) = programs.iter().find_map(run) else { return true };
     let is_required = env::var_os("REQUIRE_ETCD").is_some_and(|value| value == "1");
-    assert!(!is_required, "{test}: {why}");
+    assert!(!is_required, "{test}: {reason}");
     // Not `eprintln!`: that is only shown for a test that fails.
-    let text = format!("SKIPPED {test}: {why}\n");
+    let text = format!("SKIPPED {test}: {reason}\n");
     std::io::stderr().write_all(text.as_bytes()).unwrap();
     false
 }

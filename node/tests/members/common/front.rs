@@ -10,29 +10,34 @@ use super::etcd::free_address;
 use super::{quorate, wait};
 
 /// A proxy process, which is killed on drop.
-pub struct Front {
+pub struct ProxyProcess {
     /// The listen address.
     pub address: String,
     process: Child,
     directory: TempDir,
 }
 
-impl Front {
+impl ProxyProcess {
     /// Starts Quorate's `gateway` or `grpc-proxy` for these members.
-    pub fn start(what: &str, members: &[&str], flags: &[&str]) -> Self {
-        Self::of(quorate(), what, members, flags)
+    pub fn start(subcommand: &str, members: &[&str], flags: &[&str]) -> Self {
+        Self::start_with(quorate(), subcommand, members, flags)
     }
 
     /// Starts etcd's `gateway` or `grpc-proxy`.
-    pub fn start_etcds(what: &str, members: &[&str], flags: &[&str]) -> Self {
-        Self::of(Command::new("etcd"), what, members, flags)
+    pub fn start_etcd(subcommand: &str, members: &[&str], flags: &[&str]) -> Self {
+        Self::start_with(Command::new("etcd"), subcommand, members, flags)
     }
 
-    fn of(mut command: Command, what: &str, members: &[&str], flags: &[&str]) -> Self {
+    fn start_with(
+        mut command: Command,
+        subcommand: &str,
+        members: &[&str],
+        flags: &[&str],
+    ) -> Self {
         let address = free_address();
         let list = members.join(",");
-        command.args([what, "start", "--endpoints", &list, "--listen-addr", &address]);
-        if what == "grpc-proxy" {
+        command.args([subcommand, "start", "--endpoints", &list, "--listen-addr", &address]);
+        if subcommand == "grpc-proxy" {
             command.args(["--advertise-client-url", &address]);
         }
         command.args(flags);
@@ -65,7 +70,7 @@ impl Front {
     }
 }
 
-impl Drop for Front {
+impl Drop for ProxyProcess {
     fn drop(&mut self) {
         self.process.kill().ok();
         self.process.wait().ok();

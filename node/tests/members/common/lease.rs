@@ -27,7 +27,10 @@ pub async fn put_with(client: &Client, key: &str, lease: i64) -> Result<(), Stat
     client.kv.clone().put(put).await.map(drop)
 }
 
-pub async fn look(client: &Client, id: i64) -> Result<LeaseTimeToLiveResponse, Status> {
+pub async fn lease_time_to_live(
+    client: &Client,
+    id: i64,
+) -> Result<LeaseTimeToLiveResponse, Status> {
     let request = LeaseTimeToLiveRequest { id, keys: true };
     Ok(client.lease.clone().lease_time_to_live(request).await?.into_inner())
 }
@@ -39,8 +42,8 @@ pub async fn list(client: &Client) -> Vec<i64> {
 
 /// A keep-alive stream.
 pub struct KeepAlive {
-    ask: mpsc::Sender<LeaseKeepAliveRequest>,
-    answers: Streaming<LeaseKeepAliveResponse>,
+    requests: mpsc::Sender<LeaseKeepAliveRequest>,
+    responses: Streaming<LeaseKeepAliveResponse>,
 }
 
 impl KeepAlive {
@@ -49,27 +52,27 @@ impl KeepAlive {
     }
 
     pub async fn open_with(client: &Client, needs_leader: bool) -> Self {
-        let (ask, questions) = mpsc::channel(1000);
-        let request = request(ReceiverStream::new(questions), needs_leader);
-        let answers = client.lease.clone().lease_keep_alive(request).await.unwrap().into_inner();
-        Self { ask, answers }
+        let (requests, outgoing) = mpsc::channel(1000);
+        let request = request(ReceiverStream::new(outgoing), needs_leader);
+        let responses = client.lease.clone().lease_keep_alive(request).await.unwrap().into_inner();
+        Self { requests, responses }
     }
 
-    pub async fn ask(&self, id: i64) {
-        self.ask.send(LeaseKeepAliveRequest { id }).await.unwrap();
+    pub async fn send(&self, id: i64) {
+        self.requests.send(LeaseKeepAliveRequest { id }).await.unwrap();
     }
 
-    pub async fn answer(&mut self) -> Result<(i64, i64), Status> {
-        let answer = self.answers.message().await?.expect("the stream is open");
-        assert!(answer.header.unwrap().member_id != 0);
-        Ok((answer.id, answer.ttl))
+    pub async fn receive(&mut self) -> Result<(i64, i64), Status> {
+        let response = self.responses.message().await?.expect("the stream is open");
+        assert!(response.header.unwrap().member_id != 0);
+        Ok((response.id, response.ttl))
     }
 
     /// Renews a lease, and returns its TTL.
     pub async fn renew(&mut self, id: i64) -> Result<i64, Status> {
-        self.ask(id).await;
-        let (answered, ttl) = self.answer().await?;
-        assert_eq!(answered, id);
+        self.send(id).await;
+        let (renewed, ttl) = self.receive().await?;
+        assert_eq!(renewed, id);
         Ok(ttl)
     }
 }

@@ -56,7 +56,7 @@ pub struct Server {
     flags: Vec<String>,
     log: PathBuf,
     /// Overrides the limit of open files.
-    files: Option<u32>,
+    file_limit: Option<u32>,
     process: Option<Child>,
     _directory: TempDir,
 }
@@ -73,16 +73,16 @@ impl Server {
     }
 
     /// Like `cluster`, with a function that maps each listen peer URL to the advertised one.
-    pub fn cluster_by(size: usize, way: impl Fn(&str) -> String) -> Vec<Self> {
+    pub fn cluster_by(size: usize, advertise: impl Fn(&str) -> String) -> Vec<Self> {
         let ports: Vec<u16> = (0..2 * size).map(|_| free_port()).collect();
         let url = |port: &u16| format!("http://127.0.0.1:{port}");
         let peers: Vec<String> = ports[..size].iter().map(url).collect();
-        let reached: Vec<String> = peers.iter().map(|url| way(url)).collect();
-        let list = reached.iter().enumerate().map(|(n, url)| format!("m{n}={url}"));
-        let list = list.collect::<Vec<_>>().join(",");
+        let advertised: Vec<String> = peers.iter().map(|url| advertise(url)).collect();
+        let initial_cluster = advertised.iter().enumerate().map(|(n, url)| format!("m{n}={url}"));
+        let initial_cluster = initial_cluster.collect::<Vec<_>>().join(",");
         let new = |n: usize| {
             let client = url(&ports[size + n]);
-            Self::new(&format!("m{n}"), (&peers[n], &reached[n]), &client, &list)
+            Self::new(&format!("m{n}"), (&peers[n], &advertised[n]), &client, &initial_cluster)
         };
         (0..size).map(new).collect()
     }
@@ -92,11 +92,17 @@ impl Server {
     pub fn joining(name: &str, add: impl FnOnce(&str) -> String) -> Self {
         let [peer, client] =
             [free_port(), free_port()].map(|port| format!("http://127.0.0.1:{port}"));
-        let list = add(&peer);
-        Self::new(name, (&peer, &peer), &client, &list).with("--initial-cluster-state=existing")
+        let initial_cluster = add(&peer);
+        Self::new(name, (&peer, &peer), &client, &initial_cluster)
+            .with("--initial-cluster-state=existing")
     }
 
-    fn new(name: &str, (peer, reached): (&str, &str), client: &str, list: &str) -> Self {
+    fn new(
+        name: &str,
+        (peer, advertised): (&str, &str),
+        client: &str,
+        initial_cluster: &str,
+    ) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let data = directory.path().join("data");
         let flags = [
@@ -105,8 +111,8 @@ impl Server {
             format!("--listen-client-urls={client}"),
             format!("--advertise-client-urls={client}"),
             format!("--listen-peer-urls={peer}"),
-            format!("--initial-advertise-peer-urls={reached}"),
-            format!("--initial-cluster={list}"),
+            format!("--initial-advertise-peer-urls={advertised}"),
+            format!("--initial-cluster={initial_cluster}"),
             "--log-format=text".to_owned(),
         ];
         let log = directory.path().join("log");
@@ -117,7 +123,7 @@ impl Server {
             program: env!("CARGO_BIN_EXE_quorate").to_owned(),
             flags: flags.to_vec(),
             log,
-            files: None,
+            file_limit: None,
             process: None,
             _directory: directory,
         }
@@ -169,16 +175,16 @@ impl Server {
     }
 
     /// Returns the flags that `snapshot restore` also needs.
-    pub fn founding_flags(&self) -> impl Iterator<Item = &str> {
+    pub fn bootstrap_flags(&self) -> impl Iterator<Item = &str> {
         let names =
             ["--name=", "--data-dir=", "--initial-cluster=", "--initial-advertise-peer-urls="];
-        let is_founding = move |flag: &&String| names.iter().any(|name| flag.starts_with(name));
-        self.flags.iter().filter(is_founding).map(String::as_str)
+        let is_bootstrap = move |flag: &&String| names.iter().any(|name| flag.starts_with(name));
+        self.flags.iter().filter(is_bootstrap).map(String::as_str)
     }
 
     /// Sets the limit of open files.
-    pub fn with_files(mut self, files: u32) -> Self {
-        self.files = Some(files);
+    pub fn with_file_limit(mut self, files: u32) -> Self {
+        self.file_limit = Some(files);
         self
     }
 
@@ -196,7 +202,7 @@ impl Server {
 
     /// Returns the command that starts the member.
     pub fn command(&self) -> Command {
-        let Some(files) = self.files else {
+        let Some(files) = self.file_limit else {
             let mut command = Command::new(&self.program);
             command
                 .args(&self.flags)
@@ -278,12 +284,12 @@ impl Server {
     }
 
     /// Runs a member that must fail to start, and returns its exit code and output.
-    pub fn refused(&self) -> (Option<i32>, String) {
-        ended(self.command())
+    pub fn run_expecting_failure(&self) -> (Option<i32>, String) {
+        run_to_exit(self.command())
     }
 
     /// Waits for the process to exit on its own.
-    pub fn end(&mut self) -> ExitStatus {
+    pub fn wait_for_exit(&mut self) -> ExitStatus {
         let process = self.process.as_mut().expect("it does not run");
         let ended = wait("the end of a member", || process.try_wait().unwrap());
         self.process = None;
@@ -358,23 +364,23 @@ pub fn metadata_tree(path: &Path) -> BTreeMap<PathBuf, (u64, [i64; 4])> {
 }
 
 /// Runs a command, and returns its exit code and its stdout followed by stderr.
-pub fn ended(mut command: Command) -> (Option<i32>, String) {
+pub fn run_to_exit(mut command: Command) -> (Option<i32>, String) {
     let output = command.output().unwrap();
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8_lossy(&text).into_owned())
 }
 
 /// Polls until the closure returns a value. Panics after `SOON`.
-pub fn wait<T>(what: &str, ask: impl FnMut() -> Option<T>) -> T {
-    wait_within(SOON, what, ask)
+pub fn wait<T>(what: &str, poll: impl FnMut() -> Option<T>) -> T {
+    wait_within(SOON, what, poll)
 }
 
 /// Like `wait`, with a custom timeout.
-pub fn wait_within<T>(limit: Duration, what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
+pub fn wait_within<T>(limit: Duration, what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let begin = Instant::now();
     loop {
-        if let Some(answer) = ask() {
-            return answer;
+        if let Some(response) = poll() {
+            return response;
         }
         assert!(begin.elapsed() < limit, "waited too long for {what}");
         std::thread::sleep(Duration::from_millis(5));
@@ -408,7 +414,7 @@ pub fn http_get(url: &str, path: &str) -> (u16, String) {
 
 /// Like `http_get`, but returns connection errors.
 pub fn try_http_get(url: &str, path: &str) -> io::Result<(u16, String)> {
-    http_ask(url, &format!("GET {path}"), "", "")
+    send_http(url, &format!("GET {path}"), "", "")
 }
 
 /// Sends a POST, and returns the status and body.
@@ -418,24 +424,29 @@ pub fn http_post(url: &str, path: &str, body: &str) -> (u16, String) {
 
 /// Like `http_post`, with an extra header as `name: value`.
 pub fn http_post_with(url: &str, path: &str, header: &str, body: &str) -> (u16, String) {
-    http_ask(url, &format!("POST {path}"), header, body).unwrap()
+    send_http(url, &format!("POST {path}"), header, body).unwrap()
 }
 
 /// Sends an HTTP/1.0 request, and returns the status and body.
-pub fn http_ask(url: &str, what: &str, header: &str, body: &str) -> io::Result<(u16, String)> {
+pub fn send_http(
+    url: &str,
+    method_and_path: &str,
+    header: &str,
+    body: &str,
+) -> io::Result<(u16, String)> {
     let address = url.strip_prefix("http://").unwrap();
     let mut stream = std::net::TcpStream::connect(address)?;
     let length = body.len();
-    let head = format!("{what} HTTP/1.0\r\nHost: {address}\r\nConnection: close");
+    let head = format!("{method_and_path} HTTP/1.0\r\nHost: {address}\r\nConnection: close");
     let header = if header.is_empty() { String::new() } else { format!("\r\n{header}") };
     let request = format!("{head}{header}\r\nContent-Length: {length}\r\n\r\n{body}");
     stream.write_all(request.as_bytes())?;
-    let mut answer = String::new();
-    if stream.read_to_string(&mut answer)? == 0 {
+    let mut response = String::new();
+    if stream.read_to_string(&mut response)? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    let status = answer.split(' ').nth(1).unwrap().parse().unwrap();
-    let body = answer.split_once("\r\n\r\n").unwrap().1.to_owned();
+    let status = response.split(' ').nth(1).unwrap().parse().unwrap();
+    let body = response.split_once("\r\n\r\n").unwrap().1.to_owned();
     Ok((status, body))
 }
 
@@ -483,7 +494,7 @@ impl Client {
     pub async fn get(&self, key: &str) -> Result<Option<String>, Status> {
         let range = RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() };
         let mut response = self.range(range).await?;
-        Ok(response.kvs.pop().map(|pair| String::from_utf8(pair.value.to_vec()).unwrap()))
+        Ok(response.kvs.pop().map(|kv| String::from_utf8(kv.value.to_vec()).unwrap()))
     }
 
     pub async fn range(&self, range: RangeRequest) -> Result<RangeResponse, Status> {

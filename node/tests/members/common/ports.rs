@@ -15,11 +15,11 @@ static TRIED: AtomicU32 = AtomicU32::new(0);
 /// Returns a port that is currently free. Each process starts at a different offset.
 pub fn free_port() -> u16 {
     let (first, count) = PORTS;
-    let place = || {
+    let offset = || {
         let tried = TRIED.fetch_add(1, Ordering::Relaxed);
         process::id().wrapping_mul(257).wrapping_add(tried) % u32::from(count)
     };
-    let ports = (0..count).map(|_| first + u16::try_from(place()).expect("below the count"));
+    let ports = (0..count).map(|_| first + u16::try_from(offset()).expect("below the count"));
     ports.into_iter().find(|port| is_free(*port)).expect("no port of all these is free")
 }
 

@@ -36,8 +36,8 @@ impl Proxy {
     }
 
     /// Starts an HTTP proxy that routes every host to `server`, and returns its address. It accepts
-    /// `CONNECT`, and forwards other requests unchanged.
-    pub fn of_web(server: String) -> String {
+    /// `CONNECT_TIMEOUT`, and forwards other requests unchanged.
+    pub fn start_http_proxy(server: String) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         std::thread::spawn(move || {
@@ -63,7 +63,7 @@ impl Proxy {
     }
 
     /// Closes all current connections.
-    pub fn cut(&self) {
+    pub fn disconnect_all(&self) {
         for connection in self.connections.lock().unwrap().drain(..) {
             connection.shutdown(Shutdown::Both).ok();
         }

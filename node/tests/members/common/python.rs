@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::ended;
+use super::run_to_exit;
 
 /// A virtual environment with the packages of a requirements file.
 pub struct Python {
@@ -17,18 +17,18 @@ pub struct Python {
 impl Python {
     /// Creates an environment with the `python3` in `PATH`.
     pub fn with(packages: &'static str) -> Self {
-        Self::made_by("python3", packages)
+        Self::create("python3", packages)
     }
 
     /// Creates an environment that all users can run. The `python3` in `PATH` may be in a home
     /// directory.
     pub fn for_all_users(packages: &'static str) -> Self {
-        let python = Self::made_by("/usr/bin/python3", packages);
+        let python = Self::create("/usr/bin/python3", packages);
         fs::set_permissions(python.environment.path(), Permissions::from_mode(0o755)).unwrap();
         python
     }
 
-    fn made_by(program: &str, packages: &'static str) -> Self {
+    fn create(program: &str, packages: &'static str) -> Self {
         let environment = tempfile::tempdir().unwrap();
         let python = Self { packages, environment };
         let (directory, path) =
@@ -46,15 +46,15 @@ impl Python {
     }
 
     /// Runs Python with these arguments, and asserts that it succeeds.
-    pub fn run(&self, words: &[&str]) {
-        self.run_by(&self.program("python"), words);
+    pub fn run(&self, args: &[&str]) {
+        self.run_by(&self.program("python"), args);
     }
 
-    fn run_by(&self, program: &str, words: &[&str]) {
+    fn run_by(&self, program: &str, args: &[&str]) {
         let mut command = Command::new(program);
         // The pinned versions also apply to build dependencies.
-        command.args(words).env("PIP_CONSTRAINT", self.packages);
-        let (code, text) = ended(command);
-        assert_eq!(code, Some(0), "{words:?}: {text}");
+        command.args(args).env("PIP_CONSTRAINT", self.packages);
+        let (code, text) = run_to_exit(command);
+        assert_eq!(code, Some(0), "{args:?}: {text}");
     }
 }

@@ -26,9 +26,9 @@ pub struct Connection {
 /// One stream of a connection.
 pub struct Stream {
     outgoing: SendStream<Bytes>,
-    answer: Option<ResponseFuture>,
+    response: Option<ResponseFuture>,
     incoming: Option<RecvStream>,
-    waiting: BytesMut,
+    buffer: BytesMut,
 }
 
 /// How a stream closed: with a gRPC status, or with an HTTP/2 error.
@@ -63,8 +63,8 @@ impl Connection {
         let head = head.header("content-type", "application/grpc").header("te", "trailers");
         let head = metadata.iter().fold(head, |head, (name, value)| head.header(*name, *value));
         let sent = self.requests.send_request(head.body(()).unwrap(), false);
-        let (answer, outgoing) = sent.unwrap();
-        Stream { outgoing, answer: Some(answer), incoming: None, waiting: BytesMut::new() }
+        let (response, outgoing) = sent.unwrap();
+        Stream { outgoing, response: Some(response), incoming: None, buffer: BytesMut::new() }
     }
 }
 
@@ -105,12 +105,12 @@ impl Stream {
 
     /// Waits for the response headers, without reading a message.
     pub async fn accepted(&mut self) -> Result<(), End> {
-        if let Some(answer) = self.answer.take() {
-            let answer = answer.await.map_err(End::Broken)?;
-            if answer.headers().contains_key("grpc-status") {
-                return Err(End::Status(answer.headers().clone()));
+        if let Some(response) = self.response.take() {
+            let response = response.await.map_err(End::Broken)?;
+            if response.headers().contains_key("grpc-status") {
+                return Err(End::Status(response.headers().clone()));
             }
-            self.incoming = Some(answer.into_body());
+            self.incoming = Some(response.into_body());
         }
         Ok(())
     }
@@ -119,10 +119,10 @@ impl Stream {
         self.accepted().await?;
         let incoming = self.incoming.as_mut().expect("the stream is open");
         loop {
-            if let Some(length) = self.waiting.get(1..PREFIX) {
-                let whole = PREFIX + u32::from_be_bytes(length.try_into().unwrap()) as usize;
-                if self.waiting.len() >= whole {
-                    let mut message = self.waiting.split_to(whole);
+            if let Some(length) = self.buffer.get(1..PREFIX) {
+                let total = PREFIX + u32::from_be_bytes(length.try_into().unwrap()) as usize;
+                if self.buffer.len() >= total {
+                    let mut message = self.buffer.split_to(total);
                     message.advance(PREFIX);
                     return Ok(M::decode(message).unwrap());
                 }
@@ -133,7 +133,7 @@ impl Stream {
             };
             let chunk = chunk.map_err(End::Broken)?;
             incoming.flow_control().release_capacity(chunk.len()).unwrap();
-            self.waiting.extend_from_slice(&chunk);
+            self.buffer.extend_from_slice(&chunk);
         }
     }
 }

@@ -8,12 +8,12 @@
 //! | none | `program` | | authenticate as one of the above |
 
 use super::cluster::start_all;
-use super::tls::{Authority, LOCAL, QUORATE, members, secure};
+use super::tls::{LOCAL, QUORATE, TestCa, members, secure};
 use super::{Server, etcd};
 
 /// The members, and the CA that issued all certificates.
 pub struct Secured {
-    pub authority: Authority,
+    pub ca: TestCa,
     pub members: Vec<Server>,
     pub is_etcd: bool,
 }
@@ -38,11 +38,11 @@ impl Secured {
 
     /// Starts the members, adds the users, and enables authentication.
     fn start(is_etcd: bool) -> Self {
-        let authority = Authority::new("authority");
-        authority.issue("member", &LOCAL);
-        authority.issue("program", &[]);
-        authority.issue("ann", &[]);
-        let mut flags = authority.mutual("member").to_vec();
+        let ca = TestCa::new("authority");
+        ca.issue("member", &LOCAL);
+        ca.issue("program", &[]);
+        ca.issue("ann", &[]);
+        let mut flags = ca.mtls_flags("member").to_vec();
         flags.push("--bcrypt-cost=4".to_owned());
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
         let mut members = members(3, &flags);
@@ -50,12 +50,11 @@ impl Secured {
             members = members.into_iter().map(Server::into_etcd).collect();
         }
         start_all(&mut members);
-        let secured = Self { authority, members, is_etcd };
+        let secured = Self { ca, members, is_etcd };
         for line in SET_UP {
             // Allow for a busy machine.
             let line = format!("{line} --dial-timeout=30s --command-timeout=30s");
-            let (code, text) =
-                secured.authority.ctl(&QUORATE, &secured.url(0), Some("program"), &line);
+            let (code, text) = secured.ca.ctl(&QUORATE, &secured.url(0), Some("program"), &line);
             assert_eq!(code, Some(0), "{line}: {text}");
         }
         secured

@@ -17,12 +17,12 @@ use std::time::{Duration, Instant};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 use super::etcd::{self, Etcd};
-use super::front::Front;
+use super::front::ProxyProcess;
 use super::proxy::Proxy;
 use super::{SOON, Server};
 
 /// How long to wait for unexpected output.
-const A_WHILE: Duration = Duration::from_millis(200);
+const QUIET_PERIOD: Duration = Duration::from_millis(200);
 
 /// A running server of either kind.
 enum AnyServer {
@@ -35,7 +35,7 @@ pub struct Session {
     program: &'static [&'static str],
     server: AnyServer,
     /// The gRPC proxy in front of the server, if any.
-    front: Option<Front>,
+    grpc_proxy: Option<ProxyProcess>,
     transcript: Vec<(String, String)>,
 }
 
@@ -59,7 +59,7 @@ const QUORATE: [&str; 2] = [env!("CARGO_BIN_EXE_quorate"), "ctl"];
 fn compare_runs(
     name: &str,
     programs: &[&'static [&'static str]],
-    are_ours: &[bool],
+    servers: &[bool],
     has_proxy: bool,
     session: fn(&mut Session),
 ) {
@@ -67,17 +67,17 @@ fn compare_runs(
         return;
     }
     let mut runs = Vec::new();
-    for is_ours in are_ours.iter().copied() {
+    for is_quorate in servers.iter().copied() {
         for program in programs.iter().copied() {
-            let title = format!("{program:?} on {}", if is_ours { "Quorate" } else { "etcd" });
+            let title = format!("{program:?} on {}", if is_quorate { "Quorate" } else { "etcd" });
             runs.push((
                 title,
-                std::thread::spawn(move || Session::run(program, (is_ours, has_proxy), session)),
+                std::thread::spawn(move || Session::run(program, (is_quorate, has_proxy), session)),
             ));
         }
     }
     let mut transcripts = runs.into_iter().map(|(title, run)| {
-        (title, run.join().unwrap_or_else(|why| std::panic::resume_unwind(why)))
+        (title, run.join().unwrap_or_else(|reason| std::panic::resume_unwind(reason)))
     });
     let (first_title, first) = transcripts.next().unwrap();
     for (title, transcript) in transcripts {
@@ -91,12 +91,12 @@ fn compare_runs(
 impl Session {
     fn run(
         program: &'static [&'static str],
-        (is_ours, has_proxy): (bool, bool),
+        (is_quorate, has_proxy): (bool, bool),
         session: fn(&mut Self),
     ) -> Vec<(String, String)> {
-        let server = if is_ours {
+        let server = if is_quorate {
             let mut server = Server::single()
-                .with(etcd::SOON_PROGRESS)
+                .with(etcd::FAST_PROGRESS)
                 .with("--bcrypt-cost=4")
                 .with(etcd::QUOTA);
             server.run();
@@ -104,10 +104,10 @@ impl Session {
         } else {
             AnyServer::Etcd(Etcd::run())
         };
-        let mut run = Self { program, server, front: None, transcript: Vec::new() };
+        let mut run = Self { program, server, grpc_proxy: None, transcript: Vec::new() };
         if has_proxy {
-            let start = if is_ours { Front::start } else { Front::start_etcds };
-            run.front = Some(start("grpc-proxy", &[run.endpoint()], &[]));
+            let start = if is_quorate { ProxyProcess::start } else { ProxyProcess::start_etcd };
+            run.grpc_proxy = Some(start("grpc-proxy", &[run.endpoint()], &[]));
         }
         session(&mut run);
         run.transcript
@@ -116,11 +116,11 @@ impl Session {
     /// Starts a session of `quorate ctl` on this etcd, without a comparison.
     pub fn on(etcd: Etcd) -> Self {
         let (program, server) = (&QUORATE, AnyServer::Etcd(etcd));
-        Self { program, server, front: None, transcript: Vec::new() }
+        Self { program, server, grpc_proxy: None, transcript: Vec::new() }
     }
 
     fn endpoint(&self) -> &str {
-        if let Some(front) = &self.front {
+        if let Some(front) = &self.grpc_proxy {
             return &front.address;
         }
         match &self.server {
@@ -140,7 +140,7 @@ impl Session {
     }
 
     /// Runs a command that must succeed, and returns its stdout without recording it.
-    pub fn ask(&self, line: &str) -> String {
+    pub fn query(&self, line: &str) -> String {
         let output = self.command(line).stdin(Stdio::null()).output().unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
@@ -185,7 +185,7 @@ impl Session {
         let output = child.wait_with_output().unwrap();
         let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         let step = format!("{line} {variables:?} < {stdin:?}");
-        self.note(step, &output);
+        self.record(step, &output);
         stdout
     }
 
@@ -214,22 +214,22 @@ impl Session {
     }
 
     /// Waits for `lines` lines and a quiet period, then kills the command and records its output.
-    pub fn shows(&mut self, mut stream: Stream, lines: usize) {
+    pub fn record_lines(&mut self, mut stream: Stream, lines: usize) {
         stream.wait_lines(lines);
-        std::thread::sleep(A_WHILE);
+        std::thread::sleep(QUIET_PERIOD);
         stream.child.kill().unwrap();
-        self.ends(stream);
+        self.record_exit(stream);
     }
 
     /// Waits for the command to exit, and records its output.
-    pub fn ends(&mut self, mut stream: Stream) {
+    pub fn record_exit(&mut self, mut stream: Stream) {
         drop(stream.stdin.take());
         let status = stream.child.wait().unwrap();
-        stream.shown.extend(stream.lines.iter());
+        stream.output.extend(stream.lines.iter());
         let mut stderr = Vec::new();
         stream.child.stderr.take().unwrap().read_to_end(&mut stderr).unwrap();
-        let stdout = stream.shown.concat().into_bytes();
-        self.note(std::mem::take(&mut stream.title), &Output { status, stdout, stderr });
+        let stdout = stream.output.concat().into_bytes();
+        self.record(std::mem::take(&mut stream.title), &Output { status, stdout, stderr });
     }
 
     fn command(&self, line: &str) -> Command {
@@ -252,19 +252,19 @@ impl Session {
         command
     }
 
-    fn note(&mut self, step: String, output: &Output) {
+    fn record(&mut self, step: String, output: &Output) {
         let stdout = String::from_utf8_lossy(&output.stdout);
         let stderr = String::from_utf8_lossy(&output.stderr);
         // The help text differs between clients, and etcdctl 3.4 prints it to stderr.
         let stdout = if stdout.starts_with("NAME:") { "" } else { &stdout };
-        let beginnings = ["Error: ", "watch was ", "Invalid command", "command [", "Failed to "];
-        let mut told: Vec<_> = stderr
+        let prefixes = ["Error: ", "watch was ", "Invalid command", "command [", "Failed to "];
+        let mut errors: Vec<_> = stderr
             .lines()
-            .filter(|line| beginnings.iter().any(|beginning| line.starts_with(beginning)))
+            .filter(|line| prefixes.iter().any(|prefix| line.starts_with(prefix)))
             .collect();
         // 3.4 repeats the line of a usage error.
-        told.dedup();
-        let seen = format!("{stdout}{}\n{:?}", told.join("\n"), output.status.code());
+        errors.dedup();
+        let seen = format!("{stdout}{}\n{:?}", errors.join("\n"), output.status.code());
         let seen = mask(&lease_keys_as_text(&as_3_6(&seen)));
         self.transcript.push((step, seen));
     }
@@ -276,7 +276,7 @@ pub struct Stream {
     child: Child,
     stdin: Option<ChildStdin>,
     lines: Receiver<String>,
-    shown: Vec<String>,
+    output: Vec<String>,
 }
 
 impl Stream {
@@ -295,7 +295,7 @@ impl Stream {
             }
         });
         let stdin = child.stdin.take();
-        Self { title: line.to_owned(), child, stdin, lines, shown: Vec::new() }
+        Self { title: line.to_owned(), child, stdin, lines, output: Vec::new() }
     }
 
     /// Types a line.
@@ -311,7 +311,7 @@ impl Stream {
     }
 
     /// Waits for the command to exit, and returns its exit code and stderr, which must be a pipe.
-    pub fn end(&mut self) -> (Option<i32>, String) {
+    pub fn wait_for_exit(&mut self) -> (Option<i32>, String) {
         let status = self.child.wait().unwrap();
         let mut stderr = String::new();
         self.child.stderr.take().unwrap().read_to_string(&mut stderr).unwrap();
@@ -320,45 +320,45 @@ impl Stream {
 
     /// Returns the next `count` lines, including their newlines.
     pub fn next_lines(&mut self, count: usize) -> Vec<String> {
-        let seen = self.shown.len();
+        let seen = self.output.len();
         self.wait_lines(seen + count);
-        self.shown[seen..].to_vec()
+        self.output[seen..].to_vec()
     }
 
     /// Returns the next line of a process that prints one every `interval`.
     pub fn next_periodic_line(&mut self, interval: Duration) -> String {
-        let seen = self.shown.len();
-        self.shown.extend(self.lines.recv_timeout(interval));
+        let seen = self.output.len();
+        self.output.extend(self.lines.recv_timeout(interval));
         self.wait_lines(seen + 1);
-        self.shown[seen].clone()
+        self.output[seen].clone()
     }
 
     /// Returns whether the command has printed nothing by the end of a quiet period.
     pub fn is_silent(&mut self) -> bool {
-        self.shown.extend(self.lines.recv_timeout(A_WHILE));
-        self.shown.is_empty()
+        self.output.extend(self.lines.recv_timeout(QUIET_PERIOD));
+        self.output.is_empty()
     }
 
     /// Waits until the command has printed `count` lines in total.
     pub fn wait_lines(&mut self, count: usize) {
-        let give_up = Instant::now() + SOON;
-        while self.shown.len() < count {
-            let left = give_up.saturating_duration_since(Instant::now());
+        let deadline = Instant::now() + SOON;
+        while self.output.len() < count {
+            let left = deadline.saturating_duration_since(Instant::now());
             match self.lines.recv_timeout(left) {
-                Ok(line) => self.shown.push(line),
-                Err(why) => self.fail(&why.to_string()),
+                Ok(line) => self.output.push(line),
+                Err(reason) => self.fail(&reason.to_string()),
             }
         }
     }
 
     /// Panics with the output so far, including stderr if that is a pipe.
-    fn fail(&mut self, why: &str) -> ! {
+    fn fail(&mut self, reason: &str) -> ! {
         self.child.kill().ok();
         let mut stderr = String::new();
         if let Some(mut pipe) = self.child.stderr.take() {
             pipe.read_to_string(&mut stderr).ok();
         }
-        panic!("{}: {why} after {:?} and {stderr:?}", self.title, self.shown);
+        panic!("{}: {reason} after {:?} and {stderr:?}", self.title, self.output);
     }
 }
 
@@ -393,11 +393,11 @@ fn lease_keys_as_text(text: &str) -> String {
     let mut parts = text.split(mark);
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, part| {
-        let (encoded, behind) = part.split_once('"').unwrap();
+        let (encoded, tail) = part.split_once('"').unwrap();
         let key = BASE64_STANDARD.decode(encoded).unwrap_or_default();
         let key = String::from_utf8_lossy(&key);
         let is_of_lease = key.rsplit_once('/').is_some_and(|(_, lease)| lease.len() >= 13);
-        text + mark + if is_of_lease { &key } else { encoded } + "\"" + behind
+        text + mark + if is_of_lease { &key } else { encoded } + "\"" + tail
     })
 }
 
@@ -407,17 +407,17 @@ fn mask(text: &str) -> String {
     let mut rest = text;
     while !rest.is_empty() {
         let is_hex = |c: char| c.is_ascii_digit() || ('a'..='f').contains(&c);
-        let is_span = out.ends_with("\"took\":\"");
+        let is_duration = out.ends_with("\"took\":\"");
         let length =
-            rest.find(|c| if is_span { c == '"' } else { !is_hex(c) }).unwrap_or(rest.len());
-        let (word, behind) = rest.split_at(length);
-        let beginnings = ["remaining(", "\"ttl\":", "\"TTL\" : ", "127.0.0.1:"];
-        let is_masked = beginnings.iter().any(|beginning| out.ends_with(beginning)) || is_span;
+            rest.find(|c| if is_duration { c == '"' } else { !is_hex(c) }).unwrap_or(rest.len());
+        let (word, tail) = rest.split_at(length);
+        let prefixes = ["remaining(", "\"ttl\":", "\"TTL\" : ", "127.0.0.1:"];
+        let is_masked = prefixes.iter().any(|prefix| out.ends_with(prefix)) || is_duration;
         let is_id = length >= 13 && !word.starts_with("0000");
         out.push_str(if is_masked || is_id { "#" } else { word });
-        let next = behind.chars().next().map_or(0, char::len_utf8);
-        out.push_str(&behind[..next]);
-        rest = &behind[next..];
+        let next = tail.chars().next().map_or(0, char::len_utf8);
+        out.push_str(&tail[..next]);
+        rest = &tail[next..];
     }
     out
 }

@@ -10,16 +10,16 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-use super::{Server, ended};
+use super::{Server, run_to_exit};
 
 /// A CA, and a directory with the certificates that it has issued.
-pub struct Authority {
+pub struct TestCa {
     pub issuer: CertifiedIssuer<'static, KeyPair>,
     name: String,
     directory: TempDir,
 }
 
-impl Authority {
+impl TestCa {
     pub fn new(name: &str) -> Self {
         let mut params = params(name, &[]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -41,7 +41,7 @@ impl Authority {
     }
 
     /// Like `issue`, but sets the CA flag, as openssl does.
-    pub fn issue_marked(&self, name: &str, hosts: &[&str]) {
+    pub fn issue_with_ca_flag(&self, name: &str, hosts: &[&str]) {
         let mut params = params(name, hosts);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         self.issue_as(name, params);
@@ -58,15 +58,16 @@ impl Authority {
 
     /// Issues a certificate through an intermediate CA with this serial number. The file contains
     /// both.
-    pub fn issue_below(&self, serial: u64, name: &str) {
-        let mut middle = params("intermediate", &[]);
-        middle.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        middle.serial_number = Some(serial.into());
+    pub fn issue_via_intermediate(&self, serial: u64, name: &str) {
+        let mut intermediate = params("intermediate", &[]);
+        intermediate.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        intermediate.serial_number = Some(serial.into());
         let [own, key] = [(); 2].map(|()| KeyPair::generate().unwrap());
-        let middle = CertifiedIssuer::signed_by(middle, own, &self.issuer).unwrap();
-        let certificate = params(name, &[]).signed_by(&key, &middle).unwrap();
+        let intermediate = CertifiedIssuer::signed_by(intermediate, own, &self.issuer).unwrap();
+        let certificate = params(name, &[]).signed_by(&key, &intermediate).unwrap();
         fs::write(self.path(&format!("{name}.key")), key.serialize_pem()).unwrap();
-        fs::write(self.path(&format!("{name}.crt")), certificate.pem() + &middle.pem()).unwrap();
+        fs::write(self.path(&format!("{name}.crt")), certificate.pem() + &intermediate.pem())
+            .unwrap();
     }
 
     /// Writes the CRL `revoked.pem`, which revokes this serial number. As with cfssl, its issuer
@@ -86,15 +87,16 @@ impl Authority {
             revoked_certs: vec![revoked],
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let mut anew = params("", &[]);
+        let mut reencoded = params("", &[]);
         let name = DnValue::PrintableString(self.name.as_str().try_into().unwrap());
-        anew.distinguished_name.push(DnType::CommonName, name);
-        let list = list.signed_by(&Issuer::new(anew, self.issuer.key())).unwrap().pem().unwrap();
+        reencoded.distinguished_name.push(DnType::CommonName, name);
+        let list =
+            list.signed_by(&Issuer::new(reencoded, self.issuer.key())).unwrap().pem().unwrap();
         fs::write(self.path("revoked.pem"), list).unwrap();
     }
 
     /// Returns the flags for mTLS on both ports with this certificate, as kubeadm sets them.
-    pub fn mutual(&self, name: &str) -> [String; 8] {
+    pub fn mtls_flags(&self, name: &str) -> [String; 8] {
         let (certificate, key) = (format!("{name}.crt"), format!("{name}.key"));
         [
             format!("--cert-file={}", self.path(&certificate)),
@@ -116,7 +118,7 @@ impl Authority {
         certificate: Option<&str>,
         line: &str,
     ) -> (Option<i32>, String) {
-        ended(self.command(program, url, certificate, line))
+        run_to_exit(self.command(program, url, certificate, line))
     }
 
     /// Builds the command that `ctl` runs.

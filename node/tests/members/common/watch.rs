@@ -23,11 +23,11 @@ impl Stream {
     }
 
     pub async fn open_with(url: &str, needs_leader: bool) -> Result<Self, Status> {
-        Self::open_asking(url, needs_leader, None).await
+        Self::open_with_request(url, needs_leader, None).await
     }
 
     /// Opens a stream with its first request, since etcd sends nothing until it gets one.
-    pub async fn open_asking(
+    pub async fn open_with_request(
         url: &str,
         needs_leader: bool,
         first: Option<WatchCreateRequest>,
@@ -44,12 +44,12 @@ impl Stream {
         Ok(Self { requests, responses })
     }
 
-    pub fn ask(&self, request: RequestUnion) {
+    pub fn send(&self, request: RequestUnion) {
         self.requests.send(WatchRequest { request_union: Some(request) }).unwrap();
     }
 
     pub fn create(&self, create: WatchCreateRequest) {
-        self.ask(RequestUnion::CreateRequest(create));
+        self.send(RequestUnion::CreateRequest(create));
     }
 
     pub async fn next(&mut self) -> Result<WatchResponse, Status> {

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::Client;
 
 /// The pause after a failed put.
-const SETBACK: Duration = Duration::from_millis(20);
+const BACKOFF: Duration = Duration::from_millis(20);
 
 /// A set of running writers.
 pub struct Writers {
@@ -62,7 +62,7 @@ async fn write(
         let key = format!("{writer}/{n}");
         match client.put(&key, &value).await {
             Ok(_) => acknowledged.lock().unwrap().push(key),
-            Err(_) => sleep(SETBACK).await,
+            Err(_) => sleep(BACKOFF).await,
         }
         if !pause.is_zero() {
             sleep(pause).await;

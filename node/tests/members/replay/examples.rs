@@ -11,11 +11,11 @@ use quorate_core::api::etcdserverpb::*;
 
 use super::client::{Client, PASSWORDS, alarm, list};
 use super::{database, etcd, persist, programs};
-use crate::backup::shown;
+use crate::backup::checked_output;
 use crate::common::cluster::start_all;
 use crate::common::etcd::free_address;
-use crate::common::{Server, ended, wait};
-use crate::restore::{done, restore, text, utl};
+use crate::common::{Server, run_to_exit, wait};
+use crate::restore::{path_str, restore, utl, utl_ok};
 
 fn put() -> Op {
     Op::RequestPut(PutRequest { key: "k".into(), value: "v".into(), ..Default::default() })
@@ -45,7 +45,7 @@ fn crash_after(etcd: &mut Server, requests: impl FnOnce(&Client)) {
 }
 
 fn ctl(member: &Server, line: &str) -> String {
-    shown(&["etcdctl"], &member.client_url, line)
+    checked_output(&["etcdctl"], &member.client_url, line)
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn the_remedy_works_with_authentication_and_alarms() {
         });
         let mut migration = member.quorate_command();
         migration.arg("--migrate-from-etcd");
-        let (code, error) = ended(migration);
+        let (code, error) = run_to_exit(migration);
         assert!(code == Some(1) && error.contains("a read in this transaction fails"), "{error}");
         persist(&mut member, &error, &["--snapshot-count=1"]);
         member.become_quorate(&["--migrate-from-etcd"]);
@@ -189,11 +189,11 @@ fn the_remedy_for_a_backup_works_without_a_quorum() {
             client.run("Cluster/MemberAdd", MemberAddRequest { peer_ur_ls, is_learner: false });
         });
         let (data, file) = (member.data.clone(), member.data.with_file_name("backup"));
-        let save = ["snapshot", "save", "--data-dir", text(&data), text(&file)];
+        let save = ["snapshot", "save", "--data-dir", path_str(&data), path_str(&file)];
         let (code, error) = utl(save);
         assert!(code == Some(1) && !file.exists(), "{error}");
         persist(&mut member, &error, &["--snapshot-count=1", "--force-new-cluster"]);
-        done(save);
+        utl_ok(save);
         let mut restored = Server::single();
         restore(&restored, &file, &[]);
         restored.run();

@@ -35,17 +35,17 @@ impl Files {
         paths.iter().map(|path| read(path)).collect()
     }
 
-    pub fn keep(&self, input: &[u8]) {
+    pub fn add_to_corpus(&self, input: &[u8]) {
         self.write("corpus", input);
     }
 
     /// Saves a failing input, and returns the failure message.
-    pub fn report(&self, input: &[u8], what: &str) -> String {
+    pub fn report(&self, input: &[u8], failure: &str) -> String {
         let file = self.write("found", input);
         let file = file.canonicalize().unwrap_or(file);
         let name = self.name;
         format!(
-            "{name}: {what}\n  input:  {file} ({len} bytes)\n  replay: make fuzz TARGET={name} INPUT={file}",
+            "{name}: {failure}\n  input:  {file} ({len} bytes)\n  replay: make fuzz TARGET={name} INPUT={file}",
             file = file.display(),
             len = input.len()
         )
@@ -64,7 +64,7 @@ impl Files {
     }
 
     /// Removes the `running` file, and returns the input that it held, if any.
-    pub fn end(&self) -> Option<Vec<u8>> {
+    pub fn take_running_input(&self) -> Option<Vec<u8>> {
         let file = self.directory.join("running");
         let bytes = fs::read(&file).ok()?;
         fs::remove_file(&file).expect("a file of this target");
@@ -102,9 +102,9 @@ fn hash(bytes: &[u8]) -> u64 {
 }
 
 /// Returns this thread's CPU time, or the wall time elapsed if that is unavailable.
-pub fn processor_time(since: std::time::Instant) -> Duration {
-    let told = fs::read_to_string("/proc/thread-self/schedstat");
-    let nanoseconds = told.and_then(|text| {
+pub fn cpu_time(since: std::time::Instant) -> Duration {
+    let stats = fs::read_to_string("/proc/thread-self/schedstat");
+    let nanoseconds = stats.and_then(|text| {
         let first = text.split(' ').next().and_then(|word| word.parse().ok());
         first.ok_or_else(|| io::Error::from(ErrorKind::InvalidData))
     });

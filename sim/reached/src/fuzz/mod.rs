@@ -19,9 +19,9 @@
 //! unguided and serves only as a regression test.
 
 mod files;
+mod mutate;
 mod process;
 mod search;
-mod vary;
 
 use std::env;
 use std::path::PathBuf;
@@ -30,7 +30,7 @@ use self::files::Files;
 use self::search::Search;
 
 /// The default number of inputs under `cargo test`.
-const TRIED: usize = 10_000;
+const DEFAULT_ITERATIONS: usize = 10_000;
 
 /// The configuration of a fuzz target.
 #[derive(Debug)]
@@ -39,18 +39,18 @@ pub struct Fuzz {
     seeds: Vec<Vec<u8>>,
     words: Vec<Vec<u8>>,
     memory: usize,
-    tried: usize,
+    iterations: usize,
 }
 
 /// The mode that the environment variables select.
 enum Task {
-    Nothing,
+    Skip,
     /// Run a fixed number of inputs.
-    Try,
+    Smoke,
     /// Run the input in this file.
-    Read(PathBuf),
+    Replay(PathBuf),
     /// Fuzz in a child process.
-    Start,
+    Spawn,
     /// Fuzz for this many seconds, as that child.
     Search(u64),
 }
@@ -59,7 +59,13 @@ impl Fuzz {
     /// Creates a target. The name must be unique in the repository.
     #[must_use]
     pub fn new(name: &'static str) -> Self {
-        Self { name, seeds: Vec::new(), words: Vec::new(), memory: 100, tried: TRIED }
+        Self {
+            name,
+            seeds: Vec::new(),
+            words: Vec::new(),
+            memory: 100,
+            iterations: DEFAULT_ITERATIONS,
+        }
     }
 
     /// Adds initial inputs, ideally one of every kind that the parser accepts.
@@ -86,7 +92,7 @@ impl Fuzz {
     /// Sets the number of inputs under `cargo test`. Use fewer for slow parsers.
     #[must_use]
     pub fn tried(mut self, inputs: usize) -> Self {
-        self.tried = inputs;
+        self.iterations = inputs;
         self
     }
 
@@ -94,13 +100,13 @@ impl Fuzz {
     pub fn run(self, read: impl Fn(&[u8])) {
         let files = Files::of(self.name);
         match self.task() {
-            Task::Nothing => {}
-            Task::Read(file) => {
+            Task::Skip => {}
+            Task::Replay(file) => {
                 read(&files::read(&file));
                 println!("{}: nothing is wrong with {}", self.name, file.display());
             }
-            Task::Start => process::search(self.name, &files),
-            Task::Try => Search::new(&self, &read, None).try_some(self.tried),
+            Task::Spawn => process::search(self.name, &files),
+            Task::Smoke => Search::new(&self, &read, None).run_iterations(self.iterations),
             Task::Search(seconds) => Search::new(&self, &read, Some(files)).run(seconds),
         }
     }
@@ -108,15 +114,15 @@ impl Fuzz {
     fn task(&self) -> Task {
         let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
         if variable("FUZZ_TARGET").is_some_and(|target| target != self.name) {
-            return Task::Nothing;
+            return Task::Skip;
         }
         if let Some(file) = variable("FUZZ_INPUT") {
-            return Task::Read(file.into());
+            return Task::Replay(file.into());
         }
-        let Some(seconds) = variable("FUZZ_SECONDS") else { return Task::Try };
+        let Some(seconds) = variable("FUZZ_SECONDS") else { return Task::Smoke };
         match variable(process::CHILD) {
             Some(_) => Task::Search(seconds.parse().expect("FUZZ_SECONDS is a number")),
-            None => Task::Start,
+            None => Task::Spawn,
         }
     }
 }

@@ -13,17 +13,17 @@ use super::files::Files;
 pub const CHILD: &str = "FUZZ_CHILD";
 
 /// An input that takes longer is reported as a hang.
-const LONGEST: Duration = Duration::from_secs(10);
+const INPUT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fuzzes a target in a child process, and panics if it fails.
 pub fn search(name: &'static str, files: &Files) {
-    drop(files.end()); // Clean up after an interrupted search.
+    drop(files.take_running_input()); // Clean up after an interrupted search.
     let program = env::current_exe().expect("the path of this test");
     let mut command = Command::new(program);
     command.args(env::args_os().skip(1)).env(CHILD, "1").env("FUZZ_TARGET", name);
     let mut child = command.spawn().expect("this test can be started again");
     let ended = wait(&mut child, files);
-    let input = files.end();
+    let input = files.take_running_input();
     match (ended, input) {
         (Some(status), _) if status.success() => {}
         (Some(_), None) => panic!("{name}: see above"),
@@ -31,8 +31,8 @@ pub fn search(name: &'static str, files: &Files) {
             panic!("{}", files.report(&input, &format!("the process ended with {status}")))
         }
         (None, input) => {
-            let what = format!("no end after {} s", LONGEST.as_secs());
-            panic!("{}", files.report(&input.unwrap_or_default(), &what))
+            let failure = format!("no end after {} s", INPUT_TIMEOUT.as_secs());
+            panic!("{}", files.report(&input.unwrap_or_default(), &failure))
         }
     }
 }
@@ -43,7 +43,7 @@ fn wait(child: &mut Child, files: &Files) -> Option<ExitStatus> {
         if let Some(status) = child.try_wait().expect("it is a child of this process") {
             return Some(status);
         }
-        if files.running_for().is_some_and(|time| time > LONGEST) {
+        if files.running_for().is_some_and(|time| time > INPUT_TIMEOUT) {
             child.kill().expect("it is a child of this process");
             child.wait().expect("it is a child of this process");
             return None;

@@ -5,13 +5,13 @@ use std::panic::{self, AssertUnwindSafe};
 use std::time::{Duration, Instant};
 
 use super::Fuzz;
-use super::files::{Files, Running, processor_time};
-use super::vary::{Random, vary};
+use super::files::{Files, Running, cpu_time};
+use super::mutate::{Random, mutate};
 use crate::{Reached, is_counting, memory};
 
 /// The memory allowed regardless of input size.
-const ANY: usize = 4 << 20;
-const SHORTENED: usize = 3000;
+const BASE_MEMORY_LIMIT: usize = 4 << 20;
+const MAX_MINIMIZE_ATTEMPTS: usize = 3000;
 
 pub struct Search<'a, Read> {
     fuzz: &'a Fuzz,
@@ -35,7 +35,7 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
     }
 
     /// Runs the seeds, and then this many mutated inputs.
-    pub fn try_some(mut self, inputs: usize) {
+    pub fn run_iterations(mut self, inputs: usize) {
         self.begin();
         for _ in 0..inputs {
             self.try_next();
@@ -47,9 +47,7 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
         assert!(is_counting(), "this build counts nothing: use make fuzz");
         let start = Instant::now();
         self.begin();
-        while !self.count.is_multiple_of(256)
-            || processor_time(start) < Duration::from_secs(seconds)
-        {
+        while !self.count.is_multiple_of(256) || cpu_time(start) < Duration::from_secs(seconds) {
             self.try_next();
         }
         println!(
@@ -60,7 +58,7 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
             self.reached.len()
         );
         if let Some((files, _)) = &self.files {
-            files.end();
+            files.take_running_input();
         }
     }
 
@@ -81,10 +79,10 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
         let at = from + self.random.below(self.corpus.len() - from);
         let mut input = self.corpus[at].clone();
         let other = self.random.below(self.corpus.len());
-        vary(&mut input, &self.corpus[other], &self.fuzz.words, &mut self.random);
+        mutate(&mut input, &self.corpus[other], &self.fuzz.words, &mut self.random);
         if self.try_one(&input) {
             if let Some((files, _)) = &self.files {
-                files.keep(&input);
+                files.add_to_corpus(&input);
             }
             self.corpus.push(input);
         }
@@ -96,20 +94,20 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
         if let Some((_, running)) = &self.files {
             running.set(input);
         }
-        if let Some(what) = self.wrong(input) {
-            self.tell(input, &what);
+        if let Some(failure) = self.failure_of(input) {
+            self.fail(input, &failure);
         }
         self.reached.take_up() > 0
     }
 
     /// Runs an input, and describes its failure, if any.
-    fn wrong(&self, input: &[u8]) -> Option<String> {
+    fn failure_of(&self, input: &[u8]) -> Option<String> {
         let read = || panic::catch_unwind(AssertUnwindSafe(|| (self.read)(input)));
-        let (used, result) = memory::during(read);
-        let most = ANY + self.fuzz.memory * input.len();
+        let (used, result) = memory::measure_peak(read);
+        let limit = BASE_MEMORY_LIMIT + self.fuzz.memory * input.len();
         match result {
             Err(panic) => Some(format!("panic: {}", message(panic.as_ref()))),
-            Ok(()) if used > most => {
+            Ok(()) if used > limit => {
                 Some(format!("{used} bytes of memory are in use for {} of input", input.len()))
             }
             Ok(()) => None,
@@ -117,32 +115,33 @@ impl<'a, Read: Fn(&[u8])> Search<'a, Read> {
     }
 
     /// Saves a failing input and panics.
-    fn tell(&mut self, input: &[u8], what: &str) -> ! {
+    fn fail(&mut self, input: &[u8], failure: &str) -> ! {
         let Some((files, _)) = &self.files else {
             let files = Files::of(self.fuzz.name);
-            panic!("{}", files.report(input, what));
+            panic!("{}", files.report(input, failure));
         };
-        let shorter = self.shorten(input, what);
-        let report = files.report(&shorter, what);
-        files.end();
+        let shorter = self.minimize(input, failure);
+        let report = files.report(&shorter, failure);
+        files.take_running_input();
         panic!("{report}")
     }
 
     /// Removes bytes from an input while it still fails in the same way.
-    fn shorten(&self, input: &[u8], what: &str) -> Vec<u8> {
-        let kind = |what: &str| what.chars().filter(|it| !it.is_ascii_digit()).take(40).collect();
-        let expected: String = kind(what);
+    fn minimize(&self, input: &[u8], failure: &str) -> Vec<u8> {
+        let kind =
+            |failure: &str| failure.chars().filter(|it| !it.is_ascii_digit()).take(40).collect();
+        let expected: String = kind(failure);
         let hook = panic::take_hook();
         panic::set_hook(Box::new(|_| {}));
         let (mut shortest, mut size, mut tries) = (input.to_vec(), input.len() / 2, 0);
-        while size > 0 && tries < SHORTENED {
+        while size > 0 && tries < MAX_MINIMIZE_ATTEMPTS {
             let mut at = 0;
-            while at < shortest.len() && tries < SHORTENED {
+            while at < shortest.len() && tries < MAX_MINIMIZE_ATTEMPTS {
                 let mut shorter = shortest.clone();
                 shorter.drain(at..shorter.len().min(at + size));
                 tries += 1;
-                match self.wrong(&shorter) {
-                    Some(what) if kind(&what) == expected => shortest = shorter,
+                match self.failure_of(&shorter) {
+                    Some(failure) if kind(&failure) == expected => shortest = shorter,
                     Some(_) | None => at += size,
                 }
             }

@@ -52,10 +52,10 @@ impl OpenCall {
 /// lock's transactions, whose requests are recorded without them.
 #[must_use]
 pub fn without_sorted(mut operation: history::Operation) -> history::Operation {
-    if let (Request::Txn(txn), Outcome::Ok { response: Response::Txn(answer), .. }) =
+    if let (Request::Txn(txn), Outcome::Ok { response: Response::Txn(response), .. }) =
         (&operation.request, &mut operation.outcome)
     {
-        answer.responses.truncate(txn.branch(answer.succeeded).len());
+        response.responses.truncate(txn.branch(response.succeeded).len());
     }
     operation
 }

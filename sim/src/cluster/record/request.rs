@@ -15,27 +15,27 @@ use super::bytes;
 #[must_use]
 pub fn request(call: &ApiRequest) -> Option<Request> {
     Some(match call {
-        ApiRequest::Put(ask) => Request::Put(put(ask)),
-        ApiRequest::DeleteRange(ask) => Request::DeleteRange(delete(ask)),
-        ApiRequest::Range(ask) | ApiRequest::RangeStream(ask) => Request::Range(range(ask)),
-        ApiRequest::Txn(ask) => Request::Txn(txn(ask)),
-        ApiRequest::Compact(ask) => Request::Compact(history::CompactRequest {
-            revision: Revision(ask.revision),
-            physical: ask.physical,
+        ApiRequest::Put(req) => Request::Put(put(req)),
+        ApiRequest::DeleteRange(req) => Request::DeleteRange(delete(req)),
+        ApiRequest::Range(req) | ApiRequest::RangeStream(req) => Request::Range(range(req)),
+        ApiRequest::Txn(req) => Request::Txn(txn(req)),
+        ApiRequest::Compact(req) => Request::Compact(history::CompactRequest {
+            revision: Revision(req.revision),
+            physical: req.physical,
         }),
-        ApiRequest::LeaseGrant(ask) => Request::LeaseGrant(history::LeaseGrantRequest {
-            ttl: ask.ttl,
-            lease: history::Lease::new(ask.id),
+        ApiRequest::LeaseGrant(req) => Request::LeaseGrant(history::LeaseGrantRequest {
+            ttl: req.ttl,
+            lease: history::Lease::new(req.id),
         }),
-        ApiRequest::LeaseRevoke(ask) => {
-            Request::LeaseRevoke(history::LeaseRevokeRequest { lease: lease(ask.id) })
+        ApiRequest::LeaseRevoke(req) => {
+            Request::LeaseRevoke(history::LeaseRevokeRequest { lease: lease(req.id) })
         }
-        ApiRequest::KeepAlive(ask) => {
-            Request::LeaseKeepAlive(history::LeaseKeepAliveRequest { lease: lease(ask.0) })
+        ApiRequest::KeepAlive(req) => {
+            Request::LeaseKeepAlive(history::LeaseKeepAliveRequest { lease: lease(req.0) })
         }
-        ApiRequest::TimeToLive(ask) => Request::LeaseTimeToLive(history::LeaseTimeToLiveRequest {
-            lease: lease(ask.id),
-            keys: ask.keys,
+        ApiRequest::TimeToLive(req) => Request::LeaseTimeToLive(history::LeaseTimeToLiveRequest {
+            lease: lease(req.id),
+            keys: req.keys,
         }),
         ApiRequest::Leases => Request::LeaseLeases(history::LeaseLeasesRequest {}),
         ApiRequest::Members { .. }
@@ -64,45 +64,45 @@ pub fn request(call: &ApiRequest) -> Option<Request> {
     })
 }
 
-fn put(ask: &api::PutRequest) -> history::PutRequest {
+fn put(req: &api::PutRequest) -> history::PutRequest {
     history::PutRequest {
-        key: bytes(&ask.key),
-        value: bytes(&ask.value),
-        lease: history::Lease::new(ask.lease),
-        prev_kv: ask.prev_kv,
-        ignore_value: ask.ignore_value,
-        ignore_lease: ask.ignore_lease,
+        key: bytes(&req.key),
+        value: bytes(&req.value),
+        lease: history::Lease::new(req.lease),
+        prev_kv: req.prev_kv,
+        ignore_value: req.ignore_value,
+        ignore_lease: req.ignore_lease,
     }
 }
 
-fn delete(ask: &api::DeleteRangeRequest) -> history::DeleteRangeRequest {
+fn delete(req: &api::DeleteRangeRequest) -> history::DeleteRangeRequest {
     history::DeleteRangeRequest {
-        key: bytes(&ask.key),
-        range_end: bytes(&ask.range_end),
-        prev_kv: ask.prev_kv,
+        key: bytes(&req.key),
+        range_end: bytes(&req.range_end),
+        prev_kv: req.prev_kv,
     }
 }
 
-fn range(ask: &api::RangeRequest) -> history::RangeRequest {
+fn range(req: &api::RangeRequest) -> history::RangeRequest {
     history::RangeRequest {
-        key: bytes(&ask.key),
-        range_end: bytes(&ask.range_end),
-        limit: u64::try_from(ask.limit).ok().and_then(NonZeroU64::new),
-        revision: (ask.revision > 0).then_some(Revision(ask.revision)),
-        serializable: ask.serializable,
-        count_only: ask.count_only,
-        keys_only: ask.keys_only,
+        key: bytes(&req.key),
+        range_end: bytes(&req.range_end),
+        limit: u64::try_from(req.limit).ok().and_then(NonZeroU64::new),
+        revision: (req.revision > 0).then_some(Revision(req.revision)),
+        serializable: req.serializable,
+        count_only: req.count_only,
+        keys_only: req.keys_only,
         ..Default::default()
     }
 }
 
-fn txn(ask: &api::TxnRequest) -> history::TxnRequest {
+fn txn(req: &api::TxnRequest) -> history::TxnRequest {
     let operations =
         |list: &[api::RequestOp]| list.iter().filter(|op| !is_sorted(op)).map(operation).collect();
     history::TxnRequest {
-        compare: ask.compare.iter().map(compare).collect(),
-        success: operations(&ask.success),
-        failure: operations(&ask.failure),
+        compare: req.compare.iter().map(compare).collect(),
+        success: operations(&req.success),
+        failure: operations(&req.failure),
     }
 }
 
@@ -114,28 +114,28 @@ fn is_sorted(op: &api::RequestOp) -> bool {
 
 fn operation(op: &api::RequestOp) -> history::TxnOperation {
     match op.request.as_ref().expect("every generated operation has a request") {
-        Inner::RequestPut(ask) => history::TxnOperation::Put(put(ask)),
-        Inner::RequestRange(ask) => history::TxnOperation::Range(range(ask)),
-        Inner::RequestDeleteRange(ask) => history::TxnOperation::DeleteRange(delete(ask)),
-        Inner::RequestTxn(ask) => history::TxnOperation::Txn(txn(ask)),
+        Inner::RequestPut(req) => history::TxnOperation::Put(put(req)),
+        Inner::RequestRange(req) => history::TxnOperation::Range(range(req)),
+        Inner::RequestDeleteRange(req) => history::TxnOperation::DeleteRange(delete(req)),
+        Inner::RequestTxn(req) => history::TxnOperation::Txn(txn(req)),
     }
 }
 
-fn compare(ask: &api::Compare) -> history::Compare {
-    let target = match ask.target_union.as_ref().expect("every generated compare has a target") {
+fn compare(req: &api::Compare) -> history::Compare {
+    let target = match req.target_union.as_ref().expect("every generated compare has a target") {
         TargetUnion::Version(version) => history::Target::Version(*version),
         TargetUnion::CreateRevision(at) => history::Target::CreateRevision(Revision(*at)),
         TargetUnion::ModRevision(at) => history::Target::ModRevision(Revision(*at)),
         TargetUnion::Value(value) => history::Target::Value(bytes(value)),
         TargetUnion::Lease(lease) => history::Target::Lease(*lease),
     };
-    let result = match ask.result() {
+    let result = match req.result() {
         CompareResult::Equal => history::Comparison::Equal,
         CompareResult::Greater => history::Comparison::Greater,
         CompareResult::Less => history::Comparison::Less,
         CompareResult::NotEqual => history::Comparison::NotEqual,
     };
-    history::Compare { key: bytes(&ask.key), range_end: bytes(&ask.range_end), result, target }
+    history::Compare { key: bytes(&req.key), range_end: bytes(&req.range_end), result, target }
 }
 
 /// The id of a lease that a request names.

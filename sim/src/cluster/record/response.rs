@@ -18,43 +18,43 @@ use crate::cluster::reply::Reply;
 #[must_use]
 pub fn outcome(reply: &Reply, now: Micros) -> Option<Outcome> {
     let response = match reply {
-        Reply::Put(answer) => Response::Put(put(answer)),
-        Reply::DeleteRange(answer) => Response::DeleteRange(delete(answer)),
-        Reply::Range(answer) => Response::Range(range(answer)),
-        Reply::Txn(answer) => Response::Txn(history::TxnResponse {
-            revision: revision(answer.header.as_ref()),
-            succeeded: answer.succeeded,
-            responses: answer.responses.iter().map(result).collect(),
+        Reply::Put(resp) => Response::Put(put(resp)),
+        Reply::DeleteRange(resp) => Response::DeleteRange(delete(resp)),
+        Reply::Range(resp) => Response::Range(range(resp)),
+        Reply::Txn(resp) => Response::Txn(history::TxnResponse {
+            revision: revision(resp.header.as_ref()),
+            succeeded: resp.succeeded,
+            responses: resp.responses.iter().map(result).collect(),
         }),
-        Reply::Compact(answer) => Response::Compact(history::CompactResponse {
-            revision: revision(answer.header.as_ref()),
+        Reply::Compact(resp) => {
+            Response::Compact(history::CompactResponse { revision: revision(resp.header.as_ref()) })
+        }
+        Reply::LeaseGrant(resp) => Response::LeaseGrant(history::LeaseGrantResponse {
+            revision: revision(resp.header.as_ref()),
+            lease: lease(resp.id),
+            ttl: resp.ttl,
         }),
-        Reply::LeaseGrant(answer) => Response::LeaseGrant(history::LeaseGrantResponse {
-            revision: revision(answer.header.as_ref()),
-            lease: lease(answer.id),
-            ttl: answer.ttl,
+        Reply::LeaseRevoke(resp) => Response::LeaseRevoke(history::LeaseRevokeResponse {
+            revision: revision(resp.header.as_ref()),
         }),
-        Reply::LeaseRevoke(answer) => Response::LeaseRevoke(history::LeaseRevokeResponse {
-            revision: revision(answer.header.as_ref()),
+        Reply::KeepAlive(resp) => Response::LeaseKeepAlive(history::LeaseKeepAliveResponse {
+            revision: revision(resp.header.as_ref()),
+            ttl: resp.ttl,
         }),
-        Reply::KeepAlive(answer) => Response::LeaseKeepAlive(history::LeaseKeepAliveResponse {
-            revision: revision(answer.header.as_ref()),
-            ttl: answer.ttl,
+        Reply::TimeToLive(resp) => Response::LeaseTimeToLive(history::LeaseTimeToLiveResponse {
+            revision: revision(resp.header.as_ref()),
+            ttl: resp.ttl,
+            granted_ttl: resp.granted_ttl,
+            keys: resp.keys.iter().map(|key| bytes(key)).collect(),
         }),
-        Reply::TimeToLive(answer) => Response::LeaseTimeToLive(history::LeaseTimeToLiveResponse {
-            revision: revision(answer.header.as_ref()),
-            ttl: answer.ttl,
-            granted_ttl: answer.granted_ttl,
-            keys: answer.keys.iter().map(|key| bytes(key)).collect(),
-        }),
-        Reply::Leases(answer) => Response::LeaseLeases(history::LeaseLeasesResponse {
-            revision: revision(answer.header.as_ref()),
-            leases: answer.leases.iter().map(|status| lease(status.id)).collect(),
+        Reply::Leases(resp) => Response::LeaseLeases(history::LeaseLeasesResponse {
+            revision: revision(resp.header.as_ref()),
+            leases: resp.leases.iter().map(|status| lease(status.id)).collect(),
         }),
         Reply::Moved | Reply::Auth(_) => return None,
         Reply::Failed(failure) => return Some(failed(*failure, now)),
         Reply::Lost => return Some(Outcome::Unknown { why: "connection lost".to_owned() }),
-        Reply::NoMember => return Some(refused(Code::Unavailable, "connection refused", now)),
+        Reply::NoMember => return Some(rejected(Code::Unavailable, "connection refused", now)),
     };
     Some(Outcome::Ok { returned: history::Micros(now), response })
 }
@@ -63,52 +63,52 @@ fn failed(failure: Failure, now: Micros) -> Outcome {
     let (code, message) = failure.status();
     let without_effect = match failure {
         Failure::Refused(_) => true,
-        Failure::Unavailable(why) => why.surely_without_effect(),
+        Failure::Unavailable(reason) => reason.surely_without_effect(),
     };
     if without_effect {
-        refused(code, message, now)
+        rejected(code, message, now)
     } else {
         Outcome::Unknown { why: message.to_owned() }
     }
 }
 
-fn refused(code: Code, message: &str, now: Micros) -> Outcome {
+fn rejected(code: Code, message: &str, now: Micros) -> Outcome {
     let refusal = history::Refusal { code: format!("{code:?}"), message: message.to_owned() };
     Outcome::Refused { returned: history::Micros(now), refusal }
 }
 
-fn put(answer: &api::PutResponse) -> history::PutResponse {
+fn put(resp: &api::PutResponse) -> history::PutResponse {
     history::PutResponse {
-        revision: revision(answer.header.as_ref()),
-        prev_kv: answer.prev_kv.as_ref().map(pair),
+        revision: revision(resp.header.as_ref()),
+        prev_kv: resp.prev_kv.as_ref().map(pair),
     }
 }
 
-fn delete(answer: &api::DeleteRangeResponse) -> history::DeleteRangeResponse {
+fn delete(resp: &api::DeleteRangeResponse) -> history::DeleteRangeResponse {
     history::DeleteRangeResponse {
-        revision: revision(answer.header.as_ref()),
-        deleted: answer.deleted,
-        prev_kvs: answer.prev_kvs.iter().map(pair).collect(),
+        revision: revision(resp.header.as_ref()),
+        deleted: resp.deleted,
+        prev_kvs: resp.prev_kvs.iter().map(pair).collect(),
     }
 }
 
-fn range(answer: &api::RangeResponse) -> history::RangeResponse {
+fn range(resp: &api::RangeResponse) -> history::RangeResponse {
     history::RangeResponse {
-        revision: revision(answer.header.as_ref()),
-        kvs: answer.kvs.iter().map(pair).collect(),
-        more: answer.more,
-        count: answer.count,
+        revision: revision(resp.header.as_ref()),
+        kvs: resp.kvs.iter().map(pair).collect(),
+        more: resp.more,
+        count: resp.count,
     }
 }
 
 fn result(op: &api::ResponseOp) -> history::TxnResult {
     match op.response.as_ref().expect("every operation has a response") {
-        Inner::ResponsePut(answer) => history::TxnResult::Put(put(answer)),
-        Inner::ResponseRange(answer) => history::TxnResult::Range(range(answer)),
-        Inner::ResponseDeleteRange(answer) => history::TxnResult::DeleteRange(delete(answer)),
-        Inner::ResponseTxn(answer) => history::TxnResult::Txn(history::NestedResponse {
-            succeeded: answer.succeeded,
-            responses: answer.responses.iter().map(result).collect(),
+        Inner::ResponsePut(resp) => history::TxnResult::Put(put(resp)),
+        Inner::ResponseRange(resp) => history::TxnResult::Range(range(resp)),
+        Inner::ResponseDeleteRange(resp) => history::TxnResult::DeleteRange(delete(resp)),
+        Inner::ResponseTxn(resp) => history::TxnResult::Txn(history::NestedResponse {
+            succeeded: resp.succeeded,
+            responses: resp.responses.iter().map(result).collect(),
         }),
     }
 }

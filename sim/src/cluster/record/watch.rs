@@ -13,33 +13,34 @@ use crate::base::time::Micros;
 
 /// Translates the request.
 #[must_use]
-pub fn watch_request(ask: &WatchCreateRequest) -> history::WatchRequest {
+pub fn watch_request(request: &WatchCreateRequest) -> history::WatchRequest {
     history::WatchRequest {
-        key: bytes(&ask.key),
-        range_end: bytes(&ask.range_end),
-        start_revision: (ask.start_revision != 0).then_some(Revision(ask.start_revision)),
-        no_put: ask.filters().any(|filter| filter == FilterType::Noput),
-        no_delete: ask.filters().any(|filter| filter == FilterType::Nodelete),
-        prev_kv: ask.prev_kv,
-        progress_notify: ask.progress_notify,
-        fragment: ask.fragment,
-        watch_id: (ask.watch_id != 0).then_some(ask.watch_id),
+        key: bytes(&request.key),
+        range_end: bytes(&request.range_end),
+        start_revision: (request.start_revision != 0).then_some(Revision(request.start_revision)),
+        no_put: request.filters().any(|filter| filter == FilterType::Noput),
+        no_delete: request.filters().any(|filter| filter == FilterType::Nodelete),
+        prev_kv: request.prev_kv,
+        progress_notify: request.progress_notify,
+        fragment: request.fragment,
+        watch_id: (request.watch_id != 0).then_some(request.watch_id),
     }
 }
 
 /// Translates a message that the client reads at `now`.
 #[must_use]
-pub fn watch_message(told: &WatchResponse, now: Micros) -> history::WatchMessage {
+pub fn watch_message(response: &WatchResponse, now: Micros) -> history::WatchMessage {
     history::WatchMessage {
         at: history::Micros(now),
-        revision: Revision(told.header.as_ref().map_or(0, |header| header.revision)),
-        watch_id: told.watch_id,
-        created: told.created,
-        canceled: told.canceled,
-        compact_revision: (told.compact_revision > 0).then_some(Revision(told.compact_revision)),
-        cancel_reason: told.cancel_reason.clone(),
-        fragment: told.fragment,
-        events: told.events.iter().map(event).collect(),
+        revision: Revision(response.header.as_ref().map_or(0, |header| header.revision)),
+        watch_id: response.watch_id,
+        created: response.created,
+        canceled: response.canceled,
+        compact_revision: (response.compact_revision > 0)
+            .then_some(Revision(response.compact_revision)),
+        cancel_reason: response.cancel_reason.clone(),
+        fragment: response.fragment,
+        events: response.events.iter().map(event).collect(),
     }
 }
 

@@ -166,17 +166,17 @@ impl Disk {
 
     /// Like `is_durable`, but ignores one file that is not in use yet.
     #[must_use]
-    pub fn is_durable_but_for(&self, draft: Option<&str>) -> bool {
+    pub fn is_durable_but_for(&self, ignored: Option<&str>) -> bool {
         // Files that have since been removed are ignored too.
-        let gone = |id: &u64| self.names.values().all(|named| named != id);
+        let is_removed = |id: &u64| self.names.values().all(|named| named != id);
         let harmless = |change: &Change| match change {
-            Change::Link(name, id) => Some(&**name) == draft || gone(id),
+            Change::Link(name, id) => Some(&**name) == ignored || is_removed(id),
             Change::Rename(..) => false,
             Change::Unlink(_) => true,
         };
         let synced = |id| self.files.get(id).is_none_or(|file| file.unsynced.is_empty());
         self.changes.iter().all(harmless)
-            && self.names.iter().all(|(name, id)| Some(&**name) == draft || synced(id))
+            && self.names.iter().all(|(name, id)| Some(&**name) == ignored || synced(id))
     }
 
     /// Returns the file name of the last unsynced directory change, or an empty string.
@@ -189,11 +189,11 @@ impl Disk {
 
     /// Whether a file with this name suffix has unsynced data or an unsynced directory entry.
     #[must_use]
-    pub fn has_unsynced(&self, end: &str) -> bool {
-        let files = self.names.iter().filter(|(name, _)| name.ends_with(end));
+    pub fn has_unsynced(&self, suffix: &str) -> bool {
+        let files = self.names.iter().filter(|(name, _)| name.ends_with(suffix));
         let mut files = files.filter_map(|(_, id)| self.files.get(id));
         let is_named = |change: &Change| match change {
-            Change::Link(name, _) | Change::Rename(_, name, _) => name.ends_with(end),
+            Change::Link(name, _) | Change::Rename(_, name, _) => name.ends_with(suffix),
             Change::Unlink(_) => false,
         };
         files.any(|file| !file.unsynced.is_empty()) || self.changes.iter().any(is_named)
@@ -301,7 +301,7 @@ impl File {
         for sector in self.unsynced_sectors() {
             let touching = self.unsynced.iter().filter(|write| overlap(write, sector).is_some());
             let versions = touching.count() as u64;
-            let survives = sector_fate(fate, sector, versions);
+            let survives = surviving_writes(fate, sector, versions);
             outage.lost += u64::from(survives < versions);
             outage.kept += u64::from(survives == versions);
             let writes = self.unsynced.iter().filter_map(|write| overlap(write, sector));
@@ -374,7 +374,7 @@ fn overwrite(content: &mut BytesMut, offset: usize, bytes: &[u8]) {
 
 /// How many of a sector's unsynced writes survive. In a quarter of all cases no sector of a
 /// file keeps any, in another quarter each keeps all; otherwise each is decided on its own.
-fn sector_fate(fate: Fate, sector: usize, versions: u64) -> u64 {
+fn surviving_writes(fate: Fate, sector: usize, versions: u64) -> u64 {
     match fate.named("mood").below(4) {
         0 => 0,
         1 => versions,

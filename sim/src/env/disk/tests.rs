@@ -70,7 +70,7 @@ fn a_sector_written_twice_may_come_back_in_any_of_its_versions() {
 }
 
 #[test]
-fn each_directory_change_survives_or_not_and_a_rename_is_whole() {
+fn directory_changes_survive_independently_and_rename_is_atomic() {
     let rename = FileOp::Rename { from: "a".into(), to: "b".into() };
     let remove = FileOp::Remove { name: "old".into() };
     let mut seen = BTreeSet::new();
@@ -96,7 +96,7 @@ fn a_killed_process_loses_nothing_it_wrote() {
 }
 
 #[test]
-fn a_receipt_needs_synced_bytes_under_synced_names() {
+fn durability_requires_file_and_directory_sync() {
     let mut disk = disk(&[create("a", 1), write("a", 0, vec![1; 8])]);
     assert!(!disk.is_durable());
     disk.execute(&sync("a"));
@@ -106,11 +106,11 @@ fn a_receipt_needs_synced_bytes_under_synced_names() {
 }
 
 #[test]
-fn a_receipt_does_not_wait_for_a_file_that_is_being_made_ahead() {
+fn durability_can_ignore_a_preallocated_file() {
     let mut disk = disk(&[create("a", 1), sync("a"), FileOp::SyncDir]);
-    let held = disk.create_empty("b");
+    let handle = disk.create_empty("b");
     assert!(disk.is_durable_but_for(Some("b")) && !disk.is_durable());
-    disk.fill(held, 512);
+    disk.fill(handle, 512);
     assert!(disk.is_durable_but_for(Some("b")) && !disk.is_durable());
     disk.execute(&FileOp::Remove { name: "b".into() });
     assert!(disk.is_durable());
@@ -118,19 +118,19 @@ fn a_receipt_does_not_wait_for_a_file_that_is_being_made_ahead() {
 
 /// The preallocator writes through its open handle, not by name.
 #[test]
-fn a_file_that_is_taken_too_early_is_overwritten_with_zeros() {
+fn file_used_during_preallocation_is_overwritten_with_zeros() {
     let mut disk = Disk::default();
-    let held = disk.create_empty("draft");
+    let handle = disk.create_empty("draft");
     disk.execute(&write("draft", 0, vec![7; 512]));
     disk.execute(&FileOp::Rename { from: "draft".into(), to: "final".into() });
-    disk.fill(held, 1024);
+    disk.fill(handle, 1024);
     assert!(!disk.is_durable_but_for(Some("draft")));
-    disk.sync_open(held);
+    disk.sync_open(handle);
     assert_eq!(content(&disk, "final"), [0; 1024]);
 }
 
 #[test]
-fn a_failed_sync_leaves_what_the_platter_got_and_nothing_else() {
+fn failed_sync_drops_the_cache() {
     let mut seen = BTreeSet::new();
     for seed in 0..100 {
         let ops = [create("a", 3), sync("a"), FileOp::SyncDir, write("a", 0, vec![5; 3 * SECTOR])];
@@ -146,16 +146,16 @@ fn a_failed_sync_leaves_what_the_platter_got_and_nothing_else() {
 }
 
 #[test]
-fn rot_turns_one_bit_over_where_something_was_written() {
+fn rot_flips_one_bit_of_written_data() {
     for seed in 0..100 {
         let mut disk =
             disk(&[create("a", 3), write("a", 0, vec![1; 600]), sync("a"), create("b", 1)]);
         let before = content(&disk, "a");
         let Some((name, at)) = disk.rot(|_| true, Fate::new(seed, "rot")) else { panic!("no rot") };
         assert!(name == "a" && at < 600, "seed {seed}: {name} at {at}");
-        let turned = |(old, new): (&u8, &u8)| (old ^ new).count_ones();
+        let flipped = |(old, new): (&u8, &u8)| (old ^ new).count_ones();
         let after = content(&disk, "a");
-        assert_eq!(before.iter().zip(&after).map(turned).sum::<u32>(), 1, "seed {seed}");
+        assert_eq!(before.iter().zip(&after).map(flipped).sum::<u32>(), 1, "seed {seed}");
         assert_eq!(disk.rot(|name| name == "b", Fate::new(seed, "rot")), None, "b is empty");
     }
 }

@@ -82,7 +82,7 @@ pub struct Connections {
     jitter: Micros,
     all: Vec<Connection>,
     /// The number of active faults that make each member undialable.
-    undialled: Vec<u32>,
+    undialable: Vec<u32>,
     /// The number of active faults that make each member's connections one-way.
     one_way: Vec<u32>,
     /// The links on which a firewall refuses connections, each with its fault.
@@ -94,16 +94,16 @@ impl Connections {
     #[must_use]
     pub(crate) fn with_settings(settings: &Settings) -> Self {
         let members = settings.machines();
-        let mut undialled = vec![0; members];
+        let mut undialable = vec![0; members];
         if let Some(member) = (settings.undialable_member as usize).checked_sub(1) {
-            undialled[member] = 1;
+            undialable[member] = 1;
         }
         Self {
             fate: Fate::new(settings.seed, "connection"),
             latency: settings.latency,
             jitter: settings.jitter,
             all: Vec::new(),
-            undialled,
+            undialable,
             one_way: vec![0; members],
             rejected: Vec::new(),
         }
@@ -144,21 +144,22 @@ impl Connections {
     /// Whether a member can be dialled at all.
     #[must_use]
     pub fn can_be_dialled(&self, host: usize) -> bool {
-        self.undialled[host] == 0
+        self.undialable[host] == 0
     }
 
     /// Starts or ends a fault that makes a member undialable.
     pub fn set_undialable(&mut self, host: usize, on: bool) {
-        self.undialled[host] = if on { self.undialled[host] + 1 } else { self.undialled[host] - 1 };
+        self.undialable[host] =
+            if on { self.undialable[host] + 1 } else { self.undialable[host] - 1 };
     }
 
     /// Starts or ends a fault that makes a member's open and new connections one-way. They stay
     /// one-way after the fault. Returns the number of open connections affected.
     pub fn set_one_way(&mut self, host: usize, on: bool) -> u64 {
         self.one_way[host] = if on { self.one_way[host] + 1 } else { self.one_way[host] - 1 };
-        let met = if on { self.open_to(host) } else { Vec::new() };
-        met.iter().for_each(|connection| self.mute_one_side(*connection));
-        met.len() as u64
+        let affected = if on { self.open_to(host) } else { Vec::new() };
+        affected.iter().for_each(|connection| self.mute_one_side(*connection));
+        affected.len() as u64
     }
 
     /// Silently drops all further traffic on a member's open connections, as if its address had
@@ -248,8 +249,8 @@ impl Connections {
         (0..self.all.len()).filter(|at| open(&self.all[*at])).collect()
     }
 
-    fn mute_one_side(&mut self, member: usize) {
-        let connection = &mut self.all[member];
+    fn mute_one_side(&mut self, index: usize) {
+        let connection = &mut self.all[index];
         if connection.muted == [false; 2] {
             connection.muted[connection.fate.named("one way").below(2) as usize] = true;
         }

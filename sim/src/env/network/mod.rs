@@ -42,7 +42,7 @@ struct LinkFault {
     member: Option<usize>,
     kind: Kind,
     rate: u32,
-    by: Micros,
+    max_delay: Micros,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -106,7 +106,7 @@ pub struct Network {
     /// The bandwidth of each link, in bytes per second.
     bandwidth: Option<NonZeroU64>,
     /// When each link finishes sending its queued messages.
-    busy: Vec<Micros>,
+    busy_until: Vec<Micros>,
     /// The number of active partitions on each link.
     cuts: Vec<u32>,
     link_faults: Vec<LinkFault>,
@@ -130,7 +130,7 @@ impl Network {
             latency: settings.latency,
             jitter: settings.jitter,
             bandwidth: NonZeroU64::new(settings.bandwidth),
-            busy: vec![0; members * members],
+            busy_until: vec![0; members * members],
             cuts: vec![0; members * members],
             link_faults: Vec::new(),
             copies: FastMap::default(),
@@ -152,7 +152,7 @@ impl Network {
         let fate = self.next_fate(&envelope);
         counters.count(Counter::Sent);
         if self.cuts[self.link(from, to)] > 0 {
-            return counters.count(Counter::CutOff);
+            return counters.count(Counter::DroppedByPartition);
         }
         if over.is_some_and(|end| !self.connections.carries(end)) {
             return counters.count(Counter::Muted);
@@ -223,11 +223,11 @@ impl Network {
     /// Starts a message fault on one member's links, or on all links if `member` is `None`. Returns
     /// `false` if `what` is not a message fault.
     pub(crate) fn inject(&mut self, fault: u32, what: &FaultKind, member: Option<usize>) -> bool {
-        let (kind, rate, by) = match *what {
+        let (kind, rate, max_delay) = match *what {
             FaultKind::Loss(_, rate) => (Kind::Loss, rate, 0),
             FaultKind::Duplicate(_, rate) => (Kind::Duplicate, rate, 0),
-            FaultKind::Reorder(_, rate, by) => (Kind::Reorder, rate, by),
-            FaultKind::Delay(_, rate, by) => (Kind::Delay, rate, by),
+            FaultKind::Reorder(_, rate, max_delay) => (Kind::Reorder, rate, max_delay),
+            FaultKind::Delay(_, rate, max_delay) => (Kind::Delay, rate, max_delay),
             FaultKind::Crash(_)
             | FaultKind::PowerLoss(_)
             | FaultKind::Stop(_)
@@ -251,7 +251,7 @@ impl Network {
             | FaultKind::Jump(..)
             | FaultKind::Members(..) => return false,
         };
-        self.link_faults.push(LinkFault { fault, member, kind, rate, by });
+        self.link_faults.push(LinkFault { fault, member, kind, rate, max_delay });
         true
     }
 
@@ -285,7 +285,7 @@ impl Network {
             if !here || !roll.happens(each.rate) {
                 continue;
             }
-            let by = roll.named("by").below(each.by + 1);
+            let by = roll.named("by").below(each.max_delay + 1);
             match each.kind {
                 Kind::Loss => disturbance.lost = true,
                 Kind::Duplicate => {
@@ -301,8 +301,8 @@ impl Network {
     /// When the last byte of a message leaves.
     fn departure(&mut self, now: Micros, link: usize, bytes: usize) -> Micros {
         let Some(bandwidth) = self.bandwidth else { return now };
-        self.busy[link] = self.busy[link].max(now) + bytes as u64 * SECOND / bandwidth;
-        self.busy[link]
+        self.busy_until[link] = self.busy_until[link].max(now) + bytes as u64 * SECOND / bandwidth;
+        self.busy_until[link]
     }
 
     fn arrival(
@@ -325,9 +325,9 @@ impl Network {
     }
 
     fn put_in_flight(&mut self, message: InFlight) -> MessageId {
-        if let Some(place) = self.free.pop() {
-            self.in_flight[place as usize] = Some(message);
-            return MessageId(place);
+        if let Some(slot) = self.free.pop() {
+            self.in_flight[slot as usize] = Some(message);
+            return MessageId(slot);
         }
         self.in_flight.push(Some(message));
         MessageId(self.in_flight.len() as u32 - 1)
@@ -354,10 +354,10 @@ fn identity(fate: Fate, envelope: &Envelope) -> Fate {
         Message::AskReadIndex { boot, round } => (*boot, *round),
         Message::ReadIndex { boot, round, .. } => (*boot, *round),
         Message::AskLeases { boot, questions } => {
-            (*boot, questions.first().map_or(0, |question| question.n))
+            (*boot, questions.first().map_or(0, |request| request.n))
         }
         Message::TellLeases { boot, answers, .. } => {
-            (*boot, answers.first().map_or(0, |answer| answer.n))
+            (*boot, answers.first().map_or(0, |response| response.n))
         }
         Message::Snapshot { outgoing, chunk } | Message::State { outgoing, chunk } => {
             (outgoing.0, chunk.offset)

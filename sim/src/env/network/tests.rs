@@ -38,7 +38,7 @@ fn arrivals(link_faults: &[(u32, FaultKind)], messages: &[Envelope]) -> Vec<Vec<
 }
 
 #[test]
-fn taking_a_fault_away_leaves_all_other_verdicts() {
+fn removing_a_fault_does_not_affect_other_faults() {
     let messages: Vec<Envelope> = (1..500).map(|n| accepted(2, n)).collect();
     let (loss, twice) =
         (FaultKind::Loss(Target::All, 300_000), FaultKind::Duplicate(Target::All, 300_000));
@@ -54,7 +54,7 @@ fn taking_a_fault_away_leaves_all_other_verdicts() {
 }
 
 #[test]
-fn taking_a_message_away_leaves_all_other_verdicts() {
+fn removing_a_message_does_not_affect_other_messages() {
     let link_faults = [(1, FaultKind::Loss(Target::All, 300_000))];
     let all: Vec<Envelope> = (1..200).map(|n| accepted(2 + n % 2, n)).collect();
     let some: Vec<Envelope> = all.iter().filter(|each| each.to == NodeId(3)).cloned().collect();
@@ -74,7 +74,7 @@ fn a_repeated_message_is_not_always_lost() {
 }
 
 #[test]
-fn a_cut_stops_what_is_sent_and_may_take_what_is_under_way() {
+fn partition_blocks_new_messages_and_can_drop_those_in_flight() {
     let mut network = Network::with_settings(&settings());
     let mut counters = Counters::default();
     let mut in_flight = Vec::new();
@@ -82,7 +82,7 @@ fn a_cut_stops_what_is_sent_and_may_take_what_is_under_way() {
     network.transmit(0, outgoing(&accepted(3, 1)), &mut counters, &mut |_, id| in_flight.push(id));
     network.cut(&[(0, 1)], true);
     network.transmit(0, outgoing(&accepted(2, 2)), &mut counters, &mut |_, id| in_flight.push(id));
-    assert_eq!((in_flight.len(), counters.get(Counter::CutOff)), (2, 1));
+    assert_eq!((in_flight.len(), counters.get(Counter::DroppedByPartition)), (2, 1));
     assert_eq!(network.drop_in_flight(&[(0, 1)]), 1);
     assert_eq!(network.arrive(in_flight[0]), None);
     assert_eq!(network.arrive(in_flight[1]), Some((accepted(3, 1), None, 0)));

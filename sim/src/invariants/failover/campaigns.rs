@@ -73,7 +73,7 @@ fn check_eligible(cluster: &Cluster, member: usize) -> Check {
     let (host, voters) = (&cluster.hosts[member], cluster.raft_model.configuration_of(member));
     let name = Name(member);
     // A member may campaign until its removal is committed (thesis §4.2.2).
-    if !spec::is_voter(voters, id(member)) && !host.dismissed {
+    if !spec::is_voter(voters, id(member)) && !host.removal_requested {
         let what = format!(
             "{name} requests pre-votes; expected only {} to campaign",
             wording::voters(voters)
@@ -81,7 +81,7 @@ fn check_eligible(cluster: &Cluster, member: usize) -> Check {
         return Violation::of(Invariant::Membership, what);
     }
     let Ok(snapshots) = host.data.snapshots.list();
-    if host.store_lost && !snapshots.iter().any(|name| name.ends_with(".snap")) {
+    if host.backend_lost && !snapshots.iter().any(|name| name.ends_with(".snap")) {
         let what = format!(
             "{name} requests pre-votes; expected it to fetch a snapshot first, because it has \
              lost its backend"

@@ -23,7 +23,7 @@ use quorate_core::types::{LogId, NodeId, Term};
 use self::campaigns::Campaigns;
 use self::detection::Detection;
 use self::turns::Turns;
-use super::election_timeout::leading;
+use super::election_timeout::sending_leader;
 use crate::base::ids::{id, index_of};
 use crate::base::time::{Span, TICK};
 use crate::base::violation::{Invariant, Violation};
@@ -106,7 +106,7 @@ impl Follower {
         } else if !matches!(message, Message::RequestPreVote { .. }) {
             self.observe_term(term);
         }
-        if leading(input) == Some((self.term, from)) {
+        if sending_leader(input) == Some((self.term, from)) {
             self.contact =
                 Some(Contact { leader: from, at: cluster.time_of(member), evidence: None });
         } else if let Some(contact) = self.contact.as_mut().filter(|it| it.leader == from) {
@@ -180,7 +180,7 @@ impl Checker for Failover {
         follower.campaigns.begin_failover(view.term, cluster.time_of(member));
         if let Some(contact) = &mut follower.contact {
             contact.evidence.get_or_insert_with(|| Evidence {
-                last: (!host.rotten).then_some(view.last),
+                last: (!host.corrupted).then_some(view.last),
                 turns: Turns::new(cluster, member, id(peer)),
             });
         }
@@ -192,7 +192,7 @@ impl Checker for Failover {
             && let Some(view) = cluster.hosts[member].view()
         {
             // A member can win and lose its leadership within one turn.
-            self.leaders.extend(inputs.iter().filter_map(leading));
+            self.leaders.extend(inputs.iter().filter_map(sending_leader));
             let follower = &mut self.followers[member];
             follower.observe_term(view.term);
             inputs.iter().for_each(|input| follower.receive(cluster, member, input));

@@ -16,13 +16,13 @@ use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Failure, Refusal, Unavailable};
 use quorate_core::feature::FeatureLevel;
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::router::Request;
 use quorate_core::store::Store;
 use quorate_core::types::{Index, NodeId};
 
 use self::required::{Required, required};
-use super::reference::is_about_rights;
+use super::reference::is_auth_error;
 use crate::base::ids::index_of;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{AppliedEntry, Check, Checker, ClientCall};
@@ -135,7 +135,7 @@ impl Checker for FeatureLevels {
         let (Some(expected), Err(error)) = (self.calls.remove(&number), result) else {
             return Ok(());
         };
-        let is_right = match error {
+        let is_expected = match error {
             Failure::Refused(Refusal::DuplicateKey) => {
                 matches!(expected, Expected::Invalid | Expected::OldMember(_))
             }
@@ -144,7 +144,7 @@ impl Checker for FeatureLevels {
             }
             Failure::Refused(_) | Failure::Unavailable(_) => true,
         };
-        if is_right {
+        if is_expected {
             return Ok(());
         }
         mismatch(member, &format!("returns \"{error}\" for"), number, expected)
@@ -160,7 +160,7 @@ impl Checker for FeatureLevels {
         if self.raised_at.is_none()
             && let Some(Action::Txn(txn)) = &applied.command.action
             && required(txn) == Required::RepeatedKeys
-            && !applied.effects.answers.iter().any(|(_, answer)| is_rejected_unread(answer))
+            && !applied.effects.answers.iter().any(|(_, response)| is_rejected_before_txn(response))
         {
             self.raised_at = Some(self.examined);
         }
@@ -186,9 +186,9 @@ impl Checker for FeatureLevels {
 }
 
 /// Whether an alarm or a missing permission rejected an entry before its transaction began.
-fn is_rejected_unread(answer: &Answer) -> bool {
-    let Answer::Applied(Err(error)) = answer else { return false };
-    is_about_rights(*error) || matches!(error, Refusal::NoSpace | Refusal::Corrupt)
+fn is_rejected_before_txn(response: &RequestOutcome) -> bool {
+    let RequestOutcome::Applied(Err(error)) = response else { return false };
+    is_auth_error(*error) || matches!(error, Refusal::NoSpace | Refusal::Corrupt)
 }
 
 fn mismatch(member: usize, action: &str, number: u32, expected: Expected) -> Check {

@@ -21,18 +21,18 @@ const SLACK: u64 = 10_000 * MILLI;
 /// Clocks are read in whole ticks, so a time can be off by this much.
 const STEP: u64 = 20 * MILLI;
 /// Parts per million in one part per thousand.
-const THOUSANDTH: u64 = 1000;
+const PPM_PER_MILLE: u64 = 1000;
 
 /// A violated invariant, and the evidence.
-type Broken = (Invariant, AnyFinding);
+type Violated = (Invariant, AnyFinding);
 
 /// Checks all guarantees of watches.
 pub fn watches(history: &History, counters: &mut Counters) -> Result<(), Violation> {
     let seen = check_watches(history).map_err(violation)?;
     counters.add(Counter::EventsConfirmed, seen.confirmed as u64);
     counters.add(Counter::EventsRequired, seen.required as u64);
-    counters.add(Counter::BirthsChecked, seen.creations as u64);
-    counters.add(Counter::PairsBefore, seen.prev_kvs as u64);
+    counters.add(Counter::CreationsChecked, seen.creations as u64);
+    counters.add(Counter::PrevKvsChecked, seen.prev_kvs as u64);
     Ok(())
 }
 
@@ -54,28 +54,28 @@ pub fn locks(history: &History, counters: &mut Counters) -> Result<(), Violation
 }
 
 /// Returns the first violated guarantee.
-pub fn broken(history: &History, plan: &Plan) -> Option<Broken> {
+pub fn first_violation(history: &History, plan: &Plan) -> Option<Violated> {
     let leases = || check_leases(history, plan).err();
     check_watches(history).err().or_else(leases).or_else(|| check_locks(history).err())
 }
 
-fn check_watches(history: &History) -> Result<watch::Counters, Broken> {
+fn check_watches(history: &History) -> Result<watch::Counters, Violated> {
     watch::check(history)
         .map_err(|fault| (guarantee(fault.guarantee), Finding::Watch(fault).into()))
 }
 
-fn check_leases(history: &History, plan: &Plan) -> Result<lease::Counters, Broken> {
+fn check_leases(history: &History, plan: &Plan) -> Result<lease::Counters, Violated> {
     let bounds = bounds(plan);
-    let told =
+    let to_finding =
         |fault: Box<lease::Fault>| (lease_rule(fault.rule), Finding::Lease(fault, bounds).into());
-    lease::check(history, bounds).map_err(told)
+    lease::check(history, bounds).map_err(to_finding)
 }
 
-fn check_locks(history: &History) -> Result<lock::Counters, Broken> {
+fn check_locks(history: &History) -> Result<lock::Counters, Violated> {
     lock::check(history).map_err(|fault| (lock_rule(fault.rule), AnyFinding::Lock(fault)))
 }
 
-fn violation((invariant, finding): Broken) -> Violation {
+fn violation((invariant, finding): Violated) -> Violation {
     Violation::new(invariant, finding.to_string())
 }
 
@@ -113,13 +113,13 @@ fn bounds(plan: &Plan) -> Bounds {
             | FaultKind::Members(..) => {}
         }
     }
-    let fast = u64::try_from(fastest).unwrap_or(0).div_ceil(THOUSANDTH);
+    let fast = u64::try_from(fastest).unwrap_or(0).div_ceil(PPM_PER_MILLE);
     let step = Micros(STEP + u64::try_from(ahead).unwrap_or(0));
     Bounds { fast, slow: 0, step, end: Micros(SLACK) }
 }
 
-fn guarantee(broken: Guarantee) -> Invariant {
-    match broken {
+fn guarantee(violated: Guarantee) -> Invariant {
+    match violated {
         Guarantee::Created => Invariant::WatchCreated,
         Guarantee::Filter => Invariant::WatchFilter,
         Guarantee::Ordered => Invariant::WatchOrdered,
@@ -137,8 +137,8 @@ fn guarantee(broken: Guarantee) -> Invariant {
     }
 }
 
-fn lease_rule(broken: lease::Rule) -> Invariant {
-    match broken {
+fn lease_rule(violated: lease::Rule) -> Invariant {
+    match violated {
         lease::Rule::EndedEarly => Invariant::LeaseLives,
         lease::Rule::RenewedDead => Invariant::LeaseStaysDead,
         lease::Rule::Overdue => Invariant::LeaseExpires,
@@ -147,8 +147,8 @@ fn lease_rule(broken: lease::Rule) -> Invariant {
     }
 }
 
-fn lock_rule(broken: lock::Rule) -> Invariant {
-    match broken {
+fn lock_rule(violated: lock::Rule) -> Invariant {
+    match violated {
         lock::Rule::OneHolder => Invariant::OneHolder,
         lock::Rule::Fenced => Invariant::Fenced,
         // The enum is non-exhaustive. Each new rule needs an invariant here.

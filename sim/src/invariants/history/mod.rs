@@ -22,14 +22,14 @@ use crate::plan::types::Plan;
 /// The budget of the guided checker for one history.
 const BUDGET: Budget = Budget { steps: 1_000_000, states: 20_000 };
 /// The Wing-Gong-Lowe checker runs on seeds that are multiples of this.
-const SECOND_OPINION: u64 = 10;
+const WGL_SEED_INTERVAL: u64 = 10;
 /// The budget of the Wing-Gong-Lowe checker.
-const SECOND_BUDGET: Budget = Budget { steps: 100_000, states: 20_000 };
+const WGL_BUDGET: Budget = Budget { steps: 100_000, states: 20_000 };
 
 /// Builds the history of a run from its records.
 pub fn history(records: Vec<Record>) -> Result<History, Violation> {
-    History::of(records).or_else(|(place, why)| {
-        Violation::of(Invariant::Linearizability, format!("malformed record, {place}: {why}"))
+    History::of(records).or_else(|(location, error)| {
+        Violation::of(Invariant::Linearizability, format!("malformed record, {location}: {error}"))
     })
 }
 
@@ -43,21 +43,23 @@ pub fn check(
     guarantees::watches(history, counters)?;
     guarantees::leases(history, plan, counters)?;
     guarantees::locks(history, counters)?;
-    match first(history) {
+    match check_guided(history) {
         Verdict::Linearizable(_) => {}
-        verdict @ Verdict::Illegal(_) => return broken(verdict.to_string()),
+        verdict @ Verdict::Illegal(_) => return not_linearizable(verdict.to_string()),
         Verdict::Unknown(_) => {
             counters.count(Counter::Revealed);
-            match first(&with_log_outcomes(history, reveal)?) {
+            match check_guided(&with_log_outcomes(history, reveal)?) {
                 Verdict::Linearizable(_) => {}
                 verdict @ (Verdict::Illegal(_) | Verdict::Unknown(_)) => {
-                    return broken(format!("with the outcomes from the Raft log: {verdict}"));
+                    return not_linearizable(format!(
+                        "with the outcomes from the Raft log: {verdict}"
+                    ));
                 }
             }
         }
     }
-    if plan.settings.seed.is_multiple_of(SECOND_OPINION) {
-        return second(history, counters);
+    if plan.settings.seed.is_multiple_of(WGL_SEED_INTERVAL) {
+        return check_wgl(history, counters);
     }
     Ok(())
 }
@@ -68,14 +70,15 @@ pub fn check(
 pub fn explain(
     history: &History,
     plan: &Plan,
-    broken: Invariant,
+    violated: Invariant,
 ) -> Option<Explanation<AnyFinding>> {
-    let (found, finding) = guarantees::broken(history, plan).or_else(|| order(history))?;
-    (found == broken).then(|| explain_any(history, &finding))
+    let (found, finding) =
+        guarantees::first_violation(history, plan).or_else(|| order_violation(history))?;
+    (found == violated).then(|| explain_any(history, &finding))
 }
 
-fn order(history: &History) -> Option<(Invariant, AnyFinding)> {
-    match first(history) {
+fn order_violation(history: &History) -> Option<(Invariant, AnyFinding)> {
+    match check_guided(history) {
         Verdict::Illegal(rejection) => {
             Some((Invariant::Linearizability, Finding::Order(rejection).into()))
         }
@@ -94,7 +97,7 @@ fn with_log_outcomes(
     self::history(operations.chain(records).collect())
 }
 
-fn first(history: &History) -> Verdict {
+fn check_guided(history: &History) -> Verdict {
     // Each boot of a member is a separate endpoint, because its store may be older after a restart.
     match sessions(history).and_then(|_| endpoints(history)) {
         Ok(_) => guided::judge(history, BUDGET),
@@ -102,10 +105,10 @@ fn first(history: &History) -> Verdict {
     }
 }
 
-fn second(history: &History, counters: &mut Counters) -> Result<(), Violation> {
-    match wgl::judge(history, SECOND_BUDGET) {
+fn check_wgl(history: &History, counters: &mut Counters) -> Result<(), Violation> {
+    match wgl::judge(history, WGL_BUDGET) {
         Verdict::Illegal(rejection) => {
-            return broken(format!("the second checker reports: {rejection}"));
+            return not_linearizable(format!("the second checker reports: {rejection}"));
         }
         Verdict::Linearizable(_) => counters.count(Counter::SecondOpinions),
         Verdict::Unknown(_) => {}
@@ -113,6 +116,6 @@ fn second(history: &History, counters: &mut Counters) -> Result<(), Violation> {
     Ok(())
 }
 
-fn broken(what: String) -> Result<(), Violation> {
+fn not_linearizable(what: String) -> Result<(), Violation> {
     Violation::of(Invariant::Linearizability, what)
 }

@@ -16,11 +16,11 @@ use crate::plan::types::Direction;
 use crate::workloads::{Workloads, operator};
 
 /// A follower has caught up if at most this many committed entries are unapplied.
-const NEAR: u64 = 32;
+const MAX_LAG: u64 = 32;
 /// How long it must stay caught up, because right after a snapshot it always is.
-const STEADY: Micros = SECOND;
+const MIN_STEADY_TIME: Micros = SECOND;
 /// The extra time for this phase, because a large snapshot is sent in small chunks.
-pub const CATCH_UP: Micros = 30 * SECOND;
+pub const CATCH_UP_TIME: Micros = 30 * SECOND;
 /// An ID that no lease has.
 const NO_LEASE: i64 = i64::MAX;
 
@@ -33,11 +33,11 @@ pub struct CatchUp {
 
 #[derive(Clone, Copy, Debug)]
 enum Stage {
-    Away,
+    Partitioned,
     /// It is reconnected, but still lagging.
-    Behind,
+    Lagging,
     /// It has kept up since this time.
-    InStep(Micros),
+    CaughtUp(Micros),
 }
 
 impl Liveness {
@@ -53,14 +53,14 @@ impl Liveness {
         let Some(laggard) = cluster.follower_of(leader) else { return false };
         cluster.log(format_args!("{} is cut off", Name(laggard)));
         cluster.network.cut(&links_around(members, &[laggard], Direction::Both), true);
-        self.catch_up = Some(CatchUp { laggard, stage: Stage::Away });
+        self.catch_up = Some(CatchUp { laggard, stage: Stage::Partitioned });
         cluster.timeline.lagging = Some(laggard);
         workloads.clients.resume_probers(cluster);
         true
     }
 
     /// Tracks the follower's progress, and reconnects it once it needs a snapshot.
-    pub fn follow_catch_up(&mut self, cluster: &mut Cluster) {
+    pub fn advance_catch_up(&mut self, cluster: &mut Cluster) {
         keep_leader_busy(cluster);
         let Some(CatchUp { laggard, stage }) = self.catch_up else { return };
         let Some(leader) = cluster.leader().and_then(|member| cluster.hosts[member].view()) else {
@@ -68,21 +68,23 @@ impl Liveness {
         };
         let Some(follower) = cluster.hosts[laggard].view() else { return };
         let stage = match stage {
-            Stage::Away if leader.base.index <= follower.last.index => Stage::Away,
-            Stage::Away => {
+            Stage::Partitioned if leader.base.index <= follower.last.index => Stage::Partitioned,
+            Stage::Partitioned => {
                 cluster.log(format_args!("{} is let back in", Name(laggard)));
                 cluster
                     .network
                     .cut(&links_around(cluster.hosts.len(), &[laggard], Direction::Both), false);
                 cluster.out.count(Counter::Races);
                 cluster.timeline.reconnected_at = Some(cluster.now);
-                Stage::Behind
+                Stage::Lagging
             }
-            Stage::Behind | Stage::InStep(_) if follower.applied.0 + NEAR < leader.commit.0 => {
-                Stage::Behind
+            Stage::Lagging | Stage::CaughtUp(_)
+                if follower.applied.0 + MAX_LAG < leader.commit.0 =>
+            {
+                Stage::Lagging
             }
-            Stage::Behind => Stage::InStep(cluster.now),
-            Stage::InStep(since) => Stage::InStep(since),
+            Stage::Lagging => Stage::CaughtUp(cluster.now),
+            Stage::CaughtUp(since) => Stage::CaughtUp(since),
         };
         self.catch_up = Some(CatchUp { laggard, stage });
     }
@@ -90,10 +92,10 @@ impl Liveness {
     /// Whether the follower has caught up, and has kept up for a while.
     pub fn has_caught_up(&self, cluster: &Cluster) -> bool {
         let since = self.catch_up.and_then(|catch_up| match catch_up.stage {
-            Stage::Away | Stage::Behind => None,
-            Stage::InStep(since) => Some(since),
+            Stage::Partitioned | Stage::Lagging => None,
+            Stage::CaughtUp(since) => Some(since),
         });
-        since.is_some_and(|since| cluster.now >= since + STEADY)
+        since.is_some_and(|since| cluster.now >= since + MIN_STEADY_TIME)
     }
 }
 

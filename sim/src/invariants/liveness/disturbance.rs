@@ -16,7 +16,7 @@
 //! them.
 
 use quorate_core::member::Input;
-use quorate_core::request::Request as Wish;
+use quorate_core::request::Request as ConsensusRequest;
 use quorate_core::store::Store;
 use quorate_core::types::Index;
 
@@ -27,7 +27,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Checker;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::Hooks;
-use crate::cluster::timeline::{self, Disturbance, STAGE, Stage};
+use crate::cluster::timeline::{self, Disturbance, STAGE_TIMEOUTS, Stage};
 use crate::cluster::{Cluster, Name, links, process};
 use crate::faults::partitions::links_around;
 use crate::plan::types::AvailabilityCheck::{
@@ -37,7 +37,7 @@ use crate::plan::types::{Actor, Direction};
 use crate::workloads::Workloads;
 
 /// Long enough to lose forwarded requests, but too short to have any other effect.
-const MOMENT: Micros = 20 * MILLI;
+const MUTE_TIME: Micros = 20 * MILLI;
 
 /// Whether a follower is to be disturbed.
 pub fn has_disturbance(cluster: &Cluster) -> bool {
@@ -58,21 +58,21 @@ pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut d
         return;
     }
     let check = cluster.plan.settings.availability_check;
-    let (next, whom) = match stage {
+    let (next, disturbed) = match stage {
         Stage::Unheard => {
             cluster.network.cut(&[(leader, follower), (follower, leader)], false);
             timeline::expect_transfer(cluster);
-            ask_to_lead(cluster, leader, follower);
+            transfer_leadership(cluster, leader, follower);
             (Stage::Leading(could_lead(cluster, leader, follower)), follower)
         }
         Stage::Leading(could_lead) => {
-            if let Some(last) = could_lead.filter(|_| !is_overtaxed(cluster, disk)) {
+            if let Some(last) = could_lead.filter(|_| !is_disk_too_slow(cluster, disk)) {
                 check_leads(cluster, leader, follower, last);
             }
             let Some(next) = cluster.follower_of(leader) else { return };
             cluster.network.cut(&links_around(cluster.hosts.len(), &[next], Direction::Both), true);
             cluster.report(checker.on_calls_excused(cluster, next));
-            ask_to_lead(cluster, leader, next);
+            transfer_leadership(cluster, leader, next);
             (Stage::Chosen, next)
         }
         Stage::Chosen => {
@@ -96,7 +96,7 @@ pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut d
             cluster.network.cut(&links_around(cluster.hosts.len(), &[next], Direction::Out), true);
             timeline::expect_transfer(cluster);
             cluster.report(checker.on_calls_excused(cluster, next));
-            ask_to_lead(cluster, leader, next);
+            transfer_leadership(cluster, leader, next);
             (Stage::Unheeded, next)
         }
         Stage::Unheeded => {
@@ -121,14 +121,14 @@ pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut d
         }
         Stage::Over => return,
     };
-    enter_stage(cluster, whom, next);
+    enter_stage(cluster, disturbed, next);
     if matches!(
         next,
         Stage::Leading(_) | Stage::Chosen | Stage::Lost | Stage::Muted | Stage::Unheeded
     ) {
         // A leadership transfer is aborted after an election timeout (thesis §3.10).
         let election = cluster.plan.settings.election_timeout;
-        let delay = if next == Stage::Muted { MOMENT } else { election };
+        let delay = if next == Stage::Muted { MUTE_TIME } else { election };
         cluster.timeline.delayed_until = Some(cluster.now + delay);
         workloads.clients.resume_probers(cluster);
     }
@@ -136,27 +136,27 @@ pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut d
 
 /// Returns a member's last index if it could become leader soon: it is a voter, its connections
 /// work, and the leader still has all entries that it lacks.
-fn could_lead(cluster: &Cluster, leader: usize, asked: usize) -> Option<Index> {
-    let votes = |store: &Store| store.configuration().counts(id(asked));
-    let last = cluster.hosts[asked].view()?.last.index;
-    let is_able =
-        cluster.hosts[leader].store().is_some_and(votes) && has_after(cluster, leader, last);
-    (is_able && !links::has_dead_route(cluster, asked)).then_some(last)
+fn could_lead(cluster: &Cluster, leader: usize, target: usize) -> Option<Index> {
+    let votes = |store: &Store| store.configuration().counts(id(target));
+    let last = cluster.hosts[target].view()?.last.index;
+    let is_able = cluster.hosts[leader].store().is_some_and(votes)
+        && has_entries_after(cluster, leader, last);
+    (is_able && !links::has_dead_route(cluster, target)).then_some(last)
 }
 
 /// Whether a member's log still has all entries after `last`.
-fn has_after(cluster: &Cluster, member: usize, last: Index) -> bool {
+fn has_entries_after(cluster: &Cluster, member: usize, last: Index) -> bool {
     cluster.hosts[member].view().is_some_and(|view| view.base.index <= last)
 }
 
 /// Checks that the target of a transfer became leader, unless the leader has since truncated
 /// entries that the target lacked.
-fn check_leads(cluster: &mut Cluster, leader: usize, asked: usize, last: Index) {
-    if leader != asked && has_after(cluster, leader, last) {
+fn check_leads(cluster: &mut Cluster, leader: usize, target: usize, last: Index) {
+    if leader != target && has_entries_after(cluster, leader, last) {
         let what = format!(
             "{} leads after a leadership transfer; expected its target, {}",
             Name(leader),
-            Name(asked)
+            Name(target)
         );
         cluster.fail(Violation::new(Invariant::TransferCompletes, what));
     }
@@ -165,7 +165,7 @@ fn check_leads(cluster: &mut Cluster, leader: usize, asked: usize, last: Index) 
 /// Whether the target's disk was too slow for the transfer to complete. A transfer is aborted after
 /// an election timeout (thesis §3.10), and a candidate persists its own vote before it requests
 /// others.
-fn is_overtaxed(cluster: &Cluster, disk: Micros) -> bool {
+fn is_disk_too_slow(cluster: &Cluster, disk: Micros) -> bool {
     let settings = &cluster.plan.settings;
     // Two writes: the missing entries, and the vote.
     let usual = 2 * 2 * (settings.disk_write_latency + settings.fsync_latency);
@@ -183,17 +183,20 @@ fn begin_disturbance(cluster: &mut Cluster, leader: usize) {
 
 fn enter_stage(cluster: &mut Cluster, follower: usize, stage: Stage) {
     cluster.log(format_args!("{} is disturbed: {stage:?}", Name(follower)));
-    let lasts =
-        if stage == Stage::Muted { MOMENT } else { STAGE * cluster.plan.settings.election_timeout };
+    let lasts = if stage == Stage::Muted {
+        MUTE_TIME
+    } else {
+        STAGE_TIMEOUTS * cluster.plan.settings.election_timeout
+    };
     let until = cluster.now + lasts;
     cluster.timeline.disturbance = Some(Disturbance { follower, stage, until, disk: 0 });
 }
 
 /// Requests a leadership transfer to `successor`.
-pub fn ask_to_lead(cluster: &mut Cluster, leader: usize, successor: usize) {
+pub fn transfer_leadership(cluster: &mut Cluster, leader: usize, successor: usize) {
     let Some(running) = cluster.hosts[leader].running() else { return };
-    let (wish, target) = (running.waiters.id(), id(successor));
-    running.inbox.push(Input::Request(wish, Wish::MoveLeader(target)));
+    let (request_id, target) = (running.waiters.id(), id(successor));
+    running.inbox.push(Input::Request(request_id, ConsensusRequest::MoveLeader(target)));
     cluster.timeline.transfer_at = Some(cluster.now);
     cluster.wake(leader, Actor::Consensus);
 }
@@ -201,6 +204,6 @@ pub fn ask_to_lead(cluster: &mut Cluster, leader: usize, successor: usize) {
 /// Whether the disturbance is over, and the cluster is stable again.
 pub fn is_undisturbed(cluster: &Cluster, workloads: &Workloads) -> bool {
     cluster.timeline.disturbance.is_some_and(|it| it.stage == Stage::Over)
-        && workloads.clients.are_content()
+        && workloads.clients.probers_done()
         && cluster.is_stable()
 }

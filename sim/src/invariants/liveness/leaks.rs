@@ -12,14 +12,14 @@ use crate::cluster::{Cluster, Name, v2_expiry};
 use crate::workloads::Workloads;
 
 /// Describes a leaked resource, if there is one.
-pub fn leftover(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<String> {
-    held_for_somebody(cluster, workloads).or_else(|| left_over(cluster))
+pub fn find_leak(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<String> {
+    find_held_resource(cluster, workloads).or_else(|| find_leftover(cluster))
 }
 
 /// Finds resources held on behalf of a client or peer. This is skipped if a member is retired,
 /// because others may still wait for it.
-fn held_for_somebody(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<String> {
-    if cluster.hosts.iter().any(|host| host.retired && !host.in_reserve) {
+fn find_held_resource(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<String> {
+    if cluster.hosts.iter().any(|host| host.retired && !host.is_spare) {
         return None;
     }
     if let Some(what) = workloads.clients.keepers.unanswered() {
@@ -32,10 +32,10 @@ fn held_for_somebody(cluster: &mut Cluster, workloads: &mut Workloads) -> Option
 }
 
 fn held_by(cluster: &mut Cluster, member: usize) -> Option<&'static str> {
-    if v2_expiry::keeps_ended_v2_keys(cluster, member) {
+    if v2_expiry::has_overdue_v2_keys(cluster, member) {
         return Some("expired v2 keys");
     }
-    let room = router::wait_limits(cluster, member);
+    let limits = router::wait_limits(cluster, member);
     let running = cluster.hosts[member].running()?;
     if running.snapshots.captures() > 0 {
         return Some("an outgoing snapshot that no member is receiving");
@@ -55,22 +55,22 @@ fn held_by(cluster: &mut Cluster, member: usize) -> Option<&'static str> {
     // An idle queue must have capacity for the largest permitted call.
     let id = running.waiters.id();
     let call = PendingCall::New(CallOrigin::Observer, Call::of_client(Request::Status));
-    let has_room = running.waiters.wait(id, room.bytes, call).is_ok();
+    let fits = running.waiters.wait(id, limits.bytes, call).is_ok();
     running.waiters.take(id);
-    (!has_room).then_some("queue capacity for finished calls")
+    (!fits).then_some("queue capacity for finished calls")
 }
 
 /// Finds leftover consensus state, log entries or files at any member.
-fn left_over(cluster: &Cluster) -> Option<String> {
+fn find_leftover(cluster: &Cluster) -> Option<String> {
     let hosts = cluster.hosts.iter().enumerate().filter(|(_, host)| !host.retired);
-    hosts.filter_map(|(member, host)| Some((member, left_over_at(cluster, host)?))).next().map(
+    hosts.filter_map(|(member, host)| Some((member, leftover_at(cluster, host)?))).next().map(
         |(member, (what, count))| format!("{} is idle, but still has {count} {what}", Name(member)),
     )
 }
 
-fn left_over_at(cluster: &Cluster, host: &Host) -> Option<(&'static str, u64)> {
+fn leftover_at(cluster: &Cluster, host: &Host) -> Option<(&'static str, u64)> {
     let running = host.as_running()?;
-    if let Some((what, count)) = running.consensus.under_way().next() {
+    if let Some((what, count)) = running.consensus.in_flight().next() {
         return Some((what, count as u64));
     }
     if running.inbox.all().is_empty() && !running.received.is_empty() {

@@ -12,7 +12,7 @@ mod spare_segments;
 
 use quorate_core::types::Seconds;
 
-use self::catch_up::{CATCH_UP, CatchUp};
+use self::catch_up::{CATCH_UP_TIME, CatchUp};
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
@@ -26,14 +26,14 @@ use crate::workloads::{Workloads, alarms, operator};
 /// The time between two checks of the progress.
 const CHECK_EVERY: Micros = 10 * MILLI;
 /// The number of election timeouts that each phase may take.
-const ELECTIONS: u64 = 20;
+const PHASE_ELECTION_TIMEOUTS: u64 = 20;
 /// Extra time for each phase, because a request times out after 5 s plus two election timeouts.
-const EXTRA: Micros = 8 * SECOND;
+const PHASE_EXTRA_TIME: Micros = 8 * SECOND;
 /// The interval between leadership transfers while waiting for the long lease to expire.
-const LEADER_CHANGE: Micros = 5 * SECOND;
+const TRANSFER_INTERVAL: Micros = 5 * SECOND;
 /// The number of transfers that the expiry may take. Each leader must deduct at least half of the
 /// interval from the TTL.
-const LEADER_CHANGES: u64 = 5;
+const MAX_TRANSFERS: u64 = 5;
 /// Leases with a longer TTL may outlive the run.
 const LONG_TTL: Seconds = Seconds(10);
 /// The time for all other leases to expire: their TTL plus a new leader's grace period.
@@ -71,7 +71,7 @@ impl Liveness {
         };
         while self.is_done(cluster, workloads, cluster.timeline.phase) {
             if matches!(cluster.timeline.phase, Phase::Settling(_)) {
-                check_progress(cluster, workloads)?;
+                check_watch_progress(cluster, workloads)?;
                 return compare_stores(cluster, checker);
             }
             self.enter_next_phase(cluster, workloads);
@@ -79,21 +79,26 @@ impl Liveness {
         let late =
             matches!(cluster.timeline.phase, Phase::Leader(_)) && links::must_be_connected(cluster);
         if late && !links::are_connected(cluster) {
-            let what = format!("members are not connected in time: {}", situation(cluster,));
+            let what = format!("members are not connected in time: {}", describe_members(cluster,));
             return Violation::of(Invariant::Liveness, what);
         }
         if deadline.is_some_and(|deadline| cluster.now > deadline) {
-            let mut what = format!("{} in time: {}", cluster.timeline.phase, situation(cluster,));
+            let mut what =
+                format!("{} in time: {}", cluster.timeline.phase, describe_members(cluster,));
             if let Phase::Watching(_, newest) = cluster.timeline.phase {
                 if workloads.clients.streams.have_seen(newest) {
                     let what = "an election observer never learns the final leader".to_owned();
                     return Violation::of(Invariant::TrueLeader, what);
                 }
                 what.extend(
-                    workloads.clients.streams.laggard(newest).map(|late| format!("; {late}")),
+                    workloads
+                        .clients
+                        .streams
+                        .lagging_watcher(newest)
+                        .map(|late| format!("; {late}")),
                 );
             }
-            let (phase, left) = (cluster.timeline.phase, leaks::leftover(cluster, workloads));
+            let (phase, left) = (cluster.timeline.phase, leaks::find_leak(cluster, workloads));
             if let (Phase::Settling(_), Some(left)) = (phase, left) {
                 return Violation::of(Invariant::NoLeak, format!("{left}; {what}"));
             }
@@ -110,9 +115,9 @@ impl Liveness {
         timeline::update_stability(cluster);
         match cluster.timeline.phase {
             Phase::Disturbed(_) => disturbance::disturb(cluster, workloads, checker),
-            Phase::Watching(_, newest) => workloads.clients.streams.hurry_streams(cluster, newest),
+            Phase::Watching(_, newest) => workloads.clients.streams.catch_up(cluster, newest),
             Phase::Lapsing(_) => self.change_leader(cluster),
-            Phase::CatchingUp(_) => self.follow_catch_up(cluster),
+            Phase::CatchingUp(_) => self.advance_catch_up(cluster),
             Phase::Safety
             | Phase::Leader(_)
             | Phase::Pending(_)
@@ -134,16 +139,16 @@ impl Liveness {
                     && membership::members_are_settled(cluster)
                     && releases::version_is_settled(cluster)
             }
-            Phase::Probing(_) => workloads.clients.are_content(),
+            Phase::Probing(_) => workloads.clients.probers_done(),
             Phase::Disturbed(_) => disturbance::is_undisturbed(cluster, workloads),
             Phase::CatchingUp(_) => self.has_caught_up(cluster),
-            Phase::Lapsing(_) => have_lapsed(cluster),
+            Phase::Lapsing(_) => have_leases_expired(cluster),
             Phase::Watching(_, newest) => {
                 workloads.clients.streams.have_seen(newest)
-                    && workloads.locks.observers.know_the_last()
+                    && workloads.locks.observers.all_know_final_leader()
             }
             Phase::Settling(_) => {
-                is_settled(cluster) && leaks::leftover(cluster, workloads).is_none()
+                is_settled(cluster) && leaks::find_leak(cluster, workloads).is_none()
             }
         }
     }
@@ -157,21 +162,23 @@ impl Liveness {
             Phase::Safety => Phase::Leader(deadline),
             Phase::Leader(_) => {
                 cluster.timeline.healthy_since = Some(cluster.now);
-                cluster.timeline.revision_then = Some(cluster.newest_revision());
+                cluster.timeline.revision_when_healthy = Some(cluster.newest_revision());
                 Phase::Pending(deadline)
             }
             Phase::Pending(_) => {
-                self.next_leader_change = Some(cluster.now + LEADER_CHANGE);
-                workloads.clients.open_probers(cluster);
+                self.next_leader_change = Some(cluster.now + TRANSFER_INTERVAL);
+                workloads.clients.start_probers(cluster);
                 Phase::Probing(deadline)
             }
-            Phase::Probing(_) if is_disturbed => Phase::Disturbed(deadline + CATCH_UP),
-            Phase::Probing(_) if catches_up => Phase::CatchingUp(deadline + CATCH_UP),
+            Phase::Probing(_) if is_disturbed => Phase::Disturbed(deadline + CATCH_UP_TIME),
+            Phase::Probing(_) if catches_up => Phase::CatchingUp(deadline + CATCH_UP_TIME),
             Phase::Probing(_) | Phase::Disturbed(_) | Phase::CatchingUp(_) => {
                 (self.catch_up, cluster.timeline.lagging) = (None, None);
                 let long = cluster.plan.settings.expiry_check_ttl > 0;
                 Phase::Lapsing(
-                    deadline + LEASE_EXPIRY + if long { LEADER_CHANGES * LEADER_CHANGE } else { 0 },
+                    deadline
+                        + LEASE_EXPIRY
+                        + if long { MAX_TRANSFERS * TRANSFER_INTERVAL } else { 0 },
                 )
             }
             Phase::Lapsing(_) => Phase::Watching(deadline, cluster.newest_revision()),
@@ -186,21 +193,24 @@ impl Liveness {
         if cluster.plan.settings.expiry_check_ttl == 0 || !due {
             return;
         }
-        self.next_leader_change = Some(cluster.now + LEADER_CHANGE);
+        self.next_leader_change = Some(cluster.now + TRANSFER_INTERVAL);
         let Some(leader) = cluster.leader() else { return };
         let Some(successor) = cluster.follower_of(leader) else { return };
         timeline::expect_transfer(cluster);
-        disturbance::ask_to_lead(cluster, leader, successor);
+        disturbance::transfer_leadership(cluster, leader, successor);
     }
 }
 
 fn deadline(cluster: &Cluster) -> Micros {
     let settings = &cluster.plan.settings;
-    cluster.now + ELECTIONS * settings.election_timeout + settings.client_timeout + EXTRA
+    cluster.now
+        + PHASE_ELECTION_TIMEOUTS * settings.election_timeout
+        + settings.client_timeout
+        + PHASE_EXTRA_TIME
 }
 
 /// Whether all leases that should have expired are gone.
-fn have_lapsed(cluster: &Cluster) -> bool {
+fn have_leases_expired(cluster: &Cluster) -> bool {
     let stores = cluster.in_service().filter_map(|host| host.store());
     let mut leases = stores.flat_map(|store| store.leases());
     leases.all(|(id, span)| span.ttl > LONG_TTL && id != LONG_LEASE)
@@ -222,7 +232,7 @@ fn is_settled(cluster: &Cluster) -> bool {
 
 /// Checks that watchers with `progress_notify` received a notification, if the cluster has been
 /// healthy for several intervals. An interval that had an event may be skipped.
-fn check_progress(cluster: &Cluster, workloads: &Workloads) -> Check {
+fn check_watch_progress(cluster: &Cluster, workloads: &Workloads) -> Check {
     let since =
         cluster.now.saturating_sub(3 * cluster.plan.settings.watch_progress_interval + SECOND / 10);
     if cluster.timeline.healthy_since.is_none_or(|healthy| healthy > since) {
@@ -232,9 +242,9 @@ fn check_progress(cluster: &Cluster, workloads: &Workloads) -> Check {
     let kept_up =
         |member: &usize| cluster.hosts[*member].hub_behind_at().is_none_or(|at| at < since);
     let members: Vec<usize> = (0..cluster.hosts.len()).filter(kept_up).collect();
-    match workloads.clients.streams.neglected(
+    match workloads.clients.streams.overdue_progress(
         &members,
-        cluster.timeline.revision_then.unwrap_or(0),
+        cluster.timeline.revision_when_healthy.unwrap_or(0),
         since,
     ) {
         Some(what) => {
@@ -269,7 +279,7 @@ fn compare_stores(cluster: &mut Cluster, checker: &mut dyn Checker) -> Check {
     Ok(())
 }
 
-fn situation(cluster: &Cluster) -> String {
+fn describe_members(cluster: &Cluster) -> String {
     let show = |(member, host): (usize, &Host)| match host.view() {
         None => format!("n{} is not running", member + 1),
         Some(view) => {
@@ -291,7 +301,7 @@ fn situation(cluster: &Cluster) -> String {
         .hosts
         .iter()
         .enumerate()
-        .filter(|(_, host)| !host.in_reserve)
+        .filter(|(_, host)| !host.is_spare)
         .map(show)
         .collect::<Vec<_>>()
         .join("; ")

@@ -12,15 +12,15 @@ pub fn spare_files(log: &Disk, layout: Layout) -> u64 {
     let Ok(mut names) = log.list();
     names.retain(|name| name.starts_with('0')); // Segments and preallocated files are numbered.
     names.sort();
-    let (segments, drafts): (Vec<_>, Vec<_>) =
+    let (segments, preallocated): (Vec<_>, Vec<_>) =
         names.into_iter().partition(|name| name.ends_with(".wal"));
     let fits = |pair: &&[String]| {
         let (Ok(one), Ok(next)) = (log.read(&pair[0]), log.read(&pair[1]));
         used(&one) + used(&next) <= one.len()
     };
     let short = segments.windows(2).filter(fits).count();
-    let is_spare = segments.len() > 1 && starts_without(log, layout, &segments[0]);
-    (drafts.len().saturating_sub(1) + short + usize::from(is_spare)) as u64
+    let is_spare = segments.len() > 1 && recovers_without(log, layout, &segments[0]);
+    (preallocated.len().saturating_sub(1) + short + usize::from(is_spare)) as u64
 }
 
 /// The bytes of a segment up to its last sector that is not blank.
@@ -30,7 +30,7 @@ fn used(segment: &[u8]) -> usize {
 }
 
 /// Whether recovery finds the same log without this file.
-fn starts_without(log: &Disk, layout: Layout, name: &str) -> bool {
+fn recovers_without(log: &Disk, layout: Layout, name: &str) -> bool {
     let mut without = log.clone();
     without.execute(&FileOp::Remove { name: name.to_owned() });
     let found = |disk| match wal::recover(disk, layout) {
@@ -76,13 +76,13 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_that_was_not_removed() {
+    fn counts_an_obsolete_segment() {
         assert_eq!(spare_files(&log(|_| true), LAYOUT), 0);
         assert_eq!(spare_files(&log(|op| !matches!(op, FileOp::Remove { .. })), LAYOUT), 1);
     }
 
     #[test]
-    fn a_second_draft() {
+    fn counts_a_second_preallocated_file() {
         let mut disk = log(|_| true);
         for (name, spare) in [("promised.tmp", 0), ("0a.tmp", 0), ("0b.tmp", 1)] {
             add(&mut disk, name);
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_that_was_begun_too_early() {
+    fn counts_a_segment_started_too_early() {
         let mut disk = Disk::default();
         add(&mut disk, "01.wal");
         add(&mut disk, "02.wal");

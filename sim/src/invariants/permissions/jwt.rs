@@ -6,7 +6,7 @@ use quorate_core::api::{Failure, Login, Refusal};
 use quorate_core::router::Response;
 
 use super::users::Users;
-use super::{Permissions, denied, of_range};
+use super::{Permissions, access_denial, of_range};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Check;
 use crate::cluster::hooks::CallResult;
@@ -17,69 +17,70 @@ use crate::workloads::tokens::signed_read;
 
 impl Users {
     /// Returns the error that a read with this JWT must get, if any.
-    fn refuses_signed(&self, login: &Login) -> Option<Refusal> {
-        if !self.checked {
+    fn jwt_error(&self, login: &Login) -> Option<Refusal> {
+        if !self.auth_enabled {
             return None;
         }
         if login.revision.is_some_and(|revision| revision < self.revision) {
             return Some(Refusal::OldToken);
         }
-        if !self.counts(login) {
+        if !self.is_valid(login) {
             return Some(Refusal::InvalidToken);
         }
-        denied(self, Some(login), of_range(&signed_read())).map(|_| Refusal::PermissionDenied)
+        access_denial(self, Some(login), of_range(&signed_read()))
+            .map(|_| Refusal::PermissionDenied)
     }
 }
 
 impl Permissions {
     /// Authentication succeeds, or fails for a valid reason.
-    pub fn check_login(&self, cluster: &Cluster, member: usize, told: &CallResult) -> Check {
-        let what = match told {
+    pub fn check_login(&self, cluster: &Cluster, member: usize, result: &CallResult) -> Check {
+        let what = match result {
             Ok(Response::LoggedIn(..)) => return Ok(()),
             // The password may be mistyped, or the user deleted.
             Err(Failure::Unavailable(_) | Failure::Refused(Refusal::AuthFailed)) => return Ok(()),
             Err(Failure::Refused(Refusal::AuthNotEnabled))
-                if !self.are_checked(cluster, member) =>
+                if !self.is_auth_enabled(cluster, member) =>
             {
                 return Ok(());
             }
-            told => format!(
+            result => format!(
                 "{} responds to Authenticate with {}; expected a token or an authentication \
                  failure",
                 Name(member),
-                wording::brief(told)
+                wording::brief(result)
             ),
         };
         Violation::of(Invariant::Permissions, what)
     }
 
-    fn are_checked(&self, cluster: &Cluster, member: usize) -> bool {
+    fn is_auth_enabled(&self, cluster: &Cluster, member: usize) -> bool {
         let store = cluster.hosts[member].store();
-        store.is_some_and(|store| self.at(store.applied().index.0).checked)
+        store.is_some_and(|store| self.at(store.applied().index.0).auth_enabled)
     }
 
     /// Checks the result of a read with a JWT. The member's store has not changed since the read.
-    pub fn check_signed(
+    pub fn check_jwt_read(
         &mut self,
         cluster: &Cluster,
         member: usize,
         (user, revision): (u8, u64),
-        told: &CallResult,
+        result: &CallResult,
     ) -> Check {
         let Some(store) = cluster.hosts[member].store() else { return Ok(()) };
         let users = self.at(store.applied().index.0);
-        let told = match told {
+        let result = match result {
             Err(Failure::Unavailable(_)) => return Ok(()),
-            Err(Failure::Refused(why)) => Some(*why),
+            Err(Failure::Refused(error)) => Some(*error),
             Ok(_) => None,
         };
         let user = Arc::from(types::Name::Number(user).user());
-        let expected = users.refuses_signed(&Login { user, revision: Some(revision) });
-        if told != expected {
+        let expected = users.jwt_error(&Login { user, revision: Some(revision) });
+        if result != expected {
             let what = format!(
                 "for a JWT of auth revision {revision}, {} returns the error {}",
                 Name(member),
-                wording::contrast(&told, &expected)
+                wording::contrast(&result, &expected)
             );
             return Violation::of(Invariant::Permissions, what);
         }

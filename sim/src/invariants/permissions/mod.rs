@@ -21,13 +21,13 @@ use quorate_core::api::wire::auth_command::Change;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{AuthCommand, Command, v2_change};
 use quorate_core::api::{Credentials, Failure, Login, Refusal, Subject};
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::router::Request;
 use quorate_core::store::Store;
 use quorate_core::types::LeaseId;
 
 use self::users::{Access, Users};
-use super::reference::held;
+use super::reference::held_responses;
 use crate::base::counters::Counter;
 use crate::base::spec;
 use crate::base::violation::{Invariant, Violation};
@@ -50,7 +50,7 @@ pub struct Permissions {
 }
 
 /// The key ranges that a request accesses, as (access, key, range end).
-type Touched = Vec<(Access, Bytes, Bytes)>;
+type Accesses = Vec<(Access, Bytes, Bytes)>;
 
 impl Permissions {
     /// Returns the users and roles as of an entry.
@@ -61,8 +61,9 @@ impl Permissions {
     /// Whether a user was allowed to read a key at any time since a revision.
     fn might_see(&self, name: &str, key: &[u8], since: i64) -> bool {
         let first = self.entries.get(&since).copied().unwrap_or(0);
-        let allows =
-            |users: &Users| !users.checked || users.may(name, Access::Read, KeyRange::One(key));
+        let allows = |users: &Users| {
+            !users.auth_enabled || users.may(name, Access::Read, KeyRange::One(key))
+        };
         allows(&self.at(first)) || self.states.range(first..).any(|(_, users)| allows(users))
     }
 }
@@ -88,35 +89,37 @@ impl Checker for Permissions {
         }
         let AppliedEntry { entry, command, effects, .. } = *applied;
         let (index, leased) = (entry.index.0, &self.leased);
-        let answers = [&effects.answers[..], &held(effects)].concat();
+        let responses = [&effects.answers[..], &held_responses(effects)].concat();
         if let Some(written) = effects.events.first() {
             self.entries.insert(written.at.main, index);
         }
         let Some(action) = &command.action else { return Ok(()) };
         let before = self.at(index - 1);
-        if let Some((_, Answer::Applied(Err(why)))) = answers.first() {
-            cluster.out.tally(Counter::CommandsRefused, 1);
-            let Some(what) = wrong_refusal(&before, command, leased, *why) else { return Ok(()) };
+        if let Some((_, RequestOutcome::Applied(Err(reason)))) = responses.first() {
+            cluster.out.tally(Counter::CommandsDenied, 1);
+            let Some(what) = unjustified_rejection(&before, command, leased, *reason) else {
+                return Ok(());
+            };
             return Violation::of(
                 Invariant::Permissions,
                 format!("entry {index} is rejected with {what}"),
             );
         }
-        if before.checked {
+        if before.auth_enabled {
             let subject = Subject::of_command(command.caller.as_ref());
-            let why = match subject {
+            let reason = match subject {
                 Subject::System => (!is_own(action))
                     .then(|| "members never propose that command themselves".to_owned()),
-                _ => wrong(&before, subject.login(), action, leased),
+                _ => command_denial(&before, subject.login(), action, leased),
             };
-            if let Some(why) = why {
-                let what = format!("entry {index} was applied although {why}");
+            if let Some(reason) = reason {
+                let what = format!("entry {index} was applied although {reason}");
                 return Violation::of(Invariant::Permissions, what);
             }
         }
         if let Action::Auth(AuthCommand { change: Some(change) }) = action {
             let Some(store) = cluster.hosts[member].store() else { return Ok(()) };
-            let reasons = before.reasons(change);
+            let reasons = before.possible_errors(change);
             if !reasons.is_empty() {
                 let what = format!(
                     "the auth change in entry {index} succeeds; expected one of the errors \
@@ -125,8 +128,9 @@ impl Checker for Permissions {
                 return Violation::of(Invariant::Permissions, what);
             }
             let mut users = before;
-            users.change(change, store.auth().revision());
-            let tried = || trials::wrong_permit(store, &users, cluster.fate("trials").of(index));
+            users.apply(change, store.auth().revision());
+            let tried =
+                || trials::find_wrong_decision(store, &users, cluster.fate("trials").of(index));
             if let Some(what) = users.difference(store).or_else(tried) {
                 return Violation::of(
                     Invariant::Permissions,
@@ -134,7 +138,7 @@ impl Checker for Permissions {
                 );
             }
             self.states.insert(index, users);
-            cluster.out.tally(Counter::RightsChanged, 1);
+            cluster.out.tally(Counter::PermissionsChanged, 1);
         }
         Ok(())
     }
@@ -154,20 +158,21 @@ impl Checker for Permissions {
         let ClientCall { number, pending: Some((_, credentials)) } = call else { return Ok(()) };
         let Command { caller, action, .. } =
             Command::decode(command.clone()).expect("the router proposes commands");
-        let (named, shown) = (Subject::of_command(caller.as_ref()), cluster.login_of(credentials));
-        let is_right = match named {
+        let (named, presented) =
+            (Subject::of_command(caller.as_ref()), cluster.login_of(credentials));
+        let is_valid = match named {
             Subject::System => false,
             // An alarm may be proposed instead, and tokens are ignored while auth is disabled.
             Subject::Anonymous => {
                 matches!(action, Some(Action::RaisedAlarm(_)))
                     || !matches!(credentials, Credentials::Certificate(_))
             }
-            _ => named.login() == shown.as_ref(),
+            _ => named.login() == presented.as_ref(),
         };
-        if !is_right {
+        if !is_valid {
             let what = format!(
                 "operation {number} is proposed on behalf of {}",
-                wording::contrast(&named, &shown)
+                wording::contrast(&named, &presented)
             );
             return Violation::of(Invariant::Permissions, what);
         }
@@ -186,7 +191,7 @@ impl Checker for Permissions {
         } else if let CallOrigin::Roles(number) = origin {
             self.check_roles(cluster, member, number, result)?;
         } else if let CallOrigin::Signed(user, revision) = origin {
-            self.check_signed(cluster, member, (user, revision), result)?;
+            self.check_jwt_read(cluster, member, (user, revision), result)?;
         }
         Ok(())
     }
@@ -199,12 +204,12 @@ impl Checker for Permissions {
         let login = login.as_ref();
         let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
         let index = running.store.applied().index.0;
-        let Some(touched) = read_by(request, &running.store) else { return Ok(()) };
+        let Some(accesses) = read_by(request, &running.store) else { return Ok(()) };
         let users = self.at(index);
-        if users.checked
-            && let Some(why) = denied(&users, login, touched)
+        if users.auth_enabled
+            && let Some(reason) = access_denial(&users, login, accesses)
         {
-            let what = format!("{} served a read at entry {index} although {why}", Name(member));
+            let what = format!("{} served a read at entry {index} although {reason}", Name(member));
             return Violation::of(Invariant::Permissions, what);
         }
         Ok(())
@@ -227,9 +232,9 @@ impl Checker for Permissions {
         let Some(login) = cluster.login_of(credentials) else { return Ok(()) };
         let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
         let index = running.store.applied().index.0;
-        let Some(touched) = read_by(request, &running.store) else { return Ok(()) };
+        let Some(accesses) = read_by(request, &running.store) else { return Ok(()) };
         let users = self.at(index);
-        if users.has(Some(&login)) && denied(&users, Some(&login), touched).is_none() {
+        if users.has(Some(&login)) && access_denial(&users, Some(&login), accesses).is_none() {
             let what = format!(
                 "{} denies operation {number} to user {} at entry {index}, although that user \
                  may read those keys",
@@ -251,7 +256,7 @@ impl Checker for Permissions {
     ) -> Check {
         let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
         let index = running.store.applied().index.0;
-        if self.at(index).counts(login) {
+        if self.at(index).is_valid(login) {
             let what = format!(
                 "{} rejects a valid token of user {} in operation {number}",
                 Name(member),
@@ -268,15 +273,15 @@ impl Checker for Permissions {
         cluster: &Cluster,
         member: usize,
         client: usize,
-        told: &WatchResponse,
+        response: &WatchResponse,
     ) -> Check {
         if !cluster.plan.settings.auth {
             return Ok(());
         }
         let user = &crate::plan::types::Name::Number(client as u8).user();
-        for pair in told.events.iter().filter_map(|event| event.kv.as_ref()) {
-            if !self.might_see(user, &pair.key, pair.mod_revision) {
-                let (key, at) = (pair.key.escape_ascii(), pair.mod_revision);
+        for kv in response.events.iter().filter_map(|event| event.kv.as_ref()) {
+            if !self.might_see(user, &kv.key, kv.mod_revision) {
+                let (key, at) = (kv.key.escape_ascii(), kv.mod_revision);
                 let what = format!(
                     "{} sends an event for {key} at revision {at} to user {user}, who may not \
                      read that key",
@@ -290,11 +295,11 @@ impl Checker for Permissions {
 }
 
 /// Checks that a member's internal request is never denied, because it needs no permission.
-fn check_own(member: usize, told: &CallResult) -> Check {
-    let Err(Failure::Refused(why)) = told else { return Ok(()) };
-    if is_denial(*why) {
+fn check_own(member: usize, response: &CallResult) -> Check {
+    let Err(Failure::Refused(reason)) = response else { return Ok(()) };
+    if is_denial(*reason) {
         let what = format!(
-            "{} rejects its own internal request with \"{why}\"; expected it to need no permission",
+            "{} rejects its own internal request with \"{reason}\"; expected it to need no permission",
             Name(member)
         );
         return Violation::of(Invariant::Permissions, what);
@@ -315,47 +320,47 @@ fn keys_of_leases(store: &Store, command: &Command) -> Vec<Vec<u8>> {
 }
 
 /// Whether the error means that the caller lacks a permission or is not authenticated.
-pub const fn is_denial(why: Refusal) -> bool {
-    matches!(why, Refusal::PermissionDenied | Refusal::UserEmpty | Refusal::InvalidToken)
+pub const fn is_denial(reason: Refusal) -> bool {
+    matches!(reason, Refusal::PermissionDenied | Refusal::UserEmpty | Refusal::InvalidToken)
 }
 
 /// Explains why an entry should not have been rejected with this error, if so.
-fn wrong_refusal(
+fn unjustified_rejection(
     users: &Users,
     command: &Command,
     leased: &[Vec<u8>],
-    why: Refusal,
+    reason: Refusal,
 ) -> Option<String> {
     let action = command.action.as_ref()?;
     let subject = Subject::of_command(command.caller.as_ref());
     let login = subject.login();
     let is_allowed = || {
         subject == Subject::System
-            || (users.has(login) && wrong(users, login, action, leased).is_none())
+            || (users.has(login) && command_denial(users, login, action, leased).is_none())
     };
-    match (why, action) {
-        (_, _) if is_denial(why) && !matches!(action, Action::Auth(_)) => (!users.checked
+    match (reason, action) {
+        (_, _) if is_denial(reason) && !matches!(action, Action::Auth(_)) => (!users.auth_enabled
             || is_allowed())
-        .then(|| format!("{why:?}, although its caller has permission")),
+        .then(|| format!("{reason:?}, although its caller has permission")),
         (_, Action::Auth(AuthCommand { change: Some(Change::LogIn(_)) })) => None,
         (_, Action::Auth(AuthCommand { change: Some(change) })) => {
-            let reasons = users.reasons(change);
-            let is_right = reasons.contains(&why) || (users.checked && !is_allowed());
-            (!is_right).then(|| format!("{why:?}, expected one of {reasons:?}"))
+            let reasons = users.possible_errors(change);
+            let is_valid = reasons.contains(&reason) || (users.auth_enabled && !is_allowed());
+            (!is_valid).then(|| format!("{reason:?}, expected one of {reasons:?}"))
         }
         _ => None,
     }
 }
 
 /// Returns the ranges that a read accesses, or `None` for other requests.
-fn read_by(request: &Request, store: &Store) -> Option<Touched> {
+fn read_by(request: &Request, store: &Store) -> Option<Accesses> {
     match request {
         Request::Range(range) => Some(of_range(range)),
         // A transaction that may write is checked when its entry is applied.
         Request::Txn(txn) if spec::is_read_only(txn) => Some(of_txn(txn)),
-        Request::TimeToLive(ask) if ask.keys => {
-            let keys = store.keys_of(LeaseId(ask.id));
-            Some(keys.map(|key| one(Access::Read, key)).collect())
+        Request::TimeToLive(req) if req.keys => {
+            let keys = store.keys_of(LeaseId(req.id));
+            Some(keys.map(|key| key_access(Access::Read, key)).collect())
         }
         _ => None,
     }
@@ -371,19 +376,23 @@ fn is_own(action: &Action) -> bool {
 }
 
 /// Returns the reason why a command must be denied, if any.
-fn wrong(
+fn command_denial(
     users: &Users,
     login: Option<&Login>,
     action: &Action,
     leased: &[Vec<u8>],
 ) -> Option<String> {
-    let leased = leased.iter().map(|key| one(Access::Write, key));
+    let leased = leased.iter().map(|key| key_access(Access::Write, key));
     match action {
-        Action::Put(put) => denied(users, login, of_put(put).into_iter().chain(leased).collect()),
-        Action::DeleteRange(delete) => denied(users, login, of_delete(delete)),
-        Action::Txn(txn) => denied(users, login, of_txn(txn).into_iter().chain(leased).collect()),
-        Action::LeaseRevoke(_) => denied(users, login, leased.collect()),
-        Action::LeaseGrant(_) => denied(users, login, Vec::new()),
+        Action::Put(put) => {
+            access_denial(users, login, of_put(put).into_iter().chain(leased).collect())
+        }
+        Action::DeleteRange(delete) => access_denial(users, login, of_delete(delete)),
+        Action::Txn(txn) => {
+            access_denial(users, login, of_txn(txn).into_iter().chain(leased).collect())
+        }
+        Action::LeaseRevoke(_) => access_denial(users, login, leased.collect()),
+        Action::LeaseGrant(_) => access_denial(users, login, Vec::new()),
         Action::Auth(AuthCommand { change: Some(Change::LogIn(_)) }) => None,
         Action::Compact(_)
         | Action::Auth(_)
@@ -392,7 +401,7 @@ fn wrong(
         | Action::V2Change(_)
         | Action::Downgrade(_) => {
             let root = login.is_some_and(|login| users.is_root(&login.user));
-            (!root).then(|| format!("{} is not root", who(login)))
+            (!root).then(|| format!("{} is not root", user_name(login)))
         }
         Action::LeaseCheckpoint(_)
         | Action::LeaseEnd(_)
@@ -405,52 +414,53 @@ fn wrong(
 }
 
 /// Returns the reason why a caller may not access all of these keys, if any.
-pub fn denied(users: &Users, login: Option<&Login>, touched: Touched) -> Option<String> {
+pub fn access_denial(users: &Users, login: Option<&Login>, accesses: Accesses) -> Option<String> {
     let Some(login) = login else { return Some("the caller is not authenticated".to_owned()) };
-    if !users.counts(login) {
+    if !users.is_valid(login) {
         return Some(format!("the token of {} is no longer valid", login.user));
     }
-    touched.into_iter().find_map(|(access, key, end)| {
+    accesses.into_iter().find_map(|(access, key, end)| {
         let range = KeyRange::new(&key, &end);
         let may = users.may(&login.user, access, range);
         (!may).then(|| format!("{} may not {access:?} {range}", login.user))
     })
 }
 
-fn who(login: Option<&Login>) -> &str {
+fn user_name(login: Option<&Login>) -> &str {
     login.map_or("nobody", |login| &login.user)
 }
 
-pub fn touch(access: Access, key: &Bytes, end: &Bytes) -> Touched {
+pub fn range_access(access: Access, key: &Bytes, end: &Bytes) -> Accesses {
     vec![(access, key.clone(), end.clone())]
 }
 
-pub fn one(access: Access, key: &[u8]) -> (Access, Bytes, Bytes) {
+pub fn key_access(access: Access, key: &[u8]) -> (Access, Bytes, Bytes) {
     (access, Bytes::copy_from_slice(key), Bytes::new())
 }
 
-pub fn of_range(range: &RangeRequest) -> Touched {
-    touch(Access::Read, &range.key, &range.range_end)
+pub fn of_range(range: &RangeRequest) -> Accesses {
+    range_access(Access::Read, &range.key, &range.range_end)
 }
 
-pub fn of_put(put: &PutRequest) -> Touched {
-    let mut touched = touch(Access::Write, &put.key, &Bytes::new());
+pub fn of_put(put: &PutRequest) -> Accesses {
+    let mut accesses = range_access(Access::Write, &put.key, &Bytes::new());
     if put.prev_kv {
-        touched.extend(touch(Access::Read, &put.key, &Bytes::new()));
+        accesses.extend(range_access(Access::Read, &put.key, &Bytes::new()));
     }
-    touched
+    accesses
 }
 
-pub fn of_delete(delete: &DeleteRangeRequest) -> Touched {
-    let mut touched = touch(Access::Write, &delete.key, &delete.range_end);
+pub fn of_delete(delete: &DeleteRangeRequest) -> Accesses {
+    let mut accesses = range_access(Access::Write, &delete.key, &delete.range_end);
     if delete.prev_kv {
-        touched.extend(touch(Access::Read, &delete.key, &delete.range_end));
+        accesses.extend(range_access(Access::Read, &delete.key, &delete.range_end));
     }
-    touched
+    accesses
 }
 
-pub fn of_txn(txn: &TxnRequest) -> Touched {
-    let compares = txn.compare.iter().flat_map(|it| touch(Access::Read, &it.key, &it.range_end));
+pub fn of_txn(txn: &TxnRequest) -> Accesses {
+    let compares =
+        txn.compare.iter().flat_map(|it| range_access(Access::Read, &it.key, &it.range_end));
     let operations = operations(txn).flat_map(|operation| match &operation.request {
         Some(Op::RequestRange(range)) => of_range(range),
         Some(Op::RequestPut(put)) => of_put(put),

@@ -21,13 +21,13 @@ use crate::workloads::auth_queries::{self, ROOT};
 
 /// The content of a response, in a canonical order.
 #[derive(PartialEq, Debug)]
-enum List {
+enum QueryResult {
     Status(bool, u64),
     Names(Vec<String>),
     Permissions(Vec<Permission>),
 }
 
-impl List {
+impl QueryResult {
     fn sorted(mut permissions: Vec<Permission>) -> Self {
         permissions
             .sort_by(|one, other| (&one.key, &one.range_end).cmp(&(&other.key, &other.range_end)));
@@ -37,20 +37,22 @@ impl List {
 
 impl Users {
     /// Returns the result that a user's query must have.
-    fn list(&self, asker: &str, request: &Request) -> Result<List, Refusal> {
-        let asked = self.users.get(asker);
+    fn expected_result(&self, caller: &str, request: &Request) -> Result<QueryResult, Refusal> {
+        let caller_user = self.users.get(caller);
         let is_own = match request {
-            Request::User(name) => name == asker,
-            Request::Role(name) => name != ROOT && asked.is_some_and(|it| it.roles.contains(name)),
-            _ if self.checked && asked.is_none() => return Err(Refusal::UserNotFound),
+            Request::User(name) => name == caller,
+            Request::Role(name) => {
+                name != ROOT && caller_user.is_some_and(|it| it.roles.contains(name))
+            }
+            _ if self.auth_enabled && caller_user.is_none() => return Err(Refusal::UserNotFound),
             _ => false,
         };
-        if self.checked && !is_own && !self.is_root(asker) {
+        if self.auth_enabled && !is_own && !self.is_root(caller) {
             return Err(Refusal::PermissionDenied);
         }
-        let names = |names: Vec<&String>| List::Names(names.into_iter().cloned().collect());
+        let names = |names: Vec<&String>| QueryResult::Names(names.into_iter().cloned().collect());
         Ok(match request {
-            Request::AuthStatus => List::Status(self.checked, self.revision.max(1)),
+            Request::AuthStatus => QueryResult::Status(self.auth_enabled, self.revision.max(1)),
             Request::Users => names(self.users.keys().collect()),
             Request::Roles => names(self.roles.keys().collect()),
             Request::User(name) => {
@@ -58,15 +60,15 @@ impl Users {
             }
             Request::Role(name) if name == ROOT && self.roles.contains_key(ROOT) => {
                 let (perm_type, range_end) = (Type::Readwrite.into(), vec![0].into());
-                List::Permissions(vec![Permission {
+                QueryResult::Permissions(vec![Permission {
                     perm_type,
                     range_end,
                     ..Permission::default()
                 }])
             }
-            Request::Permit(_) => List::Names(Vec::new()),
+            Request::Permit(_) => QueryResult::Names(Vec::new()),
             Request::Role(name) => {
-                List::sorted(self.roles.get(name).ok_or(Refusal::RoleNotFound)?.clone())
+                QueryResult::sorted(self.roles.get(name).ok_or(Refusal::RoleNotFound)?.clone())
             }
             other => panic!("{other:?} is not an auth query"),
         })
@@ -80,27 +82,27 @@ impl Permissions {
         cluster: &Cluster,
         member: usize,
         number: u32,
-        told: &CallResult,
+        result: &CallResult,
     ) -> Check {
-        let (asker, request) = auth_queries::auth_query(cluster, number);
+        let (caller, request) = auth_queries::auth_query(cluster, number);
         if matches!(request, Request::LogIn { .. }) {
-            return self.check_login(cluster, member, told);
+            return self.check_login(cluster, member, result);
         }
         let Some(store) = cluster.hosts[member].store() else { return Ok(()) };
         let users = self.at(store.applied().index.0);
-        let told = match told {
+        let result = match result {
             Err(Failure::Unavailable(_)) => return Ok(()),
-            Err(Failure::Refused(why)) => Err(*why),
-            Ok(response) => Ok(told_list(response)),
+            Err(Failure::Refused(error)) => Err(*error),
+            Ok(response) => Ok(query_result(response)),
         };
-        cluster.out.tally(Counter::RolesTold, 1);
-        let expected = users.list(&asker, &request);
-        if told != expected {
+        cluster.out.tally(Counter::AuthQueries, 1);
+        let expected = users.expected_result(&caller, &request);
+        if result != expected {
             let what = format!(
-                "{} responds to {} from user {asker} with {}",
+                "{} responds to {} from user {caller} with {}",
                 Name(member),
                 wording::brief(&request),
-                wording::contrast(&told, &expected)
+                wording::contrast(&result, &expected)
             );
             return Violation::of(Invariant::Permissions, what);
         }
@@ -108,16 +110,18 @@ impl Permissions {
     }
 }
 
-fn told_list(response: &Response) -> List {
+fn query_result(response: &Response) -> QueryResult {
     match response {
-        Response::Permitted => List::Names(Vec::new()),
+        Response::Permitted => QueryResult::Names(Vec::new()),
         Response::AuthStatus(AuthStatusResponse { enabled, auth_revision, .. }) => {
-            List::Status(*enabled, *auth_revision)
+            QueryResult::Status(*enabled, *auth_revision)
         }
         Response::Users(AuthUserListResponse { users: names, .. })
         | Response::User(AuthUserGetResponse { roles: names, .. })
-        | Response::Roles(AuthRoleListResponse { roles: names, .. }) => List::Names(names.clone()),
-        Response::Role(AuthRoleGetResponse { perm, .. }) => List::sorted(perm.clone()),
+        | Response::Roles(AuthRoleListResponse { roles: names, .. }) => {
+            QueryResult::Names(names.clone())
+        }
+        Response::Role(AuthRoleGetResponse { perm, .. }) => QueryResult::sorted(perm.clone()),
         other => panic!("unexpected response to an auth query: {other:?}"),
     }
 }

@@ -14,7 +14,7 @@ use quorate_core::api::{KeyRange, Login, Method, Subject};
 use quorate_core::store::{Store, Target};
 
 use super::users::{Access, Users};
-use super::{denied, of_delete, of_put, of_range, of_txn, one, touch};
+use super::{access_denial, key_access, of_delete, of_put, of_range, of_txn, range_access};
 use crate::base::fate::Fate;
 use crate::invariants::wording;
 use crate::plan::types::Name;
@@ -29,8 +29,8 @@ const KEYS: u64 = 7;
 const LEASES: u64 = 4;
 
 /// Describes a request that the store would wrongly permit or deny, if a trial finds one.
-pub fn wrong_permit(store: &Store, users: &Users, fate: Fate) -> Option<String> {
-    let trials = if users.checked { TRIALS } else { 0 };
+pub fn find_wrong_decision(store: &Store, users: &Users, fate: Fate) -> Option<String> {
+    let trials = if users.auth_enabled { TRIALS } else { 0 };
     (0..trials).find_map(|nth| trial(store, users, fate.of(nth)))
 }
 
@@ -44,16 +44,16 @@ fn trial(store: &Store, users: &Users, fate: Fate) -> Option<String> {
     let permit = |method, target| store.permit(&subject, method, target).is_ok();
     let nth = fate.named("lease").below(2 * LEASES) as usize;
     if let Some((lease, _)) = store.leases().take(LEASES as usize).nth(nth) {
-        let touched = store.keys_of(lease).map(|key| one(Access::Write, key)).collect();
+        let accesses = store.keys_of(lease).map(|key| key_access(Access::Write, key)).collect();
         let permitted = permit(Method::LeaseRevoke, Target::Lease(lease));
-        return wrong(permitted, denied(users, Some(&login), touched), &user, &lease);
+        return mismatch(permitted, access_denial(users, Some(&login), accesses), &user, &lease);
     }
     let watches = fate.named("watch").below(8) == 0;
     let request = operation(fate);
-    let (permitted, touched) = match &request {
+    let (permitted, accesses) = match &request {
         Op::RequestRange(RangeRequest { key, range_end, .. }) if watches => {
             let permitted = store.auth().permit_watch(&subject, KeyRange::new(key, range_end));
-            (permitted.is_ok(), touch(Access::Read, key, range_end))
+            (permitted.is_ok(), range_access(Access::Read, key, range_end))
         }
         Op::RequestRange(range) => (permit(Method::Range, Target::Range(range)), of_range(range)),
         Op::RequestPut(put) => (permit(Method::Put, Target::Put(put)), of_put(put)),
@@ -62,19 +62,19 @@ fn trial(store: &Store, users: &Users, fate: Fate) -> Option<String> {
         }
         Op::RequestTxn(txn) => (permit(Method::Txn, Target::Txn(txn)), of_txn(txn)),
     };
-    wrong(permitted, denied(users, Some(&login), touched), &user, &request)
+    mismatch(permitted, access_denial(users, Some(&login), accesses), &user, &request)
 }
 
 /// Describes a disagreement between the store's decision and the model's reason for denial.
-fn wrong(
+fn mismatch(
     permitted: bool,
     denied: Option<String>,
     user: &str,
     request: &dyn Debug,
 ) -> Option<String> {
     match (permitted, denied) {
-        (true, Some(why)) => {
-            Some(format!("{} would be permitted although {why}", wording::brief(request)))
+        (true, Some(reason)) => {
+            Some(format!("{} would be permitted although {reason}", wording::brief(request)))
         }
         (false, None) => {
             Some(format!("{user} would be denied a permitted request: {}", wording::brief(request)))

@@ -16,7 +16,7 @@ use crate::workloads::auth_queries::ROOT;
 /// Users and roles, as of some entry.
 #[derive(Clone, Debug, Default)]
 pub struct Users {
-    pub checked: bool,
+    pub auth_enabled: bool,
     /// The auth revision.
     pub revision: u64,
     /// Tokens issued before this auth revision are invalid.
@@ -51,7 +51,7 @@ impl Users {
     }
 
     /// Whether a login is still valid. One from a client certificate always is.
-    pub fn counts(&self, login: &Login) -> bool {
+    pub fn is_valid(&self, login: &Login) -> bool {
         let since = self.users.get(&*login.user).map_or(u64::MAX, |user| user.since);
         login.revision.is_none_or(|revision| revision >= since.max(self.since))
     }
@@ -66,15 +66,16 @@ impl Users {
             Access::Read => Type::Read,
             Access::Write => Type::Write,
         };
-        let given = user.roles.iter().filter_map(|role| self.roles.get(role)).flatten();
-        let given = given.filter(|it| it.perm_type() == Type::Readwrite || it.perm_type() == kind);
-        covers(&given.map(|it| KeyRange::new(&it.key, &it.range_end)).collect::<Vec<_>>(), range)
+        let granted = user.roles.iter().filter_map(|role| self.roles.get(role)).flatten();
+        let granted =
+            granted.filter(|it| it.perm_type() == Type::Readwrite || it.perm_type() == kind);
+        covers(&granted.map(|it| KeyRange::new(&it.key, &it.range_end)).collect::<Vec<_>>(), range)
     }
 
     /// Returns every error with which a change may be rejected. If there is none, it must succeed.
-    pub fn reasons(&self, change: &Change) -> Vec<Refusal> {
+    pub fn possible_errors(&self, change: &Change) -> Vec<Refusal> {
         let mut reasons = Vec::new();
-        let mut add = |why, holds: bool| reasons.extend(holds.then_some(why));
+        let mut add = |error, holds: bool| reasons.extend(holds.then_some(error));
         let (has_user, has_role) = (
             |name: &String| self.users.contains_key(name),
             |name: &String| self.roles.contains_key(name),
@@ -84,7 +85,7 @@ impl Users {
         };
         let managed = Refusal::InvalidAuthManagement;
         match change {
-            Change::Enable(_) if self.checked => {}
+            Change::Enable(_) if self.auth_enabled => {}
             Change::Enable(_) => {
                 add(Refusal::NoRootUser, !self.users.contains_key(ROOT));
                 add(Refusal::NoRootRole, !self.is_root(ROOT));
@@ -94,7 +95,7 @@ impl Users {
                 add(Refusal::UserExists, has_user(&add_user.name));
             }
             Change::UserDelete(delete) => {
-                add(managed, self.checked && delete.name == ROOT);
+                add(managed, self.auth_enabled && delete.name == ROOT);
                 add(Refusal::UserNotFound, !has_user(&delete.name));
             }
             Change::UserChangePassword(it) => add(Refusal::UserNotFound, !has_user(&it.name)),
@@ -103,7 +104,7 @@ impl Users {
                 add(Refusal::RoleNotFound, !has_role(&grant.role) && grant.role != ROOT);
             }
             Change::UserRevokeRole(revoke) => {
-                add(managed, self.checked && revoke.name == ROOT && revoke.role == ROOT);
+                add(managed, self.auth_enabled && revoke.name == ROOT && revoke.role == ROOT);
                 add(Refusal::UserNotFound, !has_user(&revoke.name));
                 add(Refusal::RoleNotGranted, !has(&revoke.name, &revoke.role));
             }
@@ -112,7 +113,7 @@ impl Users {
                 add(Refusal::RoleExists, has_role(&add_role.name));
             }
             Change::RoleDelete(delete) => {
-                add(managed, self.checked && delete.role == ROOT);
+                add(managed, self.auth_enabled && delete.role == ROOT);
                 add(Refusal::RoleNotFound, !has_role(&delete.role));
             }
             Change::RoleGrantPermission(grant) => {
@@ -124,13 +125,13 @@ impl Users {
                 add(Refusal::RoleNotFound, !has_role(&grant.name));
             }
             Change::RoleRevokePermission(revoke) => {
-                let is_meant =
+                let is_same_range =
                     |it: &Permission| (&it.key, &it.range_end) == (&revoke.key, &revoke.range_end);
-                let given = self.roles.get(&revoke.role);
-                add(Refusal::RoleNotFound, given.is_none());
+                let granted = self.roles.get(&revoke.role);
+                add(Refusal::RoleNotFound, granted.is_none());
                 add(
                     Refusal::PermissionNotGranted,
-                    !given.is_some_and(|it| it.iter().any(is_meant)),
+                    !granted.is_some_and(|it| it.iter().any(is_same_range)),
                 );
             }
             Change::LogIn(log_in) => {
@@ -144,20 +145,22 @@ impl Users {
     }
 
     /// Applies a change that the store has accepted. `revision` is the auth revision after it.
-    pub fn change(&mut self, change: &Change, revision: u64) {
+    pub fn apply(&mut self, apply: &Change, revision: u64) {
         self.revision = revision;
-        match change {
-            Change::Enable(_) => self.checked = true,
-            Change::Disable(_) if self.checked => (self.checked, self.since) = (false, revision),
+        match apply {
+            Change::Enable(_) => self.auth_enabled = true,
+            Change::Disable(_) if self.auth_enabled => {
+                (self.auth_enabled, self.since) = (false, revision);
+            }
             Change::UserAdd(add) => {
                 let password = add.hashed_password.clone();
                 let user = User { password, roles: BTreeSet::new(), since: revision };
                 self.users.insert(add.name.clone(), user);
             }
             Change::UserDelete(delete) => drop(self.users.remove(&delete.name)),
-            Change::UserChangePassword(change) => {
-                if let Some(user) = self.users.get_mut(&change.name) {
-                    (user.password, user.since) = (change.hashed_password.clone(), revision);
+            Change::UserChangePassword(apply) => {
+                if let Some(user) = self.users.get_mut(&apply.name) {
+                    (user.password, user.since) = (apply.hashed_password.clone(), revision);
                 }
             }
             Change::UserGrantRole(grant) => {
@@ -178,10 +181,10 @@ impl Users {
                 }
             }
             Change::RoleGrantPermission(grant) => {
-                let given = grant.perm.clone().unwrap_or_default();
+                let granted = grant.perm.clone().unwrap_or_default();
                 let role = self.roles.entry(grant.name.clone()).or_default();
-                role.retain(|it| (&it.key, &it.range_end) != (&given.key, &given.range_end));
-                role.push(given);
+                role.retain(|it| (&it.key, &it.range_end) != (&granted.key, &granted.range_end));
+                role.push(granted);
             }
             Change::RoleRevokePermission(revoke) => {
                 let role = self.roles.entry(revoke.role.clone()).or_default();
@@ -193,9 +196,12 @@ impl Users {
 
     /// Describes how a store's users and roles differ from the model, if they do.
     pub fn difference(&self, store: &Store) -> Option<String> {
-        let shown = store.auth_status().enabled;
-        if shown != self.checked {
-            return Some(format!("AuthStatus reports enabled={shown}; expected {}", self.checked));
+        let actual = store.auth_status().enabled;
+        if actual != self.auth_enabled {
+            return Some(format!(
+                "AuthStatus reports enabled={actual}; expected {}",
+                self.auth_enabled
+            ));
         }
         let (users, roles) = (store.users().users, store.roles().roles);
         if !users.iter().eq(self.users.keys()) || !roles.iter().eq(self.roles.keys()) {
@@ -218,11 +224,12 @@ impl Users {
             })
         });
         let named = self.roles.iter().filter(|(name, _)| *name != ROOT);
-        let mut roles = named.filter_map(|(name, given)| {
-            let shown = store.role(name).map(|it| it.perm).unwrap_or_default();
-            let same = shown.len() == given.len() && given.iter().all(|it| shown.contains(it));
+        let mut roles = named.filter_map(|(name, granted)| {
+            let actual = store.role(name).map(|it| it.perm).unwrap_or_default();
+            let same =
+                actual.len() == granted.len() && granted.iter().all(|it| actual.contains(it));
             (!same).then(|| {
-                format!("role {name} has the permissions {}", wording::contrast(&shown, given))
+                format!("role {name} has the permissions {}", wording::contrast(&actual, granted))
             })
         });
         user.or_else(|| roles.next())
@@ -231,15 +238,15 @@ impl Users {
 
 /// Whether the granted ranges cover `range`: one contains its first key, and wherever one ends
 /// inside it, another continues.
-fn covers(given: &[KeyRange<'_>], range: KeyRange<'_>) -> bool {
+fn covers(granted: &[KeyRange<'_>], range: KeyRange<'_>) -> bool {
     let (KeyRange::One(first) | KeyRange::Span(first, _) | KeyRange::From(first)) = range;
-    let has = |key: &[u8]| given.iter().any(|it| it.contains(key));
+    let has = |key: &[u8]| granted.iter().any(|it| it.contains(key));
     let end = |it: &KeyRange<'_>| match *it {
         KeyRange::One(key) => Some([key, &[0]].concat()),
         KeyRange::Span(_, end) => Some(end.to_vec()),
         KeyRange::From(_) => None,
     };
-    has(first) && given.iter().filter_map(end).all(|end| !range.contains(&end) || has(&end))
+    has(first) && granted.iter().filter_map(end).all(|end| !range.contains(&end) || has(&end))
 }
 
 #[cfg(test)]
@@ -247,8 +254,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rights_that_touch_are_one_and_a_gap_is_none() {
-        let given = [KeyRange::Span(b"b", b"d"), KeyRange::One(b"d"), KeyRange::From(b"d\0")];
+    fn adjacent_permissions_combine_and_gaps_deny() {
+        let granted = [KeyRange::Span(b"b", b"d"), KeyRange::One(b"d"), KeyRange::From(b"d\0")];
         for (range, whole, without_last) in [
             (KeyRange::One(b"d"), true, true),
             (KeyRange::Span(b"b", b"d\0"), true, true),
@@ -256,8 +263,8 @@ mod tests {
             (KeyRange::From(b"b"), true, false),
             (KeyRange::From(b"a"), false, false),
         ] {
-            assert_eq!(covers(&given, range), whole, "{range}");
-            assert_eq!(covers(&given[..2], range), without_last, "{range}");
+            assert_eq!(covers(&granted, range), whole, "{range}");
+            assert_eq!(covers(&granted[..2], range), without_last, "{range}");
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::invariants::wording;
 pub struct Committed {
     pub digest: EntryDigest,
     /// The term in which it was committed.
-    pub by: Term,
+    pub commit_term: Term,
 }
 
 impl RaftChecker {
@@ -62,7 +62,7 @@ impl RaftChecker {
             );
             return Violation::of(Invariant::StateMachineSafety, what);
         }
-        self.committed.push(Committed { digest, by: turn.after.term });
+        self.committed.push(Committed { digest, commit_term: turn.after.term });
         self.check_quorum(member, (index, digest.term), turn)?;
         self.voters.commit(index, digest.term)
     }
@@ -70,20 +70,20 @@ impl RaftChecker {
     /// Checks that a newly committed entry is durable on a quorum. The configuration from the start
     /// of the turn is also accepted, because the leader may have changed it after committing.
     fn check_quorum(&self, member: usize, (index, term): (Index, Term), turn: &Turn) -> Check {
-        let holds = |voter: NodeId| self.members[index_of(voter)].held(index, term);
+        let holds = |voter: NodeId| self.members[index_of(voter)].ever_persisted(index, term);
         let (log, last) = (&self.members[member], turn.before.last.index);
-        let counts = self.voters.in_force(log, &self.committed);
-        let counted = self.voters.in_force_at(log, &self.committed, last);
-        if spec::is_quorum(counts, holds) || spec::is_quorum(counted, holds) {
+        let configuration = self.voters.in_force(log, &self.committed);
+        let previous = self.voters.in_force_at(log, &self.committed, last);
+        if spec::is_quorum(configuration, holds) || spec::is_quorum(previous, holds) {
             return Ok(());
         }
-        let holders: Vec<NodeId> = counts.all().filter(|voter| holds(*voter)).collect();
+        let holders: Vec<NodeId> = configuration.all().filter(|voter| holds(*voter)).collect();
         let what = format!(
             "n{} commits entry {index} of term {term}, which is persisted on {}; expected a \
              quorum of {}",
             member + 1,
             wording::members(holders),
-            wording::voters(counts)
+            wording::voters(configuration)
         );
         Violation::of(Invariant::Durability, what)
     }

@@ -22,7 +22,7 @@ pub struct Contact {
     heard: BTreeMap<NodeId, MemberTime>,
     /// When it became leader or its configuration last changed.
     since: MemberTime,
-    counts: Configuration,
+    configuration: Configuration,
     /// Its durable index and its applied index, each with the time since which it has been stalled.
     stuck: [Option<(Index, MemberTime)>; 2],
 }
@@ -35,31 +35,31 @@ impl Contact {
 
     /// Restarts the timers. This is called while the member is not the leader, and when a quorum
     /// has just elected it.
-    pub fn begin(&mut self) {
+    pub fn reset(&mut self) {
         self.since = self.now;
         self.stuck = [None; 2];
     }
 
     /// Returns how long the leader's WAL and its store have each made no progress despite pending
     /// committed entries.
-    pub fn standstill(&mut self, view: &View) -> [Micros; 2] {
+    pub fn stall_times(&mut self, view: &View) -> [Micros; 2] {
         let parts = [(view.durable, view.commit), (view.applied, view.commit.min(view.durable))];
         for (stuck, (reached, goal)) in self.stuck.iter_mut().zip(parts) {
             let before = stuck.filter(|(end, _)| *end == reached);
             *stuck = (goal > reached).then(|| before.unwrap_or((reached, self.now)));
         }
-        let is_alone = self.counts.all().count() == 1;
+        let is_alone = self.configuration.all().count() == 1;
         self.stuck.map(|stuck| {
             stuck.filter(|_| !is_alone).map_or(0, |(_, since)| self.now.usable_since(since))
         })
     }
 
     /// Advances the leader's time by one tick. Returns whether its configuration has changed.
-    pub fn tick(&mut self, counts: &Configuration) -> bool {
+    pub fn tick(&mut self, configuration: &Configuration) -> bool {
         self.now.advance(Ticks(1));
-        let has_changed = self.counts != *counts;
+        let has_changed = self.configuration != *configuration;
         if has_changed {
-            self.counts.clone_from(counts);
+            self.configuration.clone_from(configuration);
             self.since = self.now;
         }
         has_changed
@@ -68,7 +68,8 @@ impl Contact {
     /// Whether the leader has heard from a quorum, including itself, within this time. A new leader
     /// or configuration gets that time as a grace period.
     pub fn has_quorum(&self, leader: NodeId, within: Micros) -> bool {
-        self.now.usable_since(self.since) <= within || self.has_heard(&self.counts, leader, within)
+        self.now.usable_since(self.since) <= within
+            || self.has_heard(&self.configuration, leader, within)
     }
 
     /// Like `has_quorum`, for the given voters and without a grace period.

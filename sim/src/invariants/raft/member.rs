@@ -21,7 +21,7 @@ pub struct MemberModel {
     /// The durable log before each loss of data. These logs were part of earlier quorums.
     lost: Vec<LogModel>,
     /// The last entry that it acknowledged, while its repaired log has not caught up to that entry.
-    owed: Option<LogId>,
+    lost_ack: Option<LogId>,
     /// Requested writes that are not durable yet.
     pending: VecDeque<LogWrite>,
     /// Durable votes.
@@ -31,13 +31,13 @@ pub struct MemberModel {
 }
 
 impl MemberModel {
-    pub fn new(member: usize, founded: LogModel) -> Self {
+    pub fn new(member: usize, initial: LogModel) -> Self {
         Self {
             member,
-            requested: founded.clone(),
-            durable: founded,
+            requested: initial.clone(),
+            durable: initial,
             lost: Vec::new(),
-            owed: None,
+            lost_ack: None,
             pending: VecDeque::new(),
             votes: BTreeMap::new(),
             applied: Index(0),
@@ -50,53 +50,53 @@ impl MemberModel {
     }
 
     /// Returns the last entry that it acknowledged and then lost, until its log has caught up.
-    pub fn owed(&self) -> Option<LogId> {
-        self.owed
+    pub fn lost_ack(&self) -> Option<LogId> {
+        self.lost_ack
     }
 
     /// Checks and adopts the log that a restart recovered.
-    pub fn on_start(&mut self, back: LogModel, promised: Option<LogId>) -> Check {
-        self.check_start(&back, promised)?;
+    pub fn on_start(&mut self, recovered: LogModel, promised: Option<LogId>) -> Check {
+        self.check_start(&recovered, promised)?;
         self.pending.clear();
-        self.note_vote(back.hard);
-        (self.requested, self.durable) = (back.clone(), back);
+        self.note_vote(recovered.hard);
+        (self.requested, self.durable) = (recovered.clone(), recovered);
         (self.applied, self.revision) = (Index(0), 0);
-        self.settle_owed();
+        self.clear_recovered_ack();
         Ok(())
     }
 
     /// Checks that a restart recovers everything durable, plus any prefix of the pending writes. It
     /// must also remember the last entry that it acknowledged and lost (`promised`), until its log
     /// has caught up.
-    pub fn check_start(&self, back: &LogModel, promised: Option<LogId>) -> Check {
-        if !self.comes_to(|state| state.matches_recovered(back)) {
+    pub fn check_start(&self, recovered: &LogModel, promised: Option<LogId>) -> Check {
+        if !self.any_possible_state(|state| state.matches_recovered(recovered)) {
             let what = format!(
                 "{} restarts with {} and entries up to {}; expected what it had persisted: {} \
                  and entries up to {}",
                 self.name(),
-                back.hard,
-                back.last(),
+                recovered.hard,
+                recovered.last(),
                 self.durable.hard,
                 self.durable.last()
             );
             return Violation::of(Invariant::Durability, what);
         }
-        self.check_owed(back, promised)
+        self.check_lost_ack(recovered, promised)
     }
 
     /// Checks that a member remembers its lost acknowledgment until it has caught up, even if its
     /// WAL is corrupted again.
-    fn check_owed(&self, back: &LogModel, promised: Option<LogId>) -> Check {
-        let knows = |owed| {
-            back.last_id().is_as_recent_as(owed)
-                || promised.is_some_and(|promised| promised.is_as_recent_as(owed))
+    fn check_lost_ack(&self, recovered: &LogModel, promised: Option<LogId>) -> Check {
+        let knows = |lost_ack| {
+            recovered.last_id().is_as_recent_as(lost_ack)
+                || promised.is_some_and(|promised| promised.is_as_recent_as(lost_ack))
         };
-        match self.owed.filter(|owed| !knows(*owed)) {
-            Some(owed) => {
-                let (name, last) = (self.name(), back.last_id());
+        match self.lost_ack.filter(|lost_ack| !knows(*lost_ack)) {
+            Some(lost_ack) => {
+                let (name, last) = (self.name(), recovered.last_id());
                 let what = format!(
                     "{name} restarts with entries up to {last} and {}; expected it to remember \
-                     that it acknowledged entry {owed}",
+                     that it acknowledged entry {lost_ack}",
                     show_loss(promised)
                 );
                 Violation::of(Invariant::Durability, what)
@@ -106,32 +106,33 @@ impl MemberModel {
     }
 
     /// Checks and adopts the log that results from repairing a corrupted WAL.
-    pub fn on_mended(&mut self, back: LogModel, promised: Option<LogId>) -> Check {
-        self.check_mended(&back, promised)?;
-        self.note_vote(back.hard); // It may not have been synced before.
-        self.on_loss(back);
-        self.owed = promised;
+    pub fn on_repaired(&mut self, recovered: LogModel, promised: Option<LogId>) -> Check {
+        self.check_repaired(&recovered, promised)?;
+        self.note_vote(recovered.hard); // It may not have been synced before.
+        self.on_loss(recovered);
+        self.lost_ack = promised;
         Ok(())
     }
 
     /// Checks a repaired log. Either it is a suffix of the durable log, or it records where that
     /// log ended and has a higher term, so that no leader relies on the lost entries. Entries lost
     /// to an earlier corruption are not expected.
-    pub fn check_mended(&self, back: &LogModel, promised: Option<LogId>) -> Check {
+    pub fn check_repaired(&self, recovered: &LogModel, promised: Option<LogId>) -> Check {
         let last = self.durable.last_id();
-        let tells = |promised: LogId| {
-            promised.is_as_recent_as(last) && back.hard.term > self.durable.hard.term
+        let covers_loss = |promised: LogId| {
+            promised.is_as_recent_as(last) && recovered.hard.term > self.durable.hard.term
         };
-        let kept = promised.is_some_and(tells) || self.comes_to(|state| state.ends_with(back));
-        if kept {
-            return self.check_owed(back, promised);
+        let is_valid = promised.is_some_and(covers_loss)
+            || self.any_possible_state(|state| state.ends_with(recovered));
+        if is_valid {
+            return self.check_lost_ack(recovered, promised);
         }
         let what = format!(
             "{} repairs its WAL to {}, entries up to {} and {}; it had persisted {} and entries \
              up to {last}",
             self.name(),
-            back.hard,
-            back.last(),
+            recovered.hard,
+            recovered.last(),
             show_loss(promised),
             self.durable.hard
         );
@@ -139,10 +140,10 @@ impl MemberModel {
     }
 
     /// Whether the predicate holds for the durable log plus some prefix of the pending writes.
-    fn comes_to(&self, is_it: impl Fn(&LogModel) -> bool) -> bool {
+    fn any_possible_state(&self, predicate: impl Fn(&LogModel) -> bool) -> bool {
         let mut state = self.durable.clone();
         let mut writes = self.pending.iter();
-        while !is_it(&state) {
+        while !predicate(&state) {
             let Some(write) = writes.next() else { return false };
             state.apply(write);
         }
@@ -150,16 +151,16 @@ impl MemberModel {
     }
 
     /// Records that the disk was lost or replaced. The model still remembers earlier votes.
-    pub fn on_loss(&mut self, back: LogModel) {
+    pub fn on_loss(&mut self, recovered: LogModel) {
         self.pending.clear();
-        self.owed = None;
+        self.lost_ack = None;
         self.lost.push(self.durable.clone());
-        (self.requested, self.durable) = (back.clone(), back);
+        (self.requested, self.durable) = (recovered.clone(), recovered);
         (self.applied, self.revision) = (Index(0), 0);
     }
 
     /// Whether this entry is durable, or was before a loss of data.
-    pub fn held(&self, index: Index, term: Term) -> bool {
+    pub fn ever_persisted(&self, index: Index, term: Term) -> bool {
         self.lost.iter().chain([&self.durable]).any(|log_model| log_model.covers(index, term))
     }
 
@@ -184,8 +185,8 @@ impl MemberModel {
         replaced
     }
 
-    pub fn on_receipt(&mut self, number: u64, disk: bool) -> Check {
-        if !disk {
+    pub fn on_receipt(&mut self, number: u64, is_synced: bool) -> Check {
+        if !is_synced {
             let what =
                 format!("{} treats WAL write w{number} as persisted before its fsync", self.name());
             return Violation::of(Invariant::Durability, what);
@@ -194,14 +195,14 @@ impl MemberModel {
             self.durable.apply(&change);
             self.note_vote(change.hard);
         }
-        self.settle_owed();
+        self.clear_recovered_ack();
         Ok(())
     }
 
     /// Clears the lost acknowledgment once the durable log has caught up to it.
-    fn settle_owed(&mut self) {
+    fn clear_recovered_ack(&mut self) {
         let last = self.durable.last_id();
-        self.owed.take_if(|owed| last.is_as_recent_as(*owed));
+        self.lost_ack.take_if(|lost_ack| last.is_as_recent_as(*lost_ack));
     }
 
     fn note_vote(&mut self, hard: HardState) {
@@ -213,7 +214,7 @@ impl MemberModel {
     /// Checks that a vote, vote request or acknowledgment is durable before it is sent.
     pub fn on_send(&self, envelope: &Envelope) -> Check {
         let term = envelope.term;
-        let kept = match &envelope.message {
+        let is_valid = match &envelope.message {
             Message::Vote { granted: true } => self.cannot_vote_otherwise(term, envelope.to),
             Message::RequestVote { .. } => self.cannot_vote_otherwise(term, envelope.from),
             Message::AppendAccepted { matched } => self.holds(*matched, term),
@@ -238,7 +239,7 @@ impl MemberModel {
             | Message::StateKept { .. }
             | Message::TimeoutNow => true,
         };
-        if kept {
+        if is_valid {
             return Ok(());
         }
         let (hard, last) = (self.durable.hard, self.durable.last());
@@ -251,9 +252,9 @@ impl MemberModel {
 
     /// Whether it cannot vote for another candidate in `term`, even after a restart: its vote is
     /// durable, or a later term is.
-    pub fn cannot_vote_otherwise(&self, term: Term, whom: NodeId) -> bool {
+    pub fn cannot_vote_otherwise(&self, term: Term, candidate: NodeId) -> bool {
         match self.durable_vote(term) {
-            Some(vote) => vote == whom,
+            Some(vote) => vote == candidate,
             None => self.durable.hard.term > term,
         }
     }

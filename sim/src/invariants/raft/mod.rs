@@ -40,7 +40,7 @@ use states::States;
 use voters::Voters;
 // For the model checker.
 #[cfg(not(target_family = "wasm"))]
-pub(crate) use voters::overlap;
+pub(crate) use voters::quorums_overlap;
 
 type Check = Result<(), Violation>;
 
@@ -65,21 +65,21 @@ impl RaftChecker {
     /// Creates a checker for `machines` machines. The logs of the first `members` contain the
     /// bootstrap entry, and the others are empty.
     #[must_use]
-    pub fn new((members, machines): (usize, usize), hard: HardState, founding: &Entry) -> Self {
-        let log_model = LogModel::new(hard, LogId::default(), std::slice::from_ref(founding));
-        let digest = EntryDigest::of(founding);
+    pub fn new((members, machines): (usize, usize), hard: HardState, bootstrap: &Entry) -> Self {
+        let log_model = LogModel::new(hard, LogId::default(), std::slice::from_ref(bootstrap));
+        let digest = EntryDigest::of(bootstrap);
         let model = |member| if member < members { log_model.clone() } else { LogModel::default() };
         let mut voters = Voters::default();
-        voters.note(founding);
-        let founded = voters.commit(founding.index, founding.term);
-        assert!(founded.is_ok(), "the first configuration has no predecessor");
+        voters.record(bootstrap);
+        let committed = voters.commit(bootstrap.index, bootstrap.term);
+        assert!(committed.is_ok(), "the first configuration has no predecessor");
         Self {
             members: (0..machines).map(|member| MemberModel::new(member, model(member))).collect(),
             contacts: (0..machines).map(|_| Contact::default()).collect(),
             voters,
             leaders: BTreeMap::new(),
-            entries: FastMap::from_iter([((1, founding.term.0), (digest.hash, Term(0)))]),
-            committed: vec![Committed { digest, by: founding.term }],
+            entries: FastMap::from_iter([((1, bootstrap.term.0), (digest.hash, Term(0)))]),
+            committed: vec![Committed { digest, commit_term: bootstrap.term }],
             states: States::default(),
             requests: FastMap::default(),
             candidacies: votes::Candidacies::default(),
@@ -101,12 +101,12 @@ impl RaftChecker {
         Violation::of(Invariant::StateMachineSafety, what)
     }
 
-    fn check_once(&mut self, n: usize, entry: &Entry) -> Check {
+    fn check_applied_once(&mut self, n: usize, entry: &Entry) -> Check {
         let Some(id) = requester_of(&entry.command) else { return Ok(()) };
-        let place = *self.requests.entry(id).or_insert(entry.index);
-        if place != entry.index {
+        let first_index = *self.requests.entry(id).or_insert(entry.index);
+        if first_index != entry.index {
             let what = format!(
-                "n{n} applies request {id} at entry {}, and already did at entry {place}",
+                "n{n} applies request {id} at entry {}, and already did at entry {first_index}",
                 entry.index
             );
             return Violation::of(Invariant::AppliedOnce, what);
@@ -159,33 +159,35 @@ impl RaftChecker {
             return Violation::of(Invariant::Durability, what);
         }
         let votes = |voter: NodeId| self.members[index_of(voter)].cannot_vote_otherwise(term, id);
-        let counts = self.voters.in_force(&self.members[member], &self.committed);
-        if !spec::is_quorum(counts, votes) {
-            let votes: Vec<NodeId> = counts.all().filter(|voter| votes(*voter)).collect();
+        let configuration = self.voters.in_force(&self.members[member], &self.committed);
+        if !spec::is_quorum(configuration, votes) {
+            let votes: Vec<NodeId> = configuration.all().filter(|voter| votes(*voter)).collect();
             let what = format!(
                 "n{n} leads term {term} with the votes of {}; expected a quorum of {}",
                 wording::members(votes),
-                wording::voters(counts)
+                wording::voters(configuration)
             );
             return Violation::of(Invariant::ElectionSafety, what);
         }
         // Until its own removal is committed, it may be the only member that can win (thesis
         // §4.2.2).
         let member_model = &self.members[member];
-        if !spec::is_voter(counts, id)
-            && self.voters.is_settled(member_model, &self.committed, commit)
+        if !spec::is_voter(configuration, id)
+            && self.voters.knows_committed(member_model, &self.committed, commit)
         {
-            let what =
-                format!("n{n} leads term {term}, but is not among the {}", wording::voters(counts));
+            let what = format!(
+                "n{n} leads term {term}, but is not among the {}",
+                wording::voters(configuration)
+            );
             return Violation::of(Invariant::Membership, what);
         }
-        let earlier = self.committed.partition_point(|entry| entry.by < term);
+        let earlier = self.committed.partition_point(|entry| entry.commit_term < term);
         let Some(last) = earlier.checked_sub(1) else { return Ok(()) };
         let (index, entry) = (Index(earlier as u64), self.committed[last]);
         if !self.members[member].requested.covers(index, entry.digest.term) {
             let what = format!(
                 "n{n} leads term {term} without entry {index}@{}, committed in term {}",
-                entry.digest.term, entry.by
+                entry.digest.term, entry.commit_term
             );
             return Violation::of(Invariant::LeaderCompleteness, what);
         }
@@ -197,8 +199,8 @@ impl RaftChecker {
         for entry in &write.entries {
             // Existing voters are exempt, because they may have lost their data.
             let before = self.voters.last_committed().clone();
-            let Some(counts) = self.voters.note(entry) else { continue };
-            let mut new = counts.all().filter(|node| !spec::is_voter(&before, *node));
+            let Some(configuration) = self.voters.record(entry) else { continue };
+            let mut new = configuration.all().filter(|node| !spec::is_voter(&before, *node));
             let missing = new.find(|node| !self.members[index_of(*node)].holds_any(entry.term));
             if let Some(node) = missing {
                 let what = format!(
@@ -230,38 +232,38 @@ impl RaftModel for RaftChecker {
     }
 
     fn has_one_voter(&self) -> bool {
-        self.voters.is_one()
+        self.voters.has_one_voter()
     }
 
     fn terms_led(&self) -> u64 {
         self.leaders.len() as u64
     }
 
-    fn on_start(&mut self, member: usize, back: LogModel, promised: Option<LogId>) -> Check {
-        self.members[member].on_start(back, promised)
+    fn on_start(&mut self, member: usize, recovered: LogModel, promised: Option<LogId>) -> Check {
+        self.members[member].on_start(recovered, promised)
     }
 
     fn check_disk(
         &self,
         member: usize,
-        back: &LogModel,
+        recovered: &LogModel,
         promised: Option<LogId>,
-        mended: bool,
+        repaired: bool,
     ) -> Check {
         let member = &self.members[member];
-        if mended {
-            member.check_mended(back, promised)
+        if repaired {
+            member.check_repaired(recovered, promised)
         } else {
-            member.check_start(back, promised)
+            member.check_start(recovered, promised)
         }
     }
 
-    fn on_loss(&mut self, member: usize, back: LogModel) {
-        self.members[member].on_loss(back);
+    fn on_loss(&mut self, member: usize, recovered: LogModel) {
+        self.members[member].on_loss(recovered);
     }
 
-    fn on_mended(&mut self, member: usize, back: LogModel, promised: Option<LogId>) -> Check {
-        self.members[member].on_mended(back, promised)
+    fn on_mended(&mut self, member: usize, recovered: LogModel, promised: Option<LogId>) -> Check {
+        self.members[member].on_repaired(recovered, promised)
     }
 
     fn has_promised(&self, member: usize) -> bool {
@@ -285,7 +287,7 @@ impl RaftModel for RaftChecker {
             before = Some(digest.term);
         }
         self.check_voters(write)?;
-        voters::check_author(member, write, turn)?;
+        voters::check_leader_stays_voter(member, write, turn)?;
         if let Some(discard) = write.discard {
             self.check_snapshot(member, discard)?;
         }
@@ -308,7 +310,7 @@ impl RaftModel for RaftChecker {
 
     fn on_send(&mut self, member: usize, envelope: &Envelope) -> Check {
         self.members[member].on_send(envelope)?;
-        self.candidacies.on_send(envelope, self.members[member].owed())
+        self.candidacies.on_send(envelope, self.members[member].lost_ack())
     }
 
     fn on_turn(&mut self, member: usize, turn: &Turn) -> Check {
@@ -329,13 +331,13 @@ impl RaftModel for RaftChecker {
     fn on_contact(&mut self, member: usize, turn: &Turn, ticked: bool, election: Ticks) -> Check {
         let (contact, election) = (&mut self.contacts[member], election.0 * TICK);
         if !turn.led() {
-            contact.begin();
+            contact.reset();
         } else if ticked {
-            let counts = self.voters.in_force(&self.members[member], &self.committed);
+            let configuration = self.voters.in_force(&self.members[member], &self.committed);
             let id = NodeId(member as u64 + 1);
-            if contact.tick(counts)
-                && counts.is_joint()
-                && let next = Configuration::of(counts.voters.iter().copied())
+            if contact.tick(configuration)
+                && configuration.is_joint()
+                && let next = Configuration::of(configuration.voters.iter().copied())
                 && !contact.has_heard(&next, id, 2 * election + TICK)
             {
                 let what = format!(
@@ -352,7 +354,7 @@ impl RaftModel for RaftChecker {
                 );
                 return Violation::of(Invariant::CheckQuorum, what);
             }
-            let [log, store] = contact.standstill(&turn.after);
+            let [log, store] = contact.stall_times(&turn.after);
             let limit = 3 * election + TICK;
             for (task, stalled, limit) in
                 [("persisting", log, limit), ("applying", store, limit + 3 * SECOND)]
@@ -379,7 +381,7 @@ impl RaftModel for RaftChecker {
     fn on_apply(&mut self, member: usize, entry: &Entry) -> Check {
         let n = member + 1;
         self.members[member].on_apply(entry)?;
-        self.check_once(n, entry)?;
+        self.check_applied_once(n, entry)?;
         match self.committed.get(entry.index.0 as usize - 1) {
             None => {
                 let what = format!(
@@ -390,10 +392,10 @@ impl RaftModel for RaftChecker {
                 Violation::of(Invariant::AppliedIsCommitted, what)
             }
             Some(committed) if committed.digest != EntryDigest::of(entry) => {
-                let right = committed.digest.term;
+                let expected = committed.digest.term;
                 let what = format!(
                     "n{n} applies entry {} of term {}; expected the different entry that was \
-                     committed there, of term {right}",
+                     committed there, of term {expected}",
                     entry.index, entry.term
                 );
                 Violation::of(Invariant::StateMachineSafety, what)

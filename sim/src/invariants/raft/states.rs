@@ -29,12 +29,12 @@ impl States {
     /// most, because otherwise a revision could be used twice.
     pub fn check_load(&self, member: usize, index: Index, state: State) -> Check {
         let known = self.0.get(&index.0).copied().unwrap_or(state);
-        let breaks = if known.revision == state.revision {
+        let invariant = if known.revision == state.revision {
             Invariant::ReplicaEquality
         } else {
             Invariant::RevisionMonotonicity
         };
-        check_equal(member, index, (state, known), breaks)
+        check_equal(member, index, (state, known), invariant)
     }
 }
 
@@ -42,7 +42,7 @@ fn check_equal(
     member: usize,
     index: Index,
     (state, known): (State, State),
-    breaks: Invariant,
+    invariant: Invariant,
 ) -> Check {
     if known == state {
         return Ok(());
@@ -52,5 +52,5 @@ fn check_equal(
         "after entry {index}, n{n} has {state}; expected {known}, as when that entry was first \
          applied"
     );
-    Violation::of(breaks, what)
+    Violation::of(invariant, what)
 }

@@ -7,7 +7,7 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{Command, Voters as Changed};
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::Message;
-use quorate_core::request::{MAX_REQUEST_BYTES, Request, found, put};
+use quorate_core::request::{MAX_REQUEST_BYTES, Request, bootstrap_command, put};
 use quorate_core::types::LeaseCounts;
 
 use quorate_core::raft::{RoleKind, View};
@@ -20,22 +20,22 @@ struct Cluster(RaftChecker, [u64; 4]);
 impl Cluster {
     fn new() -> Self {
         let hard = HardState { term: Term(1), vote: None };
-        Self(RaftChecker::new((3, 4), hard, &founding()), [0; 4])
+        Self(RaftChecker::new((3, 4), hard, &bootstrap_entry()), [0; 4])
     }
 
     /// Requests a write, and makes it durable.
     fn write(&mut self, member: usize, term: u64, vote: u64, entries: &[Entry]) -> Check {
-        self.ask(member, term, vote, entries)?;
+        self.request_write(member, term, vote, entries)?;
         self.0.on_receipt(member, self.1[member], true)
     }
 
-    fn ask(&mut self, member: usize, term: u64, vote: u64, entries: &[Entry]) -> Check {
+    fn request_write(&mut self, member: usize, term: u64, vote: u64, entries: &[Entry]) -> Check {
         self.1[member] += 1;
         let vote = (vote > 0).then_some(NodeId(vote));
         let hard = HardState { term: Term(term), vote };
         let write =
             Write { number: self.1[member], hard, entries: entries.to_vec(), discard: None };
-        self.0.on_write(member, &write, &still(term, RoleKind::Follower, 1)).map(drop)
+        self.0.on_write(member, &write, &idle_turn(term, RoleKind::Follower, 1)).map(drop)
     }
 
     /// Makes a member leader, with its own vote and that of the next member.
@@ -47,11 +47,11 @@ impl Cluster {
     }
 
     fn lead(&mut self, member: usize, term: u64) -> Check {
-        self.lead_knowing(member, term, 1)
+        self.lead_with_commit(member, term, 1)
     }
 
     /// Like `lead`, for a member with this commit index.
-    fn lead_knowing(&mut self, member: usize, term: u64, commit: u64) -> Check {
+    fn lead_with_commit(&mut self, member: usize, term: u64, commit: u64) -> Check {
         let turn = Turn {
             before: view(term, RoleKind::Candidate, commit),
             after: view(term, RoleKind::Leader, commit),
@@ -65,9 +65,9 @@ impl Cluster {
     }
 }
 
-fn founding() -> Entry {
+fn bootstrap_entry() -> Entry {
     let members = (1..=3).map(|id| Member { id, ..Member::default() });
-    Entry { index: Index(1), term: Term(1), command: found(members.collect()) }
+    Entry { index: Index(1), term: Term(1), command: bootstrap_command(members.collect()) }
 }
 
 fn view(term: u64, role: RoleKind, commit: u64) -> View {
@@ -88,7 +88,7 @@ fn view(term: u64, role: RoleKind, commit: u64) -> View {
     }
 }
 
-fn still(term: u64, role: RoleKind, commit: u64) -> Turn {
+fn idle_turn(term: u64, role: RoleKind, commit: u64) -> Turn {
     Turn { before: view(term, role, commit), after: view(term, role, commit) }
 }
 
@@ -97,47 +97,47 @@ fn entry(index: u64, term: u64, command: &str) -> Entry {
     Entry { index: Index(index), term: Term(term), command }
 }
 
-fn breaks<T: std::fmt::Debug>(check: Result<T, Violation>, invariant: Invariant) {
+fn assert_violates<T: std::fmt::Debug>(check: Result<T, Violation>, invariant: Invariant) {
     assert_eq!(check.expect_err("expected a violation").invariant, invariant);
 }
 
 #[test]
-fn two_leaders_of_a_term() {
+fn detects_two_leaders_in_one_term() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.elect(0, 2), Ok(()));
-    breaks(cluster.elect(1, 2), Invariant::ElectionSafety);
+    assert_violates(cluster.elect(1, 2), Invariant::ElectionSafety);
 }
 
 #[test]
-fn a_leader_whose_own_vote_is_not_durable() {
+fn detects_leader_without_durable_vote() {
     let mut cluster = Cluster::new();
-    assert_eq!(cluster.ask(0, 2, 1, &[]), Ok(()));
-    breaks(cluster.lead(0, 2), Invariant::Durability);
+    assert_eq!(cluster.request_write(0, 2, 1, &[]), Ok(()));
+    assert_violates(cluster.lead(0, 2), Invariant::Durability);
 }
 
 #[test]
-fn a_leader_that_only_it_has_voted_for() {
+fn detects_leader_without_quorum() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.write(0, 2, 1, &[]), Ok(()));
-    assert_eq!(cluster.ask(1, 2, 1, &[]), Ok(())); // This vote is not durable.
-    breaks(cluster.lead(0, 2), Invariant::ElectionSafety);
+    assert_eq!(cluster.request_write(1, 2, 1, &[]), Ok(())); // This vote is not durable.
+    assert_violates(cluster.lead(0, 2), Invariant::ElectionSafety);
 }
 
 #[test]
-fn one_place_in_the_log_with_two_contents_or_two_pasts() {
+fn detects_same_entry_with_different_command_or_predecessor() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.write(0, 2, 1, &[entry(2, 2, "a"), entry(3, 2, "b")]), Ok(()));
-    breaks(cluster.write(1, 2, 1, &[entry(2, 2, "c")]), Invariant::LogMatching);
+    assert_violates(cluster.write(1, 2, 1, &[entry(2, 2, "c")]), Invariant::LogMatching);
     let mut cluster = Cluster::new();
     assert_eq!(cluster.write(0, 2, 1, &[entry(2, 2, "a"), entry(3, 2, "b")]), Ok(()));
     assert_eq!(cluster.write(1, 1, 0, &[entry(2, 1, "x")]), Ok(()));
-    breaks(cluster.write(1, 2, 1, &[entry(3, 2, "b")]), Invariant::LogMatching);
+    assert_violates(cluster.write(1, 2, 1, &[entry(3, 2, "b")]), Invariant::LogMatching);
 }
 
 #[test]
-fn a_log_that_begins_anew_behind_a_snapshot_with_an_entry_in_the_same_write() {
+fn checks_log_matching_for_snapshot_and_entry_in_one_write() {
     let log = [entry(2, 2, "a"), entry(3, 2, "b"), entry(4, 2, "c")];
-    let behind = |term| {
+    let after_snapshot = |term| {
         let mut cluster = Cluster::new();
         for member in [0, 1] {
             assert_eq!(cluster.write(member, 2, 1, &log), Ok(()));
@@ -146,170 +146,182 @@ fn a_log_that_begins_anew_behind_a_snapshot_with_an_entry_in_the_same_write() {
         let hard = HardState { term: Term(2), vote: None };
         let discard = Some(LogId { index: Index(3), term: Term(term) });
         let write = Write { number: 1, hard, entries: vec![log[2].clone()], discard };
-        cluster.0.on_write(2, &write, &still(2, RoleKind::Follower, 1))
+        cluster.0.on_write(2, &write, &idle_turn(2, RoleKind::Follower, 1))
     };
-    assert_eq!(behind(2), Ok(0));
-    breaks(behind(1), Invariant::LogMatching);
+    assert_eq!(after_snapshot(2), Ok(0));
+    assert_violates(after_snapshot(1), Invariant::LogMatching);
     let mut cluster = Cluster::new();
-    breaks(cluster.write(2, 2, 0, &log[2..]), Invariant::LogMatching); // After a gap.
+    assert_violates(cluster.write(2, 2, 0, &log[2..]), Invariant::LogMatching); // After a gap.
 }
 
 #[test]
-fn a_leader_that_replaces_its_own_entries() {
+fn detects_leader_overwriting_its_entries() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.write(0, 2, 1, &[entry(2, 2, "a")]), Ok(()));
     let hard = HardState { term: Term(2), vote: Some(NodeId(1)) };
     let entries = vec![entry(2, 2, "a")];
     let write = Write { number: 9, hard, entries, discard: None };
-    let led = still(2, RoleKind::Leader, 1);
-    breaks(cluster.0.on_write(0, &write, &led), Invariant::LeaderAppendOnly);
+    let led = idle_turn(2, RoleKind::Leader, 1);
+    assert_violates(cluster.0.on_write(0, &write, &led), Invariant::LeaderAppendOnly);
 }
 
 #[test]
-fn commits_that_do_not_hold() {
+fn detects_invalid_commits() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.write(0, 2, 1, &[entry(2, 1, "old"), entry(3, 2, "new")]), Ok(()));
-    breaks(cluster.commit(0, 2, RoleKind::Leader, 2), Invariant::CommitRule);
-    breaks(cluster.commit(0, 2, RoleKind::Leader, 3), Invariant::Durability);
-    breaks(cluster.commit(1, 2, RoleKind::Follower, 2), Invariant::AppliedIsCommitted);
+    assert_violates(cluster.commit(0, 2, RoleKind::Leader, 2), Invariant::CommitRule);
+    assert_violates(cluster.commit(0, 2, RoleKind::Leader, 3), Invariant::Durability);
+    assert_violates(cluster.commit(1, 2, RoleKind::Follower, 2), Invariant::AppliedIsCommitted);
 }
 
 #[test]
-fn a_commit_and_an_application_of_something_else() {
+fn detects_commit_or_apply_of_the_wrong_entry() {
     let mut cluster = Cluster::new();
     for member in [0, 1] {
         assert_eq!(cluster.write(member, 2, 1, &[entry(2, 2, "a")]), Ok(()));
     }
     assert_eq!(cluster.commit(0, 2, RoleKind::Leader, 2), Ok(()));
     assert_eq!(cluster.write(2, 3, 0, &[entry(2, 1, "z")]), Ok(()));
-    breaks(cluster.commit(2, 3, RoleKind::Follower, 2), Invariant::StateMachineSafety);
-    breaks(cluster.0.on_apply(2, &entry(2, 1, "z")), Invariant::StateMachineSafety);
-    breaks(cluster.0.on_apply(1, &entry(3, 2, "b")), Invariant::AppliedIsCommitted);
-    breaks(cluster.0.on_apply(1, &entry(2, 2, "a")), Invariant::AppliedIsCommitted);
+    assert_violates(cluster.commit(2, 3, RoleKind::Follower, 2), Invariant::StateMachineSafety);
+    assert_violates(cluster.0.on_apply(2, &entry(2, 1, "z")), Invariant::StateMachineSafety);
+    assert_violates(cluster.0.on_apply(1, &entry(3, 2, "b")), Invariant::AppliedIsCommitted);
+    assert_violates(cluster.0.on_apply(1, &entry(2, 2, "a")), Invariant::AppliedIsCommitted);
 }
 
 #[test]
-fn a_later_leader_without_a_committed_entry() {
+fn detects_leader_missing_a_committed_entry() {
     let mut cluster = Cluster::new();
     for member in [0, 1] {
         assert_eq!(cluster.write(member, 2, 1, &[entry(2, 2, "a")]), Ok(()));
     }
     assert_eq!(cluster.commit(0, 2, RoleKind::Leader, 2), Ok(()));
     assert_eq!(cluster.elect(1, 3), Ok(()));
-    breaks(cluster.elect(2, 4), Invariant::LeaderCompleteness);
+    assert_violates(cluster.elect(2, 4), Invariant::LeaderCompleteness);
 }
 
 #[test]
-fn terms_commits_and_votes_that_go_back() {
+fn detects_regressing_term_commit_or_vote() {
     let mut cluster = Cluster::new();
     let role = RoleKind::Follower;
     let back = |before, after| Turn { before, after };
     let commit = back(view(2, role, 3), view(2, role, 2));
-    breaks(cluster.0.on_turn(0, &commit), Invariant::NoRegress);
-    breaks(cluster.0.on_turn(0, &back(view(2, role, 1), view(1, role, 1))), Invariant::NoRegress);
+    assert_violates(cluster.0.on_turn(0, &commit), Invariant::NoRegress);
+    assert_violates(
+        cluster.0.on_turn(0, &back(view(2, role, 1), view(1, role, 1))),
+        Invariant::NoRegress,
+    );
     let voted = |id| View { vote: Some(NodeId(id)), ..view(2, role, 1) };
-    breaks(cluster.0.on_turn(0, &back(voted(1), voted(2))), Invariant::NoRegress);
+    assert_violates(cluster.0.on_turn(0, &back(voted(1), voted(2))), Invariant::NoRegress);
     let ahead = View { applied: Index(2), ..view(2, role, 1) };
-    breaks(cluster.0.on_turn(0, &back(ahead, ahead)), Invariant::AppliedIsCommitted);
+    assert_violates(cluster.0.on_turn(0, &back(ahead, ahead)), Invariant::AppliedIsCommitted);
     let believes = View { durable: Index(7), ..view(2, role, 1) };
-    breaks(cluster.0.on_turn(0, &back(believes, believes)), Invariant::Durability);
+    assert_violates(cluster.0.on_turn(0, &back(believes, believes)), Invariant::Durability);
 }
 
 #[test]
-fn a_request_applied_twice() {
+fn detects_request_applied_twice() {
     let mut cluster = Cluster::new();
     let id = RequestId { member: NodeId(1), boot: 1, n: 1 };
-    let ask = PutRequest { key: Bytes::from("k"), ..PutRequest::default() };
-    let Ok(Request::Propose(command)) = put(id, ask, MAX_REQUEST_BYTES) else { panic!("a put") };
+    let request = PutRequest { key: Bytes::from("k"), ..PutRequest::default() };
+    let Ok(Request::Propose(command)) = put(id, request, MAX_REQUEST_BYTES) else {
+        panic!("a put")
+    };
     let twice = [2, 3].map(|index| Entry { command: command.clone(), ..entry(index, 2, "") });
     for member in [0, 1] {
         assert_eq!(cluster.write(member, 2, 1, &twice), Ok(()));
     }
     assert_eq!(cluster.commit(0, 2, RoleKind::Leader, 3), Ok(()));
     assert_eq!(cluster.0.on_apply(0, &twice[0]), Ok(()));
-    breaks(cluster.0.on_apply(0, &twice[1]), Invariant::AppliedOnce);
+    assert_violates(cluster.0.on_apply(0, &twice[1]), Invariant::AppliedOnce);
 }
 
 #[test]
-fn states_and_revisions_that_differ() {
-    let state = |hash, revision, mark| State { hash, revision, compact_revision: mark, kv: None };
+fn detects_diverging_states_and_revisions() {
+    let state =
+        |hash, revision, compacted| State { hash, revision, compact_revision: compacted, kv: None };
     let mut cluster = Cluster::new();
     assert_eq!(cluster.0.on_state(0, Index(5), state(77, 3, 1)), Ok(()));
-    breaks(cluster.0.on_state(1, Index(5), state(78, 3, 1)), Invariant::ReplicaEquality);
-    breaks(cluster.0.on_state(1, Index(5), state(77, 3, 2)), Invariant::ReplicaEquality);
-    breaks(cluster.0.on_state(0, Index(6), state(79, 2, 1)), Invariant::RevisionMonotonicity);
+    assert_violates(cluster.0.on_state(1, Index(5), state(78, 3, 1)), Invariant::ReplicaEquality);
+    assert_violates(cluster.0.on_state(1, Index(5), state(77, 3, 2)), Invariant::ReplicaEquality);
+    assert_violates(
+        cluster.0.on_state(0, Index(6), state(79, 2, 1)),
+        Invariant::RevisionMonotonicity,
+    );
     assert_eq!(cluster.0.on_load(0, Index(5), state(77, 3, 1)), Ok(()));
-    breaks(cluster.0.on_load(0, Index(5), state(70, 3, 1)), Invariant::ReplicaEquality);
-    breaks(cluster.0.on_load(0, Index(5), state(77, 2, 1)), Invariant::RevisionMonotonicity);
+    assert_violates(cluster.0.on_load(0, Index(5), state(70, 3, 1)), Invariant::ReplicaEquality);
+    assert_violates(
+        cluster.0.on_load(0, Index(5), state(77, 2, 1)),
+        Invariant::RevisionMonotonicity,
+    );
 }
 
 #[test]
-fn a_restart_may_find_more_than_was_durable_and_nothing_else() {
-    let founded = |entries: &[Entry]| {
+fn restart_recovers_durable_writes_and_may_recover_pending_ones() {
+    let log_with = |entries: &[Entry]| {
         let hard = HardState { term: Term(2), vote: None };
-        let all: Vec<Entry> = [founding()].iter().chain(entries).cloned().collect();
+        let all: Vec<Entry> = [bootstrap_entry()].iter().chain(entries).cloned().collect();
         LogModel::new(hard, LogId::default(), &all)
     };
     let prepared = || {
         let mut cluster = Cluster::new();
         assert_eq!(cluster.write(0, 2, 0, &[entry(2, 2, "a")]), Ok(()));
-        assert_eq!(cluster.ask(0, 2, 0, &[entry(3, 2, "b")]), Ok(()));
+        assert_eq!(cluster.request_write(0, 2, 0, &[entry(3, 2, "b")]), Ok(()));
         cluster
     };
     let (a, b) = (entry(2, 2, "a"), entry(3, 2, "b"));
-    assert_eq!(prepared().0.on_start(0, founded(std::slice::from_ref(&a)), None), Ok(()));
-    assert_eq!(prepared().0.on_start(0, founded(&[a.clone(), b]), None), Ok(()));
-    breaks(prepared().0.on_start(0, founded(&[]), None), Invariant::Durability);
-    let torn = founded(&[a, entry(3, 2, "half of b")]);
-    breaks(prepared().0.on_start(0, torn, None), Invariant::Durability);
+    assert_eq!(prepared().0.on_start(0, log_with(std::slice::from_ref(&a)), None), Ok(()));
+    assert_eq!(prepared().0.on_start(0, log_with(&[a.clone(), b]), None), Ok(()));
+    assert_violates(prepared().0.on_start(0, log_with(&[]), None), Invariant::Durability);
+    let torn = log_with(&[a, entry(3, 2, "half of b")]);
+    assert_violates(prepared().0.on_start(0, torn, None), Invariant::Durability);
 }
 
 #[test]
 fn a_member_that_has_lost_entries_must_not_forget_that() {
     let log = |term, entries: &[Entry]| {
         let hard = HardState { term: Term(term), vote: None };
-        let all: Vec<Entry> = [founding()].iter().chain(entries).cloned().collect();
+        let all: Vec<Entry> = [bootstrap_entry()].iter().chain(entries).cloned().collect();
         LogModel::new(hard, LogId::default(), &all)
     };
     let last = LogId { index: Index(3), term: Term(2) };
     let (a, b) = (entry(2, 2, "a"), entry(3, 2, "b"));
-    let mended = || {
+    let repaired = || {
         let mut cluster = Cluster::new();
         assert_eq!(cluster.write(0, 2, 0, &[a.clone(), b.clone()]), Ok(()));
         assert_eq!(cluster.0.on_mended(0, log(3, &[]), Some(last)), Ok(()));
         cluster
     };
-    assert_eq!(mended().0.on_start(0, log(3, &[]), Some(last)), Ok(()));
-    breaks(mended().0.on_start(0, log(3, &[]), None), Invariant::Durability);
-    breaks(mended().0.check_disk(0, &log(3, &[]), None, false), Invariant::Durability);
-    breaks(mended().0.on_mended(0, log(3, &[]), None), Invariant::Durability);
-    assert_eq!(mended().0.on_mended(0, log(4, &[]), Some(last)), Ok(()), "corrupted again");
-    let mut cluster = mended();
+    assert_eq!(repaired().0.on_start(0, log(3, &[]), Some(last)), Ok(()));
+    assert_violates(repaired().0.on_start(0, log(3, &[]), None), Invariant::Durability);
+    assert_violates(repaired().0.check_disk(0, &log(3, &[]), None, false), Invariant::Durability);
+    assert_violates(repaired().0.on_mended(0, log(3, &[]), None), Invariant::Durability);
+    assert_eq!(repaired().0.on_mended(0, log(4, &[]), Some(last)), Ok(()), "corrupted again");
+    let mut cluster = repaired();
     assert_eq!(cluster.write(0, 3, 0, &[a.clone(), b.clone()]), Ok(()), "it has caught up");
     assert_eq!(cluster.0.on_start(0, log(3, &[a.clone(), b.clone()]), None), Ok(()));
 }
 
 #[test]
-fn promises_that_are_not_durable() {
+fn detects_votes_and_acks_sent_before_persisting() {
     let mut cluster = Cluster::new();
-    assert_eq!(cluster.ask(1, 2, 1, &[entry(2, 2, "a")]), Ok(()));
-    let tell = |message| Envelope { from: NodeId(2), to: NodeId(1), term: Term(2), message };
-    let vote = tell(Message::Vote { granted: true });
-    let accepted = tell(Message::AppendAccepted { matched: Index(2) });
-    breaks(cluster.0.on_send(1, &vote), Invariant::Durability);
+    assert_eq!(cluster.request_write(1, 2, 1, &[entry(2, 2, "a")]), Ok(()));
+    let envelope = |message| Envelope { from: NodeId(2), to: NodeId(1), term: Term(2), message };
+    let vote = envelope(Message::Vote { granted: true });
+    let accepted = envelope(Message::AppendAccepted { matched: Index(2) });
+    assert_violates(cluster.0.on_send(1, &vote), Invariant::Durability);
     let hard = HardState { term: Term(2), vote: Some(NodeId(1)) };
-    let kept = LogModel::new(hard, LogId::default(), &[founding(), entry(2, 2, "a")]);
-    let mut mended = Cluster::new();
-    assert_eq!(mended.ask(1, 2, 1, &[entry(2, 2, "a")]), Ok(()));
-    assert_eq!(mended.0.on_mended(1, kept, None), Ok(()), "it was written, and not synced");
-    assert_eq!(mended.0.on_send(1, &vote), Ok(()), "the repair made it durable");
-    breaks(cluster.0.on_send(1, &accepted), Invariant::Durability);
-    breaks(cluster.0.on_receipt(1, 1, false), Invariant::Durability);
+    let kept = LogModel::new(hard, LogId::default(), &[bootstrap_entry(), entry(2, 2, "a")]);
+    let mut repaired = Cluster::new();
+    assert_eq!(repaired.request_write(1, 2, 1, &[entry(2, 2, "a")]), Ok(()));
+    assert_eq!(repaired.0.on_mended(1, kept, None), Ok(()), "it was written, and not synced");
+    assert_eq!(repaired.0.on_send(1, &vote), Ok(()), "the repair made it durable");
+    assert_violates(cluster.0.on_send(1, &accepted), Invariant::Durability);
+    assert_violates(cluster.0.on_receipt(1, 1, false), Invariant::Durability);
     assert_eq!(cluster.0.on_receipt(1, 1, true), Ok(()));
     assert_eq!(cluster.0.on_send(1, &vote), Ok(()));
     assert_eq!(cluster.0.on_send(1, &accepted), Ok(()));
     let other = Envelope { to: NodeId(3), ..vote };
-    breaks(cluster.0.on_send(1, &other), Invariant::Durability);
+    assert_violates(cluster.0.on_send(1, &other), Invariant::Durability);
 }
 
 /// Builds a configuration change entry.
@@ -338,51 +350,51 @@ fn successive_voters_share_a_quorum() {
         let committed = cluster.commit(0, 2, RoleKind::Leader, 3);
         match is_safe {
             true => committed.unwrap(),
-            false => breaks(committed, Invariant::Membership),
+            false => assert_violates(committed, Invariant::Membership),
         }
     }
 }
 
 #[test]
-fn a_quorum_is_one_of_those_who_counted_at_that_moment() {
+fn commit_quorum_uses_the_configuration_at_commit_time() {
     for (last, is_good) in [(2, true), (3, false)] {
         let mut cluster = Cluster::new();
         cluster.elect(0, 2).unwrap();
         for member in [0, 1] {
             cluster.write(member, 2, 1, &[entry(2, 2, "a")]).unwrap();
         }
-        cluster.ask(0, 2, 1, &[change(3, 2, &[3], &[1, 2, 3])]).unwrap();
+        cluster.request_write(0, 2, 1, &[change(3, 2, &[3], &[1, 2, 3])]).unwrap();
         let (leader, index) = (RoleKind::Leader, Index(last));
         let before = View { last: LogId { index, term: Term(2) }, ..view(2, leader, 1) };
         let checked = cluster.0.on_turn(0, &Turn { before, after: view(2, leader, 2) });
-        if is_good { checked.unwrap() } else { breaks(checked, Invariant::Durability) }
+        if is_good { checked.unwrap() } else { assert_violates(checked, Invariant::Durability) }
     }
 }
 
 #[test]
-fn who_holds_nothing_cannot_count() {
+fn member_without_entries_cannot_become_voter() {
     let mut cluster = Cluster::new();
     cluster.elect(0, 2).unwrap();
     let entries = [entry(2, 2, "first"), change(3, 2, &[1, 2, 3, 4], &[1, 2, 3])];
-    breaks(cluster.write(0, 2, 1, &entries), Invariant::Membership);
+    assert_violates(cluster.write(0, 2, 1, &entries), Invariant::Membership);
 }
 
 #[test]
-fn a_leader_cannot_know_that_who_has_caught_up_with_it_has_lost_its_data() {
+fn leader_may_promote_member_that_lost_its_data_in_this_term() {
     for (followed, is_good) in [(2, true), (1, false)] {
         let mut cluster = Cluster::new();
         cluster.elect(0, 2).unwrap();
-        cluster.write(3, followed, 0, &[founding()]).unwrap();
+        cluster.write(3, followed, 0, &[bootstrap_entry()]).unwrap();
         cluster.0.on_loss(3, LogModel::default());
         let entries = [entry(2, 2, "first"), change(3, 2, &[1, 2, 3, 4], &[1, 2, 3])];
         let checked = cluster.write(0, 2, 1, &entries);
-        if is_good { checked.unwrap() } else { breaks(checked, Invariant::Membership) }
+        if is_good { checked.unwrap() } else { assert_violates(checked, Invariant::Membership) }
     }
 }
 
 /// Until its removal is known to be committed, it may have the only copy of that entry.
 #[test]
-fn who_does_not_count_cannot_lead_once_that_is_settled() {
+fn removed_member_cannot_lead_after_its_removal_commits() {
     let removed = || {
         let mut cluster = Cluster::new();
         let entries = [entry(2, 2, "first"), change(3, 2, &[2, 3], &[])];
@@ -395,6 +407,6 @@ fn who_does_not_count_cannot_lead_once_that_is_settled() {
         }
         cluster
     };
-    assert_eq!(removed().lead_knowing(0, 3, 2), Ok(()));
-    breaks(removed().lead_knowing(0, 3, 3), Invariant::Membership);
+    assert_eq!(removed().lead_with_commit(0, 3, 2), Ok(()));
+    assert_violates(removed().lead_with_commit(0, 3, 3), Invariant::Membership);
 }

@@ -28,7 +28,7 @@ pub struct Voters {
 
 impl Voters {
     /// Records a written entry. Returns its configuration, if it has one and was not seen before.
-    pub fn note(&mut self, entry: &Entry) -> Option<&Configuration> {
+    pub fn record(&mut self, entry: &Entry) -> Option<&Configuration> {
         let LogId { index, term } = entry.id();
         if self.written.contains_key(&(index, term)) {
             return None;
@@ -54,7 +54,12 @@ impl Voters {
     }
 
     /// Whether a member knows that the configuration in its log is committed.
-    pub fn is_settled(&self, member: &MemberModel, committed: &[Committed], commit: Index) -> bool {
+    pub fn knows_committed(
+        &self,
+        member: &MemberModel,
+        committed: &[Committed],
+        commit: Index,
+    ) -> bool {
         self.newest(member, committed, Index(u64::MAX))
             .is_none_or(|((index, _), _)| *index <= commit)
     }
@@ -73,7 +78,7 @@ impl Voters {
             let known = committed.get(index.0 as usize - 1);
             known.is_some_and(|known| known.digest.term == *term)
         };
-        self.written.range(..=(last, Term(u64::MAX))).rev().find(|(place, _)| holds(place))
+        self.written.range(..=(last, Term(u64::MAX))).rev().find(|(id, _)| holds(id))
     }
 
     /// Returns the voter sets of the last committed configuration, and of all that may still be
@@ -90,7 +95,7 @@ impl Voters {
     }
 
     /// Whether the last committed configuration has a single voter.
-    pub fn is_one(&self) -> bool {
+    pub fn has_one_voter(&self) -> bool {
         self.committed.all().count() == 1
     }
 
@@ -100,7 +105,7 @@ impl Voters {
         let Some(next) = self.written.get(&(index, term)) else { return Ok(()) };
         let before = std::mem::replace(&mut self.committed, next.clone());
         self.changes += 1;
-        if before == Configuration::default() || overlap(&before, next) {
+        if before == Configuration::default() || quorums_overlap(&before, next) {
             return Ok(());
         }
         let what = format!(
@@ -114,7 +119,7 @@ impl Voters {
 
 /// Checks that a leader never appends a configuration in which it is not a voter. It must transfer
 /// leadership first.
-pub fn check_author(member: usize, write: &Write, turn: &Turn) -> Check {
+pub fn check_leader_stays_voter(member: usize, write: &Write, turn: &Turn) -> Check {
     let id = NodeId(member as u64 + 1);
     let own = write.entries.iter().filter(|entry| turn.led() && entry.term == turn.after.term);
     match own
@@ -134,10 +139,10 @@ pub fn check_author(member: usize, write: &Write, turn: &Turn) -> Check {
 }
 
 /// Whether every quorum of one configuration intersects every quorum of the other.
-pub fn overlap(one: &Configuration, other: &Configuration) -> bool {
+pub fn quorums_overlap(one: &Configuration, other: &Configuration) -> bool {
     let all: Vec<NodeId> = one.all().chain(other.all()).collect();
-    let most = all.iter().map(|node| node.0).max().unwrap_or(0);
-    (0_u32..1 << most).all(|set| {
+    let max_id = all.iter().map(|node| node.0).max().unwrap_or(0);
+    (0_u32..1 << max_id).all(|set| {
         let inside = |node: NodeId| set & 1 << (node.0 - 1) != 0;
         !(spec::is_quorum(one, inside) && spec::is_quorum(other, |node| !inside(node)))
     })

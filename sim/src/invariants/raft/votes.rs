@@ -22,9 +22,9 @@ use crate::invariants::wording;
 pub struct Candidacies(BTreeMap<(NodeId, Term), LogId>);
 
 impl Candidacies {
-    /// Checks an outgoing message. `owed` is the last entry that its sender acknowledged and lost,
-    /// if any.
-    pub fn on_send(&mut self, envelope: &Envelope, owed: Option<LogId>) -> Check {
+    /// Checks an outgoing message. `lost_ack` is the last entry that its sender acknowledged and
+    /// lost, if any.
+    pub fn on_send(&mut self, envelope: &Envelope, lost_ack: Option<LogId>) -> Check {
         let Envelope { from, to, term, .. } = *envelope;
         if let Message::RequestVote { last } = envelope.message {
             let known = self.0.entry((from, term)).or_insert(last);
@@ -32,19 +32,19 @@ impl Candidacies {
                 *known = last;
             }
         }
-        let Some(owed) = owed else { return Ok(()) };
-        let asks = matches!(
+        let Some(lost_ack) = lost_ack else { return Ok(()) };
+        let campaigns = matches!(
             envelope.message,
             Message::RequestPreVote { .. } | Message::RequestVote { .. }
         );
-        let lacks = |last: &LogId| !last.is_as_recent_as(owed);
-        let backs = matches!(envelope.message, Message::Vote { granted: true })
+        let lacks = |last: &LogId| !last.is_as_recent_as(lost_ack);
+        let votes_for_stale = matches!(envelope.message, Message::Vote { granted: true })
             && self.0.get(&(to, term)).is_some_and(lacks);
-        if !asks && !backs {
+        if !campaigns && !votes_for_stale {
             return Ok(());
         }
         let what = format!(
-            "{}, but the candidate lacks entry {owed}, which n{from} acknowledged and then lost",
+            "{}, but the candidate lacks entry {lost_ack}, which n{from} acknowledged and then lost",
             wording::sends(envelope)
         );
         Violation::of(Invariant::LeaderCompleteness, what)

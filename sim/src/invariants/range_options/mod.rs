@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 use quorate_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
-use quorate_core::api::etcdserverpb::response_op::Response as Answered;
+use quorate_core::api::etcdserverpb::response_op::Response as OpResponse;
 use quorate_core::api::etcdserverpb::{Compare, RangeRequest, RangeResponse, ResponseHeader};
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::{Failure, Refusal};
@@ -60,13 +60,13 @@ impl Checker for RangeOptions {
         cluster: &Cluster,
         member: usize,
         origin: CallOrigin,
-        told: &CallResult,
+        actual: &CallResult,
     ) -> Check {
         let CallOrigin::FieldRead(number) = origin else { return Ok(()) };
-        let Some(FieldRead { range: asked, compares }) = self.pending.remove(&number) else {
+        let Some(FieldRead { range: request, compares }) = self.pending.remove(&number) else {
             return Ok(());
         };
-        let (found, revision) = match told.clone() {
+        let (found, revision) = match actual.clone() {
             Ok(Response::Range(found)) => {
                 let (response, revision) = (found.response(), found.revision());
                 assert_eq!(found.pairs(), response.kvs.len());
@@ -78,28 +78,28 @@ impl Checker for RangeOptions {
                 check_encoded(found, txn.header, &txn);
                 check_compares(cluster, member, &compares, (revision, txn.succeeded))?;
                 let first = txn.responses.into_iter().next().and_then(|it| it.response);
-                let Some(Answered::ResponseRange(found)) = first else { return Ok(()) };
+                let Some(OpResponse::ResponseRange(found)) = first else { return Ok(()) };
                 (found, revision)
             }
             Ok(other) => panic!("unexpected response to a range: {other:?}"),
             // Its revision may have been compacted since it was chosen.
             Err(Failure::Unavailable(_) | Failure::Refused(Refusal::Compacted)) => return Ok(()),
-            Err(Failure::Refused(Refusal::FutureRevision)) if asked.revision > 0 => return Ok(()),
-            Err(Failure::Refused(why)) => panic!("{asked:?} is rejected: {why}"),
+            Err(Failure::Refused(Refusal::FutureRevision)) if request.revision > 0 => return Ok(()),
+            Err(Failure::Refused(error)) => panic!("{request:?} is rejected: {error}"),
         };
-        let at = if asked.revision > 0 { asked.revision } else { revision };
-        let Some(all) = all_pairs(cluster, member, (&asked.key, &asked.range_end), at) else {
+        let at = if request.revision > 0 { request.revision } else { revision };
+        let Some(all) = all_kvs(cluster, member, (&request.key, &request.range_end), at) else {
             return Ok(());
         };
         cluster.out.tally(Counter::FieldReads, 1);
-        let expected = expected(&asked, all);
+        let expected = expected(&request, all);
         let same =
             (&found.kvs, found.more, found.count) == (&expected.kvs, expected.more, expected.count);
         if !same {
             let what = format!(
                 "{} responds to range {} at revision {at} with {}",
                 Name(member),
-                wording::brief(&asked),
+                wording::brief(&request),
                 wording::contrast(
                     &RangeResponse { header: None, ..found },
                     &RangeResponse { header: None, ..expected }
@@ -112,7 +112,7 @@ impl Checker for RangeOptions {
 }
 
 /// Returns all key-values of a range at a revision, unless that is compacted.
-fn all_pairs(
+fn all_kvs(
     cluster: &Cluster,
     member: usize,
     (key, range_end): (&Bytes, &Bytes),
@@ -131,20 +131,20 @@ fn check_compares(
     cluster: &Cluster,
     member: usize,
     compares: &[Compare],
-    (at, told): (i64, bool),
+    (at, actual): (i64, bool),
 ) -> Check {
     let holds = |compare: &Compare| {
-        let all = all_pairs(cluster, member, (&compare.key, &compare.range_end), at)?;
+        let all = all_kvs(cluster, member, (&compare.key, &compare.range_end), at)?;
         Some(compares::holds(compare, &all.kvs))
     };
     let each: Option<Vec<bool>> = compares.iter().map(holds).collect();
     let expected = each.map(|each| each.into_iter().all(|holds| holds));
-    if expected.is_some_and(|expected| expected != told) {
+    if expected.is_some_and(|expected| expected != actual) {
         let what = format!(
-            "{} evaluates the compares {} to {told} at revision {at}; expected {}",
+            "{} evaluates the compares {} to {actual} at revision {at}; expected {}",
             Name(member),
             wording::brief(&compares),
-            !told
+            !actual
         );
         return Violation::of(Invariant::RangeResults, what);
     }
@@ -169,37 +169,37 @@ fn check_encoded(
 }
 
 /// Computes the expected response to a request from all key-values of its range.
-pub fn expected(ask: &RangeRequest, all: RangeResponse) -> RangeResponse {
+pub fn expected(request: &RangeRequest, all: RangeResponse) -> RangeResponse {
     let (count, mut kvs) = (all.count, all.kvs);
-    if ask.count_only {
+    if request.count_only {
         return RangeResponse { header: None, kvs: Vec::new(), more: false, count };
     }
     let within = |it: i64, min: i64, max: i64| it >= min && (max == 0 || it <= max);
     kvs.retain(|kv| {
-        within(kv.mod_revision, ask.min_mod_revision, ask.max_mod_revision)
-            && within(kv.create_revision, ask.min_create_revision, ask.max_create_revision)
+        within(kv.mod_revision, request.min_mod_revision, request.max_mod_revision)
+            && within(kv.create_revision, request.min_create_revision, request.max_create_revision)
     });
-    let limit = usize::try_from(ask.limit).ok().filter(|limit| *limit > 0);
+    let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
     let bounds = [
-        ask.min_mod_revision,
-        ask.max_mod_revision,
-        ask.min_create_revision,
-        ask.max_create_revision,
+        request.min_mod_revision,
+        request.max_mod_revision,
+        request.min_create_revision,
+        request.max_create_revision,
     ];
     // The exception of KV-14.
-    if ask.sort_order() == SortOrder::None
-        && ask.sort_target() != SortTarget::Key
+    if request.sort_order() == SortOrder::None
+        && request.sort_target() != SortTarget::Key
         && bounds == [0; 4]
     {
         kvs.truncate(limit.map_or(usize::MAX, |limit| limit + 1));
     }
     kvs.sort_by(|one, other| {
-        let order = compare(ask.sort_target(), one, other);
-        if ask.sort_order() == SortOrder::Descend { order.reverse() } else { order }
+        let order = compare(request.sort_target(), one, other);
+        if request.sort_order() == SortOrder::Descend { order.reverse() } else { order }
     });
     let more = limit.is_some_and(|limit| kvs.len() > limit);
     kvs.truncate(limit.unwrap_or(usize::MAX));
-    if ask.keys_only {
+    if request.keys_only {
         kvs.iter_mut().for_each(|kv| kv.value.clear());
     }
     RangeResponse { header: None, kvs, more, count }

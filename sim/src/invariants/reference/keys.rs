@@ -19,14 +19,14 @@ pub struct Keys {
     pub revision: i64,
     /// The compact revision, or `None` before the first compaction.
     pub compacted: Option<i64>,
-    pairs: BTreeMap<Bytes, Vec<(i64, Option<KeyValue>)>>,
+    history: BTreeMap<Bytes, Vec<(i64, Option<KeyValue>)>>,
     /// The changes of the current entry: the key, the new key-value, and the event's `prev_kv`.
     changes: Vec<(Bytes, Option<KeyValue>, Option<KeyValue>)>,
 }
 
 impl Default for Keys {
     fn default() -> Self {
-        Self { revision: 1, compacted: None, pairs: BTreeMap::new(), changes: Vec::new() }
+        Self { revision: 1, compacted: None, history: BTreeMap::new(), changes: Vec::new() }
     }
 }
 
@@ -37,79 +37,82 @@ impl Keys {
     }
 
     /// Returns the key-value of a key at a revision.
-    pub fn pair(&self, key: &[u8], at: i64) -> Option<&KeyValue> {
-        pair_at(self.pairs.get(key)?, at)
+    pub fn get(&self, key: &[u8], at: i64) -> Option<&KeyValue> {
+        kv_at(self.history.get(key)?, at)
     }
 
     /// Returns the key-values of a range at a revision.
     pub fn within(&self, key: &[u8], range_end: &[u8], at: i64) -> Vec<KeyValue> {
         let range = KeyRange::new(key, range_end);
-        let behind = self
-            .pairs
+        let from_key = self
+            .history
             .range::<[u8], _>((std::ops::Bound::Included(key), std::ops::Bound::Unbounded));
-        let inside = behind.take_while(|(key, _)| range.contains(key));
-        inside.filter_map(|(_, all)| pair_at(all, at).cloned()).collect()
+        let inside = from_key.take_while(|(key, _)| range.contains(key));
+        inside.filter_map(|(_, all)| kv_at(all, at).cloned()).collect()
     }
 
     /// Whether a put uses `ignore_value` or `ignore_lease` on a missing key.
-    pub fn lacks(&self, put: &PutRequest) -> bool {
-        (put.ignore_value || put.ignore_lease) && self.pair(&put.key, self.revision).is_none()
+    pub fn requires_missing_key(&self, put: &PutRequest) -> bool {
+        (put.ignore_value || put.ignore_lease) && self.get(&put.key, self.revision).is_none()
     }
 
     /// Executes a put.
     pub fn put(&mut self, put: &PutRequest) -> PutResponse {
-        let before = self.pair(&put.key, self.revision).cloned();
-        let at = self.next();
-        let kept = before.as_ref();
-        let pair = KeyValue {
+        let before = self.get(&put.key, self.revision).cloned();
+        let at = self.next_revision();
+        let previous = before.as_ref();
+        let kv = KeyValue {
             key: put.key.clone(),
-            create_revision: kept.map_or(at, |kept| kept.create_revision),
+            create_revision: previous.map_or(at, |previous| previous.create_revision),
             mod_revision: at,
-            version: kept.map_or(1, |kept| kept.version + 1),
-            value: match kept {
-                Some(kept) if put.ignore_value => kept.value.clone(),
+            version: previous.map_or(1, |previous| previous.version + 1),
+            value: match previous {
+                Some(previous) if put.ignore_value => previous.value.clone(),
                 _ => put.value.clone(),
             },
-            lease: match kept {
-                Some(kept) if put.ignore_lease => kept.lease,
+            lease: match previous {
+                Some(previous) if put.ignore_lease => previous.lease,
                 _ => put.lease,
             },
         };
         let prev_kv = before.filter(|_| put.prev_kv);
-        self.change(&put.key, Some(pair));
+        self.change(&put.key, Some(kv));
         PutResponse { header: header(self.revision), prev_kv }
     }
 
     /// Deletes the keys of a range.
     pub fn delete(&mut self, delete: &DeleteRangeRequest) -> DeleteRangeResponse {
-        let gone = self.within(&delete.key, &delete.range_end, self.revision);
-        self.delete_all(&gone);
+        let deleted = self.within(&delete.key, &delete.range_end, self.revision);
+        self.delete_all(&deleted);
         DeleteRangeResponse {
             header: header(self.revision),
-            deleted: gone.len() as i64,
-            prev_kvs: if delete.prev_kv { gone } else { Vec::new() },
+            deleted: deleted.len() as i64,
+            prev_kvs: if delete.prev_kv { deleted } else { Vec::new() },
         }
     }
 
     /// Deletes the keys attached to a lease.
     pub fn delete_attached(&mut self, lease: i64) {
-        let present = self.pairs.values().filter_map(|all| pair_at(all, self.revision));
-        let gone: Vec<KeyValue> = present.filter(|pair| pair.lease == lease).cloned().collect();
-        self.delete_all(&gone);
+        let present = self.history.values().filter_map(|all| kv_at(all, self.revision));
+        let deleted: Vec<KeyValue> = present.filter(|kv| kv.lease == lease).cloned().collect();
+        self.delete_all(&deleted);
     }
 
     /// Describes how a store's events differ from the model's, if they do.
-    pub fn difference(&self, told: &[Written]) -> Option<String> {
-        let same = told.len() == self.changes.len()
-            && told.iter().zip(&self.changes).zip(0..).all(|((told, change), sub)| {
+    pub fn difference(&self, written: &[Written]) -> Option<String> {
+        let same = written.len() == self.changes.len()
+            && written.iter().zip(&self.changes).zip(0..).all(|((written, change), sub)| {
                 let (key, after, before) = change;
-                (told.at.main, told.at.sub) == (self.revision, sub)
-                    && is_pair(&told.record, key, after.as_ref())
-                    && told.previous.is_some() == before.is_some()
-                    && told.previous.as_ref().is_none_or(|it| is_pair(it, key, before.as_ref()))
+                (written.at.main, written.at.sub) == (self.revision, sub)
+                    && record_matches(&written.record, key, after.as_ref())
+                    && written.previous.is_some() == before.is_some()
+                    && written
+                        .previous
+                        .as_ref()
+                        .is_none_or(|it| record_matches(it, key, before.as_ref()))
             });
         (!same).then(|| {
-            let actual = told.iter().map(|it| {
+            let actual = written.iter().map(|it| {
                 let previous = it.previous.as_ref().and_then(key_value);
                 describe_event(
                     (it.at.main, it.at.sub),
@@ -128,38 +131,38 @@ impl Keys {
         })
     }
 
-    fn delete_all(&mut self, gone: &[KeyValue]) {
-        for pair in gone {
-            self.next();
-            self.change(&pair.key, None);
+    fn delete_all(&mut self, deleted: &[KeyValue]) {
+        for kv in deleted {
+            self.next_revision();
+            self.change(&kv.key, None);
         }
     }
 
     /// Returns the revision for the next change. All changes of an entry share one.
-    fn next(&mut self) -> i64 {
+    fn next_revision(&mut self) -> i64 {
         self.revision += i64::from(self.changes.is_empty());
         self.revision
     }
 
-    fn change(&mut self, key: &Bytes, pair: Option<KeyValue>) {
-        let creates = pair.as_ref().is_some_and(|pair| pair.version == 1);
-        let before = self.pair(key, self.revision - 1).filter(|_| !creates).cloned(); // WA-9
-        self.pairs.entry(key.clone()).or_default().push((self.revision, pair.clone()));
-        self.changes.push((key.clone(), pair, before));
+    fn change(&mut self, key: &Bytes, kv: Option<KeyValue>) {
+        let creates = kv.as_ref().is_some_and(|kv| kv.version == 1);
+        let before = self.get(key, self.revision - 1).filter(|_| !creates).cloned(); // WA-9
+        self.history.entry(key.clone()).or_default().push((self.revision, kv.clone()));
+        self.changes.push((key.clone(), kv, before));
     }
 }
 
-fn pair_at(all: &[(i64, Option<KeyValue>)], at: i64) -> Option<&KeyValue> {
+fn kv_at(all: &[(i64, Option<KeyValue>)], at: i64) -> Option<&KeyValue> {
     all.iter().rev().find(|(since, _)| *since <= at)?.1.as_ref()
 }
 
 /// Whether a record matches this key-value or, for `None`, is a tombstone of `key`.
-fn is_pair(record: &Record, key: &[u8], pair: Option<&KeyValue>) -> bool {
-    let has = record.view();
-    let Some(pair) = pair else { return has.is_tombstone() && has.key == key };
-    (has.key, has.value, has.lease) == (&pair.key[..], &pair.value[..], pair.lease)
-        && (has.create, has.modified) == (pair.create_revision, pair.mod_revision)
-        && has.version == pair.version
+fn record_matches(record: &Record, key: &[u8], kv: Option<&KeyValue>) -> bool {
+    let view = record.view();
+    let Some(kv) = kv else { return view.is_tombstone() && view.key == key };
+    (view.key, view.value, view.lease) == (&kv.key[..], &kv.value[..], kv.lease)
+        && (view.create, view.modified) == (kv.create_revision, kv.mod_revision)
+        && view.version == kv.version
 }
 
 /// The key-value in a record, unless it is a tombstone.

@@ -14,7 +14,7 @@ use crate::invariants::wording;
 pub struct Members {
     listed: BTreeMap<u64, Member>,
     /// The voters, including the outgoing ones of a joint configuration.
-    counts: BTreeSet<u64>,
+    voters: BTreeSet<u64>,
     /// Members that are removed as soon as they are no longer voters.
     leaving: BTreeSet<u64>,
     removed: BTreeSet<u64>,
@@ -22,9 +22,9 @@ pub struct Members {
 
 impl Members {
     /// Sets the initial members.
-    pub fn found(&mut self, members: &[Member]) {
+    pub fn bootstrap(&mut self, members: &[Member]) {
         self.listed = members.iter().map(|member| (member.id, member.clone())).collect();
-        self.counts = self.listed.keys().copied().collect();
+        self.voters = self.listed.keys().copied().collect();
     }
 
     /// Records a member's name and client URLs.
@@ -36,23 +36,23 @@ impl Members {
     }
 
     /// Applies a new voter configuration, and completes the removals that waited for it.
-    pub fn settle(&mut self, voters: &Voters) {
-        self.counts = voters.voters.iter().chain(&voters.outgoing).copied().collect();
-        let counts = &self.counts;
-        for gone in self.leaving.extract_if(.., |id| !counts.contains(id)) {
+    pub fn set_voters(&mut self, voters: &Voters) {
+        self.voters = voters.voters.iter().chain(&voters.outgoing).copied().collect();
+        let current = &self.voters;
+        for gone in self.leaving.extract_if(.., |id| !current.contains(id)) {
             self.listed.remove(&gone);
             self.removed.insert(gone);
         }
     }
 
     /// Reports each error with which a change may be rejected.
-    pub fn reasons(&self, asked: &MemberChange, add: &mut impl FnMut(Refusal, bool)) {
-        let Some(change) = &asked.change else { return };
+    pub fn possible_errors(&self, request: &MemberChange, add: &mut impl FnMut(Refusal, bool)) {
+        let Some(change) = &request.change else { return };
         let stays = |member: &&Member| !member.is_learner && !self.leaving.contains(&member.id);
-        let stay: Vec<&Member> = self.listed.values().filter(stays).collect();
+        let staying: Vec<&Member> = self.listed.values().filter(stays).collect();
         let started = |members: &[&Member]| members.iter().filter(|it| !it.name.is_empty()).count();
-        let heard = |members: &[&Member]| {
-            members.iter().filter(|member| asked.heard.contains(&member.id)).count()
+        let active = |members: &[&Member]| {
+            members.iter().filter(|member| request.heard.contains(&member.id)).count()
         };
         let taken = |urls: &[String], id: u64| {
             let others = self.listed.values().filter(|other| other.id != id);
@@ -60,18 +60,18 @@ impl Members {
         };
         // A new voter raises the quorum, but has not started yet.
         let quorum_of = |members: usize| members / 2 + 1;
-        let larger = quorum_of(stay.len() + 1);
+        let larger = quorum_of(staying.len() + 1);
         match change {
             Change::Add(member) => {
-                let is_first = stay.len() == 1 && started(&stay) == 1;
-                let strict = asked.strict && !is_first;
+                let is_first = staying.len() == 1 && started(&staying) == 1;
+                let strict = request.strict && !is_first;
                 let learners = self.listed.values().filter(|it| it.is_learner).count();
-                let is_full = learners as u64 >= u64::from(asked.most_learners);
+                let is_full = learners as u64 >= u64::from(request.most_learners);
                 add(
                     Refusal::NotEnoughStarted,
-                    strict && !member.is_learner && started(&stay) < larger,
+                    strict && !member.is_learner && started(&staying) < larger,
                 );
-                add(Refusal::Unhealthy, strict && heard(&stay) < larger);
+                add(Refusal::Unhealthy, strict && active(&staying) < larger);
                 add(Refusal::MemberNotFound, self.removed.contains(&member.id));
                 add(Refusal::MemberExists, self.listed.contains_key(&member.id));
                 add(Refusal::PeerUrlsExist, taken(&member.peer_ur_ls, member.id));
@@ -83,19 +83,20 @@ impl Members {
                 if member.is_none_or(|member| member.is_learner) {
                     return;
                 }
-                let rest: Vec<&Member> = stay.iter().copied().filter(|it| it.id != *id).collect();
-                let (quorum, is_missed) = (quorum_of(rest.len()), rest.len() < stay.len());
-                let few = rest.is_empty() || (asked.strict && started(&rest) < quorum);
-                let is_up = is_missed && asked.heard.contains(id);
+                let rest: Vec<&Member> =
+                    staying.iter().copied().filter(|it| it.id != *id).collect();
+                let (quorum, is_missed) = (quorum_of(rest.len()), rest.len() < staying.len());
+                let few = rest.is_empty() || (request.strict && started(&rest) < quorum);
+                let is_up = is_missed && request.heard.contains(id);
                 add(Refusal::NotEnoughStarted, few);
-                add(Refusal::Unhealthy, asked.strict && is_up && heard(&rest) < quorum);
+                add(Refusal::Unhealthy, request.strict && is_up && active(&rest) < quorum);
             }
             Change::Promote(id) => {
                 let member = self.listed.get(id);
                 add(Refusal::MemberNotFound, member.is_none());
                 add(Refusal::NotLearner, member.is_some_and(|member| !member.is_learner));
-                add(Refusal::LearnerNotReady, !asked.in_step.contains(id));
-                let few = asked.strict && started(&stay) + 1 < larger;
+                add(Refusal::LearnerNotReady, !request.in_step.contains(id));
+                let few = request.strict && started(&staying) + 1 < larger;
                 add(Refusal::NotEnoughStarted, few);
             }
             Change::Update(member) => {
@@ -106,10 +107,10 @@ impl Members {
     }
 
     /// Applies a valid change.
-    pub fn change(&mut self, asked: &MemberChange) {
-        match &asked.change {
+    pub fn change(&mut self, request: &MemberChange) {
+        match &request.change {
             Some(Change::Add(member)) => drop(self.listed.insert(member.id, member.clone())),
-            Some(Change::Remove(id)) if self.counts.contains(id) => drop(self.leaving.insert(*id)),
+            Some(Change::Remove(id)) if self.voters.contains(id) => drop(self.leaving.insert(*id)),
             Some(Change::Remove(id)) => {
                 self.listed.remove(id);
                 self.removed.insert(*id);
@@ -127,15 +128,15 @@ impl Members {
     }
 
     /// Whether a change removes a member that is still a voter.
-    pub fn is_unfinished(&self, asked: &MemberChange) -> bool {
-        matches!(asked.change, Some(Change::Remove(id)) if self.leaving.contains(&id))
+    pub fn is_unfinished(&self, request: &MemberChange) -> bool {
+        matches!(request.change, Some(Change::Remove(id)) if self.leaving.contains(&id))
     }
 
     /// Describes how a store's member list differs from the model's, if it does.
-    pub fn difference(&self, shown: &[Member]) -> Option<String> {
-        let same = self.listed.values().eq(shown);
+    pub fn difference(&self, actual: &[Member]) -> Option<String> {
+        let same = self.listed.values().eq(actual);
         (!same).then(|| {
-            format!("the members are {}", wording::contrast(&shown, &self.listed.values()))
+            format!("the members are {}", wording::contrast(&actual, &self.listed.values()))
         })
     }
 }

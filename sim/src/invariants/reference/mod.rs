@@ -20,7 +20,7 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{Command, v2_change};
 use quorate_core::api::{Failure, Refusal, Response};
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::store::{Effects, Fact, Span, Store};
 use quorate_core::types::{Index, LeaseId, LogId, RequestId, Seconds, Term};
 
@@ -41,79 +41,81 @@ pub struct Reference {
     alarms: BTreeSet<(u64, i32)>,
     members: Members,
     /// The term of the last entry, and the leases that were removed in that term.
-    ended: (Term, BTreeSet<(LeaseId, Index)>),
+    removed_leases: (Term, BTreeSet<(LeaseId, Index)>),
     /// Whether a downgrade is in progress.
     is_downgrading: bool,
-    wrong: Option<Violation>,
+    first_violation: Option<Violation>,
 }
 
 /// What an entry must do.
 #[derive(Debug, Default)]
 struct Expected {
     /// The acceptable errors. If this is empty, the model knows no reason to reject the entry.
-    reasons: Vec<Refusal>,
+    errors: Vec<Refusal>,
     /// Its response, unless another checker verifies that.
-    answer: Option<Response>,
+    response: Option<Response>,
     /// The lease changes that it must report to consensus.
     leases: Vec<Fact>,
 }
 
 impl Expected {
-    fn answer(answer: Response) -> Self {
-        Self { answer: Some(answer), ..Self::default() }
+    fn response(response: Response) -> Self {
+        Self { response: Some(response), ..Self::default() }
     }
 }
 
 impl Reference {
     /// Records a violation to report at the end of the run, unless there was an earlier one.
-    pub fn doubt(&mut self, violation: Violation) {
-        self.wrong.get_or_insert(violation);
+    pub fn defer_violation(&mut self, violation: Violation) {
+        self.first_violation.get_or_insert(violation);
     }
 
     /// Applies a new entry to the model, and compares the effects with the store's.
     pub fn check(&mut self, entry: LogId, command: &Command, effects: &Effects, store: &Store) {
-        if self.wrong.is_some() {
+        if self.first_violation.is_some() {
             return; // The model has diverged.
         }
         let Some(action) = &command.action else { return };
         let index = entry.index.0;
-        if self.ended.0 != entry.term {
-            self.ended = (entry.term, BTreeSet::new());
+        if self.removed_leases.0 != entry.term {
+            self.removed_leases = (entry.term, BTreeSet::new());
         }
         // The response to a physical compaction is held until the history is removed.
-        let later = matches!(action, Action::Compact(_)).then(|| held(effects)).unwrap_or_default();
-        let told = match effects.answers.first().or(later.first()) {
-            Some((_, Answer::Applied(Err(why)))) if is_about_rights(*why) => return,
-            Some((_, Answer::Applied(told))) => Some(told),
+        let later = matches!(action, Action::Compact(_))
+            .then(|| held_responses(effects))
+            .unwrap_or_default();
+        let actual = match effects.answers.first().or(later.first()) {
+            Some((_, RequestOutcome::Applied(Err(error)))) if is_auth_error(*error) => return,
+            Some((_, RequestOutcome::Applied(actual))) => Some(actual),
             _ => None,
         };
         let expected = self.step(index, action);
-        let difference = difference(&expected, told)
+        let difference = difference(&expected, actual)
             .or_else(|| self.keys.difference(&effects.events))
             .or_else(|| difference_of_leases(&expected.leases, &effects.facts))
-            .or_else(|| self.difference_of_rest(action, told, store));
+            .or_else(|| self.difference_of_rest(action, actual, store));
         self.is_downgrading = store.version().target.is_some();
         if let Some(what) = difference {
             let what = format!("applying entry {index}, {}: {what}", wording::brief(action));
-            self.doubt(Violation::new(Invariant::EntryEffects, what));
+            self.defer_violation(Violation::new(Invariant::EntryEffects, what));
         }
     }
 
     fn step(&mut self, index: u64, action: &Action) -> Expected {
         self.keys.begin();
-        let reasons = self.reasons(action);
-        if !reasons.is_empty() {
-            return Expected { reasons, ..Expected::default() };
+        let errors = self.possible_errors(action);
+        if !errors.is_empty() {
+            return Expected { errors, ..Expected::default() };
         }
         match action {
-            Action::Put(put) => Expected::answer(Response::Put(self.keys.put(put))),
+            Action::Put(put) => Expected::response(Response::Put(self.keys.put(put))),
             Action::DeleteRange(delete) => {
-                Expected::answer(Response::DeleteRange(self.keys.delete(delete)))
+                Expected::response(Response::DeleteRange(self.keys.delete(delete)))
             }
-            Action::Txn(txn) => Expected::answer(Response::Txn(self.keys.txn(txn))),
-            Action::Compact(ask) => {
-                self.keys.compacted = Some(ask.revision);
-                Expected::answer(Response::Compact(CompactionResponse { header: self.header() }))
+            Action::Txn(txn) => Expected::response(Response::Txn(self.keys.txn(txn))),
+            Action::Compact(request) => {
+                self.keys.compacted = Some(request.revision);
+                Expected::response(Response::Compact(CompactionResponse { header: self.header() }))
             }
             Action::LeaseGrant(grant) => {
                 let (id, ttl) = (LeaseId(grant.id), Seconds(grant.ttl));
@@ -122,37 +124,39 @@ impl Reference {
                 let (header, id, ttl) = (self.header(), grant.id, grant.ttl);
                 let granted = LeaseGrantResponse { header, id, ttl, ..Default::default() };
                 let leases = vec![Fact::LeaseGranted(LeaseId(id), span)];
-                Expected { leases, ..Expected::answer(Response::LeaseGrant(granted)) }
+                Expected { leases, ..Expected::response(Response::LeaseGrant(granted)) }
             }
             Action::LeaseRevoke(revoke) => {
                 let id = LeaseId(revoke.id);
-                self.end_lease(id);
+                self.remove_lease(id);
                 let revoked = LeaseRevokeResponse { header: self.header() };
                 let leases = vec![Fact::LeaseRevoked(id)];
-                Expected { leases, ..Expected::answer(Response::LeaseRevoke(revoked)) }
+                Expected { leases, ..Expected::response(Response::LeaseRevoke(revoked)) }
             }
-            Action::LeaseEnd(end) if self.is_meant(end.id, end.since) => {
+            Action::LeaseEnd(end) if self.is_current_grant(end.id, end.since) => {
                 let id = LeaseId(end.id);
-                self.end_lease(id);
+                self.remove_lease(id);
                 Expected { leases: vec![Fact::LeaseExpired(id)], ..Expected::default() }
             }
             Action::LeaseCheckpoint(checkpoint) => {
                 let mut leases = Vec::new();
                 for it in &checkpoint.leases {
-                    if self.is_meant(it.id, it.since) {
+                    if self.is_current_grant(it.id, it.since) {
                         let (id, remaining) = (LeaseId(it.id), it.remaining.map(Seconds));
                         leases.push(Fact::LeaseRemaining(id, remaining));
                     }
                 }
                 Expected { leases, ..Expected::default() }
             }
-            Action::Alarm(ask) => Expected::answer(Response::Alarm(self.change_alarm(ask))),
+            Action::Alarm(request) => {
+                Expected::response(Response::Alarm(self.change_alarm(request)))
+            }
             Action::RaisedAlarm(alarm) => {
                 self.alarms.insert((alarm.member_id, alarm.alarm));
                 Expected::default()
             }
-            Action::Configuration(founded) => {
-                self.members.found(&founded.members);
+            Action::Configuration(initial) => {
+                self.members.bootstrap(&initial.members);
                 Expected::default()
             }
             Action::Publish(publish) => {
@@ -164,7 +168,7 @@ impl Reference {
                 Expected::default()
             }
             Action::Voters(voters) => {
-                self.members.settle(voters);
+                self.members.set_voters(voters);
                 Expected::default()
             }
             Action::LeaseEnd(_)
@@ -176,55 +180,57 @@ impl Reference {
     }
 
     /// Returns every error with which an entry may be rejected.
-    fn reasons(&self, action: &Action) -> Vec<Refusal> {
-        let mut reasons = Vec::new();
-        let mut add = |why, holds: bool| reasons.extend(holds.then_some(why));
+    fn possible_errors(&self, action: &Action) -> Vec<Refusal> {
+        let mut errors = Vec::new();
+        let mut add = |error, holds: bool| errors.extend(holds.then_some(error));
         if !self.alarms.is_empty() {
-            add(Refusal::Corrupt, self.is_raised(AlarmType::Corrupt) && is_for_clients(action));
-            add(Refusal::NoSpace, self.is_raised(AlarmType::Nospace) && needs_room(action));
+            add(Refusal::Corrupt, self.is_raised(AlarmType::Corrupt) && is_client_write(action));
+            add(Refusal::NoSpace, self.is_raised(AlarmType::Nospace) && needs_space(action));
         }
         match action {
             Action::Put(put) => {
                 add(Refusal::LeaseNotFound, !self.may_attach(put.lease));
-                add(Refusal::KeyNotFound, self.keys.lacks(put));
+                add(Refusal::KeyNotFound, self.keys.requires_missing_key(put));
             }
-            Action::Txn(txn) => self.keys.reasons(txn, &|lease| self.may_attach(lease), &mut add),
-            Action::Compact(ask) => {
+            Action::Txn(txn) => {
+                self.keys.possible_errors(txn, &|lease| self.may_attach(lease), &mut add);
+            }
+            Action::Compact(request) => {
                 let before = self.keys.compacted.unwrap_or(-1);
-                add(Refusal::Compacted, ask.revision <= before);
-                add(Refusal::FutureRevision, ask.revision > self.keys.revision);
+                add(Refusal::Compacted, request.revision <= before);
+                add(Refusal::FutureRevision, request.revision > self.keys.revision);
             }
-            Action::LeaseGrant(ask) => {
-                add(Refusal::LeaseExists, self.leases.contains_key(&LeaseId(ask.id)));
+            Action::LeaseGrant(request) => {
+                add(Refusal::LeaseExists, self.leases.contains_key(&LeaseId(request.id)));
             }
-            Action::LeaseRevoke(ask) => {
-                add(Refusal::LeaseNotFound, !self.leases.contains_key(&LeaseId(ask.id)));
+            Action::LeaseRevoke(request) => {
+                add(Refusal::LeaseNotFound, !self.leases.contains_key(&LeaseId(request.id)));
             }
-            Action::MemberChange(change) => self.members.reasons(change, &mut add),
+            Action::MemberChange(change) => self.members.possible_errors(change, &mut add),
             _ => {}
         }
-        reasons
+        errors
     }
 
     /// Compares the remaining state that this kind of entry affects.
     fn difference_of_rest(
         &mut self,
         action: &Action,
-        told: Option<&Result<Response, Refusal>>,
+        actual: Option<&Result<Response, Refusal>>,
         store: &Store,
     ) -> Option<String> {
-        match (action, told) {
+        match (action, actual) {
             (Action::MemberChange(change), _) if change.heard.is_empty() => {
                 Some("the leader did not record its active peers".to_owned())
             }
             (_, Some(Err(_))) => None,
             (Action::LeaseEnd(end), _)
-                if !self.ended.1.contains(&(LeaseId(end.id), Index(end.since))) =>
+                if !self.removed_leases.1.contains(&(LeaseId(end.id), Index(end.since))) =>
             {
                 Some("that lease was gone before this leader's term".to_owned())
             }
-            (Action::Downgrade(ask), Some(Ok(_)))
-                if ask.target.is_some() && self.is_downgrading =>
+            (Action::Downgrade(request), Some(Ok(_)))
+                if request.target.is_some() && self.is_downgrading =>
             {
                 Some("it starts a downgrade while one is in progress".to_owned())
             }
@@ -250,10 +256,11 @@ impl Reference {
                 })
             }
             (Action::Compact(_), _) => {
-                let (shown, expected) =
+                let (actual_revision, expected) =
                     (store.compact_revision(), self.keys.compacted.unwrap_or(0));
-                (shown != expected)
-                    .then(|| format!("the compact revision is {shown}; expected {expected}"))
+                (actual_revision != expected).then(|| {
+                    format!("the compact revision is {actual_revision}; expected {expected}")
+                })
             }
             _ => None,
         }
@@ -268,29 +275,29 @@ impl Reference {
     }
 
     /// Whether an entry refers to the current grant of a lease ID, rather than an earlier one.
-    fn is_meant(&self, id: i64, since: u64) -> bool {
+    fn is_current_grant(&self, id: i64, since: u64) -> bool {
         self.leases.get(&LeaseId(id)).is_some_and(|span| span.since == Index(since))
     }
 
-    fn end_lease(&mut self, id: LeaseId) {
-        self.ended.1.extend(self.leases.remove(&id).map(|span| (id, span.since)));
+    fn remove_lease(&mut self, id: LeaseId) {
+        self.removed_leases.1.extend(self.leases.remove(&id).map(|span| (id, span.since)));
         self.keys.delete_attached(id.0);
     }
 
-    fn change_alarm(&mut self, ask: &AlarmRequest) -> AlarmResponse {
-        let alarm = (ask.member_id, ask.alarm);
-        let is_told = match ask.action() {
+    fn change_alarm(&mut self, request: &AlarmRequest) -> AlarmResponse {
+        let alarm = (request.member_id, request.alarm);
+        let is_reported = match request.action() {
             AlarmAction::Get => false,
             AlarmAction::Activate => {
-                self.alarms.extend((ask.alarm != 0).then_some(alarm));
-                ask.alarm != 0
+                self.alarms.extend((request.alarm != 0).then_some(alarm));
+                request.alarm != 0
             }
             AlarmAction::Deactivate => self.alarms.remove(&alarm),
         };
-        let told = AlarmMember { member_id: ask.member_id, alarm: ask.alarm };
+        let actual = AlarmMember { member_id: request.member_id, alarm: request.alarm };
         AlarmResponse {
             header: self.header(),
-            alarms: is_told.then_some(told).into_iter().collect(),
+            alarms: is_reported.then_some(actual).into_iter().collect(),
         }
     }
 
@@ -307,13 +314,14 @@ impl Checker for Reference {
         applied: &AppliedEntry,
     ) -> Check {
         let AppliedEntry { entry, command, effects, .. } = *applied;
-        let was_right = self.wrong.is_none();
+        let was_right = self.first_violation.is_none();
         if let Some(store) = cluster.hosts[member].store() {
             self.check(entry.id(), command, effects, store);
         }
         self.reload_sometimes(cluster, member, entry.index.0);
         if was_right {
-            self.wrong = self.wrong.take().map(|violation| violation.at(cluster.now));
+            self.first_violation =
+                self.first_violation.take().map(|violation| violation.at(cluster.now));
         }
         Ok(())
     }
@@ -325,46 +333,46 @@ impl Checker for Reference {
         read: &SlowRead,
         result: &Result<(), Failure>,
     ) -> Check {
-        if self.wrong.is_some() {
+        if self.first_violation.is_some() {
             return Ok(()); // The model has stopped.
         }
         slow_reads::check(&self.keys, cluster, member, read, result)
     }
 
     fn on_close(&mut self, _: &Cluster) -> Check {
-        self.wrong.take().map_or(Ok(()), Err)
+        self.first_violation.take().map_or(Ok(()), Err)
     }
 }
 
 /// Returns the responses that wait until compacted history is removed.
-pub fn held(effects: &Effects) -> Vec<(RequestId, Answer)> {
+pub fn held_responses(effects: &Effects) -> Vec<(RequestId, RequestOutcome)> {
     let mut held = effects.held.clone();
     held.synced(Some(i64::MAX));
     held.release()
 }
 
-fn difference(expected: &Expected, told: Option<&Result<Response, Refusal>>) -> Option<String> {
-    let reasons = &expected.reasons;
+fn difference(expected: &Expected, actual: Option<&Result<Response, Refusal>>) -> Option<String> {
+    let errors = &expected.errors;
     // A rejection is always returned immediately.
-    let Some(told) = told else {
-        return (!reasons.is_empty())
-            .then(|| format!("there is no response; expected one of the errors {reasons:?}"));
+    let Some(actual) = actual else {
+        return (!errors.is_empty())
+            .then(|| format!("there is no response; expected one of the errors {errors:?}"));
     };
-    match (told, &expected.answer) {
-        (Err(why), _) if reasons.contains(why) => None,
-        (_, _) if !reasons.is_empty() => Some(format!(
-            "the response is {}; expected one of the errors {reasons:?}",
-            wording::brief(told)
+    match (actual, &expected.response) {
+        (Err(error), _) if errors.contains(error) => None,
+        (_, _) if !errors.is_empty() => Some(format!(
+            "the response is {}; expected one of the errors {errors:?}",
+            wording::brief(actual)
         )),
-        (Ok(told), Some(answer)) if told != answer => {
-            Some(format!("the response is {}", wording::contrast(told, answer)))
+        (Ok(actual), Some(response)) if actual != response => {
+            Some(format!("the response is {}", wording::contrast(actual, response)))
         }
-        (Err(why), Some(_)) => Some(format!("it fails with \"{why}\"; expected success")),
+        (Err(error), Some(_)) => Some(format!("it fails with \"{error}\"; expected success")),
         (Ok(_) | Err(_), _) => None,
     }
 }
 
-fn difference_of_leases(expected: &[Fact], told: &[Fact]) -> Option<String> {
+fn difference_of_leases(expected: &[Fact], actual: &[Fact]) -> Option<String> {
     let is_of_lease = |fact: &&Fact| match fact {
         Fact::LeaseGranted(..)
         | Fact::LeaseRevoked(_)
@@ -374,17 +382,17 @@ fn difference_of_leases(expected: &[Fact], told: &[Fact]) -> Option<String> {
             false
         }
     };
-    let same = told.iter().filter(is_of_lease).eq(expected);
-    (!same).then(|| format!("the changes to leases are {}", wording::contrast(&told, &expected)))
+    let same = actual.iter().filter(is_of_lease).eq(expected);
+    (!same).then(|| format!("the changes to leases are {}", wording::contrast(&actual, &expected)))
 }
 
 /// Whether an error concerns authentication or permissions, which another checker verifies.
-pub const fn is_about_rights(why: Refusal) -> bool {
-    is_denial(why) || matches!(why, Refusal::UserNotFound | Refusal::OldToken)
+pub const fn is_auth_error(error: Refusal) -> bool {
+    is_denial(error) || matches!(error, Refusal::UserNotFound | Refusal::OldToken)
 }
 
 /// Whether an action changes keys, leases or history on behalf of a client (MA-3).
-fn is_for_clients(action: &Action) -> bool {
+fn is_client_write(action: &Action) -> bool {
     if let Action::V2Change(change) = action {
         return !matches!(change.change, Some(v2_change::Change::Expire(_)));
     }
@@ -400,7 +408,7 @@ fn is_for_clients(action: &Action) -> bool {
 }
 
 /// Whether an action needs storage space: a put, a transaction with a put, or a lease grant (MA-2).
-fn needs_room(action: &Action) -> bool {
+fn needs_space(action: &Action) -> bool {
     match action {
         Action::Put(_) | Action::LeaseGrant(_) => true,
         Action::Txn(txn) => txn::has_put(txn),

@@ -10,18 +10,18 @@ use crate::base::violation::{Invariant, Violation};
 use crate::cluster::{CLUSTER, Cluster};
 
 /// The number of entries between two checks.
-const EVERY: u64 = 100;
+const INTERVAL: u64 = 100;
 /// Stores with more revisions than this take too long.
-const MOST: i64 = 250;
+const MAX_REVISIONS: i64 = 250;
 
 impl Reference {
     /// Periodically checks the store that has just applied a new entry.
     pub fn reload_sometimes(&mut self, cluster: &Cluster, member: usize, index: u64) {
-        if !(index + cluster.plan.settings.seed).is_multiple_of(EVERY) {
+        if !(index + cluster.plan.settings.seed).is_multiple_of(INTERVAL) {
             return;
         }
         let Some(store) = cluster.hosts[member].store() else { return };
-        if store.revision() - store.compact_revision() > MOST {
+        if store.revision() - store.compact_revision() > MAX_REVISIONS {
             return;
         }
         let loader = Loader::new();
@@ -30,7 +30,7 @@ impl Reference {
                 "a snapshot of n{} at entry {index} does not restore the same state: {what}",
                 member + 1
             );
-            self.doubt(Violation::new(Invariant::Reload, what));
+            self.defer_violation(Violation::new(Invariant::Reload, what));
         }
     }
 }
@@ -39,29 +39,29 @@ fn difference(store: &Store, loader: Loader) -> Option<String> {
     let (mut capture, mut reader) = (store.capture(CLUSTER), Reader::new(CLUSTER, loader));
     loop {
         let chunk = capture.next(store, usize::MAX);
-        if let Err(why) = reader.part(&chunk.bytes) {
-            return Some(why.to_string());
+        if let Err(error) = reader.part(&chunk.bytes) {
+            return Some(error.to_string());
         }
         if chunk.last {
             break;
         }
     }
-    let again = match reader.finish(capture.id()) {
-        Ok(again) => again,
-        Err(why) => return Some(why.to_string()),
+    let reloaded = match reader.finish(capture.id()) {
+        Ok(reloaded) => reloaded,
+        Err(error) => return Some(error.to_string()),
     };
     let leases = |store: &Store| -> Vec<_> {
         let keys = |lease| store.keys_of(lease).map(<[u8]>::to_vec).collect::<Vec<_>>();
         store.leases().map(|(lease, span)| (lease, span, keys(lease))).collect()
     };
     let differs = [
-        ("leases", leases(store) != leases(&again)),
-        ("feature levels", store.feature_level() != again.feature_level()),
-        ("users", store.auth() != again.auth()),
-        ("lease TTLs, members or cluster versions", store.facts() != again.facts()),
-        ("v2 keys", store.v2_get("/", true) != again.v2_get("/", true)),
-        ("v2 expiration times", store.v2_next_end() != again.v2_next_end()),
-        ("hashes", store.full_hash() != again.full_hash()),
+        ("leases", leases(store) != leases(&reloaded)),
+        ("feature levels", store.feature_level() != reloaded.feature_level()),
+        ("users", store.auth() != reloaded.auth()),
+        ("lease TTLs, members or cluster versions", store.facts() != reloaded.facts()),
+        ("v2 keys", store.v2_get("/", true) != reloaded.v2_get("/", true)),
+        ("v2 expiration times", store.v2_next_end() != reloaded.v2_next_end()),
+        ("hashes", store.full_hash() != reloaded.full_hash()),
     ];
     differs.iter().find(|(_, differs)| *differs).map(|(what, _)| format!("{what} differ"))
 }

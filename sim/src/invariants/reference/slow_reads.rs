@@ -38,7 +38,8 @@ pub fn check(
         }
         (Ok(()), _) => {
             cluster.out.tally(Counter::ResponsesAcrossCompactions, u64::from(is_compacted));
-            compare(keys, read, current).unwrap_or_else(|why| Some(format!("invalid bytes: {why}")))
+            compare(keys, read, current)
+                .unwrap_or_else(|reason| Some(format!("invalid bytes: {reason}")))
         }
         (Err(_), _) if read.interruption == Some(Interruption::ValuesRemoved) => {
             cluster.out.tally(Counter::ResponsesCompacted, 1);
@@ -49,14 +50,14 @@ pub fn check(
         (Err(_), _)
             if let Some(Interruption::Canceled { had_stalled, was_needed }) = read.interruption =>
         {
-            let why = if had_stalled { "no other response waited" } else { "it was reading" };
+            let reason = if had_stalled { "no other response waited" } else { "it was reading" };
             (!had_stalled || !was_needed)
-                .then(|| format!("a cancellation, although {why}; expected the whole response"))
+                .then(|| format!("a cancellation, although {reason}; expected the whole response"))
         }
         (Err(Failure::Unavailable(_)), None) => None,
         (Err(Failure::Refused(Refusal::Compacted)), None) if is_compacted => None,
-        (Err(why), _) => Some(format!(
-            "the error \"{why}\" after {} bytes, with compact revision {compacted}; expected the \
+        (Err(reason), _) => Some(format!(
+            "the error \"{reason}\" after {} bytes, with compact revision {compacted}; expected the \
              whole response",
             read.received.len()
         )),
@@ -104,7 +105,7 @@ fn compare(
 }
 
 fn difference(actual: &RangeResponse, expected: &RangeResponse) -> Option<(String, String)> {
-    let pair = |it: &KeyValue| {
+    let describe = |it: &KeyValue| {
         let (key, value) = (it.key.escape_ascii(), it.value.escape_ascii().to_string());
         let KeyValue { mod_revision, version, lease, .. } = it;
         format!(
@@ -121,7 +122,7 @@ fn difference(actual: &RangeResponse, expected: &RangeResponse) -> Option<(Strin
         )
     };
     match actual.kvs.iter().zip(&expected.kvs).find(|(actual, expected)| actual != expected) {
-        Some((actual, expected)) => Some((pair(actual), pair(expected))),
+        Some((actual, expected)) => Some((describe(actual), describe(expected))),
         None => (actual != expected).then(|| (totals(actual), totals(expected))),
     }
 }

@@ -2,7 +2,7 @@
 
 use quorate_core::api::Refusal;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
-use quorate_core::api::etcdserverpb::response_op::Response as Told;
+use quorate_core::api::etcdserverpb::response_op::Response as OpResponse;
 use quorate_core::api::etcdserverpb::{
     Compare, RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
     TxnResponse,
@@ -14,13 +14,13 @@ use crate::invariants::range_options::{compares, expected};
 impl Keys {
     /// Reports each error with which a transaction may be rejected. All operations that would run
     /// are validated before any write (TX-11).
-    pub fn reasons(
+    pub fn possible_errors(
         &self,
         txn: &TxnRequest,
         may_attach: &impl Fn(i64) -> bool,
         add: &mut impl FnMut(Refusal, bool),
     ) {
-        for operation in self.chosen(txn, self.revision) {
+        for operation in self.branch(txn, self.revision) {
             match &operation.request {
                 Some(Op::RequestRange(range)) => {
                     let (at, compacted) = (range.revision, self.compacted.unwrap_or(-1));
@@ -28,10 +28,10 @@ impl Keys {
                     add(Refusal::Compacted, at != 0 && at < compacted);
                 }
                 Some(Op::RequestPut(put)) => {
-                    add(Refusal::KeyNotFound, self.lacks(put));
+                    add(Refusal::KeyNotFound, self.requires_missing_key(put));
                     add(Refusal::LeaseNotFound, !may_attach(put.lease));
                 }
-                Some(Op::RequestTxn(inside)) => self.reasons(inside, may_attach, add),
+                Some(Op::RequestTxn(nested)) => self.possible_errors(nested, may_attach, add),
                 Some(Op::RequestDeleteRange(_)) | None => {}
             }
         }
@@ -39,8 +39,8 @@ impl Keys {
 
     /// Executes a transaction.
     pub fn txn(&mut self, txn: &TxnRequest) -> TxnResponse {
-        let told = self.run(txn, self.revision);
-        TxnResponse { header: header(self.revision), ..told }
+        let response = self.run(txn, self.revision);
+        TxnResponse { header: header(self.revision), ..response }
     }
 
     /// Runs a transaction. All compares see the state before the outermost transaction (TX-2).
@@ -50,12 +50,12 @@ impl Keys {
         let mut responses = Vec::new();
         for operation in list {
             let response = match &operation.request {
-                Some(Op::RequestRange(range)) => Told::ResponseRange(self.range(range)),
-                Some(Op::RequestPut(put)) => Told::ResponsePut(self.put(put)),
+                Some(Op::RequestRange(range)) => OpResponse::ResponseRange(self.range(range)),
+                Some(Op::RequestPut(put)) => OpResponse::ResponsePut(self.put(put)),
                 Some(Op::RequestDeleteRange(delete)) => {
-                    Told::ResponseDeleteRange(self.delete(delete))
+                    OpResponse::ResponseDeleteRange(self.delete(delete))
                 }
-                Some(Op::RequestTxn(inside)) => Told::ResponseTxn(self.run(inside, before)),
+                Some(Op::RequestTxn(nested)) => OpResponse::ResponseTxn(self.run(nested, before)),
                 None => continue,
             };
             responses.push(ResponseOp { response: Some(response) });
@@ -63,20 +63,20 @@ impl Keys {
         TxnResponse { header: Some(ResponseHeader::default()), succeeded, responses }
     }
 
-    fn chosen<'a>(&self, txn: &'a TxnRequest, before: i64) -> &'a [RequestOp] {
+    fn branch<'a>(&self, txn: &'a TxnRequest, before: i64) -> &'a [RequestOp] {
         if self.holds(&txn.compare, before) { &txn.success } else { &txn.failure }
     }
 
     fn holds(&self, all: &[Compare], before: i64) -> bool {
-        let pairs = |it: &Compare| self.within(&it.key, &it.range_end, before);
-        all.iter().all(|compare| compares::holds(compare, &pairs(compare)))
+        let kvs = |it: &Compare| self.within(&it.key, &it.range_end, before);
+        all.iter().all(|compare| compares::holds(compare, &kvs(compare)))
     }
 
-    fn range(&self, ask: &RangeRequest) -> RangeResponse {
-        let at = if ask.revision == 0 { self.revision } else { ask.revision };
-        let kvs = self.within(&ask.key, &ask.range_end, at);
+    fn range(&self, request: &RangeRequest) -> RangeResponse {
+        let at = if request.revision == 0 { self.revision } else { request.revision };
+        let kvs = self.within(&request.key, &request.range_end, at);
         let all = RangeResponse { count: kvs.len() as i64, kvs, ..RangeResponse::default() };
-        RangeResponse { header: header(self.revision), ..expected(ask, all) }
+        RangeResponse { header: header(self.revision), ..expected(request, all) }
     }
 }
 
@@ -84,7 +84,7 @@ impl Keys {
 pub fn has_put(txn: &TxnRequest) -> bool {
     txn.success.iter().chain(&txn.failure).any(|operation| match &operation.request {
         Some(Op::RequestPut(_)) => true,
-        Some(Op::RequestTxn(inside)) => has_put(inside),
+        Some(Op::RequestTxn(nested)) => has_put(nested),
         Some(Op::RequestRange(_) | Op::RequestDeleteRange(_)) | None => false,
     })
 }

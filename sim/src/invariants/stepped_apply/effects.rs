@@ -6,13 +6,13 @@ use quorate_core::api::etcdserverpb::TxnResponse;
 use quorate_core::api::etcdserverpb::response_op::Response as OpResponse;
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::{Response, Unavailable};
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::store::{AppliedStep, Applier, Effects, Record, Written};
 
 use super::same;
 
 /// The memory of a key-value in a response, besides its key and value, at most.
-const PAIR_OVERHEAD: usize = 150;
+const KV_OVERHEAD: usize = 150;
 
 /// A change, with a readable description.
 #[derive(PartialEq)]
@@ -48,29 +48,33 @@ pub fn compare(
     same("wrote the row", &actual.rows, all().flat_map(|it| &it.rows))?;
     same("reported to consensus", &actual.facts, all().flat_map(|it| &it.facts))?;
     same("counted a lease's keys as", &actual.released, all().flat_map(|it| &it.released))?;
-    let answers = || all().flat_map(|it| &it.answers);
-    same("responded to", actual.answers.iter().map(|it| it.0), answers().map(|it| it.0))?;
-    let mut awaited = actual.answers.iter().zip(answers()).filter(|_| is_awaited);
+    let responses = || all().flat_map(|it| &it.answers);
+    same("responded to", actual.answers.iter().map(|it| it.0), responses().map(|it| it.0))?;
+    let mut awaited = actual.answers.iter().zip(responses()).filter(|_| is_awaited);
     awaited
         .try_for_each(|(actual, whole)| check_response(&actual.1, &whole.1, limits.response_bytes))
 }
 
 /// A response is complete, or fails because it exceeds `limit`.
-fn check_response(actual: &Answer, whole: &Answer, limit: usize) -> Result<(), String> {
-    let (mut pairs, mut may_have_ranges) = (Vec::new(), false);
-    if let Answer::Applied(Ok(Response::Put(put))) = whole {
-        pairs.extend(&put.prev_kv);
-    } else if let Answer::Applied(Ok(Response::DeleteRange(delete))) = whole {
-        pairs.extend(&delete.prev_kvs);
-    } else if let Answer::Applied(Ok(Response::Txn(txn))) = whole {
-        collect_pairs(txn, &mut pairs);
+fn check_response(
+    actual: &RequestOutcome,
+    whole: &RequestOutcome,
+    limit: usize,
+) -> Result<(), String> {
+    let (mut kvs, mut may_have_ranges) = (Vec::new(), false);
+    if let RequestOutcome::Applied(Ok(Response::Put(put))) = whole {
+        kvs.extend(&put.prev_kv);
+    } else if let RequestOutcome::Applied(Ok(Response::DeleteRange(delete))) = whole {
+        kvs.extend(&delete.prev_kvs);
+    } else if let RequestOutcome::Applied(Ok(Response::Txn(txn))) = whole {
+        collect_kvs(txn, &mut kvs);
         may_have_ranges = true;
     }
-    let bytes: usize = pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
+    let bytes: usize = kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
     // A range also takes memory while it is read.
     let may_fail =
-        bytes + pairs.len() * PAIR_OVERHEAD > limit || (may_have_ranges && limit < usize::MAX);
-    if may_fail && *actual == Answer::Failed(Unavailable::AnswerTooLarge) {
+        bytes + kvs.len() * KV_OVERHEAD > limit || (may_have_ranges && limit < usize::MAX);
+    if may_fail && *actual == RequestOutcome::Failed(Unavailable::AnswerTooLarge) {
         return Ok(());
     }
     same("returned", [actual], [whole])?;
@@ -80,13 +84,13 @@ fn check_response(actual: &Answer, whole: &Answer, limit: usize) -> Result<(), S
     Ok(())
 }
 
-fn collect_pairs<'a>(txn: &'a TxnResponse, pairs: &mut Vec<&'a KeyValue>) {
+fn collect_kvs<'a>(txn: &'a TxnResponse, kvs: &mut Vec<&'a KeyValue>) {
     for response in txn.responses.iter().filter_map(|it| it.response.as_ref()) {
         match response {
-            OpResponse::ResponseRange(range) => pairs.extend(&range.kvs),
-            OpResponse::ResponsePut(put) => pairs.extend(&put.prev_kv),
-            OpResponse::ResponseDeleteRange(delete) => pairs.extend(&delete.prev_kvs),
-            OpResponse::ResponseTxn(nested) => collect_pairs(nested, pairs),
+            OpResponse::ResponseRange(range) => kvs.extend(&range.kvs),
+            OpResponse::ResponsePut(put) => kvs.extend(&put.prev_kv),
+            OpResponse::ResponseDeleteRange(delete) => kvs.extend(&delete.prev_kvs),
+            OpResponse::ResponseTxn(nested) => collect_kvs(nested, kvs),
         }
     }
 }

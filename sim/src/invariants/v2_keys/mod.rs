@@ -5,7 +5,7 @@ mod model;
 use quorate_core::api::wire::V2Node;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Response as Applied, V2Answer, V2Reason};
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::router::{Response, V2Get, V2Wait};
 
 use self::model::Model;
@@ -19,7 +19,7 @@ use crate::invariants::wording;
 use crate::workloads::v2::{draw_get, draw_wait};
 
 /// The error codes and messages with which etcd 3.4 rejects changes.
-const REASONS: [(u16, &str); 7] = [
+const ETCD_ERRORS: [(u16, &str); 7] = [
     (100, "Key not found"),
     (101, "Compare failed"),
     (102, "Not a file"),
@@ -40,14 +40,14 @@ impl Checker for V2Keys {
     fn on_first_apply(&mut self, cluster: &Cluster, _: usize, applied: &AppliedEntry) -> Check {
         let AppliedEntry { command, effects, .. } = *applied;
         let Some(Action::V2Change(change)) = &command.action else { return Ok(()) };
-        let [(_, Answer::Applied(Ok(Applied::V2(told))))] = &effects.answers[..] else {
+        let [(_, RequestOutcome::Applied(Ok(Applied::V2(actual))))] = &effects.answers[..] else {
             return Ok(()); // An alarm is raised.
         };
         let expected = self.model.apply(change);
-        let outcome = told.outcome.as_ref().map_err(|refusal| refusal.reason);
+        let outcome = actual.outcome.as_ref().map_err(|error| error.reason);
         if let Err(reason) = outcome {
             let (code, text) = (reason.code(), reason.to_string());
-            assert!(REASONS.contains(&(code, &text)), "etcd has no reason {code}, {text}");
+            assert!(ETCD_ERRORS.contains(&(code, &text)), "etcd has no reason {code}, {text}");
         }
         if outcome == expected.as_ref().map_err(|reason| *reason) {
             cluster.out.tally(Counter::V2Events, u64::from(expected.is_ok()));
@@ -67,22 +67,22 @@ impl Checker for V2Keys {
         cluster: &Cluster,
         member: usize,
         origin: CallOrigin,
-        told: &CallResult,
+        actual: &CallResult,
     ) -> Check {
         let CallOrigin::V2(number, since) = origin else { return Ok(()) };
-        let Ok(Response::V2(answer)) = told else { return Ok(()) };
-        let next = answer.go_on(since);
-        let V2Answer { index, outcome } = (**answer).clone();
-        let outcome = outcome.map_err(|refusal| refusal.reason);
+        let Ok(Response::V2(response)) = actual else { return Ok(()) };
+        let next = response.next_watch_index(since);
+        let V2Answer { index, outcome } = (**response).clone();
+        let outcome = outcome.map_err(|error| error.reason);
         let fate = cluster.fate("v2").of(u64::from(number));
         let what = if fate.named("kind").below(8) < 2 {
             let V2Get { path, recursive, .. } = draw_get(fate);
             let expected = self.model.read(&path, recursive, index);
-            let told = outcome.map(|event| all(event.and_then(|event| event.node)));
-            (told != expected).then(|| {
+            let actual = outcome.map(|event| flatten(event.and_then(|event| event.node)));
+            (actual != expected).then(|| {
                 format!(
                     "responds to a v2 GET of {path} at index {index} with {}",
-                    wording::contrast(&told, &expected)
+                    wording::contrast(&actual, &expected)
                 )
             })
         } else {
@@ -93,24 +93,24 @@ impl Checker for V2Keys {
             let expected = if from < must || (from < may && outcome == cleared) {
                 cleared
             } else {
-                Ok(self.model.heard(&path, recursive, from, index).cloned())
+                Ok(self.model.first_match(&path, recursive, from, index).cloned())
             };
             let event = expected.as_ref().ok().and_then(Option::as_ref);
-            let behind = event.and_then(|event| Some(event.node.as_ref()?.modified + 1));
+            let after_event = event.and_then(|event| Some(event.node.as_ref()?.modified + 1));
             // A wait that finds no event has covered everything up to the response's index.
-            let same = outcome == expected && next == behind.unwrap_or(from.max(index + 1));
+            let same = outcome == expected && next == after_event.unwrap_or(from.max(index + 1));
             (!same).then(|| {
                 format!(
                     "responds to a v2 watch of {path} from index {from} to {index} with the \
                      event and next index {}",
                     wording::contrast(
                         &(&outcome, next),
-                        &(&expected, behind.unwrap_or(from.max(index + 1)))
+                        &(&expected, after_event.unwrap_or(from.max(index + 1)))
                     )
                 )
             })
         };
-        cluster.out.tally(Counter::V2Answers, 1);
+        cluster.out.tally(Counter::V2Reads, 1);
         if let Some(what) = what {
             let what = format!("{} {what}", Name(member));
             return Violation::of(Invariant::ReplicaEquality, what);
@@ -120,9 +120,9 @@ impl Checker for V2Keys {
 }
 
 /// Returns a node and all its descendants.
-fn all(node: Option<V2Node>) -> Vec<V2Node> {
+fn flatten(node: Option<V2Node>) -> Vec<V2Node> {
     let Some(mut node) = node else { return Vec::new() };
     let inside = std::mem::take(&mut node.nodes);
-    let inside = inside.into_iter().flat_map(|node| all(Some(node)));
+    let inside = inside.into_iter().flat_map(|node| flatten(Some(node)));
     std::iter::once(node).chain(inside).collect()
 }

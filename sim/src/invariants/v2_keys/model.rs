@@ -25,7 +25,7 @@ enum Found<'a> {
     Node(&'a V2Node),
     Missing,
     /// An ancestor is a key rather than a directory.
-    BehindKey,
+    UnderKey,
 }
 
 impl Model {
@@ -58,9 +58,15 @@ impl Model {
 
     /// Returns the first event in `since..=until` that matches a wait on `path`. This includes the
     /// removal of an ancestor directory.
-    pub fn heard(&self, path: &str, recursive: bool, since: u64, until: u64) -> Option<&V2Event> {
+    pub fn first_match(
+        &self,
+        path: &str,
+        recursive: bool,
+        since: u64,
+        until: u64,
+    ) -> Option<&V2Event> {
         let dir = format!("{}/", path.trim_end_matches('/'));
-        let is_heard = |event: &V2Event| {
+        let is_match = |event: &V2Event| {
             let Some(node) = event.node.as_ref().filter(|_| !event.silent) else { return false };
             let is_gone = matches!(event.action(), V2Action::V2Delete | V2Action::V2Expire);
             let rest = node.path.strip_prefix(&dir).filter(|_| recursive);
@@ -69,7 +75,7 @@ impl Model {
                 || (is_gone && node.dir && dir.starts_with(&format!("{}/", node.path)))
         };
         let events = self.events.range(since..=until.max(since)).map(|(_, (event, _))| event);
-        events.take_while(|event| index(event) <= until).find(|event| is_heard(event))
+        events.take_while(|event| index(event) <= until).find(|event| is_match(event))
     }
 
     /// The keys at an index.
@@ -128,7 +134,7 @@ impl Model {
             Found::Root => vec![root()],
             Found::Node(node) => vec![node.clone()],
             Found::Missing => return Err(V2Reason::KeyNotFound),
-            Found::BehindKey => return Err(V2Reason::NotDirectory),
+            Found::UnderKey => return Err(V2Reason::NotDirectory),
         };
         let dir = format!("{}/", path.trim_end_matches('/'));
         shown.extend(keys.into_values().filter(|node| {
@@ -149,7 +155,7 @@ fn find<'a>(keys: &'a Keys, path: &str) -> Found<'a> {
     let above = keys.values().any(|node| !node.dir && path.starts_with(&format!("{}/", node.path)));
     match keys.get(path) {
         _ if path == "/" => Found::Root,
-        _ if above => Found::BehindKey,
+        _ if above => Found::UnderKey,
         Some(node) => Found::Node(node),
         None => Found::Missing,
     }
@@ -166,7 +172,7 @@ fn put_key(keys: &mut Keys, path: &str, put: &V2Put, index: u64) -> Result<V2Eve
     let replaces = matches!(action, V2Action::V2CompareAndSwap | V2Action::V2Update);
     let before = match find(keys, path) {
         Found::Root => return Err(V2Reason::RootReadOnly),
-        Found::BehindKey => return Err(V2Reason::NotDirectory),
+        Found::UnderKey => return Err(V2Reason::NotDirectory),
         Found::Missing if replaces || put.refresh => return Err(V2Reason::KeyNotFound),
         Found::Missing => None,
         Found::Node(_) if action == V2Action::V2Create => return Err(V2Reason::KeyExists),
@@ -215,7 +221,7 @@ fn delete_key(
     let node = match find(keys, path) {
         Found::Root if compares => return Err(V2Reason::NotFile),
         Found::Root => return Err(V2Reason::RootReadOnly),
-        Found::BehindKey => return Err(V2Reason::NotDirectory),
+        Found::UnderKey => return Err(V2Reason::NotDirectory),
         Found::Missing => return Err(V2Reason::KeyNotFound),
         Found::Node(node) => node,
     };

@@ -6,36 +6,36 @@ use crate::base::fate::Fate;
 use crate::plan::types::{AvailabilityCheck, Settings};
 
 /// How many plans in a million have no faults.
-const CALM: u32 = 30_000;
+const FAULT_FREE_PPM: u32 = 30_000;
 /// How many plans in a million disturb a follower, if there are enough members.
-const DISTURBED: u32 = 300_000;
+const DISTURBED_PPM: u32 = 300_000;
 
 /// How many of those per million use one of the last two kinds of disturbance.
-const FURTHER: u32 = 400_000;
+const LAST_KINDS_PPM: u32 = 400_000;
 
 /// The minimum snapshot chunk size in plans with a disturbance.
-const LEAST_PART: u64 = 2000;
+const MIN_CHUNK_BYTES: u64 = 2000;
 
 impl Draw {
     /// Takes all faults out of some plans, and adds a disturbance to some.
     pub(super) fn availability(&mut self) {
         let fate = Fate::new(self.settings.seed, "availability");
-        let (settings, real) = (&mut self.settings, Settings::DEFAULT);
-        if fate.named("calm").happens(CALM) {
+        let (settings, defaults) = (&mut self.settings, Settings::DEFAULT);
+        if fate.named("calm").happens(FAULT_FREE_PPM) {
             self.faults.clear();
             settings.require_success = true;
             // These settings cause rejections, or start with members that must be killed.
             (settings.old_release_member, settings.old_release_count, settings.spare_machines) =
                 (0, 0, 0);
-            (settings.quota_bytes, settings.manual_alarms) = (real.quota_bytes, false);
+            (settings.quota_bytes, settings.manual_alarms) = (defaults.quota_bytes, false);
             settings.small_request_queues = false;
             // These faults can keep a lagging member from receiving a snapshot.
             (settings.thread_stall_rate, settings.corrupt_chunk_every) = (0, 0);
         }
         let changes =
             settings.spare_machines > 0 || settings.expiry_check_ttl > 0 || settings.catchup_check;
-        let is_disturbed = fate.named("disturbance").happens(DISTURBED);
-        let how = match fate.named("further").happens(FURTHER) {
+        let is_disturbed = fate.named("disturbance").happens(DISTURBED_PPM);
+        let how = match fate.named("further").happens(LAST_KINDS_PPM) {
             true => 4 + fate.named("how further").below(2),
             false => 1 + fate.named("how disturbed").below(3),
         };
@@ -44,18 +44,18 @@ impl Draw {
         }
         if settings.require_success || settings.has_availability_check() {
             // Small queues drop requests.
-            settings.peer_inbox_bytes = real.peer_inbox_bytes;
-            settings.forward_dedup_window = real.forward_dedup_window;
-            settings.pending_request_bytes = real.pending_request_bytes;
+            settings.peer_inbox_bytes = defaults.peer_inbox_bytes;
+            settings.forward_dedup_window = defaults.forward_dedup_window;
+            settings.pending_request_bytes = defaults.pending_request_bytes;
             // Tight flow control delays requests.
-            settings.max_inflight_appends = real.max_inflight_appends;
-            settings.max_applying_entries = real.max_applying_entries;
-            settings.max_unapplied_bytes = real.max_unapplied_bytes;
+            settings.max_inflight_appends = defaults.max_inflight_appends;
+            settings.max_applying_entries = defaults.max_applying_entries;
+            settings.max_unapplied_bytes = defaults.max_unapplied_bytes;
         }
         if settings.has_availability_check() {
             // The disturbed follower may need a snapshot. With tiny chunks, its clients would time
             // out.
-            settings.snapshot_chunk_bytes = settings.snapshot_chunk_bytes.max(LEAST_PART);
+            settings.snapshot_chunk_bytes = settings.snapshot_chunk_bytes.max(MIN_CHUNK_BYTES);
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
 
 /// How many of the runs of the profile `Behind` have it, in millionths.
-const SHARE: u32 = 600_000;
+const SHARE_PPM: u32 = 600_000;
 /// How many steps it takes to replace a small store.
 const STEPS: u64 = 9;
 
@@ -16,7 +16,7 @@ impl Draw {
     /// Adds a crash, and perhaps a power loss right after the next start.
     pub(super) fn crash_during_replacement(&mut self) {
         let fate = Fate::new(self.settings.seed, "replacement");
-        if self.profile != Profile::Behind || !fate.happens(self.density.of(SHARE)) {
+        if self.profile != Profile::Behind || !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let nth = 1 + fate.named("nth").below(STEPS) as u32;

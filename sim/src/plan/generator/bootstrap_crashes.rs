@@ -12,19 +12,19 @@ use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Target, Trigger};
 
 /// How many runs in a million have such faults.
-const RUNS: u32 = 30_000;
+const SHARE_PPM: u32 = 30_000;
 /// The maximum number of these faults in a run.
-const MOST: u64 = 6;
+const MAX_FAULTS: u64 = 6;
 
 impl Draw {
     /// Adds faults during the first second to a few runs.
     pub(super) fn bootstrap_crashes(&mut self) {
         let fate = Fate::new(self.settings.seed, "first second");
-        if !fate.happens(self.density.of(RUNS)) {
+        if !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         self.settings.bootstrap |= fate.named("founding").below(2) == 1;
-        for nth in 0..1 + fate.named("how many").below(MOST) {
+        for nth in 0..1 + fate.named("how many").below(MAX_FAULTS) {
             let fate = fate.of(nth);
             let at = fate.named("at").below(SECOND) / MILLI * MILLI;
             let lasts = (1 + fate.named("lasts").below(300)) * MILLI;

@@ -15,7 +15,7 @@ use crate::plan::types::Settings;
 use crate::plan::types::WRITE_PAUSE;
 
 /// The maximum size of a command that is written while a follower catches up.
-const COMMAND: u64 = 50;
+const MAX_COMMAND_BYTES: u64 = 50;
 
 impl Draw {
     /// Either enables the catch-up check, or may limit the log that is retained for lagging
@@ -39,16 +39,16 @@ impl Draw {
     pub(super) fn widen_window(&mut self) {
         if self.settings.catchup_check {
             self.settings.max_inflight_bytes =
-                self.settings.max_inflight_bytes.max(least_window(&self.settings));
+                self.settings.max_inflight_bytes.max(min_window(&self.settings));
         }
     }
 }
 
 /// Returns a window for the commands of one round trip, plus one.
-pub fn least_window(settings: &Settings) -> u64 {
+pub fn min_window(settings: &Settings) -> u64 {
     // A sync may wait for that of a new segment.
     let round_trip = 2 * settings.latency + settings.jitter + 2 * settings.fsync_latency;
     let by_clients = (settings.members - 1) * SECOND / (WRITE_PAUSE + round_trip);
     let per_second = SECOND / TICK + by_clients;
-    (per_second * round_trip / SECOND + 1) * COMMAND
+    (per_second * round_trip / SECOND + 1) * MAX_COMMAND_BYTES
 }

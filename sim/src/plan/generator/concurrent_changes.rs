@@ -13,23 +13,23 @@ use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, MemberOp, Target, Trigger};
 
 /// How many runs per million with membership changes have concurrent ones.
-const RUNS: u32 = 400_000;
+const SHARE_PPM: u32 = 400_000;
 /// How many of those per million start with two members.
-const PAIRS: u32 = 400_000;
+const TWO_MEMBERS_PPM: u32 = 400_000;
 /// How many changes per million are requested twice.
-const TWICE: u32 = 200_000;
+const DUPLICATE_PPM: u32 = 200_000;
 
 impl Draw {
     /// Adds concurrent membership changes to some runs.
-    pub(super) fn changes_together(&mut self) {
+    pub(super) fn concurrent_changes(&mut self) {
         let fate = Fate::new(self.settings.seed, "together");
-        if self.settings.spare_machines == 0 || !fate.happens(self.density.of(RUNS)) {
+        if self.settings.spare_machines == 0 || !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let settings = &mut self.settings;
         if settings.members > 2
             && settings.old_release_count == 0
-            && fate.named("pair").happens(PAIRS)
+            && fate.named("pair").happens(TWO_MEMBERS_PPM)
         {
             // The machines stay the same.
             settings.spare_machines += settings.members - 2;
@@ -50,15 +50,16 @@ impl Draw {
                     2 => MemberOp::Readdress,
                     _ => MemberOp::Remove,
                 };
-                let whom = Target::Member(((first + nth) % machines) as u8 + 1);
-                changes.push((at, whom, op));
+                let target = Target::Member(((first + nth) % machines) as u8 + 1);
+                changes.push((at, target, op));
                 // Two operators request the same change.
-                changes
-                    .extend(fate.of(nth).named("twice").happens(TWICE).then_some((at, whom, op)));
+                changes.extend(
+                    fate.of(nth).named("twice").happens(DUPLICATE_PPM).then_some((at, target, op)),
+                );
             }
         }
-        for (at, whom, op) in changes {
-            self.add(Trigger::At(at), MILLI, FaultKind::Members(whom, op));
+        for (at, target, op) in changes {
+            self.add(Trigger::At(at), MILLI, FaultKind::Members(target, op));
         }
     }
 }

@@ -16,16 +16,16 @@ use crate::base::time::MILLI;
 use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
 
 /// One in this many runs simulates connections. For busy plans the rate is doubled.
-const SHARE: u64 = 4;
+const ONE_IN: u64 = 4;
 /// How many of those per million give each member a dead peer URL.
-const DEAD_ADDRESSES: u32 = 300_000;
+const DEAD_URLS_PPM: u32 = 300_000;
 
 impl Draw {
     /// Adds connections and their faults.
     pub(super) fn connections(&mut self) {
         let own = Random::new(Fate::new(self.settings.seed, "connections").number());
-        let others = std::mem::replace(&mut self.random, own);
-        let share = self.density.if_busy(SHARE / 2, SHARE);
+        let main_random = std::mem::replace(&mut self.random, own);
+        let share = self.density.if_busy(ONE_IN / 2, ONE_IN);
         if self.settings.members > 1 && self.random.below(share) == 0 {
             self.settings.peer_connections = true;
             if self.chance(30) {
@@ -35,25 +35,25 @@ impl Draw {
                 self.disconnect();
             }
             let fate = Fate::new(self.settings.seed, "dead addresses");
-            self.settings.dead_peer_urls = fate.happens(DEAD_ADDRESSES).into();
+            self.settings.dead_peer_urls = fate.happens(DEAD_URLS_PPM).into();
         }
-        self.random = others;
+        self.random = main_random;
     }
 
     fn disconnect(&mut self) {
-        let whom = Target::Member(self.member());
+        let target = Target::Member(self.member());
         let at = self.span(200 * MILLI, self.settings.duration);
         let (short, long) =
             (self.span(50 * MILLI, 500 * MILLI), self.span(500 * MILLI, 5000 * MILLI));
         match self.between(0, 5) {
-            0 => self.add(Trigger::At(at), long, FaultKind::Undialled(whom)),
-            1 => self.add(Trigger::At(at), long, FaultKind::Moved(whom)),
-            2 | 3 => self.add(Trigger::At(at), short, FaultKind::OneWay(whom)),
+            0 => self.add(Trigger::At(at), long, FaultKind::Undialled(target)),
+            1 => self.add(Trigger::At(at), long, FaultKind::Moved(target)),
+            2 | 3 => self.add(Trigger::At(at), short, FaultKind::OneWay(target)),
             _ => {
                 let starts =
                     Trigger::Nth { who: Who::Anyone, moment: Moment::Starts, nth: 1, after: at };
                 self.add(starts, long, FaultKind::Undialled(Target::It));
-                self.add(Trigger::At(at), short, FaultKind::Crash(whom));
+                self.add(Trigger::At(at), short, FaultKind::Crash(target));
             }
         }
     }

@@ -6,7 +6,7 @@ use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{Actor, FaultKind, Files, MemberOp, Moment, Plan, Target, Trigger, Who};
 
 /// The share of suitable plans with connections or membership changes, per million.
-const PLANS: u32 = 300_000;
+const SHARE_PPM: u32 = 300_000;
 /// The downtime of the follower that loses data.
 const RESTART: Micros = 50 * MILLI;
 const KILL_LEADER: FaultKind = FaultKind::Crash(Target::Leader);
@@ -20,7 +20,7 @@ impl Plan {
             && settings.members >= 3
             && settings.background_requests
             && !settings.require_success;
-        if !is_suitable || !fate.happens(PLANS) {
+        if !is_suitable || !fate.happens(SHARE_PPM) {
             return self;
         }
         (settings.peer_connections, settings.fast_failover) = (true, true);

@@ -16,7 +16,7 @@
 use crate::base::fate::Fate;
 
 /// One in this many seeds generates a dense plan.
-const SEEDS: u64 = 8;
+const DENSE_ONE_IN: u64 = 8;
 
 /// How many rare features a plan has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,11 +32,11 @@ pub enum Density {
 impl Density {
     /// Returns the density that a seed selects.
     pub fn of_seed(seed: u64) -> Self {
-        if Fate::new(seed, "density").below(SEEDS) == 0 { Self::Dense } else { Self::Usual }
+        if Fate::new(seed, "density").below(DENSE_ONE_IN) == 0 { Self::Dense } else { Self::Usual }
     }
 
     /// Scales a feature's share of usual plans, in parts per million, to this density.
-    pub fn of(self, share: u32) -> u32 {
+    pub fn scale(self, share: u32) -> u32 {
         match self {
             Self::Usual => share,
             Self::Dense => raised(share, 6, 500_000),
@@ -45,9 +45,9 @@ impl Density {
     }
 
     /// Scales the share of a feature that interrupts the cluster briefly at most.
-    pub fn of_harmless(self, share: u32) -> u32 {
+    pub fn scale_harmless(self, share: u32) -> u32 {
         match self {
-            Self::Usual | Self::Dense => self.of(share),
+            Self::Usual | Self::Dense => self.scale(share),
             Self::Busy => raised(share, 8, 700_000),
         }
     }
@@ -63,6 +63,6 @@ impl Density {
 
 /// Multiplies a share, up to a cap: a feature that is in every plan would hide what happens without
 /// it.
-fn raised(share: u32, times: u32, most: u32) -> u32 {
-    share.max((times * share).min(most))
+fn raised(share: u32, factor: u32, cap: u32) -> u32 {
+    share.max((factor * share).min(cap))
 }

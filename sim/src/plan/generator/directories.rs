@@ -12,13 +12,13 @@ use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{FaultKind, Files, Target, Trigger};
 
 /// How many runs in a million have such faults.
-const RUNS: u32 = 60_000;
+const SHARE_PPM: u32 = 60_000;
 
 impl Draw {
     /// Adds a lost or stale data directory to a few runs.
     pub(super) fn directories(&mut self) {
         let fate = Fate::new(self.settings.seed, "directories");
-        if self.settings.members == 1 || !fate.happens(self.density.of(RUNS)) {
+        if self.settings.members == 1 || !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         self.settings.bootstrap = fate.named("founding").below(2) == 1;
@@ -27,10 +27,10 @@ impl Draw {
         let member = fate.named("member").below(self.settings.members) as u8;
         if fate.named("copy").happens(400_000) {
             let lasts = (100 + fate.named("lasts").below(3000)) * MILLI;
-            let whom = Target::Member(member + 1);
-            self.add(Trigger::At(at), lasts, FaultKind::OldCopy(whom));
+            let target = Target::Member(member + 1);
+            self.add(Trigger::At(at), lasts, FaultKind::OldCopy(target));
             if fate.named("again").happens(500_000) {
-                self.start_alone(at + lasts, whom);
+                self.start_alone(at + lasts, target);
             }
             return;
         }
@@ -48,9 +48,9 @@ impl Draw {
     }
 
     /// Starts the member several times with the stale copy before it can reach a peer.
-    fn start_alone(&mut self, at: Micros, whom: Target) {
-        let cut = Self::cut_off(whom);
-        self.add(Trigger::At(at - MILLI), 600 * MILLI, cut);
-        self.add(Trigger::At(at + 200 * MILLI), 100 * MILLI, FaultKind::Crash(whom));
+    fn start_alone(&mut self, at: Micros, target: Target) {
+        let partition = Self::full_partition(target);
+        self.add(Trigger::At(at - MILLI), 600 * MILLI, partition);
+        self.add(Trigger::At(at + 200 * MILLI), 100 * MILLI, FaultKind::Crash(target));
     }
 }

@@ -253,7 +253,7 @@ impl Draw {
 
     /// Returns a fault that partitions a member in both directions, and drops its messages in
     /// flight.
-    pub(super) const fn cut_off(target: Target) -> FaultKind {
+    pub(super) const fn full_partition(target: Target) -> FaultKind {
         let (direction, in_flight) = (Direction::Both, InFlight::Drops);
         FaultKind::Isolate { target, with: 0, direction, in_flight }
     }
@@ -280,11 +280,11 @@ impl Draw {
     fn disturbance(
         &mut self,
         at: Micros,
-        most: u32,
+        max: u32,
         make: impl Fn(Target, u32, Micros) -> FaultKind,
     ) -> (Trigger, Micros, FaultKind) {
         let target = if self.chance(50) { Target::All } else { Target::Member(self.member()) };
-        let rate = self.pick(&[10_000, 50_000, 200_000, 500_000]).min(most);
+        let rate = self.pick(&[10_000, 50_000, 200_000, 500_000]).min(max);
         // A response with this delay may arrive after the next request.
         let stale = self.profile == Profile::Stale;
         let by =
@@ -324,7 +324,7 @@ impl Draw {
             Profile::Leases => self.pick(&lease),
             Profile::Behind => self.pick(&snapshot),
         };
-        let most = match moment {
+        let max = match moment {
             Moment::Leads
             | Moment::Starts
             | Moment::Installs
@@ -377,6 +377,6 @@ impl Draw {
                 _ => Who::Member(self.member()),
             },
         };
-        Trigger::Nth { who, moment, nth: self.between(1, most) as u32, after }
+        Trigger::Nth { who, moment, nth: self.between(1, max) as u32, after }
     }
 }

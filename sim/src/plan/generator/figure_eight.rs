@@ -34,11 +34,11 @@ impl Draw {
         let back = self.between(5, 8) * election / 2;
         let third = Target::Member(self.member());
         let (slow, gone) = (at + back, 4 * election);
-        self.add(first(Moment::Appends, at), back, Self::cut_off(Target::It));
-        self.add(first(Moment::Leads, at + MILLI), 9 * election, Self::cut_off(Target::It));
+        self.add(first(Moment::Appends, at), back, Self::full_partition(Target::It));
+        self.add(first(Moment::Leads, at + MILLI), 9 * election, Self::full_partition(Target::It));
         self.add(first(Moment::Leads, slow), 2 * election, FaultKind::SlowDisk(Target::It, 30));
         self.add(first(Moment::Commits, slow), election / 4, FaultKind::PowerLoss(Target::It));
-        self.add(first(Moment::Commits, slow), gone + 4 * election, Self::cut_off(third));
+        self.add(first(Moment::Commits, slow), gone + 4 * election, Self::full_partition(third));
     }
 }
 

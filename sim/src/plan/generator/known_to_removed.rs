@@ -16,9 +16,9 @@ use crate::plan::types::{
 };
 
 /// How many runs per million with membership changes have this scenario.
-const RUNS: u32 = 100_000;
+const SHARE_PPM: u32 = 100_000;
 /// When the member is removed.
-const AT: u64 = 2 * SECOND;
+const REMOVE_AT: u64 = 2 * SECOND;
 
 impl Draw {
     /// Replaces all faults with this scenario in a few runs.
@@ -27,26 +27,26 @@ impl Draw {
         let settings = &mut self.settings;
         if settings.spare_machines == 0
             || settings.old_release_count > 0
-            || !fate.happens(self.density.of(RUNS))
+            || !fate.happens(self.density.scale(SHARE_PPM))
         {
             return;
         }
         (settings.members, settings.spare_machines, settings.undialable_member) = (4, 1, 0);
         self.faults.clear();
         let number = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
-        let (client, think) = (settings.clients as u8, AT - SECOND / 2);
+        let (client, think) = (settings.clients as u8, REMOVE_AT - SECOND / 2);
         settings.clients += 1;
         ops.push(Op { number, client, think, request: Request::MoveLeader(3) });
         let remove = FaultKind::Members(Target::Member(4), MemberOp::Remove);
-        self.add(Trigger::At(AT), MILLI, remove);
+        self.add(Trigger::At(REMOVE_AT), MILLI, remove);
         // The first configuration entry is the joint one.
         let (who, moment) = (Who::Leader, Moment::Reconfigures);
-        let last = Trigger::Nth { who, moment, nth: 2, after: AT };
+        let last = Trigger::Nth { who, moment, nth: 2, after: REMOVE_AT };
         let (direction, in_flight) = (Direction::Both, InFlight::Drops);
-        let cut = FaultKind::Isolate { target: Target::It, with: 1, direction, in_flight };
-        self.add(last, 200 * MILLI, cut);
+        let partition = FaultKind::Isolate { target: Target::It, with: 1, direction, in_flight };
+        self.add(last, 200 * MILLI, partition);
         let (who, nth) = (Who::Member(4), 2);
-        let known = Trigger::Nth { who, moment, nth, after: AT };
+        let known = Trigger::Nth { who, moment, nth, after: REMOVE_AT };
         self.add(known, 100 * MILLI, FaultKind::Wipe(Target::Leader));
     }
 }

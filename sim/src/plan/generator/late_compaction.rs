@@ -18,25 +18,25 @@ use crate::plan::types::{
 };
 
 /// How many plans in a million have this scenario.
-const SHARE: u32 = 30_000;
+const SHARE_PPM: u32 = 30_000;
 /// How long the hubs are stalled.
-const STILL: Micros = 500 * MILLI;
+const STALL_TIME: Micros = 500 * MILLI;
 
 impl Draw {
     /// Adds the scenario to some plans.
     pub(super) fn late_compaction(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "late-news");
-        if !fate.happens(self.density.of(SHARE)) {
+        if !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let at = (500 + fate.named("at").below(1500)) * MILLI;
-        self.add(Trigger::At(at), STILL, FaultKind::Stall(Target::All, Actor::Hub));
+        self.add(Trigger::At(at), STALL_TIME, FaultKind::Stall(Target::All, Actor::Hub));
         let client = self.settings.clients as u8;
         self.settings.clients += 1;
         let first = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
         let requests = [
             put(),
-            Request::Watch(from_the_next()),
+            Request::Watch(watch_from_next_revision()),
             put(),
             put(),
             Request::Compact { at: RevisionRef::Back(0), physical: false },
@@ -53,7 +53,7 @@ fn put() -> Request {
     Request::Put(Put { key: 0, size: Some(8), lease: PutLease::None, prev: false })
 }
 
-fn from_the_next() -> Watch {
+fn watch_from_next_revision() -> Watch {
     Watch {
         stream: Stream(0),
         keys: Keys::From(0),

@@ -15,7 +15,7 @@ use crate::base::time::SECOND;
 use crate::plan::types::{Actor, Direction, FaultKind, InFlight, Settings, Target, Trigger};
 
 /// How many of the runs of the profile `Stale` have it, in millionths.
-const SHARE: u32 = 400_000;
+const SHARE_PPM: u32 = 400_000;
 /// How long it takes until there is one leader again, in election timeouts.
 const ROUND: u64 = 8;
 
@@ -23,7 +23,7 @@ impl Draw {
     /// Adds as many leader stalls as fit into the run.
     pub(super) fn late_heartbeat_responses(&mut self) {
         let fate = Fate::new(self.settings.seed, "late echoes");
-        if self.profile != Profile::Stale || !fate.happens(self.density.of(SHARE)) {
+        if self.profile != Profile::Stale || !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let election = self.settings.election_timeout;
@@ -41,13 +41,13 @@ impl Draw {
         while at + ROUND * election < self.settings.duration {
             let lasts = (25 + fate.of(at).below(15)) * election / 10;
             self.add(Trigger::At(at), lasts, stall.clone());
-            let cut = FaultKind::Isolate {
+            let partition = FaultKind::Isolate {
                 target: Target::Leader,
                 with: 0,
                 direction: Direction::Both,
                 in_flight: InFlight::Lands,
             };
-            self.add(Trigger::At(at + election / 2), 4 * election, cut);
+            self.add(Trigger::At(at + election / 2), 4 * election, partition);
             at += ROUND * election;
         }
     }

@@ -8,9 +8,10 @@ use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{Lease, Request};
 
 /// The leases that clients share. Any nonzero number is a valid ID.
-const NAMES: [Lease; 5] = [Lease::Id(1), Lease::Id(2), Lease::Id(-3), Lease::Own, Lease::Own];
+const SHARED_LEASES: [Lease; 5] =
+    [Lease::Id(1), Lease::Id(2), Lease::Id(-3), Lease::Own, Lease::Own];
 /// Each client has a private lease ID, counted from this one.
-const FIRST_OF_A_CLIENT: i64 = 100;
+const FIRST_PRIVATE_ID: i64 = 100;
 /// The possible TTLs, in seconds.
 const TTLS: [i64; 7] = [1, 1, 1, 2, 2, 4, 6];
 
@@ -45,7 +46,7 @@ impl Draw {
             return vec![(MILLI, Request::Grant { lease, ttl: self.pick(&TTLS) })];
         }
         if matches!(request, Request::TimeToLive { .. }) && self.profile == Profile::Leases {
-            let lease = Lease::Id(FIRST_OF_A_CLIENT + i64::from(client));
+            let lease = Lease::Id(FIRST_PRIVATE_ID + i64::from(client));
             return vec![
                 (MILLI, Request::Grant { lease, ttl: 1 }),
                 (SECOND + self.span(0, 600 * MILLI), Request::Revoke(lease)),
@@ -57,6 +58,10 @@ impl Draw {
 
     /// Picks one of the shared leases.
     pub(super) fn lease(&mut self) -> Lease {
-        if self.profile == Profile::Leases { self.pick(&NAMES[..2]) } else { self.pick(&NAMES) }
+        if self.profile == Profile::Leases {
+            self.pick(&SHARED_LEASES[..2])
+        } else {
+            self.pick(&SHARED_LEASES)
+        }
     }
 }

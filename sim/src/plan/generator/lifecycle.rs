@@ -12,33 +12,33 @@ use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Target, Trigger};
 
 /// The percentage of runs in which members publish their URLs.
-const PUBLISH: u64 = 50;
+const PUBLISH_PERCENT: u64 = 50;
 /// The percentage of runs with graceful shutdowns.
-const STOPPED: u64 = 15;
+const STOP_PERCENT: u64 = 15;
 
 impl Draw {
     pub(super) fn lifecycle(&mut self) {
         let own = Random::new(Fate::new(self.settings.seed, "presence").number());
-        let others = std::mem::replace(&mut self.random, own);
-        self.settings.publish_attributes = self.chance(PUBLISH);
-        if self.chance(STOPPED) {
+        let main_random = std::mem::replace(&mut self.random, own);
+        self.settings.publish_attributes = self.chance(PUBLISH_PERCENT);
+        if self.chance(STOP_PERCENT) {
             for _ in 0..self.between(1, 3) {
                 self.stop();
             }
         }
         if self.settings.peer_connections && self.chance(50) {
-            self.strangers();
+            self.silent_connections();
         }
-        self.random = others;
+        self.random = main_random;
     }
 
     /// Floods a member with silent connections, and restarts a peer so that it must dial that
     /// member.
-    fn strangers(&mut self) {
+    fn silent_connections(&mut self) {
         let at = self.span(500 * MILLI, self.settings.duration);
-        let whom = self.member();
-        let other = 1 + whom as u64 % self.settings.members;
-        self.add(Trigger::At(at), MILLI, FaultKind::Strangers(Target::Member(whom)));
+        let target = self.member();
+        let other = 1 + target as u64 % self.settings.members;
+        self.add(Trigger::At(at), MILLI, FaultKind::Strangers(Target::Member(target)));
         let soon = at + self.span(0, 500 * MILLI);
         let lasts = self.span(50 * MILLI, 500 * MILLI);
         self.add(Trigger::At(soon), lasts, FaultKind::Crash(Target::Member(other as u8)));
@@ -46,15 +46,15 @@ impl Draw {
 
     fn stop(&mut self) {
         let at = self.span(500 * MILLI, self.settings.duration);
-        let whom = Target::Member(self.member());
-        let whom = if self.chance(75) { Target::Leader } else { whom };
+        let target = Target::Member(self.member());
+        let target = if self.chance(75) { Target::Leader } else { target };
         let lasts = self.span(200 * MILLI, 5 * SECOND);
-        self.add(Trigger::At(at), lasts, FaultKind::Stop(whom));
+        self.add(Trigger::At(at), lasts, FaultKind::Stop(target));
         if self.chance(60) {
             let successor = Target::Member(self.member());
             let soon = at + self.span(0, 10 * MILLI);
-            let cut = self.isolate(successor);
-            self.add(Trigger::At(soon), lasts, cut);
+            let partition = self.isolate(successor);
+            self.add(Trigger::At(soon), lasts, partition);
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::base::bug::Bug;
 use crate::base::fate::Fate;
 
 /// One in this many seeds has lock clients.
-const DRAWN: u64 = 5;
+const ONE_IN: u64 = 5;
 
 impl Plan {
     /// Adds lock clients if the bug needs them, and removes them for any other released bug.
@@ -26,7 +26,7 @@ impl Plan {
 
     /// Adds lock clients if the seed selects them.
     pub(super) fn with_drawn_lock_clients(self) -> Self {
-        let is_drawn = Fate::new(self.settings.seed, "locks").named("drawn").below(DRAWN) == 0;
+        let is_drawn = Fate::new(self.settings.seed, "locks").named("drawn").below(ONE_IN) == 0;
         if is_drawn { self.with_lock_clients() } else { self }
     }
 

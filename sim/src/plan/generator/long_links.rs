@@ -15,7 +15,7 @@ use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Target, Trigger};
 
 /// How many plans in a million have long links.
-const SHARE: u32 = 4000;
+const SHARE_PPM: u32 = 4000;
 /// The number of puts, each of which fills one chunk.
 const PUTS: u8 = 220;
 const SIZE: u32 = 300;
@@ -24,7 +24,7 @@ impl Draw {
     /// Returns a complete plan, if the seed selects long links.
     pub(super) fn long_links(&mut self) -> Option<Plan> {
         let fate = Fate::new(self.settings.seed, "long links");
-        if !fate.happens(SHARE) {
+        if !fate.happens(SHARE_PPM) {
             return None;
         }
         let latency = (150 + fate.named("latency").below(40)) * MILLI;

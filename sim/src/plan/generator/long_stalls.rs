@@ -7,9 +7,9 @@ use crate::base::time::SECOND;
 use crate::plan::types::{Actor, FaultKind, Moment, Settings, Target, Trigger, Who};
 
 /// How many runs in a million have each kind of stall.
-const RUNS: u32 = 50_000;
+const SHARE_PPM: u32 = 50_000;
 /// The share of applier stalls in single-member clusters.
-const LONE_RUNS: u32 = 150_000;
+const SINGLE_MEMBER_PPM: u32 = 150_000;
 
 impl Draw {
     /// Stalls the leader's applier for so long that it must step down. A single member remains
@@ -17,10 +17,10 @@ impl Draw {
     pub(super) fn stalled_store(&mut self) {
         let Settings { members, election_timeout: election, seed, .. } = self.settings;
         let (runs, after, lasts) = match members {
-            1 => (LONE_RUNS, 2 * SECOND, 7 * SECOND + 2 * election),
-            _ => (RUNS, SECOND, 3 * SECOND + 5 * election),
+            1 => (SINGLE_MEMBER_PPM, 2 * SECOND, 7 * SECOND + 2 * election),
+            _ => (SHARE_PPM, SECOND, 3 * SECOND + 5 * election),
         };
-        if Fate::new(seed, "stalled store").happens(self.density.of(runs)) {
+        if Fate::new(seed, "stalled store").happens(self.density.scale(runs)) {
             let when = Trigger::Nth { who: Who::Leader, moment: Moment::Commits, nth: 1, after };
             self.add(when, lasts, FaultKind::Stall(Target::It, Actor::Applier));
             if members == 1 {
@@ -31,9 +31,9 @@ impl Draw {
 
     /// Stalls the snapshotter of the first member to receive a complete snapshot, for up to twelve
     /// election timeouts.
-    pub(super) fn slow_last_part(&mut self) {
+    pub(super) fn slow_last_chunk(&mut self) {
         let fate = Fate::new(self.settings.seed, "slow last part");
-        if fate.happens(self.density.of(RUNS)) {
+        if fate.happens(self.density.scale(SHARE_PPM)) {
             let when =
                 Trigger::Nth { who: Who::Anyone, moment: Moment::Completes, nth: 1, after: 0 };
             let lasts = (1 + fate.named("lasts").below(12)) * self.settings.election_timeout;

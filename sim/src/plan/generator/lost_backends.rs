@@ -6,11 +6,11 @@ use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
 
 /// How many runs in a million have such faults.
-const RUNS: u32 = 60_000;
+const SHARE_PPM: u32 = 60_000;
 /// How many of those per million have a slow snapshot instead.
-const SLOW: u32 = 200_000;
+const SLOW_SNAPSHOT_PPM: u32 = 200_000;
 /// The maximum number of backend loss episodes in a run.
-const MOST: u64 = 3;
+const MAX_LOSSES: u64 = 3;
 
 impl Draw {
     /// Adds backend losses to a few runs. The previous release is excluded, because it cannot start
@@ -20,33 +20,33 @@ impl Draw {
         let settings = &self.settings;
         if settings.members == 1
             || settings.old_release_member > 0
-            || !fate.happens(self.density.of(RUNS))
+            || !fate.happens(self.density.scale(SHARE_PPM))
         {
             return;
         }
         let (members, from) = (settings.members, SECOND / 2);
         let until = settings.duration.saturating_sub(from).max(1);
-        if fate.named("slow").happens(SLOW) {
+        if fate.named("slow").happens(SLOW_SNAPSHOT_PPM) {
             return self.slow_snapshot(fate);
         }
-        for nth in 0..=fate.named("how many").below(MOST) {
+        for nth in 0..=fate.named("how many").below(MAX_LOSSES) {
             let fate = fate.of(nth);
             let at = from + fate.named("at").below(until) / MILLI * MILLI;
             let lasts = (50 + fate.named("lasts").below(2000)) * MILLI;
-            let whom = match fate.named("leader").happens(300_000) {
+            let target = match fate.named("leader").happens(300_000) {
                 true => Target::Leader,
                 false => Target::Member(fate.named("member").below(members) as u8 + 1),
             };
-            self.add(Trigger::At(at), lasts, FaultKind::LoseStore(whom));
+            self.add(Trigger::At(at), lasts, FaultKind::LoseStore(target));
             // These two would each try the other first.
             if members > 3 && fate.named("both").happens(300_000) {
-                for whom in [1, 2] {
-                    self.add(Trigger::At(at), lasts, FaultKind::LoseStore(Target::Member(whom)));
+                for target in [1, 2] {
+                    self.add(Trigger::At(at), lasts, FaultKind::LoseStore(Target::Member(target)));
                 }
             }
             if fate.named("helper").happens(500_000) {
-                self.crash_helper(at, fate.named("first"));
-                self.crash_helper(at, fate.named("second"));
+                self.crash_during_fetch(at, fate.named("first"));
+                self.crash_during_fetch(at, fate.named("second"));
             }
         }
     }
@@ -61,20 +61,20 @@ impl Draw {
             settings.snapshot_chunk_bytes,
         ) = (2, 0, 1);
         let (election, duration) = (settings.election_timeout, settings.duration);
-        let whom = Target::Member(fate.named("member").below(settings.members) as u8 + 1);
+        let target = Target::Member(fate.named("member").below(settings.members) as u8 + 1);
         let at = duration / 4 / MILLI * MILLI;
-        self.add(Trigger::At(at), SECOND, FaultKind::LoseStore(whom));
-        let slow = FaultKind::Delay(whom, ALWAYS, election / 3 / MILLI * MILLI);
+        self.add(Trigger::At(at), SECOND, FaultKind::LoseStore(target));
+        let slow = FaultKind::Delay(target, ALWAYS, election / 3 / MILLI * MILLI);
         self.add(Trigger::At(at), duration - at, slow);
     }
 
     /// Crashes a random member, possibly the source, while a keyspace is being fetched.
-    fn crash_helper(&mut self, after: Micros, fate: Fate) {
+    fn crash_during_fetch(&mut self, after: Micros, fate: Fate) {
         let nth = 1 + fate.named("part").below(4) as u32;
         let when = Trigger::Nth { who: Who::Anyone, moment: Moment::Keeps, nth, after };
-        let whom = fate.named("which").below(self.settings.members) as u8 + 1;
+        let target = fate.named("which").below(self.settings.members) as u8 + 1;
         let lasts = (10 + fate.named("away").below(500)) * MILLI;
-        self.add(when, lasts, FaultKind::Crash(Target::Member(whom)));
+        self.add(when, lasts, FaultKind::Crash(Target::Member(target)));
         self.settings.snapshot_chunk_bytes = self.settings.snapshot_chunk_bytes.min(300);
     }
 }

@@ -5,7 +5,7 @@ use crate::base::time::MILLI;
 use crate::plan::types::{FaultKind, Plan, Target};
 
 /// The share of suitable plans with a fixed membership, per million.
-const PLANS: u32 = 40_000;
+const SHARE_PPM: u32 = 40_000;
 
 impl Plan {
     pub(super) fn with_lost_quorum_backends(mut self) -> Self {
@@ -14,7 +14,7 @@ impl Plan {
         let is_suitable = settings.spare_machines == 0
             && settings.background_requests
             && !settings.require_success;
-        if !is_suitable || !fate.happens(PLANS) {
+        if !is_suitable || !fate.happens(SHARE_PPM) {
             return self;
         }
         settings.lose_any_backend = true;

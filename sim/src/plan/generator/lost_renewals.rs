@@ -10,13 +10,13 @@ use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
 
 /// How many of a million runs of the profile `Leases` have it.
-const RUNS: u32 = 300_000;
+const SHARE_PPM: u32 = 300_000;
 
 impl Draw {
     /// Replaces all faults with such leader failures in some runs.
     pub(super) fn lost_renewals(&mut self) {
         let fate = Fate::new(self.settings.seed, "lost renewals");
-        if self.profile != Profile::Leases || !fate.happens(self.density.of(RUNS)) {
+        if self.profile != Profile::Leases || !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         self.faults.clear();
@@ -28,7 +28,7 @@ impl Draw {
             let what = if fate.named("what").below(2) == 0 {
                 FaultKind::Crash(Target::Leader)
             } else {
-                Self::cut_off(Target::Leader)
+                Self::full_partition(Target::Leader)
             };
             self.add(when, lasts, what);
         }

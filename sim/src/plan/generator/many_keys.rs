@@ -13,20 +13,20 @@ use crate::plan::types::{
 };
 
 /// How many plans in a million have many keys.
-const SHARE: u32 = 60_000;
+const SHARE_PPM: u32 = 60_000;
 /// The key numbers all have three digits, so that they sort numerically.
 const FIRST: u8 = 100;
 const LAST: u8 = 250;
 /// The number of clients that use these keys.
 const CLIENTS: u64 = 2;
 /// The number of keys that one transaction puts.
-const AT_ONCE: u8 = 100;
+const KEYS_PER_TXN: u8 = 100;
 
 impl Draw {
     /// Adds many keys to a few plans.
     pub(super) fn many_keys(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "many-keys");
-        if !fate.happens(self.density.of_harmless(SHARE)) {
+        if !fate.happens(self.density.scale_harmless(SHARE_PPM)) {
             return;
         }
         // One writes while the other one reads page by page.
@@ -60,7 +60,7 @@ fn request(fate: Fate, is_first: bool) -> Request {
     };
     match fate.named("request").below(10) {
         _ if is_first => Request::Txn(fill(FIRST)),
-        0 | 1 => Request::Txn(fill(FIRST + (key - FIRST) % (LAST - FIRST - AT_ONCE))),
+        0 | 1 => Request::Txn(fill(FIRST + (key - FIRST) % (LAST - FIRST - KEYS_PER_TXN))),
         2 | 3 => Request::Delete(Delete { keys, prev: false }),
         4 => Request::Compact { at: RevisionRef::Back(0), physical: false },
         5 | 6 => Request::Put(put(key)),
@@ -75,7 +75,7 @@ fn request(fate: Fate, is_first: bool) -> Request {
 }
 
 fn fill(first: u8) -> Txn {
-    let success = (first..first + AT_ONCE).map(|key| TxnOp::Put(put(key))).collect();
+    let success = (first..first + KEYS_PER_TXN).map(|key| TxnOp::Put(put(key))).collect();
     Txn { success, ..Txn::default() }
 }
 

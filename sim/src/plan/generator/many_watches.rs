@@ -15,18 +15,18 @@ use crate::base::time::MILLI;
 use crate::plan::types::{Keys, Op, Put, PutLease, Request, Stream, Watch};
 
 /// How many plans in a million have many watches.
-const SHARE: u32 = 40_000;
+const SHARE_PPM: u32 = 40_000;
 /// The watched keys, which other clients rarely use.
 const FIRST: u8 = 20;
 const KEYS: u64 = 40;
 /// The number of open watches before any is canceled.
-const AT_ONCE: usize = 20;
+const MIN_OPEN_WATCHES: usize = 20;
 
 impl Draw {
     /// Adds many watches to a few plans, and a client that changes their keys.
     pub(super) fn many_watches(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "many watches");
-        if !fate.happens(self.density.of(SHARE)) {
+        if !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let watcher = self.settings.clients as u8;
@@ -38,7 +38,7 @@ impl Draw {
             let watches = number % 2 == 0;
             let request = match watches {
                 false => Request::Put(put(fate)),
-                true if open.len() >= AT_ONCE && fate.named("ends").below(2) == 0 => {
+                true if open.len() >= MIN_OPEN_WATCHES && fate.named("ends").below(2) == 0 => {
                     let which = fate.named("which").below(open.len() as u64) as usize;
                     Request::Cancel(open.swap_remove(which))
                 }

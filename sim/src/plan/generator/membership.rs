@@ -15,23 +15,23 @@ use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{FaultKind, MemberOp, Moment, Target, Trigger, Who};
 
 /// How many runs in a million change the membership.
-const CHANGED: u32 = 150_000;
-const MOST: u64 = 9;
+const SHARE_PPM: u32 = 150_000;
+const MAX_MACHINES: u64 = 9;
 
 impl Draw {
     /// Adds membership changes to some runs.
     pub(super) fn membership(&mut self) {
         let own = Random::new(Fate::new(self.settings.seed, "membership").number());
-        let others = std::mem::replace(&mut self.random, own);
+        let main_random = std::mem::replace(&mut self.random, own);
         // Runs that bootstrap the cluster have no membership changes.
-        let share = self.density.of(CHANGED) / (ALWAYS / 100);
+        let share = self.density.scale(SHARE_PPM) / (ALWAYS / 100);
         if self.chance(share.into())
             && self.settings.old_release_member == 0
             && !self.settings.bootstrap
         {
             self.change_members();
         }
-        self.random = others;
+        self.random = main_random;
     }
 
     fn change_members(&mut self) {
@@ -39,7 +39,7 @@ impl Draw {
             self.settings.members = self.pick(&[1, 2, 3, 3, 3, 4, 5, 7]);
         }
         let members = self.settings.members;
-        self.settings.spare_machines = self.between(1, (MOST - members).min(4));
+        self.settings.spare_machines = self.between(1, (MAX_MACHINES - members).min(4));
         let settings = &mut self.settings;
         settings.undialable_member = settings.undialable_member.min(members);
         // A member becomes a voter only after it has published its name.
@@ -60,8 +60,8 @@ impl Draw {
         for _ in 0..self.between(0, self.settings.members) {
             let at = self.span(300 * MILLI, self.settings.duration);
             let machine = Target::Member(self.machine());
-            let whom = if self.chance(30) { Target::Leader } else { machine };
-            self.change(at, whom, MemberOp::Remove);
+            let target = if self.chance(30) { Target::Leader } else { machine };
+            self.change(at, target, MemberOp::Remove);
             if self.chance(50) {
                 let later = at + self.span(50 * MILLI, 3 * SECOND);
                 self.change(later, machine, MemberOp::Return);
@@ -69,8 +69,8 @@ impl Draw {
         }
         if self.chance(40) {
             let at = self.span(300 * MILLI, self.settings.duration);
-            let whom = Target::Member(self.machine());
-            self.change(at, whom, MemberOp::Readdress);
+            let target = Target::Member(self.machine());
+            self.change(at, target, MemberOp::Readdress);
         }
         if self.chance(60) {
             self.lose_data();
@@ -89,18 +89,18 @@ impl Draw {
     }
 
     /// Adds a learner, which is then promoted, or removed and added again.
-    fn add_learner(&mut self, at: Micros, whom: Target) {
-        self.change(at, whom, MemberOp::AddLearner);
+    fn add_learner(&mut self, at: Micros, target: Target) {
+        self.change(at, target, MemberOp::AddLearner);
         if self.chance(40) {
-            let gone = at + self.span(500 * MILLI, 3 * SECOND);
-            self.change(gone, whom, MemberOp::Remove);
-            let back = gone + self.span(50 * MILLI, 2 * SECOND);
-            return self.change(back, whom, MemberOp::AddLearner);
+            let removed_at = at + self.span(500 * MILLI, 3 * SECOND);
+            self.change(removed_at, target, MemberOp::Remove);
+            let readded_at = removed_at + self.span(50 * MILLI, 2 * SECOND);
+            return self.change(readded_at, target, MemberOp::AddLearner);
         }
         // Try several times, because a promotion fails until the learner has caught up.
         for _ in 0..3 {
             let later = at + self.span(50 * MILLI, 4 * SECOND);
-            self.change(later, whom, MemberOp::Promote);
+            self.change(later, target, MemberOp::Promote);
         }
     }
 
@@ -120,8 +120,8 @@ impl Draw {
     }
 
     /// Adds a membership change, and often a fault right after it.
-    pub(super) fn change(&mut self, at: Micros, whom: Target, op: MemberOp) {
-        self.add(Trigger::At(at), MILLI, FaultKind::Members(whom, op));
+    pub(super) fn change(&mut self, at: Micros, target: Target, op: MemberOp) {
+        self.add(Trigger::At(at), MILLI, FaultKind::Members(target, op));
         if !self.chance(60) {
             return;
         }
@@ -134,19 +134,19 @@ impl Draw {
             (Moment::Reconfigures, 4),
             (Moment::Leads, 1),
         ];
-        let (moment, most) = self.pick(&moments);
-        let nth = self.between(1, most) as u32;
+        let (moment, max) = self.pick(&moments);
+        let nth = self.between(1, max) as u32;
         let who = self.pick(&[Who::Leader, Who::Leader, Who::Anyone]);
         let when = Trigger::Nth { who, moment, nth, after: at };
         let lasts = self.span(20 * MILLI, 2 * SECOND);
-        let cut = self.isolate(Target::It);
+        let partition = self.isolate(Target::It);
         let what = self.pick(&[
             FaultKind::Crash(Target::It),
             FaultKind::PowerLoss(Target::It),
             FaultKind::PowerLoss(Target::All),
             FaultKind::Pause(Target::It),
-            cut.clone(),
-            cut,
+            partition.clone(),
+            partition,
         ]);
         self.add(when, lasts, what);
     }

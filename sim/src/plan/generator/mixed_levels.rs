@@ -9,12 +9,12 @@ use crate::base::time::MILLI;
 use crate::plan::types::{FaultKind, MemberOp, Plan, Request, Target, Txn, TxnOp};
 
 /// The share of plans with membership changes, per million.
-const PLANS: u32 = 400_000;
+const SHARE_PPM: u32 = 400_000;
 
 impl Plan {
     pub(super) fn with_mixed_levels(mut self) -> Self {
         let (fate, settings) = (Fate::new(self.settings.seed, "mixed levels"), &mut self.settings);
-        if settings.spare_machines == 0 || !fate.happens(PLANS) {
+        if settings.spare_machines == 0 || !fate.happens(SHARE_PPM) {
             return self;
         }
         (settings.feature_levels, settings.repeated_txn_keys) = (true, true);

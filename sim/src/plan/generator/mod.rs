@@ -85,9 +85,9 @@ use crate::plan::types::{Fault, Plan, Settings};
 pub(crate) use density::Density;
 
 /// The number of runs per million that use the default heartbeat interval and election timeout.
-const DEFAULT_TIMES: u32 = 40_000;
+const DEFAULT_TIMING_PPM: u32 = 40_000;
 /// The TTL, in seconds, of a lease that must expire despite several leader changes.
-const LONG_LEASE: u64 = 12;
+const LONG_LEASE_TTL: u64 = 12;
 /// The granularity of short durations.
 const STEP: Micros = 10;
 
@@ -225,7 +225,7 @@ fn draw(seed: u64, density: Density) -> Plan {
     draw.users(&mut ops);
     draw.operations();
     draw.membership();
-    draw.changes_together();
+    draw.concurrent_changes();
     draw.late_heartbeat_responses();
     draw.wal_corruption();
     draw.power_loss_after_start();
@@ -239,7 +239,7 @@ fn draw(seed: u64, density: Density) -> Plan {
     draw.known_to_removed(&mut ops);
     draw.needed_member();
     draw.stalled_store();
-    draw.slow_last_part();
+    draw.slow_last_chunk();
     draw.availability();
     draw.require_leader();
     draw.widen_window();
@@ -265,7 +265,7 @@ impl Draw {
             | Profile::Leases => self.pick(&[3, 3, 3, 5]),
             Profile::FigureEight => 3,
         };
-        let (clients, patience, duration) = match self.profile {
+        let (clients, timeout, duration) = match self.profile {
             Profile::Swarm
             | Profile::Durable
             | Profile::Leaders
@@ -279,9 +279,9 @@ impl Draw {
             Profile::Patient => (self.between(3, 8), self.between(6000, 9000), self.between(8, 12)),
         };
         let figure_eight = self.profile == Profile::FigureEight;
-        let behind = self.profile == Profile::Behind;
+        let is_lagging = self.profile == Profile::Behind;
         let heartbeat = if figure_eight { 20 } else { self.pick(&[20, 30, 50]) } * MILLI;
-        let latency = self.short(100, 3 * MILLI);
+        let latency = self.short_span(100, 3 * MILLI);
         let seed = self.settings.seed;
         let checkpoint = self.pick(&[1, 2, 300]) * SECOND;
         self.settings = Settings {
@@ -291,33 +291,37 @@ impl Draw {
             heartbeat_interval: heartbeat,
             election_timeout: heartbeat * self.between(6, 10),
             latency,
-            jitter: self.short(0, 2 * latency),
-            scheduling_delay: self.short(10, 100),
-            disk_write_latency: self.short(20, 200),
-            fsync_latency: self.short(100, 4 * MILLI),
+            jitter: self.short_span(0, 2 * latency),
+            scheduling_delay: self.short_span(10, 100),
+            disk_write_latency: self.short_span(20, 200),
+            fsync_latency: self.short_span(100, 4 * MILLI),
             wal_segment_bytes: self.pick(&[4, 8, 16, 64]) << 10,
-            snapshot_count: if behind {
+            snapshot_count: if is_lagging {
                 self.pick(&[4, 8])
             } else {
                 self.pick(&[8, 32, 128, 1000])
             },
-            snapshot_catchup_entries: if behind {
+            snapshot_catchup_entries: if is_lagging {
                 self.pick(&[0, 2, 4])
             } else {
                 self.pick(&[0, 8, 32, 1000])
             },
-            snapshot_chunk_bytes: if behind {
+            snapshot_chunk_bytes: if is_lagging {
                 self.pick(&[1, 50, 300])
             } else {
                 self.pick(&[200, 1000, 100_000])
             },
             backend_batch_interval: self.between(5, 100) * MILLI,
-            backend_sync_interval: if behind { 100 } else { self.between(100, 1000) } * MILLI,
+            backend_sync_interval: if is_lagging { 100 } else { self.between(100, 1000) } * MILLI,
             compaction_batch_limit: self.pick(&[1, 3, 10, 1000]),
             compaction_sleep_interval: self.pick(&[1, 5, 10]) * MILLI,
             range_step_keys: self.pick(&[1, 2, 5, 100]),
             lease_checkpoint_interval: checkpoint,
-            expiry_check_ttl: if checkpoint == SECOND && self.chance(15) { LONG_LEASE } else { 0 },
+            expiry_check_ttl: if checkpoint == SECOND && self.chance(15) {
+                LONG_LEASE_TTL
+            } else {
+                0
+            },
             watch_queue_bytes: self.pick(&[200, 1000, 10_000]),
             watch_response_bytes: self.pick(&[1, 300, 4000]),
             watch_fragment_bytes: self.pick(&[100, 400, 4000]),
@@ -325,12 +329,12 @@ impl Draw {
             watchers_per_step: self.pick(&[1, 3, 100]),
             watch_progress_interval: whole_ticks(self.between(100, 1000)),
             clients,
-            client_timeout: patience * MILLI,
+            client_timeout: timeout * MILLI,
             client_failover: self.profile != Profile::Stale && self.chance(60),
             small_worlds: true,
             ..Numbers::default().decode()
         };
-        if !figure_eight && Fate::new(seed, "default times").happens(DEFAULT_TIMES) {
+        if !figure_eight && Fate::new(seed, "default times").happens(DEFAULT_TIMING_PPM) {
             (self.settings.heartbeat_interval, self.settings.election_timeout) =
                 (100 * MILLI, SECOND);
         }
@@ -357,7 +361,7 @@ impl Draw {
     }
 
     /// Returns a random short duration, in steps of 10 microseconds.
-    fn short(&mut self, low: Micros, high: Micros) -> Micros {
+    fn short_span(&mut self, low: Micros, high: Micros) -> Micros {
         self.between(low / STEP, high / STEP) * STEP
     }
 

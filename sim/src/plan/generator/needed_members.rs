@@ -11,7 +11,7 @@ use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, MemberOp, Settings, Target, Trigger};
 
 /// How many runs per million with three members and membership changes have such a removal.
-const RUNS: u32 = 300_000;
+const SHARE_PPM: u32 = 300_000;
 
 impl Draw {
     /// Adds such a removal to some runs.
@@ -19,7 +19,7 @@ impl Draw {
         let Settings { seed, members, spare_machines: reserve, election_timeout: election, .. } =
             self.settings;
         let fate = Fate::new(seed, "needed member");
-        if reserve == 0 || members != 3 || !fate.happens(self.density.of(RUNS)) {
+        if reserve == 0 || members != 3 || !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let down = fate.named("down").below(members);

@@ -11,7 +11,7 @@ use crate::plan::types::{Plan, Settings};
 /// A small storage quota.
 const QUOTAS: u32 = 80_000;
 /// Occasional thread stalls.
-const HICCUPS: u32 = 250_000;
+const THREAD_STALLS: u32 = 250_000;
 /// Pauses between the steps of a read, during which other clients write.
 const READ_PAUSES: u32 = 150_000;
 /// A small deduplication window for forwarded requests.
@@ -21,7 +21,7 @@ const WINDOWS: u32 = 150_000;
 /// Automatic compaction.
 const RETENTIONS: u32 = 80_000;
 /// The periodic corruption check.
-const COMPARISONS: u32 = 150_000;
+const CORRUPTION_CHECKS: u32 = 150_000;
 /// Backups during the run.
 const BACKUPS: u32 = 80_000;
 /// Members with different releases.
@@ -35,36 +35,36 @@ impl Draw {
     /// Enables each of these features in some plans.
     pub(super) fn operations(&mut self) {
         let fate = Fate::new(self.settings.seed, "operations");
-        if fate.named("quota").happens(self.density.of(QUOTAS)) {
+        if fate.named("quota").happens(self.density.scale(QUOTAS)) {
             self.settings.quota_bytes = 1000 + fate.named("bytes").below(10_000);
             self.settings.manual_alarms = true;
         }
-        if fate.named("retention").happens(self.density.of_harmless(RETENTIONS)) {
+        if fate.named("retention").happens(self.density.scale_harmless(RETENTIONS)) {
             self.settings.auto_compaction_retention =
                 whole_ticks(200 + fate.named("time").below(2000));
         }
-        if fate.named("comparison").happens(self.density.of_harmless(COMPARISONS)) {
+        if fate.named("comparison").happens(self.density.scale_harmless(CORRUPTION_CHECKS)) {
             self.settings.corrupt_check_interval =
                 whole_ticks(100 + fate.named("interval").below(2000));
         }
-        if fate.named("hiccups").happens(self.density.of_harmless(HICCUPS)) {
+        if fate.named("hiccups").happens(self.density.scale_harmless(THREAD_STALLS)) {
             self.settings.thread_stall_rate =
                 [500, 2000, 10_000][fate.named("rate").below(3) as usize];
         }
         self.settings.range_probe_every =
             [0, 8, 8, 30][fate.named("field reads").below(4) as usize];
-        if fate.named("read pause").happens(self.density.of_harmless(READ_PAUSES)) {
+        if fate.named("read pause").happens(self.density.scale_harmless(READ_PAUSES)) {
             self.settings.range_step_delay = (1 + fate.named("pause").below(15)) * MILLI;
             self.settings.range_probe_every = 3;
         }
-        if fate.named("forwards").happens(self.density.of_harmless(FORWARDS)) {
+        if fate.named("forwards").happens(self.density.scale_harmless(FORWARDS)) {
             self.settings.forward_dedup_window = 1 + fate.named("remembered").below(8);
         }
         // Under heavy load, followers could not keep up with a small window.
-        let asks_much = matches!(self.profile, Profile::Rush | Profile::Leases);
-        if !asks_much
+        let has_heavy_load = matches!(self.profile, Profile::Rush | Profile::Leases);
+        if !has_heavy_load
             && self.settings.max_inflight_bytes == Settings::DEFAULT.max_inflight_bytes
-            && fate.named("window").happens(self.density.of_harmless(WINDOWS))
+            && fate.named("window").happens(self.density.scale_harmless(WINDOWS))
         {
             let bytes = fate.named("bytes under way").below(3);
             self.settings.max_inflight_bytes = [100, 300, 1000][bytes as usize];
@@ -72,15 +72,16 @@ impl Draw {
         let settings = &mut self.settings;
         (settings.invalid_requests, settings.learner_reads) = (true, true);
         (settings.revision_retention, settings.duplicate_downgrades) = (true, true);
-        self.settings.backups = fate.named("backups").happens(self.density.of_harmless(BACKUPS));
+        self.settings.backups = fate.named("backups").happens(self.density.scale_harmless(BACKUPS));
         // The old release exits at a cluster version entry or a v2 entry.
         if self.settings.old_release_member == 0
-            && fate.named("versions").happens(self.density.of_harmless(VERSIONS))
+            && fate.named("versions").happens(self.density.scale_harmless(VERSIONS))
         {
             self.settings.downgrade_interval = (300 + fate.named("downgrades").below(1500)) * MILLI;
         }
         if self.settings.old_release_member == 0 {
-            self.settings.v2_requests = fate.named("v2").happens(self.density.of_harmless(V2_KEYS));
+            self.settings.v2_requests =
+                fate.named("v2").happens(self.density.scale_harmless(V2_KEYS));
         }
     }
 }

@@ -24,7 +24,7 @@ pub(super) struct Workload {
     /// How many keys there are.
     pub keys: u8,
     /// Whether some values are large.
-    pub long: bool,
+    pub large_values: bool,
     /// The optional kinds of requests that are enabled.
     pub kinds: Vec<Kind>,
 }
@@ -55,20 +55,20 @@ impl Draw {
         let numbered = numbers.zip(ops);
         let mut ops: Vec<Op> =
             numbered.map(|(number, (_, op)): (u32, (Micros, Op))| Op { number, ..op }).collect();
-        self.name_watchers(&mut ops);
+        self.assign_cancel_targets(&mut ops);
         ops
     }
 
     fn workload(&mut self) -> Workload {
         let keys = self.between(2, 10) as u8;
-        let long = self.profile == Profile::Durable || self.chance(25);
+        let large_values = self.profile == Profile::Durable || self.chance(25);
         let drawn = self.pick(&[0, 40, 70]);
         let share = self.density.if_busy(70, drawn);
         let mut kinds: Vec<Kind> = KINDS.into_iter().filter(|_| self.chance(share)).collect();
         if self.profile == Profile::Leases {
             kinds = vec![Kind::Lease];
         }
-        Workload { keys, long, kinds }
+        Workload { keys, large_values, kinds }
     }
 
     fn request(&mut self, workload: &Workload) -> Request {
@@ -88,7 +88,9 @@ impl Draw {
             Kind::Move if self.chance(70) => self.plain(workload),
             Kind::Move => Request::MoveLeader(self.member()),
             Kind::Compact if self.chance(60) => self.plain(workload),
-            Kind::Compact => Request::Compact { at: self.mark(), physical: self.chance(20) },
+            Kind::Compact => {
+                Request::Compact { at: self.compact_revision(), physical: self.chance(20) }
+            }
         }
     }
 
@@ -98,7 +100,7 @@ impl Draw {
             roll if roll < reads => Request::Range(self.range(workload, false, None)),
             roll if roll < reads + 10 => Request::Range(self.range(workload, true, None)),
             roll if roll < reads + 15 => {
-                let at = self.old();
+                let at = self.read_revision();
                 let serializable = self.chance(30);
                 Request::Range(self.range(workload, serializable, Some(at)))
             }
@@ -108,7 +110,7 @@ impl Draw {
     }
 
     pub(super) fn put(&mut self, workload: &Workload) -> Put {
-        let size = if workload.long { self.pick(&[8, 300, 1500, 1500, 6000]) } else { 8 };
+        let size = if workload.large_values { self.pick(&[8, 300, 1500, 1500, 6000]) } else { 8 };
         let key = self.key(workload);
         let size = if self.chance(3) { None } else { Some(size) };
         Put { key, size, lease: self.put_lease(workload), prev: self.chance(30) }
@@ -139,7 +141,7 @@ impl Draw {
     }
 
     /// Picks a revision: usually an old one, and sometimes a compacted or a future one.
-    pub(super) fn old(&mut self) -> RevisionRef {
+    pub(super) fn read_revision(&mut self) -> RevisionRef {
         let by = self.between(0, 12) as u32;
         match self.random.below(20) {
             0..14 => RevisionRef::Back(by),
@@ -150,7 +152,7 @@ impl Draw {
     }
 
     /// Picks a revision to compact at.
-    fn mark(&mut self) -> RevisionRef {
+    fn compact_revision(&mut self) -> RevisionRef {
         match self.random.below(20) {
             0..6 => RevisionRef::Back(0),
             6..11 => RevisionRef::Back(self.between(1, 8) as u32),

@@ -90,7 +90,7 @@ fn force_snapshot(plan: &mut Plan, at: Micros, fate: Fate) -> Micros {
         3 => plan.add_fault(on(Moment::CatchesUp, at), longer, stall(Actor::Hub)),
         _ => {}
     }
-    plan.add_fault(start, away, super::Draw::cut_off(member));
+    plan.add_fault(start, away, super::Draw::full_partition(member));
     if fate.named("slow install").below(3) > 0 {
         plan.add_fault(
             on(Moment::Installs, at),

@@ -9,13 +9,13 @@ use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{Actor, FaultKind, Target, Trigger};
 
 /// How many runs in a million have such stalls.
-const SHARE: u32 = 150_000;
+const SHARE_PPM: u32 = 150_000;
 
 impl Draw {
     /// Adds two stalls to some runs.
     pub(super) fn slow_preallocator(&mut self) {
         let fate = Fate::new(self.settings.seed, "preallocator");
-        if !fate.named("slow").happens(self.density.of(SHARE)) {
+        if !fate.named("slow").happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let end = self.settings.duration / MILLI;

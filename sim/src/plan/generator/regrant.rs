@@ -18,21 +18,21 @@ use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{Actor, FaultKind, Lease, Op, Put, PutLease, Request, Target, Trigger};
 
 /// How many plans in a million race with an expiry.
-const SHARE: u32 = 30_000;
+const EXPIRY_PPM: u32 = 30_000;
 /// How many plans in a million race with a checkpoint.
-const CHECKPOINTS: u32 = 20_000;
+const CHECKPOINT_PPM: u32 = 20_000;
 /// How long the WALs are stalled. A leader checks its leases more often than that.
-const STILL: Micros = 600 * MILLI;
+const STALL_TIME: Micros = 600 * MILLI;
 
 impl Draw {
     /// Adds the scenario to some plans. No other client uses these leases.
     pub(super) fn regrant(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "regrant");
-        if fate.happens(self.density.of_harmless(SHARE)) {
+        if fate.happens(self.density.scale_harmless(EXPIRY_PPM)) {
             self.grant_again(fate, (Lease::Id(400), 1), ops);
         }
         let fate = Fate::new(self.settings.seed, "regrant at a checkpoint");
-        if fate.happens(self.density.of_harmless(CHECKPOINTS)) {
+        if fate.happens(self.density.scale_harmless(CHECKPOINT_PPM)) {
             self.settings.lease_checkpoint_interval = SECOND;
             self.grant_again(fate, (Lease::Id(401), 5), ops);
         }
@@ -42,22 +42,26 @@ impl Draw {
     fn grant_again(&mut self, fate: Fate, (lease, ttl): (Lease, i64), ops: &mut Vec<Op>) {
         let first = (500 + fate.named("at").below(2000)) * MILLI;
         let again = first + SECOND - 50 * MILLI;
-        self.add(Trigger::At(again - 10 * MILLI), STILL, FaultKind::Stall(Target::All, Actor::Log));
+        self.add(
+            Trigger::At(again - 10 * MILLI),
+            STALL_TIME,
+            FaultKind::Stall(Target::All, Actor::Log),
+        );
         let clients = self.settings.clients as u8;
         let (one, other, writer) = (clients, clients + 1, clients + 2);
         self.settings.clients += 3;
         let number = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
         let grant = |ttl| Request::Grant { lease, ttl };
         let put = Put { key: 0, size: Some(8), lease: PutLease::None, prev: false };
-        let look = Request::TimeToLive { lease, keys: false };
+        let time_to_live = Request::TimeToLive { lease, keys: false };
         let steps = [
             (one, first, grant(ttl)),
             (one, again - first, Request::Revoke(lease)),
             // Its revision shows which of the two came first.
             (writer, again + 20 * MILLI, Request::Put(put)),
             (other, again + 40 * MILLI, grant(6)),
-            (other, 10 * MILLI, look.clone()),
-            (other, 300 * MILLI, look),
+            (other, 10 * MILLI, time_to_live.clone()),
+            (other, 300 * MILLI, time_to_live),
         ];
         ops.extend((number..).zip(steps).map(|(number, (client, think, request))| Op {
             number,

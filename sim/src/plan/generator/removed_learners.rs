@@ -13,39 +13,42 @@ use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, MemberOp, Target, Trigger};
 
 /// How many runs per million with membership changes have such learners.
-const RUNS: u32 = 250_000;
+const SHARE_PPM: u32 = 250_000;
 /// The maximum number of such learners. No other membership change targets their machines.
-const MOST: usize = 2;
+const MAX_LEARNERS: usize = 2;
 /// How many of those runs per million have mixed releases.
-const VERSIONS: u32 = 500_000;
-const MACHINES: usize = 9;
+const MIXED_RELEASES_PPM: u32 = 500_000;
+const MAX_MACHINES: usize = 9;
 
 impl Draw {
     /// Adds such learners to some runs.
     pub(super) fn removed_learners(&mut self) {
         let fate = Fate::new(self.settings.seed, "removed learners");
         let first = self.settings.machines();
-        let many = MOST.min(MACHINES.saturating_sub(first));
-        if self.settings.spare_machines == 0 || many == 0 || !fate.happens(self.density.of(RUNS)) {
+        let count = MAX_LEARNERS.min(MAX_MACHINES.saturating_sub(first));
+        if self.settings.spare_machines == 0
+            || count == 0
+            || !fate.happens(self.density.scale(SHARE_PPM))
+        {
             return;
         }
-        self.settings.spare_machines += many as u64;
+        self.settings.spare_machines += count as u64;
         self.settings.max_applying_entries = 1;
         // The old release exits at a cluster version entry.
         if self.settings.old_release_member + self.settings.old_release_count == 0
-            && fate.named("versions").happens(VERSIONS)
+            && fate.named("versions").happens(MIXED_RELEASES_PPM)
         {
             self.settings.downgrade_interval = SECOND;
         }
-        for machine in first + 1..=first + many {
+        for machine in first + 1..=first + count {
             let fate = fate.of(machine as u64);
-            let whom = Target::Member(machine as u8);
+            let target = Target::Member(machine as u8);
             let added = SECOND / 5 + fate.named("added").below(2500) * MILLI;
             // It starts within a second, and has to publish its name.
             let removed = added + (1200 + fate.named("removed").below(1500)) * MILLI;
-            self.add(Trigger::At(added), MILLI, FaultKind::Members(whom, MemberOp::AddLearner));
-            self.add(Trigger::At(removed), MILLI, FaultKind::Members(whom, MemberOp::Promote));
-            self.add(Trigger::At(removed), MILLI, FaultKind::Members(whom, MemberOp::Remove));
+            self.add(Trigger::At(added), MILLI, FaultKind::Members(target, MemberOp::AddLearner));
+            self.add(Trigger::At(removed), MILLI, FaultKind::Members(target, MemberOp::Promote));
+            self.add(Trigger::At(removed), MILLI, FaultKind::Members(target, MemberOp::Remove));
         }
     }
 }

@@ -11,16 +11,16 @@ use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Moment, Op, Request, Target, Trigger, Who};
 
 /// How many runs in a million have this scenario.
-const RUNS: u32 = 30_000;
-const MOST: u64 = 6;
+const SHARE_PPM: u32 = 30_000;
+const MAX_POWER_LOSSES: u64 = 6;
 /// A value size that fills a segment in a few entries.
-const LONG: u32 = 900;
+const VALUE_BYTES: u32 = 900;
 
 impl Draw {
     /// Adds the scenario to a few runs.
     pub(super) fn removed_segments(&mut self, ops: &mut [Op]) {
         let fate = Fate::new(self.settings.seed, "removed segments");
-        if !fate.happens(self.density.of(RUNS)) {
+        if !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         (
@@ -30,10 +30,10 @@ impl Draw {
         ) = (4 << 10, 32, 0);
         for op in &mut *ops {
             if let Request::Put(put) = &mut op.request {
-                put.size = Some(LONG);
+                put.size = Some(VALUE_BYTES);
             }
         }
-        for nth in 0..1 + fate.named("how many").below(MOST) {
+        for nth in 0..1 + fate.named("how many").below(MAX_POWER_LOSSES) {
             let fate = fate.of(nth);
             let after = fate.named("after").below(self.settings.duration - SECOND) / MILLI * MILLI;
             let moment = Moment::Removes;

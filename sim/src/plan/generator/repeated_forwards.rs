@@ -11,7 +11,7 @@ use crate::base::time::MILLI;
 use crate::plan::types::{FaultKind, Op, Request, Target, Trigger};
 
 /// The percentage of reads that are replaced by a leadership transfer.
-const WISHES: u64 = 10;
+const TRANSFER_PERCENT: u64 = 10;
 
 impl Draw {
     /// Duplicates and reorders messages, and replaces some reads with leadership transfers.
@@ -21,7 +21,7 @@ impl Draw {
         self.add(Trigger::At(0), lasts, FaultKind::Duplicate(Target::All, 500_000));
         self.add(Trigger::At(0), lasts, FaultKind::Reorder(Target::All, 200_000, late));
         for op in ops.iter_mut().filter(|op| matches!(op.request, Request::Range(_))) {
-            if self.chance(WISHES) {
+            if self.chance(TRANSFER_PERCENT) {
                 op.request = Request::MoveLeader(self.member());
             }
         }

@@ -10,16 +10,16 @@ use super::Draw;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Files, MemberOp, Moment, Target, Trigger, Who};
 
-const MOST: u64 = 4;
+const MAX_FAULTS: u64 = 4;
 
 impl Draw {
     /// Adds wiped, stale and corrupted directories, and lost backends, to a run with membership
     /// changes.
     pub(super) fn lose_data(&mut self) {
-        for _ in 0..self.between(1, MOST) {
+        for _ in 0..self.between(1, MAX_FAULTS) {
             let at = self.span(300 * MILLI, self.settings.duration);
             let machine = Target::Member(self.machine());
-            let (when, whom) = match self.between(0, 3) {
+            let (when, target) = match self.between(0, 3) {
                 0 => (Trigger::At(at), Target::Leader),
                 1 => (Trigger::At(at), machine),
                 aimed => {
@@ -31,16 +31,16 @@ impl Draw {
             };
             let lasts = self.span(50 * MILLI, 2 * SECOND);
             let what = self.pick(&[
-                FaultKind::Wipe(whom),
-                FaultKind::Wipe(whom),
-                FaultKind::OldCopy(whom),
-                FaultKind::OldCopy(whom),
-                FaultKind::Rot(whom, Files::Log),
-                FaultKind::LoseStore(whom),
-                FaultKind::LoseStore(whom),
+                FaultKind::Wipe(target),
+                FaultKind::Wipe(target),
+                FaultKind::OldCopy(target),
+                FaultKind::OldCopy(target),
+                FaultKind::Rot(target, Files::Log),
+                FaultKind::LoseStore(target),
+                FaultKind::LoseStore(target),
             ]);
             self.add(when, lasts, what);
-            if whom == machine && self.chance(70) {
+            if target == machine && self.chance(70) {
                 let later = at + lasts + self.span(0, 2 * SECOND);
                 self.change(later, machine, MemberOp::Remove);
             }

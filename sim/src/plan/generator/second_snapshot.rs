@@ -30,10 +30,10 @@ impl Draw {
         let away = self.between(800, 1500) * MILLI;
         let installs =
             Trigger::Nth { who: Who::Member(member), moment: Moment::Installs, nth: 1, after: at };
-        let cut = Self::cut_off(Target::Leader);
+        let partition = Self::full_partition(Target::Leader);
         self.add(Trigger::At(at), away, FaultKind::Crash(Target::Member(member)));
         self.add(installs, 3 * SECOND, FaultKind::Stall(Target::It, Actor::Storage));
-        self.add(installs, 3 * SECOND, cut);
+        self.add(installs, 3 * SECOND, partition);
         let kill = at + away + self.between(1500, 3000) * MILLI;
         self.add(Trigger::At(kill), 300 * MILLI, FaultKind::Crash(Target::Member(member)));
     }

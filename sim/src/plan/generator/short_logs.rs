@@ -13,13 +13,13 @@ use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{Target, Trigger};
 
 /// How many runs in a million have such leaders.
-const RUNS: u32 = 30_000;
+const SHARE_PPM: u32 = 30_000;
 
 impl Draw {
     /// Partitions one leader after another, in a few runs.
     pub(super) fn short_logs(&mut self) {
         let fate = Fate::new(self.settings.seed, "short logs");
-        if self.settings.members < 3 || !fate.happens(self.density.of(RUNS)) {
+        if self.settings.members < 3 || !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         (self.settings.snapshot_count, self.settings.snapshot_catchup_entries) = (2, 0);
@@ -33,8 +33,8 @@ impl Draw {
         while at < self.settings.duration {
             let fate = fate.of(at);
             let lasts = (election + fate.named("lasts").below(2 * election)) / MILLI * MILLI;
-            let cut = Self::cut_off(Target::Leader);
-            self.add(Trigger::At(at), lasts, cut);
+            let partition = Self::full_partition(Target::Leader);
+            self.add(Trigger::At(at), lasts, partition);
             at += lasts + (300 + fate.named("pause").below(700)) * MILLI;
         }
     }

@@ -6,7 +6,7 @@ use crate::base::time::MILLI;
 use crate::plan::types::Settings;
 
 /// How many plans in a million corrupt snapshot chunks.
-const SPOILED: u32 = 100_000;
+const CORRUPT_CHUNKS_PPM: u32 = 100_000;
 
 /// Draws these settings.
 pub(super) fn draw(settings: &mut Settings) {
@@ -33,7 +33,7 @@ pub(super) fn draw(settings: &mut Settings) {
     lower(&mut settings.max_chunk_timeouts, "repeats", &[0, 0, 0, 2, 5]);
     lower(&mut settings.cached_entries, "loaded", &[0, 0, 0, 1, 10]);
     settings.recent_changes = pick("recent", &[0, 1, 2, 10, 40]);
-    if fate.named("spoils").happens(SPOILED) {
+    if fate.named("spoils").happens(CORRUPT_CHUNKS_PPM) {
         settings.corrupt_chunk_every = pick("spoiled", &[1, 1, 2, 5]);
         // Otherwise members would rarely need a snapshot.
         (settings.snapshot_count, settings.snapshot_catchup_entries) =

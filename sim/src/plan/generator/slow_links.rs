@@ -14,7 +14,7 @@ use crate::base::time::{Micros, SECOND};
 use crate::plan::types::{FaultKind, Op, Put, PutLease, Request, Target, Trigger};
 
 /// How many plans in a million have slow links.
-const SHARE: u32 = 4000;
+const SHARE_PPM: u32 = 4000;
 /// The size of each value, which makes heartbeats negligible in comparison.
 const SIZE: u32 = 20_000;
 const PUTS: u8 = 6;
@@ -23,19 +23,19 @@ impl Draw {
     /// Returns a complete plan, if the seed selects slow links.
     pub(super) fn slow_links(&mut self) -> Option<Plan> {
         let fate = Fate::new(self.settings.seed, "slow links");
-        if !fate.happens(SHARE) {
+        if !fate.happens(SHARE_PPM) {
             return None;
         }
         let election = self.settings.election_timeout;
-        let takes = election * (55 + fate.named("percent").below(25)) / 100;
-        let is_calm = fate.named("calm").below(2) == 0;
-        let kept = if is_calm { 1000 } else { 1 };
+        let transfer_time = election * (55 + fate.named("percent").below(25)) / 100;
+        let is_fault_free = fate.named("calm").below(2) == 0;
+        let kept = if is_fault_free { 1000 } else { 1 };
         self.settings = Settings {
             members: 3,
             duration: 6 * u64::from(PUTS) * election,
-            bandwidth: u64::from(SIZE) * SECOND / takes,
-            require_success: is_calm,
-            small_request_queues: !is_calm,
+            bandwidth: u64::from(SIZE) * SECOND / transfer_time,
+            require_success: is_fault_free,
+            small_request_queues: !is_fault_free,
             snapshot_count: kept,
             snapshot_catchup_entries: kept,
             snapshot_chunk_bytes: 1000,
@@ -47,7 +47,7 @@ impl Draw {
             expiry_check_ttl: 0,
             ..self.settings
         };
-        if !is_calm {
+        if !is_fault_free {
             let lasts = self.settings.duration - 4 * election;
             let member = Target::Member(1 + fate.named("member").below(3) as u8);
             self.add(Trigger::At(3 * election), lasts, FaultKind::Crash(member));

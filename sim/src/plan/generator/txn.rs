@@ -13,10 +13,10 @@ impl Draw {
     pub(super) fn txn(&mut self, workload: &Workload, depth: u32) -> Txn {
         let compares =
             (0..self.pick(&[0, 1, 1, 1, 2, 3])).map(|_| self.compare(workload)).collect();
-        let careless = self.chance(5);
-        let success = self.steps(workload, depth, careless);
+        let allow_conflicts = self.chance(5);
+        let success = self.steps(workload, depth, allow_conflicts);
         let failure =
-            if self.chance(50) { self.steps(workload, depth, careless) } else { Vec::new() };
+            if self.chance(50) { self.steps(workload, depth, allow_conflicts) } else { Vec::new() };
         Txn { compares, success, failure }
     }
 
@@ -39,12 +39,12 @@ impl Draw {
         Compare { aspect, keys, relation, operand }
     }
 
-    fn steps(&mut self, workload: &Workload, depth: u32, careless: bool) -> Vec<TxnOp> {
+    fn steps(&mut self, workload: &Workload, depth: u32, allow_conflicts: bool) -> Vec<TxnOp> {
         let count = self.pick(&[0, 1, 1, 2, 3, 5]);
         let mut written: Vec<TxnOp> = Vec::new();
         for _ in 0..count {
             let step = self.step(workload, depth);
-            if careless || !written.iter().any(|other| clash(other, &step)) {
+            if allow_conflicts || !written.iter().any(|other| conflict(other, &step)) {
                 written.push(step);
             }
         }
@@ -58,7 +58,7 @@ impl Draw {
             12..15 if depth > 0 => TxnOp::Txn(self.txn(workload, depth - 1)),
             12..18 => TxnOp::Range(self.range(workload, false, None)),
             _ => {
-                let at = self.old();
+                let at = self.read_revision();
                 TxnOp::Range(self.range(workload, false, Some(at)))
             }
         }
@@ -66,7 +66,7 @@ impl Draw {
 }
 
 /// Whether two operations conflict within one branch: one puts a key that the other changes.
-fn clash(one: &TxnOp, other: &TxnOp) -> bool {
+fn conflict(one: &TxnOp, other: &TxnOp) -> bool {
     let (mut first, mut second) = (Vec::new(), Vec::new());
     changes(one, &mut first);
     changes(other, &mut second);

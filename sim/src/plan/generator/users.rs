@@ -20,9 +20,9 @@ use crate::plan::types::{
 };
 
 /// How many plans in a million have users.
-const SHARE: u32 = 120_000;
+const SHARE_PPM: u32 = 120_000;
 /// How many of those per million have a member at the old release.
-const FORMER: u32 = 250_000;
+const OLD_RELEASE_PPM: u32 = 250_000;
 /// The initial permissions of the roles, starting with `r0`. The last has a gap between its keys.
 const ROLES: [(Access, &[Keys]); 4] = [
     (Access::Both, &[Keys::From(0)]),
@@ -31,9 +31,9 @@ const ROLES: [(Access, &[Keys]); 4] = [
     (Access::Both, &[Keys::One(0), Keys::One(2)]),
 ];
 /// How many plans per million with users have leases that the users share.
-const LEASES: u32 = 400_000;
+const SHARED_LEASES_PPM: u32 = 400_000;
 /// The ID of the first shared lease.
-const SHARED: i64 = 500;
+const FIRST_SHARED_LEASE: i64 = 500;
 /// The stream of the watches that are added here.
 const STREAM: Stream = Stream(9);
 /// The number of keys that permissions refer to. Clients rarely use higher ones.
@@ -50,7 +50,7 @@ impl Draw {
     /// Adds users to some plans.
     pub(super) fn users(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "users");
-        if !fate.happens(self.density.of(SHARE)) {
+        if !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let (administrator, users) = (self.settings.clients as u8, self.settings.clients as u8);
@@ -60,23 +60,23 @@ impl Draw {
             (true, true, true);
         let random = Random::new(fate.named("changes").number());
         let mut changes = Administrator { random, users, steps: Vec::new() };
-        if self.settings.members > 1 && fate.named("former").happens(FORMER) {
-            let former = 1 + fate.named("which").below(self.settings.members);
-            self.settings.old_release_member = former;
+        if self.settings.members > 1 && fate.named("former").happens(OLD_RELEASE_PPM) {
+            let old_member = 1 + fate.named("which").below(self.settings.members);
+            self.settings.old_release_member = old_member;
             let killed = Trigger::At(400 * MILLI);
-            self.add(killed, 100 * MILLI, FaultKind::Crash(Target::Member(former as u8)));
+            self.add(killed, 100 * MILLI, FaultKind::Crash(Target::Member(old_member as u8)));
             // The first attempt is rejected, because that member still runs the old release.
-            changes.begin(MILLI);
-            changes.begin(900 * MILLI);
+            changes.set_up(MILLI);
+            changes.set_up(900 * MILLI);
         } else {
-            changes.begin(MILLI);
+            changes.set_up(MILLI);
         }
         let mut left = self.settings.duration;
         while let Some(rest) = left.checked_sub(200 * MILLI) {
             let pause = changes.random.below(300) * MILLI;
             left = rest.saturating_sub(pause);
             changes.change(pause);
-            changes.try_in_vain(fate.named("in vain").of(left));
+            changes.add_invalid_changes(fate.named("in vain").of(left));
         }
         let first = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
         let number = first + more_requests(ops, first, fate.named("more"));
@@ -86,7 +86,7 @@ impl Draw {
             think,
             request: Request::Users(change),
         }));
-        if fate.named("leases").happens(LEASES) {
+        if fate.named("leases").happens(SHARED_LEASES_PPM) {
             share_leases(ops, fate.named("leases"));
         }
     }
@@ -99,7 +99,7 @@ fn share_leases(ops: &mut Vec<Op>, fate: Fate) {
     let mut all = Vec::with_capacity(2 * ops.len());
     for op in ops.drain(..) {
         let fate = fate.of(u64::from(op.number));
-        let lease = Lease::Id(SHARED + fate.named("lease").below(2).cast_signed());
+        let lease = Lease::Id(FIRST_SHARED_LEASE + fate.named("lease").below(2).cast_signed());
         let key = fate.named("key").below(KEYS) as u8;
         let request = match fate.named("what").below(24) {
             0 | 1 => Some(Request::Grant { lease, ttl: 4 }),
@@ -112,8 +112,8 @@ fn share_leases(ops: &mut Vec<Op>, fate: Fate) {
             8 => Some(Request::TimeToLive { lease, keys: true }),
             _ => None,
         };
-        let ask = !matches!(op.request, Request::Users(_));
-        if let Some((request, number)) = request.filter(|_| ask).zip(numbers.next()) {
+        let is_regular = !matches!(op.request, Request::Users(_));
+        if let Some((request, number)) = request.filter(|_| is_regular).zip(numbers.next()) {
             all.push(Op { number, client: op.client, think: MILLI, request });
         }
         all.push(op);
@@ -130,7 +130,7 @@ fn more_requests(ops: &mut Vec<Op>, first: u32, fate: Fate) -> u32 {
         let fate = fate.of(u64::from(op.number));
         let request = match fate.below(12) {
             0 | 1 => Some(Request::LogIn),
-            2..5 => Some(in_disguise(fate)),
+            2..5 => Some(indirect_access(fate)),
             _ => None,
         };
         if let Some(request) = request {
@@ -145,7 +145,7 @@ fn more_requests(ops: &mut Vec<Op>, first: u32, fate: Fate) -> u32 {
 
 /// Generates an indirect access that may be forbidden: a watch of many keys, or a write inside a
 /// possibly nested transaction.
-fn in_disguise(fate: Fate) -> Request {
+fn indirect_access(fate: Fate) -> Request {
     let key = fate.named("key").below(KEYS) as u8;
     if fate.named("watch").below(4) == 0 {
         return Request::Watch(Watch {
@@ -178,7 +178,7 @@ fn in_disguise(fate: Fate) -> Request {
 
 impl Administrator {
     /// Creates the users and roles, and enables auth.
-    fn begin(&mut self, pause: Micros) {
+    fn set_up(&mut self, pause: Micros) {
         let mut pause = pause;
         let mut add = |change| {
             self.steps.push((std::mem::replace(&mut pause, MILLI), change));
@@ -213,13 +213,13 @@ impl Administrator {
             18 => vec![Change::DeleteRole(role), Change::AddRole(role)],
             _ => vec![Change::Check(false), Change::Check(true)],
         };
-        for (place, change) in changes.into_iter().enumerate() {
-            self.steps.push((if place == 0 { 200 * MILLI + pause } else { MILLI }, change));
+        for (index, change) in changes.into_iter().enumerate() {
+            self.steps.push((if index == 0 { 200 * MILLI + pause } else { MILLI }, change));
         }
     }
 
     /// Occasionally adds changes that are usually rejected or have no effect.
-    fn try_in_vain(&mut self, fate: Fate) {
+    fn add_invalid_changes(&mut self, fate: Fate) {
         let (root, user, role) = (Name::Root, Name::Number(0), Name::Number(0));
         let on = Change::Check(true);
         let changes = match fate.below(20) {

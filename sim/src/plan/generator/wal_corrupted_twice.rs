@@ -13,23 +13,23 @@ use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{Direction, FaultKind, Files, InFlight, Target, Trigger};
 
 /// How many runs in a million have such members.
-const RUNS: u32 = 60_000;
+const SHARE_PPM: u32 = 60_000;
 
 impl Draw {
     /// Adds such a member to a few runs.
     pub(super) fn wal_corrupted_twice(&mut self) {
         let fate = Fate::new(self.settings.seed, "damaged twice");
-        if self.settings.members < 3 || !fate.happens(self.density.of(RUNS)) {
+        if self.settings.members < 3 || !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         // The backend must lag, or no entries are lost. If it were empty, the second corruption
         // could not be repaired.
         self.settings.backend_batch_interval = SECOND;
         let election = self.settings.election_timeout;
-        let whom = Target::Member(fate.named("member").below(self.settings.members) as u8 + 1);
+        let target = Target::Member(fate.named("member").below(self.settings.members) as u8 + 1);
         let begin = 1900 * MILLI + fate.named("at").below(500) * MILLI;
-        let rot = FaultKind::Rot(whom, Files::Entries);
-        self.add(Trigger::At(begin), 20 * MILLI, rot.clone());
+        let corrupt = FaultKind::Rot(target, Files::Entries);
+        self.add(Trigger::At(begin), 20 * MILLI, corrupt.clone());
         // A corrupted record of the newest term cannot be repaired, so add older ones for the
         // corruption to hit.
         let mut at = begin;
@@ -38,13 +38,13 @@ impl Draw {
             self.add(Trigger::At(at), 10 * MILLI, FaultKind::Crash(Target::Leader));
         }
         at += 3 * election;
-        self.add(Trigger::At(at), 20 * MILLI, rot);
-        let silent = FaultKind::Isolate {
-            target: whom,
+        self.add(Trigger::At(at), 20 * MILLI, corrupt);
+        let mute = FaultKind::Isolate {
+            target,
             with: 0,
             direction: Direction::Out,
             in_flight: InFlight::Drops,
         };
-        self.add(Trigger::At(begin), at + 100 * MILLI - begin, silent);
+        self.add(Trigger::At(begin), at + 100 * MILLI - begin, mute);
     }
 }

@@ -11,24 +11,24 @@ use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Files, Moment, Target, Trigger, Who};
 
 /// How many runs in a million have such faults.
-const RUNS: u32 = 30_000;
-const MOST: u64 = 5;
+const SHARE_PPM: u32 = 30_000;
+const MAX_CORRUPTIONS: u64 = 5;
 
 impl Draw {
     /// Adds such faults to a few runs.
     pub(super) fn wal_corruption(&mut self) {
         let fate = Fate::new(self.settings.seed, "damaged logs");
-        if self.settings.members < 3 || !fate.happens(self.density.of(RUNS)) {
+        if self.settings.members < 3 || !fate.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         // The backend must lag, or no entries are lost.
         self.settings.backend_batch_interval = (1 + fate.named("behind").below(4)) * SECOND;
-        let whom = Target::Member(fate.named("member").below(self.settings.members) as u8 + 1);
+        let target = Target::Member(fate.named("member").below(self.settings.members) as u8 + 1);
         let mut at = SECOND + fate.named("at").below(2 * SECOND) / MILLI * MILLI;
-        for nth in 0..2 + fate.named("how many").below(MOST - 1) {
+        for nth in 0..2 + fate.named("how many").below(MAX_CORRUPTIONS - 1) {
             let fate = fate.of(nth);
             let lasts = (10 + fate.named("lasts").below(100)) * MILLI;
-            self.add(Trigger::At(at), lasts, FaultKind::Rot(whom, Files::Log));
+            self.add(Trigger::At(at), lasts, FaultKind::Rot(target, Files::Log));
             if fate.named("power").below(2) == 0 {
                 // One of the removed files is the record of lost acknowledgments.
                 let (who, moment) = (Who::Anyone, Moment::Removes);

@@ -10,7 +10,7 @@ use crate::base::time::MILLI;
 use crate::plan::types::{Filter, Keys, Op, Request, Stream, Watch};
 
 impl Draw {
-    /// Generates a watch request. `name_watchers` fills in the target of a cancel later.
+    /// Generates a watch request. `assign_cancel_targets` fills in the target of a cancel later.
     pub(super) fn watch_request(&mut self, workload: &Workload) -> Request {
         let stream = Stream(self.pick(&[0, 0, 1]));
         match self.random.below(20) {
@@ -27,7 +27,7 @@ impl Draw {
 
     fn watch(&mut self, stream: Stream, workload: &Workload) -> Watch {
         let keys = if self.chance(50) { Keys::From(0) } else { self.keys(workload) };
-        let from = if self.chance(60) { Some(self.old()) } else { None };
+        let from = if self.chance(60) { Some(self.read_revision()) } else { None };
         let without = if self.chance(20) { Some(self.pick(Filter::ALL)) } else { None };
         let id = if self.chance(15) { Some(self.between(1, 3) as i64) } else { None };
         Watch {
@@ -44,7 +44,7 @@ impl Draw {
 
     /// Points each cancel at an earlier watch of its client. If there is none, it becomes a
     /// progress request.
-    pub(super) fn name_watchers(&mut self, ops: &mut [Op]) {
+    pub(super) fn assign_cancel_targets(&mut self, ops: &mut [Op]) {
         for at in 0..ops.len() {
             if ops[at].request != Request::Cancel(0) {
                 continue;

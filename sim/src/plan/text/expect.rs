@@ -12,9 +12,9 @@ impl Expect {
     pub(super) fn read(&mut self, words: &mut Words<'_>) -> Read<()> {
         if words.expect_one_of(&["at", "bug"])? == 0 {
             words.expect("least")?;
-            let least = words.number()?;
+            let min = words.number()?;
             let what = named(Counter::ALL, |counter| counter.name(), &words.rest())?;
-            self.at_least.push((what, least));
+            self.at_least.push((what, min));
             return Ok(());
         }
         let bug = words.word()?.parse()?;
@@ -30,8 +30,8 @@ impl Expect {
 
 impl fmt::Display for Expect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (what, least) in &self.at_least {
-            writeln!(f, "expect at least {least} {}", what.name())?;
+        for (what, min) in &self.at_least {
+            writeln!(f, "expect at least {min} {}", what.name())?;
         }
         if let Some(Broken { bug, invariant }) = self.broken {
             writeln!(f, "expect bug {bug} to break {invariant}")?;

@@ -205,12 +205,12 @@ impl Range {
 impl fmt::Display for Txn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("txn")?;
-        for (place, compare) in self.compares.iter().enumerate() {
-            write!(f, " {} {compare}", if place == 0 { "if" } else { "and" })?;
+        for (index, compare) in self.compares.iter().enumerate() {
+            write!(f, " {} {compare}", if index == 0 { "if" } else { "and" })?;
         }
         for (word, steps) in [("then", &self.success), ("else", &self.failure)] {
-            for (place, step) in steps.iter().enumerate() {
-                write!(f, " {} {step}", if place == 0 { word } else { ";" })?;
+            for (index, step) in steps.iter().enumerate() {
+                write!(f, " {} {step}", if index == 0 { word } else { ";" })?;
             }
         }
         f.write_str(" end")

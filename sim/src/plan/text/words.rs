@@ -24,8 +24,8 @@ impl<'a> Words<'a> {
 
     pub(super) fn expect_one_of(&mut self, choices: &[&str]) -> Read<usize> {
         let word = self.word()?;
-        let place = choices.iter().position(|choice| *choice == word);
-        place.ok_or_else(|| {
+        let index = choices.iter().position(|choice| *choice == word);
+        index.ok_or_else(|| {
             format!(
                 "found \"{word}\", expected {}",
                 choices.join(if choices.len() > 2 { ", " } else { " or " })

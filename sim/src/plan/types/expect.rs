@@ -39,8 +39,7 @@ impl Expect {
         &'a self,
         counters: &'a Counters,
     ) -> impl Iterator<Item = (Counter, u64, u64)> + 'a {
-        let reached =
-            self.at_least.iter().map(|(what, least)| (*what, *least, counters.get(*what)));
-        reached.filter(|(_, least, count)| count < least)
+        let reached = self.at_least.iter().map(|(what, min)| (*what, *min, counters.get(*what)));
+        reached.filter(|(_, min, count)| count < min)
     }
 }

@@ -41,11 +41,11 @@ pub(super) struct Kind(String, bool);
 /// An event in the page's format: time, lane (or null), index of its kind, and its text or the
 /// index of the matching send.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(super) struct Row(Micros, Option<usize>, usize, Said);
+pub(super) struct Row(Micros, Option<usize>, usize, Payload);
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(untagged)]
-enum Said {
+enum Payload {
     Words(String),
     Sent(usize),
 }
@@ -53,7 +53,7 @@ enum Said {
 /// The sends of one message text: those still in flight, and the latest.
 #[derive(Debug, Default)]
 struct Copies {
-    under_way: Vec<usize>,
+    in_flight: Vec<usize>,
     last: Option<usize>,
 }
 
@@ -69,25 +69,25 @@ impl Events {
     /// Reads one more line.
     pub(super) fn add(&mut self, line: &str, members: usize) {
         let Some(event) = event(line, members) else { return };
-        let place = self.list.len();
+        let index = self.list.len();
         let (verb, rest) = event.text.split_once(' ').unwrap_or((&event.text, ""));
         let kind = message_kind(rest).filter(|_| matches!(verb, "send" | "receive"));
         let kind = self.kind(kind.unwrap_or(verb_kind(verb, event.lane)), kind.is_some());
-        let said = match verb {
+        let payload = match verb {
             "send" => {
                 let copies = self.copies.entry(rest.to_owned()).or_default();
-                copies.under_way.push(place);
-                copies.last = Some(place);
-                Said::Words(event.text.clone())
+                copies.in_flight.push(index);
+                copies.last = Some(index);
+                Payload::Words(event.text.clone())
             }
             "receive" => {
                 let same = self.copies.get_mut(rest);
-                let sent = same.and_then(|same| same.under_way.pop().or(same.last));
-                sent.map_or_else(|| Said::Words(event.text.clone()), Said::Sent)
+                let sent = same.and_then(|same| same.in_flight.pop().or(same.last));
+                sent.map_or_else(|| Payload::Words(event.text.clone()), Payload::Sent)
             }
-            _ => Said::Words(event.text.clone()),
+            _ => Payload::Words(event.text.clone()),
         };
-        self.rows.push(Row(event.at, event.lane, kind, said));
+        self.rows.push(Row(event.at, event.lane, kind, payload));
         self.list.push(event);
     }
 
@@ -115,16 +115,16 @@ fn event(line: &str, members: usize) -> Option<Event> {
 fn lane(name: &str, members: usize) -> Option<usize> {
     let number = |rest: &str| rest.parse::<usize>().ok();
     match name.split_at_checked(1)? {
-        ("n", rest) => number(rest)?.checked_sub(1).filter(|place| *place < members),
-        ("c", rest) => number(rest).map(|place| members + place),
+        ("n", rest) => number(rest)?.checked_sub(1).filter(|index| *index < members),
+        ("c", rest) => number(rest).map(|index| members + index),
         _ => None,
     }
 }
 
 /// Returns the word after the term, such as `vote` in `2 -> 1 @4 vote yes`.
 fn message_kind(rest: &str) -> Option<&str> {
-    let (_, said) = rest.split_once('@')?;
-    said.split(' ').nth(1)
+    let (_, payload) = rest.split_once('@')?;
+    payload.split(' ').nth(1)
 }
 
 /// Returns the kind of an event other than a message. A client's line may begin with a call number.
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn an_arrival_is_found_by_its_words() {
+    fn receive_is_matched_to_its_send_by_text() {
         let rows = rows(&[
             "   0.000010 n1 send 1 -> 2 @2 vote yes",
             "   0.000020 n1 send 1 -> 2 @2 vote yes",
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn lanes_are_members_then_clients_then_nobody() {
+    fn lanes_list_members_before_clients() {
         let rows = rows(&[
             "0.000005 n3 start 1",
             "0.000005 c2 #7 ok",

@@ -37,7 +37,7 @@ use crate::report::numbers::numbers;
 use crate::run::Outcome;
 
 /// Keys and values are truncated to this many characters.
-const LONGEST: usize = 48;
+const MAX_TEXT_CHARS: usize = 48;
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("style.css");
 /// The scripts, in order of execution.
@@ -127,14 +127,14 @@ pub fn judgement(plan: &Plan, outcome: &Outcome) -> Value {
 pub struct Story {
     events: Events,
     members: usize,
-    told: usize,
+    reported: usize,
 }
 
 impl Story {
     /// Creates an empty event list for a run of `plan`.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
-        Self { events: Events::default(), members: plan.settings.machines(), told: 0 }
+        Self { events: Events::default(), members: plan.settings.machines(), reported: 0 }
     }
 
     /// Adds a line of the trace.
@@ -147,11 +147,11 @@ impl Story {
         let Events { kinds, rows, .. } = &self.events;
         let news = json!({
             "kinds": kinds,
-            "events": rows[self.told..],
+            "events": rows[self.reported..],
             "spans": timeline::spans(&self.events, self.members, now),
             "faults": timeline::faults(&self.events, now),
         });
-        self.told = rows.len();
+        self.reported = rows.len();
         news
     }
 }
@@ -175,21 +175,21 @@ fn operations(outcome: &Outcome) -> Vec<Value> {
     let text = String::from_utf8(text).expect("JSON is UTF-8");
     let records = text.lines().map(serde_json::from_str::<Value>);
     let records = records.map(|record| record.expect("the writer writes JSON"));
-    records.filter(|record| record.get("op").is_some()).map(cut).collect()
+    records.filter(|record| record.get("op").is_some()).map(truncate_strings).collect()
 }
 
 /// Truncates all long strings in a JSON value.
-fn cut(value: Value) -> Value {
+fn truncate_strings(value: Value) -> Value {
     match value {
-        Value::String(text) if text.chars().count() > LONGEST => {
+        Value::String(text) if text.chars().count() > MAX_TEXT_CHARS => {
             // Leading padding would hide which operation wrote a value.
-            let short: String = text.trim_start_matches('.').chars().take(LONGEST).collect();
+            let short: String = text.trim_start_matches('.').chars().take(MAX_TEXT_CHARS).collect();
             Value::String(short + "…")
         }
-        Value::Array(all) => Value::Array(all.into_iter().map(cut).collect()),
-        Value::Object(all) => {
-            Value::Object(all.into_iter().map(|(name, value)| (name, cut(value))).collect())
-        }
+        Value::Array(all) => Value::Array(all.into_iter().map(truncate_strings).collect()),
+        Value::Object(all) => Value::Object(
+            all.into_iter().map(|(name, value)| (name, truncate_strings(value))).collect(),
+        ),
         Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null => value,
     }
 }

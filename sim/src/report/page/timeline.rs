@@ -77,13 +77,13 @@ pub(super) fn faults(events: &Events, end: Micros) -> Vec<Fault> {
     let mut faults: Vec<Fault> = Vec::new();
     let mut open: Vec<usize> = Vec::new();
     for event in events.list.iter().filter(|event| event.lane.is_none()) {
-        if let Some(begun) = begun(event, end) {
+        if let Some(begun) = parse_begin(event, end) {
             open.push(faults.len());
             faults.push(begun);
         } else if let Some(id) = numbers(&event.text, "end fault ").next() {
-            let place = open.iter().position(|place| faults[*place].0 == id);
-            if let Some(place) = place.map(|place| open.swap_remove(place)) {
-                faults[place].2 = event.at;
+            let index = open.iter().position(|index| faults[*index].0 == id);
+            if let Some(index) = index.map(|index| open.swap_remove(index)) {
+                faults[index].2 = event.at;
             }
         }
     }
@@ -91,7 +91,7 @@ pub(super) fn faults(events: &Events, end: Micros) -> Vec<Fault> {
 }
 
 /// Parses a line such as `begin fault 3 at 2s for 800ms isolate leader with 0 both drops, hits n2`.
-fn begun(event: &Event, end: Micros) -> Option<Fault> {
+fn parse_begin(event: &Event, end: Micros) -> Option<Fault> {
     let text = event.text.strip_prefix("begin fault ")?;
     let (number, text) = text.split_once(' ')?;
     let (text, hits) = text.split_once(", hits ").unwrap_or((text, ""));

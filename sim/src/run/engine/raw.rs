@@ -29,24 +29,24 @@ pub struct Steps {
 struct Due(u128);
 
 impl Due {
-    fn new(at: Micros, number: u32, place: usize) -> Self {
-        Self(u128::from(at) << 64 | u128::from(number) << 32 | place as u128)
+    fn new(at: Micros, number: u32, index: usize) -> Self {
+        Self(u128::from(at) << 64 | u128::from(number) << 32 | index as u128)
     }
 
     fn at(self) -> Micros {
         (self.0 >> 64) as Micros
     }
 
-    fn place(self) -> usize {
+    fn slot(self) -> usize {
         self.0 as u32 as usize
     }
 
     /// Returns the number of waiting events that are due later. The last few are searched first,
     /// because most new events belong there.
-    fn place_among(self, waiting: &[Self]) -> usize {
+    fn insertion_index(self, waiting: &[Self]) -> usize {
         let (late, soon) = waiting.split_at(waiting.len().saturating_sub(8));
         match soon.iter().rposition(|other| *other > self) {
-            Some(place) => late.len() + place + 1,
+            Some(index) => late.len() + index + 1,
             None => late.partition_point(|other| *other > self),
         }
     }
@@ -67,8 +67,8 @@ impl Steps {
         }
         self.queue();
         let Some(due) = self.waiting.pop() else { return false };
-        let event = self.events[due.place()].take().expect("an event happens once");
-        self.free.push(due.place());
+        let event = self.events[due.slot()].take().expect("an event happens once");
+        self.free.push(due.slot());
         self.world.turn(due.at(), event);
         true
     }
@@ -101,13 +101,13 @@ impl Steps {
     fn queue(&mut self) {
         for (at, event) in self.world.take_scheduled() {
             self.number += 1;
-            let place = self.free.pop().unwrap_or(self.events.len());
-            if place == self.events.len() {
+            let index = self.free.pop().unwrap_or(self.events.len());
+            if index == self.events.len() {
                 self.events.push(None);
             }
-            self.events[place] = Some(event);
-            let due = Due::new(at, self.number, place);
-            self.waiting.insert(due.place_among(&self.waiting), due);
+            self.events[index] = Some(event);
+            let due = Due::new(at, self.number, index);
+            self.waiting.insert(due.insertion_index(&self.waiting), due);
         }
     }
 }

@@ -73,7 +73,7 @@ impl Cluster {
             for at in 0..self.machines.len() {
                 self.continue_startup(at);
                 self.follow_voters(at);
-                self.ask_to_join(at);
+                self.send_join_requests(at);
                 connections::tick(self, at);
                 self.run_member(at);
                 self.check(at)?;
@@ -139,7 +139,7 @@ impl Cluster {
         Some(())
     }
 
-    fn ask_to_join(&mut self, at: usize) {
+    fn send_join_requests(&mut self, at: usize) {
         let Some(member) = self.machines[at].member_mut() else { return };
         for peer in member.admission.step(startup::Input::Tick(Ticks(1))) {
             let input = match self.join_request(at, peer) {

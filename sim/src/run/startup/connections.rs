@@ -35,7 +35,7 @@ pub(super) fn route(cluster: &Cluster, at: usize, peer: NodeId) -> Option<usize>
 }
 
 /// Closes the connections of a process that `select` picks.
-pub(super) fn cut(member: &mut Member, select: impl Fn(ConnectionId) -> bool) {
+pub(super) fn close_selected(member: &mut Member, select: impl Fn(ConnectionId) -> bool) {
     let selected: Vec<_> = member.connections.keys().copied().filter(|it| select(it.1)).collect();
     selected.into_iter().for_each(|(peer, id)| close(member, peer, id));
 }

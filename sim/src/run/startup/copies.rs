@@ -6,7 +6,7 @@ use quorate_core::link::ConnectionId;
 use quorate_core::random::Random;
 
 use super::cluster::{Check, Cluster};
-use super::connections::cut;
+use super::connections::close_selected;
 use super::machine::{Flags, Role};
 use super::plan::MACHINES;
 use crate::env::data_directory::DataDirectory;
@@ -35,7 +35,7 @@ impl RunningCopies {
         }
         cluster.redirected = self.redirected;
         if let Some(original) = self.redirected.and_then(|at| cluster.machines[at].member_mut()) {
-            cut(original, |id| matches!(id, ConnectionId::Accepted(_)));
+            close_selected(original, |id| matches!(id, ConnectionId::Accepted(_)));
         }
         cluster.pass(ROUND)?;
         for _ in 0..random.below(3) {
@@ -54,7 +54,10 @@ impl RunningCopies {
             (0, Some(other), None) => cluster.machines[*other].start(Role::Member),
             (1, Some(other), None) => cluster.power_cut(*other),
             (2, _, None) => {
-                cut(cluster.machines[at].member_mut().expect("the original runs"), |_| true);
+                close_selected(
+                    cluster.machines[at].member_mut().expect("the original runs"),
+                    |_| true,
+                );
             }
             _ => cluster.machines[at + MACHINES].start(Role::Outsider),
         }

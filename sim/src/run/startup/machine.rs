@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorate_core::api::etcdserverpb::Member as Listed;
+use quorate_core::api::etcdserverpb::Member as MemberInfo;
 use quorate_core::startup::{
     Area, Incarnation, Operation, Options, Planner, Rejection, RunningCluster, StartError, Step,
 };
@@ -14,7 +14,7 @@ use super::member::Member;
 use super::plan::Interruption;
 use crate::base::fate::Fate;
 use crate::base::ids::id;
-use crate::env::data_directory::{DataDirectory, Reading};
+use crate::env::data_directory::{DataDirectory, DirectoryReader};
 
 pub(super) const LAYOUT: Layout = Layout { segment_size: 8192, planted: None };
 
@@ -64,11 +64,11 @@ pub(super) struct Machine {
 }
 
 /// The entry for a machine in a member list.
-pub(super) fn listed(machine: usize, id: NodeId) -> Listed {
-    Listed { id: id.0, peer_ur_ls: vec![format!("sim://{machine}")], ..Listed::default() }
+pub(super) fn listed(machine: usize, id: NodeId) -> MemberInfo {
+    MemberInfo { id: id.0, peer_ur_ls: vec![format!("sim://{machine}")], ..MemberInfo::default() }
 }
 
-pub(super) fn machine_of(member: &Listed) -> usize {
+pub(super) fn machine_of(member: &MemberInfo) -> usize {
     let machine = member.peer_ur_ls[0].strip_prefix("sim://").and_then(|it| it.parse().ok());
     machine.expect("all URLs come from `listed`")
 }
@@ -99,8 +99,8 @@ impl Flags {
         Identity { cluster, member: id(machine) }
     }
 
-    pub fn members(&self) -> Vec<Listed> {
-        let named = |at: &usize| Listed { name: id(*at).to_string(), ..listed(*at, id(*at)) };
+    pub fn members(&self) -> Vec<MemberInfo> {
+        let named = |at: &usize| MemberInfo { name: id(*at).to_string(), ..listed(*at, id(*at)) };
         self.initial.iter().map(named).collect()
     }
 }
@@ -162,9 +162,9 @@ impl Machine {
         log: &mut impl FnMut(fmt::Arguments<'_>),
     ) {
         let index = self.index;
-        let is_advertised = |member: &Listed| machine_of(member) == index;
+        let is_advertised = |member: &MemberInfo| machine_of(member) == index;
         while let Process::Starting(planner) = &mut self.process {
-            let mut dir = Reading { data: &self.data, recent: None, cache: None };
+            let mut dir = DirectoryReader { data: &self.data, recent: None, cache: None };
             match planner.step(&mut dir, is_advertised) {
                 Ok(Step::Execute(operations)) => self.execute(operations, log),
                 Ok(Step::Bootstrap) => {

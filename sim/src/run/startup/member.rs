@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use bytes::Bytes;
-use quorate_core::api::etcdserverpb::{Member as Listed, PutRequest};
+use quorate_core::api::etcdserverpb::{Member as MemberInfo, PutRequest};
 use quorate_core::api::wire::Publish;
 use quorate_core::api::wire::command::Action;
 use quorate_core::link::{ConnectionId, Link};
 use quorate_core::member::{Config, Consensus, FORWARDS, Input, Round};
 use quorate_core::raft::{Envelope, RETENTION_BYTES, WINDOW_BYTES};
-use quorate_core::request::{self, Answer, RequestLimits};
-use quorate_core::snap::{Order, SnapshotFiles, SnapshotRoom};
+use quorate_core::request::{self, RequestLimits, RequestOutcome};
+use quorate_core::snap::{Order, SnapshotFiles, SnapshotSpace};
 use quorate_core::snapshotter::Snapshotter;
 use quorate_core::startup::{Admission, AdmissionState, Operation, PeerProcesses, Started};
 use quorate_core::store::{Image, Store};
@@ -184,7 +184,8 @@ impl Member {
             members_changed |= effects.members;
             self.image.push(effects.rows);
             self.image.note(&round.apply);
-            let done = effects.answers.iter().filter(|it| matches!(it.1, Answer::Applied(Ok(_))));
+            let done =
+                effects.answers.iter().filter(|it| matches!(it.1, RequestOutcome::Applied(Ok(_))));
             self.acknowledged.extend(done.filter_map(|(id, _)| self.puts.remove(id)));
             self.inbox.push(Input::Applied { id: self.store.applied(), facts: effects.facts });
         }
@@ -203,7 +204,7 @@ impl Member {
             }
             Order::Release { outgoing, .. } => self.snapshotter.release(outgoing),
             Order::Keep(piece) => {
-                let (unkept, _) = self.snapshotter.keep(&piece, SnapshotRoom::ENDLESS, &mut ops);
+                let (unkept, _) = self.snapshotter.keep(&piece, SnapshotSpace::ENDLESS, &mut ops);
                 self.inbox.push(unkept.done());
             }
             Order::Forget(snapshot) => self.snapshotter.forget(snapshot, &mut ops),
@@ -212,7 +213,7 @@ impl Member {
     }
 
     /// Dials these members from now on, and no removed ones.
-    fn follow(&mut self, members: &[Listed]) {
+    fn follow(&mut self, members: &[MemberInfo]) {
         for listed in members.iter().filter(|listed| listed.id != self.identity.member.0) {
             self.peers.entry(NodeId(listed.id)).or_insert_with(|| Peer {
                 machine: machine_of(listed),

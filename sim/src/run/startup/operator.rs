@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use bytes::Bytes;
-use quorate_core::api::etcdserverpb::Member as Listed;
+use quorate_core::api::etcdserverpb::Member as MemberInfo;
 use quorate_core::api::wire::member_change::Change;
 use quorate_core::random::Random;
 use quorate_core::types::{ClusterId, NodeId};
@@ -32,7 +32,7 @@ pub(super) struct Operator {
     /// The number of initial members.
     initial: usize,
     /// The expected members, by machine.
-    members: BTreeMap<usize, Listed>,
+    members: BTreeMap<usize, MemberInfo>,
     /// Counts the restores and rebuilds.
     generation: u64,
     last_id: u64,
@@ -80,7 +80,7 @@ impl Operator {
                 continue;
             }
             operator.prepare(*step, outline.is_settled());
-            operator.take(*step)?;
+            operator.execute(*step)?;
             outline.apply(*step);
         }
         Ok(())
@@ -96,7 +96,7 @@ impl Operator {
         }
     }
 
-    fn take(&mut self, step: Step) -> Check {
+    fn execute(&mut self, step: Step) -> Check {
         let at = step.machine;
         match (step.action, self.members.get_mut(&at)) {
             (Action::Rebuild, _) => self.rebuild(),
@@ -219,7 +219,7 @@ impl Operator {
     /// Runs `member add`, and gives the machine the flags that it prints.
     fn announce(&mut self, at: usize, is_learner: bool) {
         self.last_id += 1;
-        let member = Listed { is_learner, ..listed(at, NodeId(self.last_id)) };
+        let member = MemberInfo { is_learner, ..listed(at, NodeId(self.last_id)) };
         self.members.insert(at, member.clone());
         let flags = Flags { initial: self.machines_in_use(), existing: true, force: false };
         let machine = &mut self.cluster.machines[at];
@@ -248,7 +248,7 @@ impl Operator {
         if add_again { self.add(at, false) } else { Ok(()) }
     }
 
-    fn bring_back_removed(&mut self, at: usize) -> Check {
+    fn restart_removed(&mut self, at: usize) -> Check {
         self.cluster.machines[at].start(Role::Stale);
         self.cluster.pass(20)?;
         if self.cluster.machines[at].member().is_some() {
@@ -295,7 +295,7 @@ impl Operator {
         self.cluster.machines[at].flags.force = true;
         self.cluster.machines[at].start(Role::Member);
         self.settle(None)?;
-        others.into_iter().try_for_each(|other| self.bring_back_removed(other))
+        others.into_iter().try_for_each(|other| self.restart_removed(other))
     }
 
     fn copy(&self, at: usize) -> DirectoryCopy {
@@ -389,7 +389,7 @@ impl Operator {
             lost.reset_flags(&mut self.cluster);
         }
         settled?;
-        pending.leaving.map_or(Ok(()), |at| self.bring_back_removed(at))
+        pending.leaving.map_or(Ok(()), |at| self.restart_removed(at))
     }
 
     fn skip(&mut self, reason: &str) -> Check {
@@ -419,7 +419,7 @@ impl Operator {
         self.cluster.acknowledged.iter().filter(|key| contains(store, key)).cloned().collect()
     }
 
-    fn voters(&self) -> impl Iterator<Item = (&usize, &Listed)> {
+    fn voters(&self) -> impl Iterator<Item = (&usize, &MemberInfo)> {
         self.members.iter().filter(|(_, member)| !member.is_learner)
     }
 

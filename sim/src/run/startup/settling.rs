@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::api::etcdserverpb::{Member as Listed, RangeRequest};
+use quorate_core::api::etcdserverpb::{Member as MemberInfo, RangeRequest};
 use quorate_core::api::wire::member_change::Change;
 use quorate_core::api::wire::{MemberChange, command};
 use quorate_core::quorum::Configuration;
@@ -22,7 +22,7 @@ const POLL: u64 = 5;
 const MAX_POLLS: u64 = 200;
 
 /// The expected members, by machine.
-type Members = BTreeMap<usize, Listed>;
+type Members = BTreeMap<usize, MemberInfo>;
 
 /// The membership changes since the cluster last settled.
 #[derive(Default)]

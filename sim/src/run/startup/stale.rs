@@ -11,7 +11,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::env::data_directory::DataDirectory;
 
 /// Ticks in which a stale member either is rejected or begins to serve.
-const OBSERVED: u64 = 70;
+const OBSERVATION_TICKS: u64 = 70;
 
 /// A directory that takes the place of a member's own for a while.
 pub(super) struct StaleStart {
@@ -37,12 +37,12 @@ impl StaleStart {
         if self.partitioned {
             pass_partitioned(cluster, at)?;
         }
-        cluster.pass(OBSERVED)?;
+        cluster.pass(OBSERVATION_TICKS)?;
         // Under a former ID it may reach no peer, and wait harmlessly for a quorum.
         let running = cluster.machines[at].member().filter(|_| self.is_detectable);
         if running.is_some_and(|member| member.identity == current || member.has_leader()) {
             let what = format!(
-                "split brain: a stale member must exit, but n{} still runs after {OBSERVED} ticks \
+                "split brain: a stale member must exit, but n{} still runs after {OBSERVATION_TICKS} ticks \
                  beside its peers; expected them to reject it",
                 at + 1
             );
@@ -81,7 +81,7 @@ pub(super) fn check_stays_rejected(cluster: &mut Cluster, at: usize) -> Check {
 
 fn pass_partitioned(cluster: &mut Cluster, at: usize) -> Check {
     cluster.machines[at].partitioned = true;
-    cluster.pass(OBSERVED)?;
+    cluster.pass(OBSERVATION_TICKS)?;
     cluster.machines[at].partitioned = false;
     Ok(())
 }

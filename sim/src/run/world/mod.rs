@@ -9,7 +9,7 @@
 //! *when* they happen. So the same world runs on a plain event queue and on an asynchronous runtime
 //! with virtual time. A turn depends only on the world, the event and the given time.
 
-mod look;
+mod member_state;
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -40,7 +40,7 @@ use crate::workloads::{self, Workloads};
 pub use crate::cluster::event::{Event, Location, ProcessChange};
 pub use crate::cluster::fields::Fields;
 pub use crate::cluster::reply::Reply;
-pub use look::{ElectionTimer, Look, RaftState};
+pub use member_state::{ElectionTimer, Look, RaftState};
 
 /// How long a run may take after its faults, in virtual time.
 const GRACE: Micros = 120 * SECOND;
@@ -110,18 +110,18 @@ impl World {
             Event::Deliver(message) => consensus::deliver(cluster, hooks, message),
             Event::Signal(end) => links::on_signal(cluster, hooks, end),
             Event::JoinTick { host, boot } => {
-                admission::pass_time_to_newcomer(cluster, hooks, host, boot)?;
+                admission::on_join_tick(cluster, hooks, host, boot)?;
             }
-            Event::JoinQuestion(request) => admission::on_join_question(cluster, hooks, request),
+            Event::JoinQuestion(request) => admission::on_join_request(cluster, hooks, request),
             Event::JoinAnswer(request, response) => {
-                admission::on_join_answer(cluster, hooks, request, response)?;
+                admission::on_join_response(cluster, hooks, request, response)?;
             }
-            Event::HashQuestion(request) => corruption_check::on_hash_question(cluster, request),
+            Event::HashQuestion(request) => corruption_check::on_hash_request(cluster, request),
             Event::HashAnswer(request, hash) => {
-                corruption_check::on_hash_answer(cluster, request, hash.map(|hash| *hash));
+                corruption_check::on_hash_response(cluster, request, hash.map(|hash| *hash));
             }
 
-            Event::Ask { client } => workloads.clients.ask(cluster, client),
+            Event::Ask { client } => workloads.clients.send_next(cluster, client),
             Event::CallArrives { client, number } => {
                 if let Some(member) = workloads.arrive(cluster, checker, client, number) {
                     faults.trigger(
@@ -133,9 +133,11 @@ impl World {
                 }
             }
             Event::Reply { client, number } => {
-                workloads.clients.take_reply(cluster, client, number);
+                workloads.clients.on_reply(cluster, client, number);
             }
-            Event::GiveUp { client, number } => workloads.clients.give_up(cluster, client, number),
+            Event::GiveUp { client, number } => {
+                workloads.clients.on_timeout(cluster, client, number);
+            }
             Event::OpenStream { client, stream } => {
                 let clients = &mut workloads.clients;
                 clients.streams.open_stream(cluster, &mut clients.list, client, stream);
@@ -143,16 +145,16 @@ impl World {
             Event::ReadStream { client, stream } => {
                 workloads.clients.streams.read_stream(cluster, client, stream);
             }
-            Event::ReadKeepAlive { client } => workloads.clients.keepers.read_keeper(
+            Event::ReadKeepAlive { client } => workloads.clients.keepers.read_response(
                 cluster,
                 &mut workloads.clients.record,
                 client,
             ),
-            Event::LockClient { client } => workloads.locks.lock_client(cluster, client),
+            Event::LockClient { client } => workloads.locks.step_client(cluster, client),
             Event::LockPatienceOver { call }
-                if workloads.locks.waits_for_the_last(cluster, call) => {}
-            Event::LockPatienceOver { call } => workloads.locks.lock_patience_over(cluster, call),
-            Event::LockClientGone { call } => workloads.locks.lock_client_gone(cluster, call),
+                if workloads.locks.awaits_final_leader(cluster, call) => {}
+            Event::LockPatienceOver { call } => workloads.locks.on_timeout(cluster, call),
+            Event::LockClientGone { call } => workloads.locks.on_disconnect(cluster, call),
             Event::ObserveElection { observer } => {
                 workloads.locks.observe_election(cluster, observer);
             }
@@ -217,19 +219,19 @@ impl World {
     /// The current state of a member.
     #[must_use]
     pub fn look(&self, member: usize) -> Look {
-        look::look(&self.cluster, member)
+        member_state::summary(&self.cluster, member)
     }
 
     /// Returns a member's votes, log and replication progress.
     #[must_use]
     pub fn raft_state(&self, member: usize) -> RaftState {
-        look::raft_state(&self.cluster, member)
+        member_state::raft_state(&self.cluster, member)
     }
 
     /// Returns a member's election timer, unless the member is down or the leader.
     #[must_use]
     pub fn election_timer(&self, member: usize) -> Option<ElectionTimer> {
-        look::election_timer(&self.cluster, member)
+        member_state::election_timer(&self.cluster, member)
     }
 
     /// Ends the run. If no invariant was violated, checks the history of the clients.
@@ -279,7 +281,7 @@ impl World {
 /// Combines the records of the workloads and the cluster.
 fn take_history(cluster: &mut Cluster, mut workloads: Workloads) -> Result<History, Violation> {
     let mut records = workloads.clients.close();
-    records.extend(cluster.ledger.applied.close());
+    records.extend(cluster.ledger.applied.take_records());
     records.extend(cluster.ledger.compactions.drain(..).map(Record::Operation));
     if let Some(from) = cluster.timeline.healthy_since.map(history::Micros) {
         records.push(Record::Healthy(Healthy { from, until: history::Micros(cluster.now) }));
@@ -289,7 +291,8 @@ fn take_history(cluster: &mut Cluster, mut workloads: Workloads) -> Result<Histo
 }
 
 fn check_history(cluster: &mut Cluster, history: &History) -> Check {
-    let reveal = |record: &[Operation]| cluster.ledger.outcomes.reveal(record, cluster.now);
+    let reveal =
+        |record: &[Operation]| cluster.ledger.outcomes.resolve_unknown(record, cluster.now);
     let check =
         || invariants::history::check(history, &cluster.plan, &mut cluster.out.counters, reveal);
     catch_unwind(AssertUnwindSafe(check)).unwrap_or_else(|panic| Err(assertion(panic.as_ref())))

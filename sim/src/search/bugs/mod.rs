@@ -68,8 +68,8 @@ pub fn hunt(bug: Bug, recorded: Option<u64>, all: &Sweep, each: &(impl Fn() + Sy
         return again;
     }
     let mut hunt = search(all.seeds.clone());
-    while let Some(astray) = hunt.caught.as_ref().filter(|_| !hunt.is_good()) {
-        let next = search(astray.seed + 1..all.seeds.end);
+    while let Some(unexpected) = hunt.caught.as_ref().filter(|_| !hunt.is_good()) {
+        let next = search(unexpected.seed + 1..all.seeds.end);
         if next.caught.is_none() {
             break;
         }
@@ -82,8 +82,8 @@ impl Hunt {
     /// Whether the bug was found by an invariant that it is expected to violate.
     #[must_use]
     pub fn is_good(&self) -> bool {
-        let speaks = |failure: &Failure| self.bug.may_break(failure.violation.invariant);
-        self.caught.as_ref().is_some_and(speaks)
+        let is_expected = |failure: &Failure| self.bug.may_break(failure.violation.invariant);
+        self.caught.as_ref().is_some_and(is_expected)
     }
 
     /// Whether the recorded seed was enough.

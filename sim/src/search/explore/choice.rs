@@ -20,7 +20,7 @@ use crate::plan::types::{FaultKind, Plan, Trigger};
 /// Counts how often each pair of parts has occurred in a plan that was run.
 #[derive(Default)]
 pub struct Choice {
-    places: BTreeMap<u64, usize>,
+    indexes: BTreeMap<u64, usize>,
     /// Indexed by both parts. The diagonal counts each part alone.
     times: Vec<Vec<u32>>,
     runs: u32,
@@ -31,7 +31,7 @@ impl Choice {
     /// plans.
     pub fn pick(&mut self, plans: impl Iterator<Item = Plan>) -> Option<Plan> {
         let plans = plans.map(|plan| {
-            let parts = self.places(&plan);
+            let parts = self.part_indexes(&plan);
             (self.rarity(&parts), parts, plan)
         });
         let (_, parts, plan) =
@@ -43,28 +43,28 @@ impl Choice {
         Some(plan)
     }
 
-    fn places(&mut self, plan: &Plan) -> Vec<usize> {
-        let mut places = Vec::new();
+    fn part_indexes(&mut self, plan: &Plan) -> Vec<usize> {
+        let mut indexes = Vec::new();
         for part in parts(plan) {
-            let next = self.places.len();
-            let place = *self.places.entry(part).or_insert(next);
-            if place == next {
+            let next = self.indexes.len();
+            let index = *self.indexes.entry(part).or_insert(next);
+            if index == next {
                 self.times.iter_mut().for_each(|row| row.push(0));
                 self.times.push(vec![0; next + 1]);
             }
-            places.push(place);
+            indexes.push(index);
         }
-        places
+        indexes
     }
 
     fn rarity(&self, parts: &[usize]) -> f64 {
         // Parts that occur in every plan are ignored.
-        let tells = |part: &usize| self.runs == 0 || self.times[*part][*part] < self.runs;
-        let parts: Vec<usize> = parts.iter().copied().filter(tells).collect();
+        let is_informative = |part: &usize| self.runs == 0 || self.times[*part][*part] < self.runs;
+        let parts: Vec<usize> = parts.iter().copied().filter(is_informative).collect();
         let pairs = parts
             .iter()
             .enumerate()
-            .flat_map(|(place, one)| parts[place..].iter().map(|other| self.times[*one][*other]));
+            .flat_map(|(index, one)| parts[index..].iter().map(|other| self.times[*one][*other]));
         let (sum, count) = pairs
             .fold((0.0, 0), |(sum, count), times| (sum + 1.0 / f64::from(1 + times), count + 1));
         sum / f64::from(count.max(1))

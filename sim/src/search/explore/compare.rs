@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_core::random::Random;
 
-use super::{SEEDS, Search};
+use super::{SEED_LIMIT, Search};
 use crate::base::bug::Bug;
 use crate::base::cpu_time::processor_time;
 use crate::run::Engine;
@@ -64,10 +64,10 @@ impl Comparison {
     }
 
     /// Hunts a bug several times.
-    pub fn hunt(&self, bug: Bug, way: Way, each: &(impl Fn() + Sync)) -> Cost {
+    pub fn hunt(&self, bug: Bug, strategy: Way, each: &(impl Fn() + Sync)) -> Cost {
         let (mut random, before) = (Random::new(self.seed), processor_time());
-        let starts: Vec<u64> = (0..self.times).map(|_| random.below(SEEDS)).collect();
-        let runs = starts.into_iter().map(|start| match way {
+        let starts: Vec<u64> = (0..self.times).map(|_| random.below(SEED_LIMIT)).collect();
+        let runs = starts.into_iter().map(|start| match strategy {
             Way::Random => self.draw(bug, start, each),
             Way::Guided => self.search(bug, start, each),
         });

@@ -22,23 +22,23 @@ use crate::plan::types::Plan;
 /// The features reached so far, each with a retained plan.
 pub struct Corpus<P = Plan> {
     /// In the order in which they were first reached.
-    known: Vec<Known<P>>,
-    places: BTreeMap<Feature, usize>,
+    features: Vec<FeatureEntry<P>>,
+    indexes: BTreeMap<Feature, usize>,
 }
 
-struct Known<P> {
+struct FeatureEntry<P> {
     runs: u32,
-    kept: Rc<Kept<P>>,
+    kept: Rc<RetainedPlan<P>>,
 }
 
-struct Kept<P> {
+struct RetainedPlan<P> {
     plan: P,
     reached: Vec<usize>,
 }
 
 impl<P> Default for Corpus<P> {
     fn default() -> Self {
-        Self { known: Vec::new(), places: BTreeMap::new() }
+        Self { features: Vec::new(), indexes: BTreeMap::new() }
     }
 }
 
@@ -46,41 +46,41 @@ impl<P> Corpus<P> {
     /// Records a plan's features, and retains the plan for those where it is the rarest. Returns
     /// the number of new features.
     pub fn add(&mut self, plan: P, reached: &BTreeSet<Feature>) -> usize {
-        let before = self.known.len();
+        let before = self.features.len();
         let next = |at: &mut usize| std::mem::replace(at, *at + 1);
         let mut free = before;
-        let places = reached
+        let indexes = reached
             .iter()
-            .map(|feature| *self.places.entry(*feature).or_insert_with(|| next(&mut free)));
-        let kept = Rc::new(Kept { plan, reached: places.collect() });
-        for place in &kept.reached {
-            match self.known.get_mut(*place) {
+            .map(|feature| *self.indexes.entry(*feature).or_insert_with(|| next(&mut free)));
+        let kept = Rc::new(RetainedPlan { plan, reached: indexes.collect() });
+        for index in &kept.reached {
+            match self.features.get_mut(*index) {
                 Some(known) => known.runs += 1,
-                None => self.known.push(Known { runs: 1, kept: Rc::clone(&kept) }),
+                None => self.features.push(FeatureEntry { runs: 1, kept: Rc::clone(&kept) }),
             }
         }
         let rarity = self.rarity(&kept);
-        for place in &kept.reached {
-            if self.rarity(&self.known[*place].kept) < rarity {
-                self.known[*place].kept = Rc::clone(&kept);
+        for index in &kept.reached {
+            if self.rarity(&self.features[*index].kept) < rarity {
+                self.features[*index].kept = Rc::clone(&kept);
             }
         }
-        self.known.len() - before
+        self.features.len() - before
     }
 
     /// Returns the plan of a random feature, or `None` if the corpus is empty.
     pub fn pick(&self, random: &mut Random) -> Option<&P> {
-        let known = self.known.len() as u64;
-        (known > 0).then(|| &self.known[random.below(known) as usize].kept.plan)
+        let known = self.features.len() as u64;
+        (known > 0).then(|| &self.features[random.below(known) as usize].kept.plan)
     }
 
     /// Returns the number of features reached.
     #[must_use]
     pub fn reached(&self) -> usize {
-        self.known.len()
+        self.features.len()
     }
 
-    fn rarity(&self, kept: &Kept<P>) -> f64 {
-        kept.reached.iter().map(|place| 1.0 / f64::from(self.known[*place].runs)).sum()
+    fn rarity(&self, kept: &RetainedPlan<P>) -> f64 {
+        kept.reached.iter().map(|index| 1.0 / f64::from(self.features[*index].runs)).sum()
     }
 }

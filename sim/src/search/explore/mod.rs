@@ -40,14 +40,14 @@ use corpus::Corpus;
 use features::reach;
 
 /// After a batch that reached nothing new, one in this many plans is a mutation from the corpus.
-const VARIED: u64 = 4;
+const MUTATE_ONE_IN: u64 = 4;
 /// The number of candidate seeds for each fresh plan.
-const SEEDS_EACH: u64 = 10;
+const CANDIDATES: u64 = 10;
 /// The number of plans that are generated before any result is used. A fixed size allows parallel
 /// runs and keeps the search deterministic.
 const BATCH: u64 = 8;
 /// The upper bound on plan seeds, which keeps them readable.
-const SEEDS: u64 = 1 << 32;
+const SEED_LIMIT: u64 = 1 << 32;
 
 /// A guided search, whose corpus stores plans as `P`.
 pub struct Search<P = Plan> {
@@ -158,12 +158,12 @@ impl<P: Clone + Into<Plan>> Search<P> {
     pub fn next_plan(&mut self) -> Plan {
         let Self { generator, random, planted, choice, corpus, is_stuck, .. } = self;
         if *is_stuck
-            && random.below(VARIED) == 0
+            && random.below(MUTATE_ONE_IN) == 0
             && let Some(plan) = corpus.pick(random)
         {
-            return vary::vary(plan.clone().into(), *generator, random.below(SEEDS), random);
+            return vary::vary(plan.clone().into(), *generator, random.below(SEED_LIMIT), random);
         }
-        let seeds = (0..SEEDS_EACH).map(|_| random.below(SEEDS));
+        let seeds = (0..CANDIDATES).map(|_| random.below(SEED_LIMIT));
         let chosen =
             choice.pick(seeds.map(|seed| generator.with_density(seed, Density::Busy, *planted)));
         chosen.expect("there are seeds to choose from")

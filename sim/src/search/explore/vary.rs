@@ -16,7 +16,7 @@ use crate::plan::generator::Generator;
 use crate::plan::types::{Fault, Moment, Plan, Request, Trigger, Who};
 
 /// The maximum number of changes in one mutation.
-const MOST: u64 = 4;
+const MAX_CHANGES: u64 = 4;
 /// The maximum distance when a fault is moved next to another.
 const NEAR: Micros = 20 * MILLI;
 
@@ -28,7 +28,7 @@ pub fn vary(mut plan: Plan, generator: Generator, seed: u64, random: &mut Random
     plan.settings.isolation_check = false;
     // Members at the old release depend on the crash that upgrades them.
     if plan.settings.old_release_member + plan.settings.old_release_count == 0 {
-        for _ in 0..random.below(MOST + 1) {
+        for _ in 0..random.below(MAX_CHANGES + 1) {
             match random.below(4) {
                 0 => change_request(&mut plan, random),
                 _ => change_fault(&mut plan, generator, random),
@@ -40,15 +40,16 @@ pub fn vary(mut plan: Plan, generator: Generator, seed: u64, random: &mut Random
 }
 
 fn change_fault(plan: &mut Plan, generator: Generator, random: &mut Random) {
-    let Some(place) = any(plan.faults.len(), random) else { return };
-    let near = any(plan.faults.len(), random).map_or(0, |other| begin(&plan.faults[other]));
+    let Some(index) = random_index(plan.faults.len(), random) else { return };
+    let near =
+        random_index(plan.faults.len(), random).map_or(0, |other| begin(&plan.faults[other]));
     let time = match random.below(2) {
         0 => random.below(plan.settings.duration / MILLI + 1) * MILLI,
         _ => near + random.below(NEAR / MILLI) * MILLI,
     };
-    let fault = &mut plan.faults[place];
+    let fault = &mut plan.faults[index];
     match random.below(5) {
-        0 => drop(plan.faults.remove(place)),
+        0 => drop(plan.faults.remove(index)),
         1 => fault.lasts = random.below(2 * fault.lasts / MILLI + 2) * MILLI,
         2 => *begin_mut(&mut fault.when) = time,
         3 => fault.when = moment(begin(fault), generator, random),
@@ -68,15 +69,15 @@ fn moment(after: Micros, generator: Generator, random: &mut Random) -> Trigger {
         Generator::Format2 => Moment::Completes as usize + 1,
     };
     let moment = Moment::ALL[random.below(moments as u64) as usize];
-    let most = 1 << random.below(4);
-    Trigger::Nth { who, moment, nth: 1 + random.below(most) as u32, after }
+    let max_nth = 1 << random.below(4);
+    Trigger::Nth { who, moment, nth: 1 + random.below(max_nth) as u32, after }
 }
 
 /// Changes an operation's think time, or replaces its request with another from the plan.
 fn change_request(plan: &mut Plan, random: &mut Random) {
-    let (one, other) = (any(plan.ops.len(), random), any(plan.ops.len(), random));
+    let (one, other) = (random_index(plan.ops.len(), random), random_index(plan.ops.len(), random));
     let Some((one, other)) = one.zip(other) else { return };
-    let is_users = |place: usize| matches!(plan.ops[place].request, Request::Users(_));
+    let is_users = |index: usize| matches!(plan.ops[index].request, Request::Users(_));
     // Only the administrator may change users, and the order of those changes matters.
     if random.below(2) == 0 || is_users(one) || is_users(other) {
         plan.ops[one].think = random.below(500) * MILLI;
@@ -85,7 +86,7 @@ fn change_request(plan: &mut Plan, random: &mut Random) {
     }
 }
 
-fn any(count: usize, random: &mut Random) -> Option<usize> {
+fn random_index(count: usize, random: &mut Random) -> Option<usize> {
     (count > 0).then(|| random.below(count as u64) as usize)
 }
 

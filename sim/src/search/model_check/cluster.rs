@@ -11,8 +11,8 @@
 use quorate_core::types::NodeId;
 
 use super::Bounds;
-use super::past::match_logs;
-use super::table::{Cause, Kind, Number, Sent, Step, Table};
+use super::history::match_logs;
+use super::table::{Cause, Kind, MessageSummary, Number, Step, Table};
 use super::wire::{Arrival, Wire};
 use crate::base::violation::Violation;
 
@@ -26,8 +26,8 @@ pub struct Cluster {
     pub nodes: Vec<Number>,
     wire: Wire,
     left: Budget,
-    /// The history that the invariants need (`past.rs`).
-    past: Number,
+    /// The history that the invariants need (`history.rs`).
+    history: Number,
 }
 
 /// How often something may happen.
@@ -84,8 +84,8 @@ pub struct Action {
 
 impl Cluster {
     /// Creates the initial state.
-    pub fn new(nodes: Vec<Number>, left: Budget, past: Number) -> Self {
-        Self { nodes, wire: Wire::default(), left, past }
+    pub fn new(nodes: Vec<Number>, left: Budget, history: Number) -> Self {
+        Self { nodes, wire: Wire::default(), left, history }
     }
 
     /// Returns all enabled actions.
@@ -100,71 +100,72 @@ impl Cluster {
 
     fn arrivals(&self, table: &Table, all: &mut Vec<Action>) {
         for (at, number, before) in self.wire.messages(table) {
-            let mut may = |arrival, left| {
-                let (node, cause) = (table.sent(number).to, Cause::Receive(number));
+            let mut enable = |arrival, left| {
+                let (node, cause) = (table.message(number).to, Cause::Receive(number));
                 let message = Some((at, arrival));
                 all.push(Action { node, cause, reach: Reach::MAX, message, left });
             };
             if let Some(lost) = self.left.lost.checked_sub(before) {
                 let left = Budget { lost, ..self.left };
-                may(Arrival::InOrder, left);
+                enable(Arrival::InOrder, left);
                 if let Some(repeated) = left.repeated.checked_sub(1) {
-                    may(Arrival::Repeated, Budget { repeated, ..left });
+                    enable(Arrival::Repeated, Budget { repeated, ..left });
                 }
             }
             if let Some(early) = self.left.early.checked_sub(1).filter(|_| before > 0) {
-                may(Arrival::Early, Budget { early, ..self.left });
+                enable(Arrival::Early, Budget { early, ..self.left });
             }
         }
     }
 
     fn events(&self, node: usize, table: &Table, bounds: &Bounds, all: &mut Vec<Action>) {
-        let (left, known) = (self.left, table.known(self.nodes[node]));
-        let mut may = |cause, reach, left| {
+        let (left, summary) = (self.left, table.node(self.nodes[node]));
+        let mut enable = |cause, reach, left| {
             all.push(Action { node, cause, reach, message: None, left });
         };
-        if known.is_writing {
-            may(Cause::Persist, Reach::MAX, left);
+        if summary.is_writing {
+            enable(Cause::Persist, Reach::MAX, left);
         }
         if let Some(crashes) = left.crashes.checked_sub(1) {
-            may(Cause::Crash, Reach::MAX, Budget { crashes, ..left });
+            enable(Cause::Crash, Reach::MAX, Budget { crashes, ..left });
         }
-        if let Some(reads) = left.reads.checked_sub(1).filter(|_| !known.is_reading) {
-            may(Cause::Read, Reach::MAX, Budget { reads, ..left });
+        if let Some(reads) = left.reads.checked_sub(1).filter(|_| !summary.is_reading) {
+            enable(Cause::Read, Reach::MAX, Budget { reads, ..left });
         }
-        if let Some(discards) = left.discards.checked_sub(1).filter(|_| known.base < known.applied)
+        if let Some(discards) =
+            left.discards.checked_sub(1).filter(|_| summary.base < summary.applied)
         {
-            may(Cause::Store, Reach::MAX, Budget { discards, ..left });
+            enable(Cause::Store, Reach::MAX, Budget { discards, ..left });
         }
-        if !known.leads() {
+        if !summary.leads() {
             if let Some(timeouts) =
-                left.timeouts.checked_sub(1).filter(|_| !self.is_double(node, bounds))
+                left.timeouts.checked_sub(1).filter(|_| !self.is_symmetric_duplicate(node, bounds))
             {
                 let others = (0..1 << self.nodes.len()).filter(|reach| reach & 1 << node == 0);
-                others.for_each(|reach| may(Cause::Timeout, reach, Budget { timeouts, ..left }));
+                others.for_each(|reach| enable(Cause::Timeout, reach, Budget { timeouts, ..left }));
             }
             return;
         }
         if let Some(heartbeats) = left.heartbeats.checked_sub(1) {
-            may(Cause::Timeout, Reach::MAX, Budget { heartbeats, ..left });
+            enable(Cause::Timeout, Reach::MAX, Budget { heartbeats, ..left });
         }
         if let Some(puts) = left.puts.checked_sub(1) {
-            may(Cause::Put, Reach::MAX, Budget { puts, ..left });
+            enable(Cause::Put, Reach::MAX, Budget { puts, ..left });
         }
         if let Some(removals) = left.removals.checked_sub(1) {
             let last = NodeId(u64::from(bounds.members - bounds.budget.removals + left.removals));
-            may(Cause::Remove(last), Reach::MAX, Budget { removals, ..left });
+            enable(Cause::Remove(last), Reach::MAX, Budget { removals, ..left });
         }
         if let Some(additions) = left.additions.checked_sub(1) {
             let next = NodeId(u64::from(bounds.members + bounds.budget.additions - additions));
-            may(Cause::Add(next), Reach::MAX, Budget { additions, ..left });
+            enable(Cause::Add(next), Reach::MAX, Budget { additions, ..left });
         }
     }
 
     /// Symmetry reduction: members that are neither added nor removed are interchangeable, so only
     /// the first of them may have the first timeout. This ignores that a leadership transfer
     /// prefers the last of several equal targets.
-    fn is_double(&self, node: usize, bounds: &Bounds) -> bool {
+    fn is_symmetric_duplicate(&self, node: usize, bounds: &Bounds) -> bool {
         let stay = usize::from(bounds.members - bounds.budget.removals);
         self.left.timeouts == bounds.budget.timeouts && (1..stay).contains(&node)
     }
@@ -177,11 +178,11 @@ impl Cluster {
         }
         after.step(action.node, action.cause, action.reach, table)?;
         for node in 0..after.nodes.len() {
-            while after.left.crashes == 0 && table.known(after.nodes[node]).is_writing {
+            while after.left.crashes == 0 && table.node(after.nodes[node]).is_writing {
                 after.step(node, Cause::Persist, Reach::MAX, table)?;
             }
         }
-        after.wire.forget(&after.nodes, table);
+        after.wire.drop_obsolete(&after.nodes, table);
         Ok(after)
     }
 
@@ -193,17 +194,17 @@ impl Cluster {
         table: &mut Table,
     ) -> Result<(), Violation> {
         let before = self.nodes[node];
-        let Step { next, sends, shown } = table.step(before, cause)?;
-        if next != before || shown.is_some() {
+        let Step { next, sends, read_index } = table.step(before, cause)?;
+        if next != before || read_index.is_some() {
             self.nodes[node] = next;
-            self.past = table.learn(self.past, node, (before, next), shown)?;
-            let (now, was) = (table.known(next), table.known(before));
+            self.history = table.next_history(self.history, node, (before, next), read_index)?;
+            let (now, was) = (table.node(next), table.node(before));
             for other in self.nodes.iter().filter(|other| now.log != was.log && **other != next) {
-                match_logs(&now.log, &table.known(*other).log)?;
+                match_logs(&now.log, &table.node(*other).log)?;
             }
         }
         for number in sends.iter().copied() {
-            let Sent { to, kind, .. } = table.sent(number);
+            let MessageSummary { to, kind, .. } = table.message(number);
             match kind {
                 Kind::PreVote if reach & 1 << to == 0 => {}
                 Kind::PreVote => self.step(to, Cause::Receive(number), Reach::MAX, table)?,
@@ -212,7 +213,7 @@ impl Cluster {
                 | Kind::ForCandidate
                 | Kind::ForLeader
                 | Kind::ForReader
-                | Kind::Refusal
+                | Kind::RejectedVote
                 | Kind::Other => {
                     self.wire.put(number, table);
                 }

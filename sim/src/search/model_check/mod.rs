@@ -19,12 +19,12 @@
 //! Not modeled: leases, several inputs in one flush, a store that lags behind its log, and
 //! snapshots with several chunks.
 //!
-//! Reading order: `node.rs`, `table.rs`, `print.rs`, `wire.rs`, `cluster.rs`, `past.rs`.
+//! Reading order: `node.rs`, `table.rs`, `fingerprint.rs`, `wire.rs`, `cluster.rs`, `history.rs`.
 
 mod cluster;
+mod fingerprint;
+mod history;
 mod node;
-mod past;
-mod print;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -38,9 +38,9 @@ use std::time::{Duration, Instant};
 use quorate_core::types::NodeId;
 
 use self::cluster::{Action, Cluster};
+use self::fingerprint::hash_of;
+use self::history::History;
 use self::node::Node;
-use self::past::Past;
-use self::print::hash_of;
 use self::table::Table;
 use crate::base::bug::Bug;
 use crate::base::fast_map::FastMap;
@@ -50,8 +50,8 @@ pub use self::cluster::Budget;
 pub use self::table::Counts;
 
 /// The maximum number of members, including added ones.
-const MOST_MEMBERS: u8 = 6;
-const MOST_TIMEOUTS: u8 = 6;
+const MAX_MEMBERS: u8 = 6;
+const MAX_TIMEOUTS: u8 = 6;
 
 /// The error message for invalid bounds.
 pub const UNSOUND: &str =
@@ -101,7 +101,7 @@ struct Search<'a> {
     table: Table,
     first: Cluster,
     /// The hash of each visited state's predecessor. The initial state maps to itself.
-    origins: FastMap<u64, u64>,
+    parents: FastMap<u64, u64>,
 }
 
 /// Explores all states within the bounds.
@@ -111,26 +111,26 @@ struct Search<'a> {
 #[must_use]
 pub fn search(bounds: &Bounds, planted: Option<Bug>) -> Report {
     assert!(bounds.are_sound(), "{UNSOUND}");
-    let begun = Instant::now();
+    let start = Instant::now();
     Bug::activate(planted);
     let mut search = Search::new(bounds);
     let mut queue = VecDeque::from([(0, search.first.clone())]);
     let (mut depth, mut found) = (0, None);
-    let is_over = |states| states >= bounds.states || begun.elapsed().as_secs() >= bounds.seconds;
+    let is_over = |states| states >= bounds.states || start.elapsed().as_secs() >= bounds.seconds;
     while found.is_none()
-        && !is_over(search.origins.len())
+        && !is_over(search.parents.len())
         && let Some((actions, cluster)) = queue.pop_front()
     {
         depth = actions;
         found = search.expand(&cluster, |after| queue.push_back((actions + 1, after)));
     }
     Report {
-        states: search.origins.len(),
+        states: search.parents.len(),
         counts: search.table.counts(),
         depth,
         is_exhausted: queue.is_empty() && found.is_none(),
-        took: begun.elapsed(),
-        violation: found.map(|(broken, last, action)| (broken, search.path(last, action))),
+        took: start.elapsed(),
+        violation: found.map(|(violation, last, action)| (violation, search.path(last, action))),
     }
 }
 
@@ -158,8 +158,8 @@ impl Bounds {
     pub fn are_sound(&self) -> bool {
         let Budget { timeouts, removals, additions, .. } = self.budget;
         self.members > removals
-            && self.members.saturating_add(additions) <= MOST_MEMBERS
-            && timeouts <= MOST_TIMEOUTS
+            && self.members.saturating_add(additions) <= MAX_MEMBERS
+            && timeouts <= MAX_TIMEOUTS
     }
 }
 
@@ -168,15 +168,15 @@ impl<'a> Search<'a> {
         let Bounds { members, budget, .. } = *bounds;
         let all = members + budget.additions;
         let ids = |to: u8| (1..=u64::from(to)).map(NodeId);
-        let founders: Vec<NodeId> = ids(members).collect();
+        let initial: Vec<NodeId> = ids(members).collect();
         let mut table = Table::default();
         let nodes =
-            ids(all).map(|id| table.number_node(Node::new(id, &founders, bounds.lying_disks)));
+            ids(all).map(|id| table.intern_node(Node::new(id, &initial, bounds.lying_disks)));
         let nodes = nodes.collect::<Result<_, _>>().expect("the initial state is valid");
-        let past = table.number_past(Past::default());
+        let past = table.intern_history(History::default());
         let first = Cluster::new(nodes, budget, past);
-        let print = hash_of(&first);
-        Self { bounds, table, first, origins: FastMap::from_iter([(print, print)]) }
+        let hash = hash_of(&first);
+        Self { bounds, table, first, parents: FastMap::from_iter([(hash, hash)]) }
     }
 
     /// Passes each unvisited successor of a state to `next`. On a violation, returns it with the
@@ -190,12 +190,12 @@ impl<'a> Search<'a> {
         for action in cluster.actions(&self.table, self.bounds) {
             match cluster.after(&action, &mut self.table) {
                 Ok(after) => {
-                    if let Entry::Vacant(new) = self.origins.entry(hash_of(&after)) {
+                    if let Entry::Vacant(new) = self.parents.entry(hash_of(&after)) {
                         new.insert(origin);
                         next(after);
                     }
                 }
-                Err(broken) => return Some((broken, origin, action)),
+                Err(violation) => return Some((violation, origin, action)),
             }
         }
         None
@@ -204,22 +204,26 @@ impl<'a> Search<'a> {
     /// Describes the path to state `last`, followed by `action`. Only hashes are stored, so the
     /// path is replayed.
     fn path(&mut self, last: u64, action: Action) -> Vec<String> {
-        let mut prints = vec![last];
-        while let Some(origin) = self.origins.get(&prints[0]).filter(|origin| **origin != prints[0])
+        let mut hashes = vec![last];
+        while let Some(origin) = self.parents.get(&hashes[0]).filter(|origin| **origin != hashes[0])
         {
-            prints.insert(0, *origin);
+            hashes.insert(0, *origin);
         }
         let (mut path, mut cluster) = (Vec::new(), self.first.clone());
-        for print in &prints[1..] {
+        for hash in &hashes[1..] {
             let step = cluster.actions(&self.table, self.bounds).into_iter().find_map(|action| {
                 let after = cluster.after(&action, &mut self.table).ok()?;
-                (hash_of(&after) == *print).then_some((action, after))
+                (hash_of(&after) == *hash).then_some((action, after))
             });
             let (action, after) = step.expect("the search has taken this step");
-            path.push(self.table.tell(action.node, action.cause, Some(after.nodes[action.node])));
+            path.push(self.table.describe(
+                action.node,
+                action.cause,
+                Some(after.nodes[action.node]),
+            ));
             cluster = after;
         }
-        path.push(self.table.tell(action.node, action.cause, None));
+        path.push(self.table.describe(action.node, action.cause, None));
         path
     }
 }

@@ -27,7 +27,7 @@ use quorate_core::raft::{
     self, Entry, Envelope, Message, RETENTION_BYTES, Start, View, WINDOW_BYTES,
 };
 use quorate_core::request::{self, Request, RequestLimits};
-use quorate_core::snap::{Chunk, Kept, Order, Piece};
+use quorate_core::snap::{Chunk, ChunkResult, Order, ReceivedChunk};
 use quorate_core::store::Store;
 use quorate_core::types::{
     ClusterId, HardState, Index, LogId, NodeId, RequestId, Seconds, Term, Ticks,
@@ -65,7 +65,7 @@ pub struct Effects {
     /// The outgoing messages.
     pub sends: Vec<Envelope>,
     /// The applied index at which a read was served, if any.
-    pub shown: Option<u64>,
+    pub read_index: Option<u64>,
 }
 
 /// A member, and what its disk holds.
@@ -82,7 +82,7 @@ pub struct Node {
     /// The received snapshot.
     snapshot: Vec<Entry>,
     /// With `--lying-disks`, the state to which its disk reverts in each crash.
-    lie: Option<Durable>,
+    reverts_to: Option<Durable>,
 }
 
 /// What a restart reads back.
@@ -100,7 +100,7 @@ struct Durable {
 impl Node {
     /// Creates a member. An initial member has the bootstrap entry, and any other has an empty
     /// disk. A lying disk reverts to this state in each crash.
-    pub fn new(id: NodeId, founders: &[NodeId], lies: bool) -> Self {
+    pub fn new(id: NodeId, initial: &[NodeId], has_lying_disk: bool) -> Self {
         let config = Config {
             id,
             cluster: ClusterId(1),
@@ -117,16 +117,16 @@ impl Node {
             planted: None,
         };
         let members =
-            founders.iter().map(|id| etcdserverpb::Member { id: id.0, ..Default::default() });
-        let command = request::found(members.collect());
-        let founding = Entry { index: Index(1), term: Term(1), command };
+            initial.iter().map(|id| etcdserverpb::Member { id: id.0, ..Default::default() });
+        let command = request::bootstrap_command(members.collect());
+        let bootstrap = Entry { index: Index(1), term: Term(1), command };
         let hard = HardState { term: Term(1), vote: None };
-        let founded = Durable { hard, log: vec![founding], ..Durable::default() };
-        let disk = if founders.contains(&id) { founded } else { Durable::default() };
-        Self::start(config, disk.clone(), lies.then_some(disk))
+        let bootstrapped = Durable { hard, log: vec![bootstrap], ..Durable::default() };
+        let disk = if initial.contains(&id) { bootstrapped } else { Durable::default() };
+        Self::start(config, disk.clone(), has_lying_disk.then_some(disk))
     }
 
-    fn start(mut config: Config, disk: Durable, lie: Option<Durable>) -> Self {
+    fn start(mut config: Config, disk: Durable, reverts_to: Option<Durable>) -> Self {
         config.boot += 1;
         let mut store = Store::new();
         store.apply(&disk.log[..disk.stored]);
@@ -143,7 +143,7 @@ impl Node {
         member.handle(Input::Applied { id: store.applied(), facts: store.facts() });
         let store = Arc::new(store);
         let (requests, read, writes, snapshot) = (0, None, VecDeque::new(), Vec::new());
-        Self { config, member, requests, read, store, disk, writes, snapshot, lie }
+        Self { config, member, requests, read, store, disk, writes, snapshot, reverts_to }
     }
 
     /// Handles an event.
@@ -158,8 +158,8 @@ impl Node {
                 }
             }
             Event::Crash => {
-                let disk = self.lie.as_ref().unwrap_or(&self.disk).clone();
-                *self = Self::start(self.config, disk, self.lie.take());
+                let disk = self.reverts_to.as_ref().unwrap_or(&self.disk).clone();
+                *self = Self::start(self.config, disk, self.reverts_to.take());
             }
             Event::Store => {
                 let applied = self.store.applied().index;
@@ -210,10 +210,10 @@ impl Node {
             let mut inputs = Vec::new();
             for output in outputs.drain(..) {
                 match output {
-                    Output::Raft(output) => self.obey(output, &mut effects, &mut inputs),
+                    Output::Raft(output) => self.handle_output(output, &mut effects, &mut inputs),
                     Output::Readable(_) => {
                         self.read = None;
-                        effects.shown = Some(self.store.applied().index.0);
+                        effects.read_index = Some(self.store.applied().index.0);
                     }
                     Output::Reply(id, _) => self.read = self.read.filter(|read| *read != id),
                     Output::Lease(..) | Output::Moved(_) => {}
@@ -227,7 +227,12 @@ impl Node {
         effects
     }
 
-    fn obey(&mut self, output: raft::Output, effects: &mut Effects, inputs: &mut Vec<Input>) {
+    fn handle_output(
+        &mut self,
+        output: raft::Output,
+        effects: &mut Effects,
+        inputs: &mut Vec<Input>,
+    ) {
         match output {
             raft::Output::Persist(write) => self.writes.push_back(write),
             raft::Output::Send(envelope) => effects.sends.push(envelope),
@@ -244,10 +249,10 @@ impl Node {
                 let chunk = Chunk { snapshot, offset, bytes, last, total };
                 inputs.push(Input::Captured { outgoing, chunk });
             }
-            raft::Output::Snapshot(Order::Keep(Piece { incoming, chunk, .. })) => {
+            raft::Output::Snapshot(Order::Keep(ReceivedChunk { incoming, chunk, .. })) => {
                 self.snapshot = from_bytes(&chunk.bytes);
                 let configuration = self.restored().configuration().clone();
-                inputs.push(Input::Kept { incoming, kept: Kept::Whole(configuration) });
+                inputs.push(Input::Kept { incoming, kept: ChunkResult::Whole(configuration) });
             }
             raft::Output::Install(snapshot) => {
                 let store = self.restored();
@@ -293,9 +298,9 @@ impl Durable {
     /// Makes a write durable. Its entries replace the log from their first index onward.
     fn put(&mut self, write: &Write, snapshot: &[Entry]) {
         self.hard = write.hard;
-        if let Some(mark) = write.discard.filter(|mark| mark.index > self.base().index) {
-            let base = mark.index.0 as usize;
-            if self.log.get(base - 1).is_none_or(|entry| entry.term != mark.term) {
+        if let Some(discard) = write.discard.filter(|discard| discard.index > self.base().index) {
+            let base = discard.index.0 as usize;
+            if self.log.get(base - 1).is_none_or(|entry| entry.term != discard.term) {
                 // The log restarts after a snapshot, which a restart would install.
                 self.log = snapshot.to_vec();
                 self.stored = base;

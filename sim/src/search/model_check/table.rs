@@ -14,13 +14,13 @@ use quorate_core::raft::{Entry, Envelope, Message, RoleKind};
 use quorate_core::request::requester_of;
 use quorate_core::types::NodeId;
 
+use super::fingerprint::{COUNTERS, IDLE_COUNTERS, fingerprint_of};
+use super::history::History;
 use super::node::{Event, Node};
-use super::past::Past;
-use super::print::{COUNTERS, IDLE_COUNTERS, print_of};
 use crate::base::fast_map::FastMap;
 use crate::base::panics;
 use crate::base::violation::{Invariant, Violation};
-use crate::invariants::raft::overlap;
+use crate::invariants::raft::quorums_overlap;
 
 /// The ID of an interned member state, message, entry or history.
 pub type Number = u32;
@@ -41,7 +41,7 @@ pub enum Cause {
 
 /// The part of a member's state that the search inspects.
 #[derive(Debug)]
-pub struct Known {
+pub struct NodeSummary {
     pub term: u64,
     pub role: RoleKind,
     pub is_writing: bool,
@@ -65,7 +65,7 @@ pub struct LogEntry {
 
 /// The part of a message that the search inspects.
 #[derive(Clone, Copy, Debug)]
-pub struct Sent {
+pub struct MessageSummary {
     pub from: usize,
     pub to: usize,
     pub term: u64,
@@ -86,7 +86,7 @@ pub enum Kind {
     /// Relevant only to a member with a pending read.
     ForReader,
     /// A rejected vote, which matters only for its term.
-    Refusal,
+    RejectedVote,
     /// Relevant to any recipient.
     Other,
 }
@@ -99,7 +99,7 @@ pub struct Step {
     /// The outgoing messages.
     pub sends: Rc<[Number]>,
     /// The applied index at which a read was served, if any.
-    pub shown: Option<u64>,
+    pub read_index: Option<u64>,
 }
 
 /// The numbers of distinct items that a search has encountered.
@@ -120,34 +120,35 @@ pub struct Counts {
 pub struct Table {
     /// Whether to distinguish states that differ only in counters.
     pub is_exact: bool,
-    nodes: Vec<(Node, Known)>,
+    nodes: Vec<(Node, NodeSummary)>,
     node_numbers: HashMap<u128, Number>,
-    messages: Vec<(Envelope, Sent)>,
+    messages: Vec<(Envelope, MessageSummary)>,
     message_numbers: HashMap<u128, Number>,
     entries: HashMap<(u64, Bytes), Number>,
-    pasts: Vec<Past>,
-    past_numbers: HashMap<Past, Number>,
+    histories: Vec<History>,
+    history_numbers: HashMap<History, Number>,
     steps: FastMap<(Number, Cause), Result<Step, Violation>>,
 }
 
 impl Table {
     /// Returns the summary of an interned member state.
-    pub fn known(&self, node: Number) -> &Known {
+    pub fn node(&self, node: Number) -> &NodeSummary {
         &self.nodes[node as usize].1
     }
 
     /// Returns the summary of an interned message.
-    pub fn sent(&self, message: Number) -> Sent {
+    pub fn message(&self, message: Number) -> MessageSummary {
         self.messages[message as usize].1
     }
 
     /// Returns the statistics so far.
     pub fn counts(&self) -> Counts {
-        let is_snapshot = |(envelope, _): &&(Envelope, Sent)| {
+        let is_snapshot = |(envelope, _): &&(Envelope, MessageSummary)| {
             matches!(envelope.message, Message::Snapshot { .. })
         };
-        let is_read =
-            |step: &&Result<Step, Violation>| step.as_ref().is_ok_and(|step| step.shown.is_some());
+        let is_read = |step: &&Result<Step, Violation>| {
+            step.as_ref().is_ok_and(|step| step.read_index.is_some())
+        };
         Counts {
             nodes: self.nodes.len(),
             steps: self.steps.len(),
@@ -181,14 +182,14 @@ impl Table {
         };
         let effects = panics::catch(|| next.step(event))
             .map_err(|panic| Violation::new(Invariant::Assertion, panic))?;
-        let sends = effects.sends.into_iter().map(|envelope| self.number_message(envelope));
+        let sends = effects.sends.into_iter().map(|envelope| self.intern_message(envelope));
         let sends = sends.collect();
-        Ok(Step { next: self.number_node(next)?, sends, shown: effects.shown })
+        Ok(Step { next: self.intern_node(next)?, sends, read_index: effects.read_index })
     }
 
     /// Interns a member's state. A new state is checked against the invariants of a single log.
-    pub fn number_node(&mut self, node: Node) -> Result<Number, Violation> {
-        let print = print_of(
+    pub fn intern_node(&mut self, node: Node) -> Result<Number, Violation> {
+        let fingerprint = fingerprint_of(
             &node,
             match node.is_writing() {
                 _ if self.is_exact => &[],
@@ -196,13 +197,13 @@ impl Table {
                 false => IDLE_COUNTERS,
             },
         );
-        if let Some(number) = self.node_numbers.get(&print) {
+        if let Some(number) = self.node_numbers.get(&fingerprint) {
             return Ok(*number);
         }
         let (view, log) = (node.view(), node.log());
         check_configurations(&log)?;
         check_requests(&log)?;
-        let known = Known {
+        let summary = NodeSummary {
             term: view.term.0,
             role: view.role,
             is_writing: node.is_writing(),
@@ -210,59 +211,59 @@ impl Table {
             base: view.base.index.0 as usize,
             applied: view.applied.0 as usize,
             commit: view.commit.0 as usize,
-            log: log.into_iter().map(|entry| self.number_entry(entry)).collect(),
+            log: log.into_iter().map(|entry| self.intern_entry(entry)).collect(),
         };
         let number = self.nodes.len() as Number;
-        self.nodes.push((node, known));
-        self.node_numbers.insert(print, number);
+        self.nodes.push((node, summary));
+        self.node_numbers.insert(fingerprint, number);
         Ok(number)
     }
 
-    fn number_entry(&mut self, Entry { term, command, .. }: Entry) -> LogEntry {
+    fn intern_entry(&mut self, Entry { term, command, .. }: Entry) -> LogEntry {
         let next = self.entries.len() as Number;
         let number = *self.entries.entry((term.0, command)).or_insert(next);
         LogEntry { term: term.0, number }
     }
 
-    fn number_message(&mut self, envelope: Envelope) -> Number {
+    fn intern_message(&mut self, envelope: Envelope) -> Number {
         let next = self.messages.len() as Number;
-        let number = *self.message_numbers.entry(print_of(&envelope, &[])).or_insert(next);
+        let number = *self.message_numbers.entry(fingerprint_of(&envelope, &[])).or_insert(next);
         if number == next {
-            let sent = Sent::from(&envelope);
+            let sent = MessageSummary::from(&envelope);
             self.messages.push((envelope, sent));
         }
         number
     }
 
     /// Interns a history.
-    pub fn number_past(&mut self, past: Past) -> Number {
-        let next = self.pasts.len() as Number;
-        let number = *self.past_numbers.entry(past.clone()).or_insert(next);
+    pub fn intern_history(&mut self, history: History) -> Number {
+        let next = self.histories.len() as Number;
+        let number = *self.history_numbers.entry(history.clone()).or_insert(next);
         if number == next {
-            self.pasts.push(past);
+            self.histories.push(history);
         }
         number
     }
 
     /// Returns the history after a member's step from one state to another.
-    pub fn learn(
+    pub fn next_history(
         &mut self,
-        past: Number,
+        history: Number,
         node: usize,
         (before, now): (Number, Number),
-        shown: Option<u64>,
+        read_index: Option<u64>,
     ) -> Result<Number, Violation> {
-        let (before, now) = (self.known(before), self.known(now));
-        if !Past::is_made(before, now, shown) {
-            return Ok(past);
+        let (before, now) = (self.node(before), self.node(now));
+        if !History::is_changed_by(before, now, read_index) {
+            return Ok(history);
         }
-        let mut next = self.pasts[past as usize].clone();
-        next.learn(node, before, now, shown)?;
-        Ok(self.number_past(next))
+        let mut next = self.histories[history as usize].clone();
+        next.record(node, before, now, read_index)?;
+        Ok(self.intern_history(next))
     }
 
     /// Describes an event as a trace does, followed by the member's resulting state.
-    pub fn tell(&self, node: usize, cause: Cause, after: Option<Number>) -> String {
+    pub fn describe(&self, node: usize, cause: Cause, after: Option<Number>) -> String {
         let what = match cause {
             Cause::Receive(message) => format!("receive {}", self.messages[message as usize].0),
             Cause::Timeout => "timeout".to_owned(),
@@ -274,7 +275,7 @@ impl Table {
             Cause::Add(id) => format!("add n{id}"),
             Cause::Remove(id) => format!("remove n{id}"),
         };
-        let after = after.map_or(String::new(), |after| self.known(after).to_string());
+        let after = after.map_or(String::new(), |after| self.node(after).to_string());
         format!("n{}: {what:<64} {after}", node + 1).trim_end().to_owned()
     }
 }
@@ -283,7 +284,7 @@ impl Table {
 fn check_configurations(log: &[Entry]) -> Result<(), Violation> {
     let all = log.iter().filter_map(|entry| Configuration::in_command(&entry.command));
     let all: Vec<Configuration> = all.collect();
-    let Some(pair) = all.windows(2).find(|pair| !overlap(&pair[0], &pair[1])) else {
+    let Some(pair) = all.windows(2).find(|pair| !quorums_overlap(&pair[0], &pair[1])) else {
         return Ok(());
     };
     let what =
@@ -300,14 +301,14 @@ fn check_requests(log: &[Entry]) -> Result<(), Violation> {
     Violation::of(Invariant::AppliedOnce, format!("a log contains request {twice} twice"))
 }
 
-impl Known {
+impl NodeSummary {
     /// Whether the member leads.
     pub fn leads(&self) -> bool {
         self.role == RoleKind::Leader
     }
 }
 
-impl fmt::Display for Known {
+impl fmt::Display for NodeSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} @{} log", self.role, self.term)?;
         if self.base > 0 {
@@ -319,14 +320,14 @@ impl fmt::Display for Known {
     }
 }
 
-impl Sent {
+impl MessageSummary {
     /// Returns the sender and the recipient.
     pub fn link(&self) -> (usize, usize) {
         (self.from, self.to)
     }
 }
 
-impl From<&Envelope> for Sent {
+impl From<&Envelope> for MessageSummary {
     fn from(envelope: &Envelope) -> Self {
         let kind = match envelope.message {
             Message::RequestPreVote { .. } | Message::PreVote { .. } => Kind::PreVote,
@@ -334,7 +335,7 @@ impl From<&Envelope> for Sent {
             Message::Heartbeat { round: 0, .. } => Kind::Heartbeat,
             Message::ReadIndex { .. } => Kind::ForReader,
             Message::Vote { granted: true } => Kind::ForCandidate,
-            Message::Vote { granted: false } => Kind::Refusal,
+            Message::Vote { granted: false } => Kind::RejectedVote,
             Message::AppendAccepted { .. }
             | Message::AppendRejected { .. }
             | Message::HeartbeatEcho { .. } => Kind::ForLeader,
@@ -354,7 +355,7 @@ impl From<&Envelope> for Sent {
             | Message::StateKept { .. }
             | Message::TimeoutNow => Kind::Other,
         };
-        let place = |node: NodeId| node.0 as usize - 1;
-        Self { from: place(envelope.from), to: place(envelope.to), term: envelope.term.0, kind }
+        let index = |node: NodeId| node.0 as usize - 1;
+        Self { from: index(envelope.from), to: index(envelope.to), term: envelope.term.0, kind }
     }
 }

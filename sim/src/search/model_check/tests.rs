@@ -3,27 +3,27 @@ use std::collections::BTreeSet;
 use super::{Bounds, Budget, Search};
 
 /// Returns the number of visited states, and the distinct combinations of member summaries.
-fn sights(budget: Budget, is_exact: bool) -> (usize, BTreeSet<String>) {
+fn explore(budget: Budget, is_exact: bool) -> (usize, BTreeSet<String>) {
     let bounds = Bounds { members: 3, budget, lying_disks: false, states: 0, seconds: 0 };
     let mut search = Search::new(&bounds);
     search.table.is_exact = is_exact;
     let (mut front, mut seen) = (vec![search.first.clone()], BTreeSet::new());
     while let Some(cluster) = front.pop() {
-        let nodes = cluster.nodes.iter().map(|node| search.table.known(*node).to_string());
+        let nodes = cluster.nodes.iter().map(|node| search.table.node(*node).to_string());
         seen.insert(nodes.collect::<Vec<_>>().join("; "));
         assert!(search.expand(&cluster, |after| front.push(after)).is_none());
     }
-    (search.origins.len(), seen)
+    (search.parents.len(), seen)
 }
 
 #[test]
-fn what_only_counts_is_left_out_and_nothing_is_missed() {
+fn omitting_counters_reduces_states_without_missing_any() {
     let elections = Budget { timeouts: 2, crashes: 1, ..Budget::default() };
     let removal = Budget { timeouts: 1, puts: 1, removals: 1, ..Budget::default() };
     let reads = Budget { timeouts: 2, reads: 1, ..Budget::default() };
     let snapshots = Budget { timeouts: 2, discards: 1, ..Budget::default() };
     for budget in [elections, removal, reads, snapshots] {
-        let ((few, seen), (many, all)) = (sights(budget, false), sights(budget, true));
+        let ((few, seen), (many, all)) = (explore(budget, false), explore(budget, true));
         assert!(few < many, "{few} states, and {many} with counters");
         assert!(seen == all, "{} summaries, and {} with counters", seen.len(), all.len());
     }

@@ -10,7 +10,7 @@
 
 use quorate_core::raft::RoleKind;
 
-use super::table::{Kind, Number, Sent, Table};
+use super::table::{Kind, MessageSummary, Number, Table};
 
 /// The messages, sorted by link so that the order across links does not distinguish states.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -32,7 +32,7 @@ impl Wire {
     pub fn messages(&self, table: &Table) -> impl Iterator<Item = (usize, Number, u8)> {
         let (mut last, mut before) = (None, 0);
         self.0.iter().enumerate().map(move |(at, number)| {
-            let link = table.sent(*number).link();
+            let link = table.message(*number).link();
             before = if last.replace(link) == Some(link) { before + 1 } else { 0 };
             (at, *number, before)
         })
@@ -40,15 +40,15 @@ impl Wire {
 
     /// Appends a message to its link.
     pub fn put(&mut self, number: Number, table: &Table) {
-        let link = table.sent(number).link();
-        let at = self.0.partition_point(|other| table.sent(*other).link() <= link);
+        let link = table.message(number).link();
+        let at = self.0.partition_point(|other| table.message(*other).link() <= link);
         self.0.insert(at, number);
     }
 
     /// Delivers the message at index `at`.
     pub fn take(&mut self, at: usize, arrival: Arrival, table: &Table) {
-        let link = table.sent(self.0[at]).link();
-        let first = self.0.partition_point(|other| table.sent(*other).link() < link);
+        let link = table.message(self.0[at]).link();
+        let first = self.0.partition_point(|other| table.message(*other).link() < link);
         match arrival {
             Arrival::InOrder => drop(self.0.drain(first..=at)),
             Arrival::Repeated => drop(self.0.drain(first..at)),
@@ -57,17 +57,17 @@ impl Wire {
     }
 
     /// Drops the messages that are obsolete (see the module documentation).
-    pub fn forget(&mut self, nodes: &[Number], table: &Table) {
+    pub fn drop_obsolete(&mut self, nodes: &[Number], table: &Table) {
         self.0.retain(|number| {
-            let Sent { from, to, term, kind } = table.sent(*number);
-            let (sender, receiver) = (table.known(nodes[from]), table.known(nodes[to]));
+            let MessageSummary { from, to, term, kind } = table.message(*number);
+            let (sender, receiver) = (table.node(nodes[from]), table.node(nodes[to]));
             let is_role = |role| term == receiver.term && role == receiver.role;
             term > receiver.term
                 || match kind {
                     Kind::ForCandidate => is_role(RoleKind::Candidate),
                     Kind::ForLeader => is_role(RoleKind::Leader),
                     Kind::ForReader => receiver.is_reading,
-                    Kind::Refusal => false,
+                    Kind::RejectedVote => false,
                     Kind::PreVote | Kind::Heartbeat | Kind::Other => {
                         term == receiver.term || term == sender.term
                     }

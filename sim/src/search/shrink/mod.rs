@@ -138,8 +138,8 @@ pub fn shrink(
         let outcome = raw(candidate, planted);
         let same = outcome.verdict.as_ref().is_err_and(|found| is_same(&violation, found));
         // A plan that also fails without the bug shows nothing about it.
-        let told = same && (planted.is_none() || raw(candidate, None).verdict.is_ok());
-        told.then_some(outcome)
+        let is_accepted = same && (planted.is_none() || raw(candidate, None).verdict.is_ok());
+        is_accepted.then_some(outcome)
     };
     let (mut shrunk, outcome) = shrink_while(plan, format, budget, &mut fails, each)?;
     shrunk.plan.expect = replay::expectation(&shrunk.plan, planted, &outcome);
@@ -200,7 +200,7 @@ impl Shrinker<'_> {
     fn rounds(&mut self) {
         // The steps that shorten runs the most come first, which speeds up the others.
         let steps: [fn(&mut Self); 10] = [
-            Self::drop_unasked,
+            Self::drop_unsent,
             Self::drop_members,
             Self::drop_faults,
             Self::drop_clients,

@@ -10,10 +10,10 @@ use crate::plan::validation::{Line, problems};
 
 impl Shrinker<'_> {
     /// Removes the operations that were never sent, and the time after the failure.
-    pub(super) fn drop_unasked(&mut self) {
-        let asked = self.asked();
+    pub(super) fn drop_unsent(&mut self) {
+        let send_times = self.send_times();
         let mut candidate = self.plan.clone();
-        candidate.ops.retain(|op| asked.contains_key(&op.number));
+        candidate.ops.retain(|op| send_times.contains_key(&op.number));
         let end = self.outcome.simulated.next_multiple_of(MILLI);
         candidate.settings.duration = candidate.settings.duration.min(end);
         self.attempt(candidate);
@@ -99,8 +99,8 @@ impl Shrinker<'_> {
         for client in old {
             let class = (u64::from(client) % classes) as u8;
             let peers = new.keys().filter(|other| u64::from(**other) % classes == u64::from(class));
-            let place = class + peers.count() as u8 * classes as u8;
-            new.insert(client, place);
+            let number = class + peers.count() as u8 * classes as u8;
+            new.insert(client, number);
         }
         for op in &mut candidate.ops {
             op.client = new[&op.client];
@@ -130,11 +130,11 @@ impl Shrinker<'_> {
 
     /// Returns how long each operation blocked its client.
     fn spans(&self) -> BTreeMap<u32, Micros> {
-        let asked = self.asked();
+        let send_times = self.send_times();
         let mut last: BTreeMap<u8, (u32, Micros)> = BTreeMap::new();
         let mut spans = BTreeMap::new();
         for op in &self.plan.ops {
-            let Some(at) = asked.get(&op.number).copied() else { continue };
+            let Some(at) = send_times.get(&op.number).copied() else { continue };
             if let Some((number, before)) = last.insert(op.client, (op.number, at)) {
                 spans.insert(number, at.saturating_sub(before).saturating_sub(op.think));
             }
@@ -143,7 +143,7 @@ impl Shrinker<'_> {
     }
 
     /// Returns when each operation was sent.
-    pub(super) fn asked(&self) -> BTreeMap<u32, Micros> {
+    pub(super) fn send_times(&self) -> BTreeMap<u32, Micros> {
         let record = self.outcome.history.iter().flat_map(|history| history.operations());
         let known = |number: u64| u32::try_from(number).ok();
         record.filter_map(|op| Some((known(op.number.0)?, op.invoked.0))).collect()

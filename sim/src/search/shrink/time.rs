@@ -12,20 +12,20 @@ use crate::base::time::{MILLI, Micros};
 use crate::plan::types::{Plan, Trigger};
 
 /// Shorter gaps are left alone.
-const GAP: Micros = 20 * MILLI;
+const MIN_GAP: Micros = 20 * MILLI;
 /// The number of bisection steps for the duration.
 const HALVINGS: u32 = 6;
 
 impl Shrinker<'_> {
     pub(super) fn shorten(&mut self) {
         self.end_sooner();
-        let mut begins: Vec<Micros> = self.begins().into_iter().collect();
+        let mut begins: Vec<Micros> = self.start_times().into_iter().collect();
         while let Some(later) = begins.pop() {
             let earlier = begins.last().copied().unwrap_or_default();
             let gap = later - earlier;
             let parts = [gap, gap / 4 * 3, gap / 2, gap / 4];
-            for part in parts.into_iter().filter(|part| *part >= GAP) {
-                if self.attempt(self.without(earlier, part)) {
+            for part in parts.into_iter().filter(|part| *part >= MIN_GAP) {
+                if self.attempt(self.without_gap(earlier, part)) {
                     break;
                 }
             }
@@ -44,17 +44,17 @@ impl Shrinker<'_> {
     }
 
     /// Returns the start times of all faults and operations.
-    fn begins(&self) -> BTreeSet<Micros> {
+    fn start_times(&self) -> BTreeSet<Micros> {
         let faults = self.plan.faults.iter().map(|fault| match fault.when {
             Trigger::At(at) => at,
             Trigger::Nth { after, .. } => after,
         });
-        faults.chain(self.asked().into_values()).filter(|at| *at > 0).collect()
+        faults.chain(self.send_times().into_values()).filter(|at| *at > 0).collect()
     }
 
     /// Returns the plan with everything that starts after `from` moved earlier by `span`.
-    fn without(&self, from: Micros, span: Micros) -> Plan {
-        let asked = self.asked();
+    fn without_gap(&self, from: Micros, span: Micros) -> Plan {
+        let send_times = self.send_times();
         let mut candidate = self.plan.clone();
         for fault in &mut candidate.faults {
             let (Trigger::At(at) | Trigger::Nth { after: at, .. }) = &mut fault.when;
@@ -62,7 +62,7 @@ impl Shrinker<'_> {
         }
         let mut moved = BTreeSet::new();
         for op in &mut candidate.ops {
-            let later = asked.get(&op.number).is_some_and(|at| *at > from);
+            let later = send_times.get(&op.number).is_some_and(|at| *at > from);
             // The client's later operations wait for its response, so they move with it.
             if later && moved.insert(op.client) {
                 op.think = op.think.saturating_sub(span);

@@ -26,37 +26,37 @@ impl Shrinker<'_> {
         }
     }
 
-    fn simplify_line(&mut self, at: usize) {
-        let mut place = 0;
+    fn simplify_line(&mut self, line_index: usize) {
+        let mut word_index = 0;
         while !self.is_spent()
-            && let Some(words) = self.line(at)
+            && let Some(words) = self.line(line_index)
         {
-            let (fixed, setting) = match words[0].as_str() {
+            let (fixed, is_setting) = match words[0].as_str() {
                 "fault" | "op" => (2, false), // Keep the fault or operation number.
                 "seed" | "members" | "clients" => return,
                 _ => (1, true),
             };
-            place = place.max(fixed);
-            if place >= words.len() {
+            word_index = word_index.max(fixed);
+            if word_index >= words.len() {
                 return;
             }
-            let simpler = candidates(&words, place, setting);
-            if !simpler.into_iter().any(|words| self.attempt_line(at, &words)) {
-                place += 1;
+            let simpler = candidates(&words, word_index, is_setting);
+            if !simpler.into_iter().any(|words| self.attempt_line(line_index, &words)) {
+                word_index += 1;
             }
         }
     }
 
-    fn line(&self, at: usize) -> Option<Vec<String>> {
+    fn line(&self, line_index: usize) -> Option<Vec<String>> {
         let text = self.plan.to_string();
-        Some(text.lines().nth(at)?.split_whitespace().map(str::to_owned).collect())
+        Some(text.lines().nth(line_index)?.split_whitespace().map(str::to_owned).collect())
     }
 
-    fn attempt_line(&mut self, at: usize, words: &[String]) -> bool {
+    fn attempt_line(&mut self, line_index: usize, words: &[String]) -> bool {
         let text = self.plan.to_string();
         let mut lines: Vec<&str> = text.lines().collect();
         let line = words.join(" ");
-        lines[at] = &line;
+        lines[line_index] = &line;
         // Most candidates do not parse and are skipped.
         Parsed::lenient(&lines.join("\n")).is_ok_and(|candidate| self.attempt(candidate.plan))
     }
@@ -64,22 +64,22 @@ impl Shrinker<'_> {
 
 /// Returns simpler versions of a line, changed at the given word. Settings are only rounded: they
 /// control timing, and a much smaller value could make the run take forever.
-fn candidates(words: &[String], place: usize, setting: bool) -> Vec<Vec<String>> {
+fn candidates(words: &[String], word_index: usize, is_setting: bool) -> Vec<Vec<String>> {
     let mut all = Vec::new();
-    let most = if setting { 0 } else { 2 };
-    for count in (1..=most).rev().filter(|count| place + count <= words.len()) {
-        all.push([&words[..place], &words[place + count..]].concat());
+    let max_removed = if is_setting { 0 } else { 2 };
+    for count in (1..=max_removed).rev().filter(|count| word_index + count <= words.len()) {
+        all.push([&words[..word_index], &words[word_index + count..]].concat());
     }
-    for number in simpler_numbers(&words[place], setting) {
+    for number in simpler_numbers(&words[word_index], is_setting) {
         let mut line = words.to_vec();
-        line[place] = number;
+        line[word_index] = number;
         all.push(line);
     }
     all
 }
 
 /// Returns simpler numbers or durations, simplest first.
-fn simpler_numbers(word: &str, rounded: bool) -> Vec<String> {
+fn simpler_numbers(word: &str, round_only: bool) -> Vec<String> {
     let digits = word.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
     let unit: Option<Micros> = match &word[digits.len()..] {
         "" => None,
@@ -90,20 +90,20 @@ fn simpler_numbers(word: &str, rounded: bool) -> Vec<String> {
     };
     let Ok(number) = digits.parse::<u64>() else { return Vec::new() };
     let value = number * unit.unwrap_or(1);
-    let mut found: Vec<u64> =
+    let mut values: Vec<u64> =
         [(1, 0), (1, 1), (2, 0), (2, 1)].map(|(digits, up)| round(value, digits, up)).into();
-    if !rounded {
-        found.extend([0, round(value / 2, 1, 0)]);
+    if !round_only {
+        values.extend([0, round(value / 2, 1, 0)]);
     }
-    found.retain(|simpler| weight(*simpler) < weight(value));
-    found.sort_by_key(|simpler| weight(*simpler));
-    found.dedup();
+    values.retain(|simpler| complexity(*simpler) < complexity(value));
+    values.sort_by_key(|simpler| complexity(*simpler));
+    values.dedup();
     let show = |value: u64| unit.map_or_else(|| value.to_string(), |_| Span(value).to_string());
-    found.into_iter().map(show).collect()
+    values.into_iter().map(show).collect()
 }
 
 /// Orders numbers by their count of significant digits, then by value.
-fn weight(value: u64) -> (u32, u64) {
+fn complexity(value: u64) -> (u32, u64) {
     let mut digits = value;
     while digits > 0 && digits.is_multiple_of(10) {
         digits /= 10;
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_become_simpler_and_come_to_an_end() {
+    fn simplifying_numbers_terminates() {
         let words = |word| simpler_numbers(word, false).join(" ");
         assert_eq!(words("325427us"), "0s 100ms 300ms 400ms 320ms 330ms");
         assert_eq!(simpler_numbers("325427us", true).join(" "), "300ms 400ms 320ms 330ms");
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_an_operation_stays() {
+    fn candidates_keep_the_operation_number() {
         let words: Vec<String> = "op 31 client 2 think 1s get".split(' ').map(Into::into).collect();
         assert!(candidates(&words, 3, false).iter().all(|line| line[..2] == words[..2]));
     }

@@ -25,123 +25,124 @@ use crate::plan::types::{
 use crate::workloads::tokens;
 
 /// The first operation number for probes and retries.
-const PROBES: u32 = 1_000_000;
+const PROBE_NUMBER_BASE: u32 = 1_000_000;
 /// The first operation number for lease renewals. Each planned operation has a block of numbers.
-const RENEWALS: u32 = 2_000_000;
-const RENEWALS_EACH: u32 = 100;
+const RENEWAL_NUMBER_BASE: u32 = 2_000_000;
+const RENEWALS_PER_OP: u32 = 100;
 /// Each client numbers its sessions in a range of this size.
 pub const SESSIONS_PER_CLIENT: u64 = 100_000;
 /// The lease that all probers renew in the mixed workload, and its TTL in seconds.
 const SHARED_LEASE: i64 = 78;
 const SHARED_TTL: i64 = 3;
 /// The shared lease is renewed during a short window at the start of each interval.
-const RENEWED_EVERY: Micros = 1300 * MILLI;
-const RENEWED_FOR: Micros = 60 * MILLI;
+const RENEWAL_INTERVAL: Micros = 1300 * MILLI;
+const RENEWAL_WINDOW: Micros = 60 * MILLI;
 /// The lease that is granted after the faults to check expiry.
 pub const LONG_LEASE: LeaseId = LeaseId(77);
 
 impl Clients {
     /// Keeps a prober writing while a follower is catching up or being disturbed, unless the prober
     /// is connected to that follower.
-    fn write_on(&mut self, cluster: &mut Cluster, client: usize) {
+    fn continue_writing(&mut self, cluster: &mut Cluster, client: usize) {
         let member = self.member(client);
         let catches_up = cluster.timeline.lagging.is_some_and(|lagging| lagging != member);
         if (catches_up && !cluster.hosts[member].retired)
             || timeline::writes_undisturbed(cluster, member)
         {
             let put = Put { key: client as u8, size: Some(0), lease: PutLease::None, prev: false };
-            let request = further_request(cluster, client).unwrap_or(Request::Put(put));
-            self.want(client, request);
+            let request = mixed_request(cluster, client).unwrap_or(Request::Put(put));
+            self.queue_probe(client, request);
         }
     }
 
     /// Makes the probers send requests again.
     pub fn resume_probers(&mut self, cluster: &mut Cluster) {
         for client in self.all_probers() {
-            self.write_on(cluster, client);
+            self.continue_writing(cluster, client);
             cluster.schedule_after(1, Event::Ask { client });
         }
     }
 
-    pub fn open_clients(&mut self, cluster: &mut Cluster) {
+    pub fn start_clients(&mut self, cluster: &mut Cluster) {
         for client in 0..self.planned {
-            self.think(cluster, client);
+            self.schedule_next_op(cluster, client);
         }
     }
 
     /// Queues a put and a read of all keys for every prober.
-    pub fn open_probers(&mut self, cluster: &mut Cluster) {
+    pub fn start_probers(&mut self, cluster: &mut Cluster) {
         let everything =
             Range { keys: Keys::From(0), limit: 0, at: None, serializable: false, only: None };
-        let mut long = cluster.plan.settings.expiry_check_ttl;
+        let mut expiry_check_ttl = cluster.plan.settings.expiry_check_ttl;
         for client in self.all_probers() {
             if !cluster.serves(self.list[client].member) {
                 continue;
             }
             let put = Put { key: client as u8, size: Some(0), lease: PutLease::None, prev: true };
-            let ttl = std::mem::take(&mut long).cast_signed();
+            let ttl = std::mem::take(&mut expiry_check_ttl).cast_signed();
             let lease = Lease::Id(LONG_LEASE.0);
             let grant = (ttl > 0).then_some(Request::Grant { lease, ttl });
-            let wants = [Request::Put(put), Request::Range(everything.clone())];
-            self.list[client].wants = grant.into_iter().chain(wants).collect();
+            let requests = [Request::Put(put), Request::Range(everything.clone())];
+            self.list[client].probe_queue = grant.into_iter().chain(requests).collect();
             cluster.schedule_after(1, Event::Ask { client });
         }
     }
 
-    fn think(&mut self, cluster: &mut Cluster, client: usize) {
+    fn schedule_next_op(&mut self, cluster: &mut Cluster, client: usize) {
         if let Some(op) = self.list[client].script.front() {
             cluster.schedule_after(op.think, Event::Ask { client });
         }
     }
 
-    pub fn ask(&mut self, cluster: &mut Cluster, client: usize) {
-        let prober = client >= self.probers();
-        if (!prober && cluster.timeline.phase != Phase::Safety)
+    pub fn send_next(&mut self, cluster: &mut Cluster, client: usize) {
+        let is_prober = client >= self.first_prober();
+        if (!is_prober && cluster.timeline.phase != Phase::Safety)
             || self.list[client].pending.is_some()
         {
             return;
         }
-        let (number, request) = if prober {
-            let Some(request) = self.list[client].wants.front().cloned() else { return };
+        let (number, request) = if is_prober {
+            let Some(request) = self.list[client].probe_queue.front().cloned() else { return };
             self.probes += 1;
-            (PROBES + self.probes, request)
+            (PROBE_NUMBER_BASE + self.probes, request)
         } else {
             let Some(op) = self.list[client].script.pop_front() else { return };
             (op.number, op.request)
         };
-        self.do_now(cluster, client, number, &request);
+        self.dispatch(cluster, client, number, &request);
     }
 
     /// Sends a request. The client waits for the responses to calls, but not to watches and
     /// renewals.
-    fn do_now(&mut self, cluster: &mut Cluster, client: usize, number: u32, request: &Request) {
+    fn dispatch(&mut self, cluster: &mut Cluster, client: usize, number: u32, request: &Request) {
         match request {
-            Request::Keep { lease, every, times } => {
-                self.keep(cluster, client, number, *lease, (*every, *times));
-                self.think(cluster, client);
+            Request::Keep { lease, every: interval, times } => {
+                self.start_renewals(cluster, client, number, *lease, (*interval, *times));
+                self.schedule_next_op(cluster, client);
             }
             Request::Watch(watch) => {
-                let known = &self.list[client].known;
-                let start = watch.from.map_or(0, |point| known.revision(point, &self.known_to_any));
+                let observed = &self.list[client].observed;
+                let start =
+                    watch.from.map_or(0, |point| observed.revision(point, &self.observed_by_any));
                 let watcher = Watcher::new(client, number, watch_request(watch, start));
                 self.streams.watch(cluster, &mut self.list, (client, watch.stream), watcher);
-                self.think(cluster, client);
+                self.schedule_next_op(cluster, client);
             }
             Request::Cancel(op) => {
                 self.streams.cancel(cluster, client, *op);
-                self.think(cluster, client);
+                self.schedule_next_op(cluster, client);
             }
             Request::Progress(stream) => {
-                self.streams.ask_progress(cluster, client, *stream);
-                self.think(cluster, client);
+                self.streams.request_progress(cluster, client, *stream);
+                self.schedule_next_op(cluster, client);
             }
-            Request::Pace(stream, every) => {
-                self.streams.pace(client, *stream, *every);
-                self.think(cluster, client);
+            Request::Pace(stream, interval) => {
+                self.streams.set_read_delay(client, *stream, *interval);
+                self.schedule_next_op(cluster, client);
             }
             Request::Close(stream) => {
                 self.streams.close_stream(cluster, client, *stream);
-                self.think(cluster, client);
+                self.schedule_next_op(cluster, client);
             }
             Request::Put(_)
             | Request::Delete(_)
@@ -155,118 +156,128 @@ impl Clients {
             | Request::Leases
             | Request::LogIn
             | Request::Users(_)
-            | Request::MoveLeader(_) => self.call_out(cluster, client, number, request),
+            | Request::MoveLeader(_) => self.send_call(cluster, client, number, request),
         }
     }
 
     /// Schedules periodic renewals of a lease on the client's keeper.
-    fn keep(
+    fn start_renewals(
         &mut self,
         cluster: &mut Cluster,
         client: usize,
         number: u32,
         lease: Lease,
-        (every, times): (Micros, u32),
+        (interval, times): (Micros, u32),
     ) {
         let index = self.planned + client;
-        let (member, own) = (self.list[client].member, self.list[client].known.own);
+        let (member, own) = (self.list[client].member, self.list[client].observed.own_lease);
         let keeper = &mut self.list[index];
         let idle = keeper.script.is_empty() && keeper.pending.is_none();
         if idle {
             keeper.member = member; // Otherwise a call is still in progress at its present member.
         }
-        keeper.known.own = own;
-        let first = RENEWALS + number * RENEWALS_EACH;
+        keeper.observed.own_lease = own;
+        let first = RENEWAL_NUMBER_BASE + number * RENEWALS_PER_OP;
         let renewal = |number| Op {
             number,
             client: client as u8,
-            think: every,
+            think: interval,
             request: Request::KeepAlive(lease),
         };
-        keeper.script = (first..first + times.min(RENEWALS_EACH)).map(renewal).collect();
+        keeper.script = (first..first + times.min(RENEWALS_PER_OP)).map(renewal).collect();
         if idle {
-            self.think(cluster, index);
+            self.schedule_next_op(cluster, index);
         }
     }
 
-    fn call_out(&mut self, cluster: &mut Cluster, client: usize, number: u32, request: &Request) {
-        let known_to_any = self.known_to_any;
+    fn send_call(&mut self, cluster: &mut Cluster, client: usize, number: u32, request: &Request) {
+        let observed_by_any = self.observed_by_any;
         let pads_in_front = cluster.plan.settings.common_value_prefixes
             && cluster.fate("value prefix").below(2) == 0;
         let caller = &mut self.list[client];
-        let asking = RequestBuilder {
+        let builder = RequestBuilder {
             client: client as u8,
             number,
-            known: &caller.known,
-            known_to_any: &known_to_any,
+            observed: &caller.observed,
+            observed_by_any: &observed_by_any,
             writes: 0,
             pads_in_front,
         };
-        let Some(mut call) = asking.call(request) else { return self.think(cluster, client) };
+        let Some(mut call) = builder.build(request) else {
+            return self.schedule_next_op(cluster, client);
+        };
         if let ApiRequest::Txn(txn) = &mut call
             && cluster.plan.settings.repeated_txn_keys
         {
             repeated_keys::add_deletes(txn, cluster.fate("repeated keys").of(u64::from(number)));
         }
         let credentials = identity::credentials(cluster, &self.list, client, &call);
-        let keepers = self.planned..self.probers();
+        let keepers = self.planned..self.first_prober();
         let caller = &mut self.list[client];
         let session = client as u64 * SESSIONS_PER_CLIENT + caller.sessions;
-        let asked =
+        let open_call =
             OpenCall { number, session, invoked: cluster.now, request: record::request(&call) };
         cluster.out.count(Counter::Calls);
         if let ApiRequest::Range(range) = &call {
             cluster.out.add(Counter::OldReads, u64::from(range.revision > 0));
         }
-        let keeps = keepers.contains(&client) && cluster.plan.settings.keep_alive_read_delay > 0;
-        if let (ApiRequest::KeepAlive(lease), true) = (&call, keeps) {
+        let uses_stream =
+            keepers.contains(&client) && cluster.plan.settings.keep_alive_read_delay > 0;
+        if let (ApiRequest::KeepAlive(lease), true) = (&call, uses_stream) {
             caller.sessions += 1; // Several of its requests are in progress at once.
-            self.keepers.renew(cluster, &mut self.list, client, *lease, asked);
-            return self.think(cluster, client);
+            self.keepers.renew(cluster, &mut self.list, client, *lease, open_call);
+            return self.schedule_next_op(cluster, client);
         }
-        let insists =
+        let retries =
             cluster.plan.settings.retry_auth_changes && matches!(request, Request::Users(_));
-        caller.insists_on = insists.then(|| request.clone());
-        let (member, patience) = (caller.member, cluster.plan.settings.client_timeout);
-        let newest = known_to_any.newest;
-        caller.pending =
-            Some(Pending { asked, call, credentials, pages: Vec::new(), endpoint: None, newest });
+        caller.retry_request = retries.then(|| request.clone());
+        let (member, timeout) = (caller.member, cluster.plan.settings.client_timeout);
+        let newest = observed_by_any.newest;
+        caller.pending = Some(Pending {
+            open_call,
+            call,
+            credentials,
+            pages: Vec::new(),
+            endpoint: None,
+            newest,
+        });
         cluster.log(format_args!("c{client} asks n{} #{number} {request}", member + 1));
         cluster.schedule_after(
             cluster.plan.settings.scheduling_delay,
             Event::CallArrives { client, number },
         );
-        cluster.schedule_after(patience, Event::GiveUp { client, number });
+        cluster.schedule_after(timeout, Event::GiveUp { client, number });
     }
 
-    pub fn give_up(&mut self, cluster: &mut Cluster, client: usize, number: u32) {
+    pub fn on_timeout(&mut self, cluster: &mut Cluster, client: usize, number: u32) {
         let caller = &self.list[client];
-        if caller.pending.as_ref().is_some_and(|pending| pending.asked.number == number) {
+        if caller.pending.as_ref().is_some_and(|pending| pending.open_call.number == number) {
             let why = "no answer in time".to_owned();
             self.finish(cluster, client, Some(Outcome::Unknown { why }), false);
         }
     }
 
-    pub fn take_reply(&mut self, cluster: &mut Cluster, client: usize, number: u32) {
+    pub fn on_reply(&mut self, cluster: &mut Cluster, client: usize, number: u32) {
         let caller = &mut self.list[client];
-        let Some(pending) = caller.pending.as_ref().filter(|it| it.asked.number == number) else {
+        let Some(pending) = caller.pending.as_ref().filter(|it| it.open_call.number == number)
+        else {
             return;
         };
         let Some(reply) = caller.reply.take() else { return };
-        caller.known.learn(&pending.call, &reply, &mut self.known_to_any);
+        caller.observed.observe(&pending.call, &reply, &mut self.observed_by_any);
         count_reply(&mut cluster.out.counters, &pending.call, &reply, pending.newest);
         if matches!((&pending.call, &reply), (ApiRequest::LogIn { .. }, Reply::Auth(_))) {
             caller.token = Some(number);
             // The next call may reach a member that has not applied the Authenticate yet.
-            let moves = cluster.fate("logged in").of(u64::from(number)).below(2) == 0;
-            if moves && cluster.plan.settings.client_failover {
+            let switches_member = cluster.fate("logged in").of(u64::from(number)).below(2) == 0;
+            if switches_member && cluster.plan.settings.client_failover {
                 let caller = &mut self.list[client];
                 caller.member = (caller.member + 1) % cluster.hosts.len();
             }
-            cluster.out.count(Counter::LogIns);
+            cluster.out.count(Counter::Authentications);
         }
-        let answered = reply.is_an_answer();
-        self.finish(cluster, client, record::outcome(&reply, cluster.now), answered);
+        let responded = reply.is_an_answer();
+        self.finish(cluster, client, record::outcome(&reply, cluster.now), responded);
     }
 
     /// Completes the pending call. A call without an outcome is omitted from the history.
@@ -275,55 +286,56 @@ impl Clients {
         cluster: &mut Cluster,
         client: usize,
         outcome: Option<Outcome>,
-        answered: bool,
+        responded: bool,
     ) {
         let caller = &mut self.list[client];
         caller.reply = None;
         let Some(pending) = caller.pending.take() else { return };
-        let number = pending.asked.number;
+        let number = pending.open_call.number;
         cluster.log(format_args!("c{client} #{number} {}", record::Shown(&outcome)));
         cluster.out.count(match outcome {
-            Some(Outcome::Ok { .. }) | None => Counter::Answered,
-            Some(Outcome::Refused { .. }) => Counter::Refused,
+            Some(Outcome::Ok { .. }) | None => Counter::Responses,
+            Some(Outcome::Refused { .. }) => Counter::Rejections,
             Some(Outcome::Unknown { .. }) => Counter::Unknown,
         });
         let endpoint = pending.endpoint;
-        let record = outcome.and_then(|outcome| pending.asked.into_record(outcome, endpoint));
+        let record = outcome.and_then(|outcome| pending.open_call.into_record(outcome, endpoint));
         self.record.extend(record);
-        self.go_on(cluster, client, answered);
+        self.continue_after_call(cluster, client, responded);
     }
 
     /// Schedules the client's next request, with failover or a retry if the last one got no
     /// response.
-    fn go_on(&mut self, cluster: &mut Cluster, client: usize, answered: bool) {
-        let prober = client >= self.probers();
-        let moves = cluster.plan.settings.client_failover && !prober;
+    fn continue_after_call(&mut self, cluster: &mut Cluster, client: usize, responded: bool) {
+        let is_prober = client >= self.first_prober();
+        let switches_member = cluster.plan.settings.client_failover && !is_prober;
         let members = cluster.hosts.len();
         let caller = &mut self.list[client];
-        if !answered {
+        if !responded {
             caller.sessions += 1;
-            if moves {
+            if switches_member {
                 caller.member = (caller.member + 1) % members;
-                cluster.out.count(Counter::Moves);
+                cluster.out.count(Counter::ClientFailovers);
             }
         }
-        if let Some(request) = caller.insists_on.take().filter(|_| !answered) {
+        if let Some(request) = caller.retry_request.take().filter(|_| !responded) {
             self.probes += 1;
-            let (number, think) = (PROBES + self.probes, cluster.plan.settings.heartbeat_interval);
+            let (number, think) =
+                (PROBE_NUMBER_BASE + self.probes, cluster.plan.settings.heartbeat_interval);
             caller.script.push_front(Op { number, client: client as u8, think, request });
         }
-        if !prober {
-            return self.think(cluster, client);
+        if !is_prober {
+            return self.schedule_next_op(cluster, client);
         }
-        if answered {
-            caller.wants.pop_front();
-            if caller.wants.is_empty() {
-                self.write_on(cluster, client);
+        if responded {
+            caller.probe_queue.pop_front();
+            if caller.probe_queue.is_empty() {
+                self.continue_writing(cluster, client);
             }
         }
-        let writes_on =
+        let keeps_writing =
             cluster.timeline.lagging.is_some() || cluster.timeline.disturbance.is_some();
-        let pause = match (answered, writes_on) {
+        let pause = match (responded, keeps_writing) {
             (true, false) => 1,
             (true, true) => WRITE_PAUSE,
             (false, _) => cluster.plan.settings.heartbeat_interval,
@@ -346,7 +358,7 @@ impl Clients {
         } else if let Some((_, Credentials::Token(token))) = call.pending {
             tokens::report_rejected_token(cluster, checker, member, token, number, &result);
         }
-        let reply = if self.is_broken_off(cluster, client, number, &result) {
+        let reply = if self.is_interrupted(cluster, client, number, &result) {
             Reply::Lost
         } else {
             result.map_or_else(Reply::Failed, Reply::of)
@@ -361,7 +373,7 @@ impl Clients {
     pub fn reply(&mut self, cluster: &mut Cluster, origin: CallOrigin, reply: Reply) {
         match origin {
             CallOrigin::Client(client, number) => {
-                if self.post(client, number, reply) {
+                if self.queue_reply(client, number, reply) {
                     cluster.schedule_after(
                         cluster.plan.settings.scheduling_delay,
                         Event::Reply { client, number },
@@ -369,7 +381,7 @@ impl Clients {
                 }
             }
             CallOrigin::Stream(client, stream) => {
-                self.streams.refuse_stream(cluster, (client, stream));
+                self.streams.retry_open(cluster, (client, stream));
             }
             CallOrigin::Observer
             | CallOrigin::MemberChange
@@ -384,16 +396,16 @@ impl Clients {
             | CallOrigin::Lock(..)
             | CallOrigin::Compaction(_)
             | CallOrigin::V2(..)
-            | CallOrigin::V2End => {}
+            | CallOrigin::V2Expiry => {}
         }
     }
 }
 
 /// Returns the request that a prober sends instead of a put in the mixed workload.
-fn further_request(cluster: &Cluster, client: usize) -> Option<Request> {
+fn mixed_request(cluster: &Cluster, client: usize) -> Option<Request> {
     let kind = cluster.fate("further request").of(client as u64).of(cluster.now).below(4);
     // All probers renew the lease together, then pause long enough for a lease checkpoint.
-    let kind = if cluster.now % RENEWED_EVERY < RENEWED_FOR { 4 } else { kind };
+    let kind = if cluster.now % RENEWAL_INTERVAL < RENEWAL_WINDOW { 4 } else { kind };
     let lease = Lease::Id(SHARED_LEASE);
     let keys = Keys::One(client as u8);
     let request = match kind {

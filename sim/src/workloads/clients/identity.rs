@@ -20,7 +20,7 @@ pub fn credentials(
     request: &ApiRequest,
 ) -> Credentials {
     if matches!(request, ApiRequest::Auth(_)) || client >= cluster.plan.settings.clients as usize {
-        return credentials_of_root(cluster);
+        return root_credentials(cluster);
     }
     if !cluster.plan.settings.auth {
         return Credentials::None;
@@ -32,7 +32,7 @@ pub fn credentials(
 }
 
 /// Returns root's certificate, or no credentials if the plan does not use auth.
-pub fn credentials_of_root(cluster: &Cluster) -> Credentials {
+pub fn root_credentials(cluster: &Cluster) -> Credentials {
     if !cluster.plan.settings.auth {
         return Credentials::None;
     }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use quorate_checks::history::{Operation, Outcome};
 use quorate_core::api::etcdserverpb::{LeaseKeepAliveResponse, ResponseHeader};
 use quorate_core::member::Input;
-use quorate_core::request::{Answer, Request};
+use quorate_core::request::{Request, RequestOutcome};
 use quorate_core::router::{KeepAliveLimits, KeepAlives, KeptAlive};
 use quorate_core::types::{LeaseId, RequestId};
 
@@ -38,16 +38,16 @@ struct Stream {
     member: usize,
     boot: u64,
     /// Requests awaiting a response.
-    open: VecDeque<(LeaseId, OpenCall)>,
-    reads: bool,
+    pending: VecDeque<(LeaseId, OpenCall)>,
+    read_scheduled: bool,
 }
 
 impl Stream {
-    fn into_record(self, why: &str) -> impl Iterator<Item = Operation> {
+    fn into_record(self, reason: &str) -> impl Iterator<Item = Operation> {
         let endpoint = Some((self.member, self.boot));
-        let unknown = Outcome::Unknown { why: why.to_owned() };
-        let open = self.open.into_iter();
-        open.filter_map(move |(_, asked)| asked.into_record(unknown.clone(), endpoint))
+        let unknown = Outcome::Unknown { why: reason.to_owned() };
+        let open = self.pending.into_iter();
+        open.filter_map(move |(_, call)| call.into_record(unknown.clone(), endpoint))
     }
 }
 
@@ -56,7 +56,7 @@ impl Keepers {
     pub fn unanswered(&self) -> Option<String> {
         let mut streams = self.streams.iter();
         streams.find_map(|(client, stream)| {
-            let (lease, _) = stream.open.front()?;
+            let (lease, _) = stream.pending.front()?;
             Some(format!("client {client} waits for the renewal of lease {lease}"))
         })
     }
@@ -74,68 +74,69 @@ impl Keepers {
         clients: &mut [Client],
         client: usize,
         lease: LeaseId,
-        asked: OpenCall,
+        call: OpenCall,
     ) {
         let member = clients[client].member;
-        if !self.streams.contains_key(&client) && !self.open_keeper(cluster, client, member) {
+        if !self.streams.contains_key(&client) && !self.open_stream(cluster, client, member) {
             // The member was not reached, so nothing was sent.
             clients[client].member = (member + 1) % cluster.hosts.len();
             return;
         }
         let Some(stream) = self.streams.get_mut(&client) else { return };
-        stream.open.push_back((lease, asked));
+        stream.pending.push_back((lease, call));
         let (member, number) = (stream.member, stream.number);
         let Some(running) = cluster.hosts[member].running() else { return };
         running.keep_alives.unread.entry(number).or_default().push_back(lease);
-        put_questions(cluster, member, number);
+        submit_renewals(cluster, member, number);
     }
 
-    fn open_keeper(&mut self, cluster: &mut Cluster, client: usize, member: usize) -> bool {
+    fn open_stream(&mut self, cluster: &mut Cluster, client: usize, member: usize) -> bool {
         let Some(boot) = cluster.hosts[member].boot() else { return false };
         let running = cluster.hosts[member].running().filter(|running| running.waiters.is_ready());
         let Some(running) = running else { return false };
         self.opened += 1;
         let number = self.opened;
         running.keep_alives.open.insert(number, KeepAlives::new(LIMITS, None));
-        let stream = Stream { number, member, boot, open: VecDeque::new(), reads: false };
+        let stream =
+            Stream { number, member, boot, pending: VecDeque::new(), read_scheduled: false };
         self.streams.insert(client, stream);
         cluster.out.count(Counter::KeepAliveStreams);
         true
     }
 
     /// Handles a response from the consensus actor. Returns whether it was for a keep-alive stream.
-    pub fn answer_keeper(
+    pub fn on_response(
         &mut self,
         cluster: &mut Cluster,
         operations: &mut Vec<Operation>,
         member: usize,
         id: RequestId,
-        answer: &Answer,
+        response: &RequestOutcome,
     ) -> bool {
         let Some(running) = cluster.hosts[member].running() else { return false };
-        let Some((number, lease)) = running.keep_alives.asked.remove(&id) else { return false };
+        let Some((number, lease)) = running.keep_alives.pending.remove(&id) else { return false };
         let mut streams = self.streams.iter_mut();
         let Some((client, stream)) = streams.find(|(_, it)| it.number == number) else {
             return true; // The stream was closed.
         };
         let client = *client;
-        let Answer::Lease(life) = answer else {
-            self.end_keeper(cluster, operations, client, "no answer of the leader");
+        let RequestOutcome::Lease(lifetime) = response else {
+            self.close_stream(cluster, operations, client, "no answer of the leader");
             return true;
         };
         if let Some(keep_alives) = running.keep_alives.open.get_mut(&number) {
-            keep_alives.answered(lease, *life);
+            keep_alives.on_renewed(lease, *lifetime);
         }
-        if !std::mem::replace(&mut stream.reads, true) {
-            let pace = keeper_pace(cluster);
-            cluster.schedule_after(pace, Event::ReadKeepAlive { client });
+        if !std::mem::replace(&mut stream.read_scheduled, true) {
+            let delay = read_delay(cluster);
+            cluster.schedule_after(delay, Event::ReadKeepAlive { client });
         }
-        put_questions(cluster, member, number);
+        submit_renewals(cluster, member, number);
         true
     }
 
     /// Reads the next response on the client's stream and records it.
-    pub fn read_keeper(
+    pub fn read_response(
         &mut self,
         cluster: &mut Cluster,
         operations: &mut Vec<Operation>,
@@ -145,15 +146,15 @@ impl Keepers {
         let Stream { number, member, boot, .. } = *stream;
         let Some(running) = cluster.hosts[member].running() else { return };
         let Some(keep_alives) = running.keep_alives.open.get_mut(&number) else { return };
-        let answer = keep_alives.answer();
-        stream.reads = keep_alives.has_answer();
-        if let Some(KeptAlive { lease, life, revision }) = answer {
-            let place = stream.open.iter().position(|(asked, _)| *asked == lease);
-            let (_, asked) = place
-                .and_then(|index| stream.open.remove(index))
+        let response = keep_alives.next_response();
+        stream.read_scheduled = keep_alives.has_response();
+        if let Some(KeptAlive { lease, life: lifetime, revision }) = response {
+            let position = stream.pending.iter().position(|(asked, _)| *asked == lease);
+            let (_, asked) = position
+                .and_then(|index| stream.pending.remove(index))
                 .expect("one response per request");
             let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
-            let ttl = life.map_or(0, |life| life.granted.0);
+            let ttl = lifetime.map_or(0, |lifetime| lifetime.granted.0);
             let reply = Reply::KeepAlive(LeaseKeepAliveResponse { header, id: lease.0, ttl });
             cluster.out.count(Counter::StreamedRenewals);
             let outcome = record::outcome(&reply, cluster.now);
@@ -161,30 +162,30 @@ impl Keepers {
                 outcome.and_then(|outcome| asked.into_record(outcome, Some((member, boot))));
             operations.extend(operation);
         }
-        if stream.reads {
-            let pace = keeper_pace(cluster);
-            cluster.schedule_after(pace, Event::ReadKeepAlive { client });
+        if stream.read_scheduled {
+            let delay = read_delay(cluster);
+            cluster.schedule_after(delay, Event::ReadKeepAlive { client });
         }
-        put_questions(cluster, member, number);
+        submit_renewals(cluster, member, number);
     }
 
-    fn end_keeper(
+    fn close_stream(
         &mut self,
         cluster: &mut Cluster,
         operations: &mut Vec<Operation>,
         client: usize,
-        why: &str,
+        reason: &str,
     ) {
         let Some(stream) = self.streams.remove(&client) else { return };
         if let Some(running) = cluster.hosts[stream.member].running() {
             running.keep_alives.open.remove(&stream.number);
             running.keep_alives.unread.remove(&stream.number);
         }
-        operations.extend(stream.into_record(why));
+        operations.extend(stream.into_record(reason));
     }
 
     /// Closes all streams to a member that has stopped.
-    pub fn break_keepers(
+    pub fn disconnect_member(
         &mut self,
         cluster: &mut Cluster,
         operations: &mut Vec<Operation>,
@@ -197,32 +198,33 @@ impl Keepers {
             .collect();
         broken
             .into_iter()
-            .for_each(|client| self.end_keeper(cluster, operations, client, "connection lost"));
+            .for_each(|client| self.close_stream(cluster, operations, client, "connection lost"));
     }
 }
 
-fn put_questions(cluster: &mut Cluster, member: usize, number: u64) {
+fn submit_renewals(cluster: &mut Cluster, member: usize, number: u64) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let Some(stream) = running.keep_alives.open.get_mut(&number) else { return };
     let unread = running.keep_alives.unread.entry(number).or_default();
-    while let Some(lease) = unread.pop_front_if(|_| stream.has_room()) {
+    while let Some(lease) = unread.pop_front_if(|_| stream.has_capacity()) {
         stream.request(lease);
     }
-    let mut asks = false;
-    while let Some(lease) = stream.question(|| running.store.revision(), || running.waiters.room())
+    let mut submitted = false;
+    while let Some(lease) =
+        stream.next_renewal(|| running.store.revision(), || running.waiters.remaining_capacity())
     {
-        asks = true;
+        submitted = true;
         let id = running.waiters.id();
         cluster.ledger.lease_requests.insert(id, (cluster.now, cluster.raft_model.committed()));
-        running.keep_alives.asked.insert(id, (number, lease));
+        running.keep_alives.pending.insert(id, (number, lease));
         running.inbox.push(Input::Request(id, Request::KeepAlive(lease)));
     }
-    cluster.ledger.requests += u64::from(asks);
+    cluster.ledger.requests += u64::from(submitted);
     cluster.wake(member, Actor::Consensus);
 }
 
 /// Returns how long a client takes to read a response. After the faults, all clients are fast.
-fn keeper_pace(cluster: &Cluster) -> Micros {
+fn read_delay(cluster: &Cluster) -> Micros {
     let settings = &cluster.plan.settings;
     if cluster.timeline.healthy_since.is_some() {
         settings.scheduling_delay

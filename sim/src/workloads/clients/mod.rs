@@ -10,7 +10,7 @@
 pub mod driver;
 pub mod identity;
 mod keep_alive;
-mod known;
+mod observed;
 pub mod range_streams;
 mod repeated_keys;
 pub mod requests;
@@ -27,7 +27,7 @@ use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::router::Request as ApiRequest;
 
 use self::keep_alive::Keepers;
-use self::known::{Known, KnownToAny};
+use self::observed::{Observed, ObservedByAny};
 use self::watch_streams::Streams;
 use crate::cluster::checker::ClientCall;
 use crate::cluster::record::OpenCall;
@@ -44,7 +44,7 @@ pub struct Clients {
     pub record: Vec<Operation>,
     pub streams: Streams,
     pub keepers: Keepers,
-    known_to_any: KnownToAny,
+    observed_by_any: ObservedByAny,
     probes: u32,
 }
 
@@ -55,18 +55,18 @@ pub struct Client {
     script: VecDeque<Op>,
     pending: Option<Pending>,
     reply: Option<Reply>,
-    known: Known,
+    observed: Observed,
     /// The requests that a prober has yet to complete.
-    wants: VecDeque<Request>,
+    probe_queue: VecDeque<Request>,
     /// The request to retry if there is no response.
-    insists_on: Option<Request>,
+    retry_request: Option<Request>,
     /// The number of the Authenticate call that issued the client's token.
     token: Option<u32>,
 }
 
 #[derive(Debug)]
 pub struct Pending {
-    asked: OpenCall,
+    open_call: OpenCall,
     call: ApiRequest,
     credentials: Credentials,
     /// The pages of a streamed range received so far.
@@ -82,9 +82,9 @@ impl Clients {
     pub fn new(plan: &Plan) -> Self {
         let (members, machines) = (plan.settings.members as usize, plan.settings.machines());
         let planned = plan.settings.clients as usize;
-        let places =
+        let initial_members =
             (0..planned).chain(0..planned).map(|client| client % members).chain(0..machines);
-        let mut list: Vec<Client> = places.map(Client::new).collect();
+        let mut list: Vec<Client> = initial_members.map(Client::new).collect();
         for op in &plan.ops {
             list[usize::from(op.client)].script.push_back(op.clone());
         }
@@ -94,25 +94,25 @@ impl Clients {
             record: Vec::new(),
             streams: Streams::default(),
             keepers: Keepers::default(),
-            known_to_any: KnownToAny::default(),
+            observed_by_any: ObservedByAny::default(),
             probes: 0,
         }
     }
 
     /// Returns the target member, request and credentials of a pending call.
     pub fn call(&self, client: usize, number: u32) -> Option<(usize, ApiRequest, Credentials)> {
-        let pending = self.on_its_way(client, number)?;
+        let pending = self.pending_call(client, number)?;
         Some((self.list[client].member, pending.call.clone(), pending.credentials.clone()))
     }
 
     /// Returns a borrowed view of a call, for the checker.
     pub fn client_call(&self, client: usize, number: u32) -> ClientCall<'_> {
-        let pending = self.on_its_way(client, number).map(|it| (&it.call, &it.credentials));
+        let pending = self.pending_call(client, number).map(|it| (&it.call, &it.credentials));
         ClientCall { number, pending }
     }
 
-    fn on_its_way(&self, client: usize, number: u32) -> Option<&Pending> {
-        self.list[client].pending.as_ref().filter(|pending| pending.asked.number == number)
+    fn pending_call(&self, client: usize, number: u32) -> Option<&Pending> {
+        self.list[client].pending.as_ref().filter(|pending| pending.open_call.number == number)
     }
 
     /// Records which member process accepted the pending call.
@@ -124,9 +124,14 @@ impl Clients {
 
     /// Stores a page of a streamed range. Returns the page count, or `None` if the call is no
     /// longer pending.
-    pub fn take_page(&mut self, client: usize, number: u32, page: Vec<KeyValue>) -> Option<usize> {
+    pub fn receive_page(
+        &mut self,
+        client: usize,
+        number: u32,
+        page: Vec<KeyValue>,
+    ) -> Option<usize> {
         let pending = self.list[client].pending.as_mut();
-        let pending = pending.filter(|pending| pending.asked.number == number)?;
+        let pending = pending.filter(|pending| pending.open_call.number == number)?;
         pending.pages.push(page);
         Some(pending.pages.len())
     }
@@ -134,15 +139,16 @@ impl Clients {
     /// Returns the key-values of a streamed range that the client has received so far.
     pub fn pages(&self, client: usize, number: u32) -> impl Iterator<Item = &KeyValue> {
         let pending = self.list[client].pending.as_ref();
-        let pending = pending.filter(|pending| pending.asked.number == number);
+        let pending = pending.filter(|pending| pending.open_call.number == number);
         pending.into_iter().flat_map(|pending| pending.pages.iter().flatten())
     }
 
     /// Stores a reply for delivery. Returns whether the client is still waiting for it.
-    pub fn post(&mut self, client: usize, number: u32, reply: Reply) -> bool {
+    pub fn queue_reply(&mut self, client: usize, number: u32, reply: Reply) -> bool {
         let client = &mut self.list[client];
-        let waits = client.pending.as_ref().is_some_and(|pending| pending.asked.number == number);
-        if waits && client.reply.is_none() {
+        let is_waiting =
+            client.pending.as_ref().is_some_and(|pending| pending.open_call.number == number);
+        if is_waiting && client.reply.is_none() {
             let pages = client.pending.as_mut().map(|it| std::mem::take(&mut it.pages));
             client.reply = Some(reply.behind(pages.unwrap_or_default()));
             return true;
@@ -152,19 +158,19 @@ impl Clients {
 
     /// Returns whether no planned client or keeper has a pending call.
     pub fn are_idle(&self) -> bool {
-        self.list[..self.probers()].iter().all(|client| client.pending.is_none())
+        self.list[..self.first_prober()].iter().all(|client| client.pending.is_none())
     }
 
     /// Returns whether every prober has completed all its requests.
-    pub fn are_content(&self) -> bool {
-        self.list[self.all_probers()].iter().all(|prober| prober.wants.is_empty())
+    pub fn probers_done(&self) -> bool {
+        self.list[self.all_probers()].iter().all(|prober| prober.probe_queue.is_empty())
     }
 
     /// Drops the queued probes for a member that is permanently down.
-    pub fn give_up_member(&mut self, member: usize) {
+    pub fn stop_probing_member(&mut self, member: usize) {
         let probers = self.all_probers();
-        let theirs = self.list[probers].iter_mut().filter(|prober| prober.member == member);
-        theirs.for_each(|prober| prober.wants.clear());
+        let connected = self.list[probers].iter_mut().filter(|prober| prober.member == member);
+        connected.for_each(|prober| prober.probe_queue.clear());
     }
 
     /// Returns the history of all clients. Pending calls get an unknown outcome.
@@ -172,7 +178,7 @@ impl Clients {
         for client in &mut self.list {
             if let Some(pending) = client.pending.take() {
                 let why = "the run ended".to_owned();
-                self.record.extend(pending.asked.into_record(Outcome::Unknown { why }, None));
+                self.record.extend(pending.open_call.into_record(Outcome::Unknown { why }, None));
             }
         }
         self.record.extend(self.keepers.close());
@@ -182,7 +188,7 @@ impl Clients {
 
     /// Returns the indexes of the probers.
     pub fn all_probers(&self) -> std::ops::Range<usize> {
-        self.probers()..self.list.len()
+        self.first_prober()..self.list.len()
     }
 
     /// Returns the member that a client is connected to.
@@ -191,11 +197,11 @@ impl Clients {
     }
 
     /// Appends a request to a prober's queue.
-    pub fn want(&mut self, prober: usize, request: Request) {
-        self.list[prober].wants.push_back(request);
+    pub fn queue_probe(&mut self, prober: usize, request: Request) {
+        self.list[prober].probe_queue.push_back(request);
     }
 
-    fn probers(&self) -> usize {
+    fn first_prober(&self) -> usize {
         2 * self.planned
     }
 }
@@ -208,9 +214,9 @@ impl Client {
             script: VecDeque::new(),
             pending: None,
             reply: None,
-            known: Known::new(),
-            wants: VecDeque::new(),
-            insists_on: None,
+            observed: Observed::new(),
+            probe_queue: VecDeque::new(),
+            retry_request: None,
             token: None,
         }
     }

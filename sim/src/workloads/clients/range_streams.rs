@@ -24,26 +24,26 @@ use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
 
 /// The percentage of runs in which clients stream ranges.
-const RUNS: u64 = 25;
+const STREAMING_RUN_PERCENT: u64 = 25;
 /// The share of ranges that are streamed in those runs. Also the share of read-only transactions
 /// that get serializable ranges.
-const RANGES: u32 = 700_000;
+const STREAMED_RANGE_PPM: u32 = 700_000;
 /// The maximum time that a slow client takes to read a page.
-const SLOW: Micros = 200_000;
+const MAX_PAGE_DELAY: Micros = 200_000;
 /// The share of pages that are read slowly.
-const SLOW_PAGES: u32 = 300_000;
+const SLOW_PAGE_PPM: u32 = 300_000;
 
 impl Clients {
     /// Whether a snapshot has interrupted a stream of the current revision. The server reports that
     /// as `Unavailable`.
-    pub fn is_broken_off(
+    pub fn is_interrupted(
         &self,
         cluster: &Cluster,
         client: usize,
         number: u32,
-        told: &CallResult,
+        result: &CallResult,
     ) -> bool {
-        let compacted = matches!(told, Err(Failure::Refused(Refusal::Compacted)));
+        let compacted = matches!(result, Err(Failure::Refused(Refusal::Compacted)));
         compacted
             && cluster.out.counters.get(Counter::SnapshotsInstalled) > 0
             && is_streamed(cluster, number)
@@ -66,7 +66,7 @@ impl Clients {
         let CallOrigin::Client(client, number) = origin else { panic!("{origin:?} reads at once") };
         cluster.report(checker.on_client_read(cluster, member, self.client_call(client, number)));
         let page = route.page().response().kvs;
-        let Some(pages) = self.take_page(client, number, page) else { return };
+        let Some(pages) = self.receive_page(client, number, page) else { return };
         cluster.out.count(Counter::StreamedPages);
         let Some(boot) = cluster.hosts[member].boot() else { return };
         let Some(running) = cluster.hosts[member].running() else { return };
@@ -74,10 +74,10 @@ impl Clients {
         let fate = cluster.fate("page").of(u64::from(number)).of(pages as u64);
         // A prober must not exhaust its own timeout by reading slowly, however many pages there
         // are.
-        let hurries = self.all_probers().contains(&client)
-            && pages as u64 * SLOW > cluster.plan.settings.client_timeout / 2;
-        let is_slow = fate.happens(SLOW_PAGES) && !hurries;
-        let pause = if is_slow { fate.named("pause").below(SLOW) } else { 1 };
+        let near_deadline = self.all_probers().contains(&client)
+            && pages as u64 * MAX_PAGE_DELAY > cluster.plan.settings.client_timeout / 2;
+        let is_slow = fate.happens(SLOW_PAGE_PPM) && !near_deadline;
+        let pause = if is_slow { fate.named("pause").below(MAX_PAGE_DELAY) } else { 1 };
         let taken = Event::PageTaken { host: member, boot, number };
         cluster.schedule_after(cluster.plan.settings.scheduling_delay + pause, taken);
     }
@@ -103,11 +103,13 @@ impl Clients {
         let current = last.header.as_ref().map_or(0, |header| header.revision);
         let revision = if range.revision > 0 { range.revision } else { current };
         let Some(store) = cluster.hosts[member].store() else { return };
-        let found = store.find(&RangeRequest { revision, ..range.clone() }, None, usize::MAX);
+        let found =
+            store.range_records(&RangeRequest { revision, ..range.clone() }, None, usize::MAX);
         let Ok(Step::Done(found)) = found else { return }; // It was compacted just now.
-        let whole = found.response();
-        if (&kvs, last.more, last.count) != (&whole.kvs, whole.more, whole.count) {
-            let equal = kvs.iter().zip(&whole.kvs).take_while(|(one, other)| one == other).count();
+        let expected = found.response();
+        if (&kvs, last.more, last.count) != (&expected.kvs, expected.more, expected.count) {
+            let equal =
+                kvs.iter().zip(&expected.kvs).take_while(|(one, other)| one == other).count();
             let describe = |kvs: &[KeyValue], count: i64, more: bool| {
                 let differing = kvs.get(equal).map_or_else(String::new, |kv| {
                     let (key, value) = (kv.key.escape_ascii(), kv.value.escape_ascii());
@@ -115,31 +117,31 @@ impl Clients {
                 });
                 format!("{} of {count} keys (more={more}){differing}", kvs.len())
             };
-            let what = format!(
+            let message = format!(
                 "{} streamed {} for request #{number} at revision {revision}; expected {}",
                 Name(member),
                 describe(&kvs, last.count, last.more),
-                describe(&whole.kvs, whole.count, whole.more)
+                describe(&expected.kvs, expected.count, expected.more)
             );
-            cluster.fail(Violation::new(Invariant::RangeResults, what));
+            cluster.fail(Violation::new(Invariant::RangeResults, message));
         }
     }
 }
 
 /// Randomly turns a range into a streamed range, or makes a transaction's ranges serializable.
-pub fn perhaps_streamed(cluster: &Cluster, number: u32, request: Request) -> Request {
+pub fn vary_request(cluster: &Cluster, number: u32, request: Request) -> Request {
     match request {
         Request::Range(range) if is_streamed(cluster, number) => Request::RangeStream(range),
-        Request::Txn(txn) => Request::Txn(perhaps_content(cluster, number, txn)),
+        Request::Txn(txn) => Request::Txn(mix_serializable_ranges(cluster, number, txn)),
         other => other,
     }
 }
 
 /// Randomly makes all but one of a read-only transaction's ranges serializable. One linearizable
 /// range makes the whole transaction linearizable (KV-23), so the checker need not know.
-fn perhaps_content(cluster: &Cluster, number: u32, mut txn: TxnRequest) -> TxnRequest {
+fn mix_serializable_ranges(cluster: &Cluster, number: u32, mut txn: TxnRequest) -> TxnRequest {
     let fate = cluster.fate("content range").of(u64::from(number));
-    if spec::is_linearizable_read(&txn) && fate.happens(RANGES) {
+    if spec::is_linearizable_read(&txn) && fate.happens(STREAMED_RANGE_PPM) {
         let mut ranges = Vec::new();
         for operation in txn.success.iter_mut().chain(&mut txn.failure) {
             if let Some(Op::RequestRange(range)) = &mut operation.request
@@ -156,6 +158,6 @@ fn perhaps_content(cluster: &Cluster, number: u32, mut txn: TxnRequest) -> TxnRe
 }
 
 fn is_streamed(cluster: &Cluster, number: u32) -> bool {
-    cluster.fate("streaming run").below(100) < RUNS
-        && cluster.fate("streamed range").of(u64::from(number)).happens(RANGES)
+    cluster.fate("streaming run").below(100) < STREAMING_RUN_PERCENT
+        && cluster.fate("streamed range").of(u64::from(number)).happens(STREAMED_RANGE_PPM)
 }

@@ -14,8 +14,8 @@ use quorate_core::router::Request as ApiRequest;
 use quorate_core::types::{LeaseId, NodeId};
 
 use super::identity::token;
-use super::known::{Known, KnownToAny};
-use super::users::change_users;
+use super::observed::{Observed, ObservedByAny};
+use super::users::auth_change;
 use crate::plan::types::{
     Aspect, Compare, Delete, Filter, Keys, Lease, Name, Only, Operand, Put, PutLease, Range,
     Relation, Request, RevisionRef, Txn, TxnOp, Watch,
@@ -29,9 +29,9 @@ pub struct RequestBuilder<'a> {
     /// The number of the operation.
     pub number: u32,
     /// What this client has seen.
-    pub known: &'a Known,
+    pub observed: &'a Observed,
     /// What any client has seen.
-    pub known_to_any: &'a KnownToAny,
+    pub observed_by_any: &'a ObservedByAny,
     /// The number of puts built so far, which makes each value unique.
     pub writes: u32,
     /// Whether values begin with their padding, so that they differ only after a long prefix.
@@ -40,7 +40,7 @@ pub struct RequestBuilder<'a> {
 
 impl RequestBuilder<'_> {
     /// Builds the API request. Returns `None` for stream operations.
-    pub fn call(mut self, request: &Request) -> Option<ApiRequest> {
+    pub fn build(mut self, request: &Request) -> Option<ApiRequest> {
         Some(match request {
             Request::Put(put) => ApiRequest::Put(self.put(put)),
             Request::Delete(delete) => ApiRequest::DeleteRange(delete_range(delete)),
@@ -67,7 +67,7 @@ impl RequestBuilder<'_> {
                 token: Some(token(self.number)),
             },
             Request::Users(change) => {
-                ApiRequest::Auth(AuthCommand { change: Some(change_users(*change, self.number)) })
+                ApiRequest::Auth(AuthCommand { change: Some(auth_change(*change, self.number)) })
             }
             Request::MoveLeader(member) => ApiRequest::MoveLeader(NodeId(u64::from(*member))),
             Request::Keep { .. }
@@ -121,12 +121,12 @@ impl RequestBuilder<'_> {
     fn lease(&self, lease: Lease) -> i64 {
         match lease {
             Lease::Id(id) => id,
-            Lease::Own => self.known.own.unwrap_or(NO_LEASE),
+            Lease::Own => self.observed.own_lease.unwrap_or(NO_LEASE),
         }
     }
 
     fn revision(&self, point: RevisionRef) -> i64 {
-        self.known.revision(point, self.known_to_any)
+        self.observed.revision(point, self.observed_by_any)
     }
 
     fn step(&mut self, step: &TxnOp) -> RequestOp {
@@ -141,7 +141,7 @@ impl RequestBuilder<'_> {
 
     fn compare(&self, compare: &Compare) -> api::Compare {
         let (key, range_end) = bounds(compare.keys);
-        let seen = self.known.pair(&key);
+        let seen = self.observed.kv(&key);
         let number = |seen: i64| match compare.operand {
             Operand::Number(number) => number,
             Operand::Seen(more) => seen + more,

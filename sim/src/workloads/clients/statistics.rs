@@ -21,7 +21,7 @@ pub fn count_reply(counters: &mut Counters, call: &ApiRequest, reply: &Reply, ne
             counters.count(Counter::Txns);
             let taken = txn.succeeded;
             counters.count(if taken { Counter::TxnsTaken } else { Counter::TxnsNotTaken });
-            let nested = matches!(call, ApiRequest::Txn(txn) if nests(txn));
+            let nested = matches!(call, ApiRequest::Txn(txn) if has_nested_txn(txn));
             counters.add(Counter::TxnsNested, u64::from(nested));
         }
         Reply::Range(_) => {
@@ -42,7 +42,7 @@ pub fn count_reply(counters: &mut Counters, call: &ApiRequest, reply: &Reply, ne
     }
 }
 
-fn nests(txn: &TxnRequest) -> bool {
+fn has_nested_txn(txn: &TxnRequest) -> bool {
     let mut all = txn.success.iter().chain(&txn.failure);
     all.any(|operation| matches!(operation.request, Some(Inner::RequestTxn(_))))
 }

@@ -25,7 +25,7 @@ use crate::cluster::{Cluster, watch_hub};
 use crate::plan::types::Stream;
 
 /// A watch ID that is never assigned.
-const UNKNOWN: i64 = i64::MAX;
+const UNKNOWN_WATCH_ID: i64 = i64::MAX;
 
 /// A stream, identified by its client and the number that the client gave it.
 type StreamKey = (usize, Stream);
@@ -47,16 +47,16 @@ struct ClientStream {
     /// Whether a request to open the stream is pending.
     opening: bool,
     /// How long the client takes to read a message.
-    pace: Micros,
+    read_delay: Micros,
     /// Whether the plan has ever changed the read delay.
     was_slow: bool,
     /// Unread messages, with their sizes.
     queue: VecDeque<(WatchResponse, usize)>,
-    unread: usize,
+    unread_bytes: usize,
     watchers: Vec<Watcher>,
     /// Watch IDs that the member must not assign again: those it assigned, and those of watchers it
     /// canceled itself.
-    ids: BTreeSet<i64>,
+    used_ids: BTreeSet<i64>,
 }
 
 /// A connection to one boot of a member.
@@ -77,7 +77,7 @@ impl Streams {
     }
 
     /// Describes the first watcher that has not seen all events up to `revision`.
-    pub fn laggard(&self, revision: i64) -> Option<String> {
+    pub fn lagging_watcher(&self, revision: i64) -> Option<String> {
         let late = |client_stream: &ClientStream| {
             client_stream.watchers.iter().find(|it| !it.has_seen(revision)).map(Watcher::to_string)
         };
@@ -88,14 +88,19 @@ impl Streams {
 
     /// Describes the first watcher on `members` that requested progress notifications but has
     /// received nothing since `since`.
-    pub fn neglected(&self, members: &[usize], newest: i64, since: Micros) -> Option<String> {
+    pub fn overdue_progress(
+        &self,
+        members: &[usize],
+        newest: i64,
+        since: Micros,
+    ) -> Option<String> {
         let is_there = |link: &Link| members.contains(&link.member);
         let streams = self.streams.iter();
         let mut streams =
             streams.filter(|(_, it)| it.link.as_ref().is_some_and(is_there) && !it.was_slow);
         streams.find_map(|((client, _), client_stream)| {
             let mut watchers = client_stream.watchers.iter();
-            let neglected = watchers.find(|it| it.is_neglected(newest, since))?;
+            let neglected = watchers.find(|it| it.is_progress_overdue(newest, since))?;
             Some(format!("c{client}: {neglected}"))
         })
     }
@@ -105,8 +110,8 @@ impl Streams {
         let running = std::mem::take(&mut self.streams)
             .into_values()
             .flat_map(|client_stream| client_stream.watchers);
-        let asked = running.filter(|watcher| !watcher.is_new());
-        self.record.extend(asked.map(|watcher| watcher.into_record(history::WatchEnd::Running)));
+        let started = running.filter(|watcher| !watcher.is_new());
+        self.record.extend(started.map(|watcher| watcher.into_record(history::WatchEnd::Running)));
         std::mem::take(&mut self.record)
     }
 
@@ -118,23 +123,23 @@ impl Streams {
         key: StreamKey,
         watcher: Watcher,
     ) {
-        let pace = cluster.plan.settings.scheduling_delay;
+        let read_delay = cluster.plan.settings.scheduling_delay;
         let client_stream = self.streams.entry(key);
         let client_stream = client_stream.or_insert_with(|| ClientStream {
             link: None,
             opening: false,
-            pace,
+            read_delay,
             was_slow: false,
             queue: VecDeque::new(),
-            unread: 0,
+            unread_bytes: 0,
             watchers: Vec::new(),
-            ids: BTreeSet::new(),
+            used_ids: BTreeSet::new(),
         });
         client_stream.watchers.push(watcher);
         if client_stream.link.is_none() {
             return self.open_stream(cluster, clients, key.0, key.1);
         }
-        self.begin_watchers(cluster, key);
+        self.send_create_requests(cluster, key);
     }
 
     /// Sends a request to open a stream, and schedules a retry if the member is unreachable.
@@ -160,12 +165,12 @@ impl Streams {
         let call = Call { caller, request: Request::Stream };
         if !cluster.submit(member, CallOrigin::Stream(client, stream), call) {
             clients[client].member = (member + 1) % cluster.hosts.len();
-            self.refuse_stream(cluster, key);
+            self.retry_open(cluster, key);
         }
     }
 
     /// Schedules another attempt to open a stream, after a rejection or a connection failure.
-    pub fn refuse_stream(&mut self, cluster: &mut Cluster, (client, stream): StreamKey) {
+    pub fn retry_open(&mut self, cluster: &mut Cluster, (client, stream): StreamKey) {
         if let Some(client_stream) = self.streams.get_mut(&(client, stream)) {
             client_stream.opening = false;
             cluster.schedule_after(
@@ -176,23 +181,23 @@ impl Streams {
     }
 
     /// Handles the response to a request to open a stream.
-    pub fn stream_opened(
+    pub fn on_open_response(
         &mut self,
         cluster: &mut Cluster,
         clients: &mut [Client],
         member: usize,
         key: StreamKey,
-        told: &CallResult,
+        response: &CallResult,
     ) {
         if !self.streams.get(&key).is_some_and(|client_stream| client_stream.opening) {
             return; // The client closed it meanwhile.
         }
-        if let Err(Failure::Unavailable(Unavailable::Learner)) = told {
+        if let Err(Failure::Unavailable(Unavailable::Learner)) = response {
             clients[key.0].member = (member + 1) % cluster.hosts.len();
         }
-        let (Some(boot), Ok(Response::Stream(subject))) = (cluster.hosts[member].boot(), told)
+        let (Some(boot), Ok(Response::Stream(subject))) = (cluster.hosts[member].boot(), response)
         else {
-            return self.refuse_stream(cluster, key);
+            return self.retry_open(cluster, key);
         };
         let (client, _) = key;
         self.opened += 1;
@@ -211,18 +216,18 @@ impl Streams {
                 subject: subject.clone(),
             },
         );
-        self.begin_watchers(cluster, key);
+        self.send_create_requests(cluster, key);
     }
 
     /// Sends the request of each new watcher, if the stream is open.
-    fn begin_watchers(&mut self, cluster: &mut Cluster, key: StreamKey) {
+    fn send_create_requests(&mut self, cluster: &mut Cluster, key: StreamKey) {
         let now = cluster.now;
         let Some(client_stream) = self.streams.get_mut(&key) else { return };
         let Some(Link { id, member, boot }) = client_stream.link else { return };
         let fresh = client_stream.watchers.iter_mut().filter(|watcher| watcher.is_new());
-        let asked: Vec<WatchCreateRequest> =
+        let requests: Vec<WatchCreateRequest> =
             fresh.map(|watcher| watcher.begin(now, id, member, boot)).collect();
-        for request in asked {
+        for request in requests {
             cluster.out.count(Counter::Watches);
             cluster.out.fields.watch(&request);
             watch_hub::send(cluster, member, WatchInput::Create(id, request));
@@ -244,7 +249,7 @@ impl Streams {
             let own = streams.find_map(|((owner, _), client_stream)| {
                 client_stream.link.filter(|_| *owner == client)
             });
-            due.extend(own.map(|link| (link, UNKNOWN)));
+            due.extend(own.map(|link| (link, UNKNOWN_WATCH_ID)));
         }
         for (link, id) in due {
             watch_hub::send(cluster, link.member, WatchInput::Cancel(link.id, WatchId(id)));
@@ -252,7 +257,7 @@ impl Streams {
     }
 
     /// Sends a progress request on a stream.
-    pub fn ask_progress(&mut self, cluster: &mut Cluster, client: usize, stream: Stream) {
+    pub fn request_progress(&mut self, cluster: &mut Cluster, client: usize, stream: Stream) {
         let link = self.streams.get(&(client, stream)).and_then(|client_stream| client_stream.link);
         if let Some(Link { id, member, .. }) = link {
             watch_hub::send(cluster, member, WatchInput::Progress(id));
@@ -260,9 +265,9 @@ impl Streams {
     }
 
     /// Sets how long the client takes to read each message of a stream.
-    pub fn pace(&mut self, client: usize, stream: Stream, every: Micros) {
+    pub fn set_read_delay(&mut self, client: usize, stream: Stream, delay: Micros) {
         if let Some(client_stream) = self.streams.get_mut(&(client, stream)) {
-            (client_stream.pace, client_stream.was_slow) = (every.max(1), true);
+            (client_stream.read_delay, client_stream.was_slow) = (delay.max(1), true);
         }
     }
 
@@ -282,27 +287,29 @@ impl Streams {
     }
 
     /// Queues a watch response for the client to read.
-    pub fn put_into_stream(
+    pub fn deliver(
         &mut self,
         cluster: &mut Cluster,
         checker: &mut dyn Checker,
         member: usize,
         id: StreamId,
-        (told, size): (WatchResponse, usize),
+        (response, size): (WatchResponse, usize),
     ) {
         let Some((client, stream)) = self.by_id.get(&id).copied() else { return };
-        cluster.report(checker.on_watch_response(cluster, member, client, &told));
+        cluster.report(checker.on_watch_response(cluster, member, client, &response));
         let Some(client_stream) = self.streams.get_mut(&(client, stream)) else {
             return;
         };
         let full = cluster.plan.settings.watch_queue_bytes as usize;
-        let was_full = client_stream.unread >= full;
-        client_stream.unread += size;
-        cluster.out.add(Counter::StreamsFull, u64::from(!was_full && client_stream.unread >= full));
-        client_stream.queue.push_back((told, size));
+        let was_full = client_stream.unread_bytes >= full;
+        client_stream.unread_bytes += size;
+        cluster
+            .out
+            .add(Counter::StreamsFull, u64::from(!was_full && client_stream.unread_bytes >= full));
+        client_stream.queue.push_back((response, size));
         if client_stream.queue.len() == 1 {
-            let pace = client_stream.pace;
-            cluster.schedule_after(pace, Event::ReadStream { client, stream });
+            let read_delay = client_stream.read_delay;
+            cluster.schedule_after(read_delay, Event::ReadStream { client, stream });
         }
     }
 
@@ -311,76 +318,77 @@ impl Streams {
         let now = cluster.now;
         let key = (client, stream);
         let Some(client_stream) = self.streams.get_mut(&key) else { return };
-        let Some((told, bytes)) = client_stream.queue.pop_front() else { return };
-        client_stream.unread -= bytes;
-        let (pace, more) = (client_stream.pace, !client_stream.queue.is_empty());
-        let reused = client_stream.reuses_id(&told);
-        let statuses = take_in(&mut client_stream.watchers, &told, now);
+        let Some((response, bytes)) = client_stream.queue.pop_front() else { return };
+        client_stream.unread_bytes -= bytes;
+        let (read_delay, more) = (client_stream.read_delay, !client_stream.queue.is_empty());
+        let reused = client_stream.reuses_id(&response);
+        let statuses = dispatch_response(&mut client_stream.watchers, &response, now);
         let Some(Link { id, member, .. }) = client_stream.link else { return };
         if reused {
-            let what = format!(
+            let message = format!(
                 "n{} reused watch ID {} on {id}; expected a new ID",
                 member + 1,
-                told.watch_id
+                response.watch_id
             );
-            return cluster.fail(Violation::new(Invariant::WatchIds, what));
+            return cluster.fail(Violation::new(Invariant::WatchIds, message));
         }
         // No watch would record this response, so check it here. Only progress notifications may
         // address the whole stream.
-        if statuses.is_empty() && (told.created || told.canceled || told.watch_id != -1) {
+        if statuses.is_empty() && (response.created || response.canceled || response.watch_id != -1)
+        {
             let invariant =
-                if told.created { Invariant::WatchCreated } else { Invariant::WatchCancel };
-            let what = format!(
+                if response.created { Invariant::WatchCreated } else { Invariant::WatchCancel };
+            let message = format!(
                 "n{} sent {id} a response for unknown watch {}; expected its creation first",
                 member + 1,
-                told.watch_id
+                response.watch_id
             );
-            return cluster.fail(Violation::new(invariant, what));
+            return cluster.fail(Violation::new(invariant, message));
         }
         if more {
-            cluster.schedule_after(pace, Event::ReadStream { client, stream });
+            cluster.schedule_after(read_delay, Event::ReadStream { client, stream });
         }
         watch_hub::send(cluster, member, WatchInput::Drained { stream: id, bytes });
-        count_told(cluster, &told);
-        self.settle(cluster, key, &statuses);
+        count_response(cluster, &response);
+        self.apply_statuses(cluster, key, &statuses);
     }
 
     /// Removes canceled watchers, and restarts those that were canceled by a compaction.
-    fn settle(
+    fn apply_statuses(
         &mut self,
         cluster: &mut Cluster,
         key: StreamKey,
         statuses: &[(usize, WatcherStatus)],
     ) {
         let Some(client_stream) = self.streams.get_mut(&key) else { return };
-        let mut overtaken = 0;
+        let mut compacted = 0;
         for (at, status) in statuses.iter().rev() {
             match status {
-                WatcherStatus::Runs => {}
+                WatcherStatus::Running => {}
                 WatcherStatus::Ended => {
-                    self.record.push(client_stream.watchers.remove(*at).canceled());
+                    self.record.push(client_stream.watchers.remove(*at).into_canceled_record());
                 }
-                WatcherStatus::Compacted(mark) => {
-                    overtaken += 1;
+                WatcherStatus::Compacted(compact_revision) => {
+                    compacted += 1;
                     // Append it, because the list is in request order.
                     let ended = client_stream.watchers.remove(*at);
-                    client_stream.watchers.push(ended.again(*mark));
-                    self.record.push(ended.canceled());
+                    client_stream.watchers.push(ended.restarted_at(*compact_revision));
+                    self.record.push(ended.into_canceled_record());
                 }
             }
         }
-        cluster.out.add(Counter::WatchersCompacted, overtaken);
-        self.begin_watchers(cluster, key);
+        cluster.out.add(Counter::WatchersCompacted, compacted);
+        self.send_create_requests(cluster, key);
     }
 
     /// Handles a stream that the member has terminated.
-    pub fn end_stream(&mut self, cluster: &mut Cluster, id: StreamId, why: &str) {
+    pub fn end_stream(&mut self, cluster: &mut Cluster, id: StreamId, reason: &str) {
         let Some(key) = self.by_id.remove(&id) else { return };
-        self.break_stream(cluster, key, why);
+        self.break_stream(cluster, key, reason);
     }
 
     /// Terminates all streams to a member that has stopped.
-    pub fn break_streams(&mut self, cluster: &mut Cluster, member: usize) {
+    pub fn disconnect_member(&mut self, cluster: &mut Cluster, member: usize) {
         let links = self.streams.values().filter_map(|client_stream| client_stream.link);
         let broken: Vec<StreamId> =
             links.filter(|link| link.member == member).map(|link| link.id).collect();
@@ -389,12 +397,12 @@ impl Streams {
         }
     }
 
-    fn break_stream(&mut self, cluster: &mut Cluster, (client, stream): StreamKey, why: &str) {
+    fn break_stream(&mut self, cluster: &mut Cluster, (client, stream): StreamKey, reason: &str) {
         let at = history::Micros(cluster.now);
         let Some(client_stream) = self.streams.get_mut(&(client, stream)) else { return };
-        (client_stream.link, client_stream.queue, client_stream.unread) =
+        (client_stream.link, client_stream.queue, client_stream.unread_bytes) =
             (None, VecDeque::new(), 0);
-        client_stream.ids.clear();
+        client_stream.used_ids.clear();
         for watcher in std::mem::take(&mut client_stream.watchers) {
             if watcher.is_new() {
                 client_stream.watchers.push(watcher);
@@ -404,8 +412,9 @@ impl Streams {
                 cluster.out.count(Counter::WatchesResumed);
                 client_stream.watchers.push(watcher.resumed());
             }
-            self.record
-                .push(watcher.into_record(history::WatchEnd::Broken { at, why: why.to_owned() }));
+            self.record.push(
+                watcher.into_record(history::WatchEnd::Broken { at, why: reason.to_owned() }),
+            );
         }
         cluster.schedule_after(
             cluster.plan.settings.heartbeat_interval,
@@ -415,17 +424,16 @@ impl Streams {
 
     /// Lets all streams catch up after the faults: requests progress, and cancels watches that wait
     /// for revisions that will never exist.
-    pub fn hurry_streams(&mut self, cluster: &mut Cluster, revision: i64) {
-        let pace = cluster.plan.settings.scheduling_delay;
+    pub fn catch_up(&mut self, cluster: &mut Cluster, revision: i64) {
+        let read_delay = cluster.plan.settings.scheduling_delay;
         let mut due = Vec::new();
         for (&(client, stream), client_stream) in &mut self.streams {
             // The next read of a very slow client could come after the deadline.
-            if std::mem::replace(&mut client_stream.pace, pace) > SECOND {
-                cluster.schedule_after(pace, Event::ReadStream { client, stream });
+            if std::mem::replace(&mut client_stream.read_delay, read_delay) > SECOND {
+                cluster.schedule_after(read_delay, Event::ReadStream { client, stream });
             }
             let Some(Link { id, member, .. }) = client_stream.link else { continue };
-            let early =
-                client_stream.cancel(|watcher| watcher.waits_for_later(revision), cluster.now);
+            let early = client_stream.cancel(|watcher| watcher.starts_after(revision), cluster.now);
             due.extend(early.into_iter().map(|it| (member, WatchInput::Cancel(id, WatchId(it)))));
             if !client_stream.watchers.iter().all(|watcher| watcher.has_seen(revision)) {
                 due.push((member, WatchInput::Progress(id)));
@@ -438,36 +446,36 @@ impl Streams {
 impl ClientStream {
     /// Returns whether a new watcher was given an ID that is in use or must not be assigned again
     /// (WA-3).
-    fn reuses_id(&mut self, told: &WatchResponse) -> bool {
-        if told.compact_revision > 0 || !told.cancel_reason.is_empty() {
-            self.ids.insert(told.watch_id);
+    fn reuses_id(&mut self, response: &WatchResponse) -> bool {
+        if response.compact_revision > 0 || !response.cancel_reason.is_empty() {
+            self.used_ids.insert(response.watch_id);
         }
-        if !told.created || told.canceled {
+        if !response.created || response.canceled {
             return false;
         }
-        let asked = self.watchers.iter().find(|watcher| watcher.waits_for_creation());
-        let is_chosen = asked.is_some_and(Watcher::chooses_id);
-        let is_taken = self.watchers.iter().any(|watcher| watcher.id() == Some(told.watch_id));
-        is_taken || !(is_chosen || self.ids.insert(told.watch_id))
+        let pending = self.watchers.iter().find(|watcher| watcher.waits_for_creation());
+        let is_chosen = pending.is_some_and(Watcher::chooses_id);
+        let is_taken = self.watchers.iter().any(|watcher| watcher.id() == Some(response.watch_id));
+        is_taken || !(is_chosen || self.used_ids.insert(response.watch_id))
     }
 
     /// Cancels the matching watchers and returns their IDs. If the member has already canceled one,
     /// the request hits any later watcher that requested the same ID.
-    fn cancel(&mut self, meant: impl Fn(&Watcher) -> bool, now: Micros) -> Vec<i64> {
-        let watchers = self.watchers.iter_mut().filter(|watcher| meant(watcher));
+    fn cancel(&mut self, predicate: impl Fn(&Watcher) -> bool, now: Micros) -> Vec<i64> {
+        let watchers = self.watchers.iter_mut().filter(|watcher| predicate(watcher));
         let ids: Vec<i64> = watchers.filter_map(|watcher| watcher.cancel(now)).collect();
-        self.watchers.iter_mut().for_each(|watcher| watcher.cancel_if_asking_for(&ids, now));
+        self.watchers.iter_mut().for_each(|watcher| watcher.cancel_if_requested_id(&ids, now));
         ids
     }
 }
 
-fn count_told(cluster: &mut Cluster, told: &WatchResponse) {
-    cluster.out.add(Counter::WatchEvents, told.events.len() as u64);
-    cluster.out.add(Counter::Fragments, u64::from(told.fragment));
-    let progress = !told.created && !told.canceled && told.events.is_empty();
+fn count_response(cluster: &mut Cluster, response: &WatchResponse) {
+    cluster.out.add(Counter::WatchEvents, response.events.len() as u64);
+    cluster.out.add(Counter::Fragments, u64::from(response.fragment));
+    let progress = !response.created && !response.canceled && response.events.is_empty();
     cluster.out.add(Counter::ProgressMessages, u64::from(progress));
-    cluster.out.add(Counter::WatchesRefused, u64::from(told.created && told.canceled));
-    let denied = told.cancel_reason.starts_with("rpc error");
+    cluster.out.add(Counter::WatchesRejected, u64::from(response.created && response.canceled));
+    let denied = response.cancel_reason.starts_with("rpc error");
     cluster.out.add(Counter::WatchersDenied, u64::from(denied));
 }
 
@@ -479,18 +487,18 @@ fn needs_leader(cluster: &Cluster, (client, stream): (usize, Stream)) -> bool {
 }
 
 /// Passes a response to the watchers that it addresses. Returns their indexes and new statuses.
-fn take_in(
+fn dispatch_response(
     watchers: &mut [Watcher],
-    told: &WatchResponse,
+    response: &WatchResponse,
     now: Micros,
 ) -> Vec<(usize, WatcherStatus)> {
-    let concerned: Vec<usize> = if told.created {
+    let targets: Vec<usize> = if response.created {
         // Watches are created in the order of their requests.
         watchers.iter().position(Watcher::waits_for_creation).into_iter().collect()
-    } else if told.watch_id == -1 {
+    } else if response.watch_id == -1 {
         (0..watchers.len()).filter(|at| watchers[*at].id().is_some()).collect()
     } else {
-        watchers.iter().position(|it| it.id() == Some(told.watch_id)).into_iter().collect()
+        watchers.iter().position(|it| it.id() == Some(response.watch_id)).into_iter().collect()
     };
-    concerned.into_iter().map(|at| (at, watchers[at].take_in(told, now))).collect()
+    targets.into_iter().map(|at| (at, watchers[at].on_response(response, now))).collect()
 }

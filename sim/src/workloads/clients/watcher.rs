@@ -21,10 +21,10 @@ pub struct Watcher {
     request: WatchCreateRequest,
     stage: Stage,
     /// The first revision that it may not have seen completely, once that is known.
-    next: Option<i64>,
+    next_revision: Option<i64>,
     messages: Vec<history::WatchMessage>,
     /// When it last received a response, excluding stream-wide progress responses.
-    heard_at: Option<Micros>,
+    last_response_at: Option<Micros>,
     /// When the client canceled it.
     canceled_at: Option<Micros>,
 }
@@ -32,13 +32,13 @@ pub struct Watcher {
 #[derive(Debug)]
 enum Stage {
     New,
-    Asked(Asked),
-    Created(Asked, i64),
+    Requested(SentRequest),
+    Created(SentRequest, i64),
 }
 
 /// When the request was sent, and where to.
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct SentRequest {
     invoked: Micros,
     stream: StreamId,
     member: usize,
@@ -49,7 +49,7 @@ struct Asked {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WatcherStatus {
     /// Still active.
-    Runs,
+    Running,
     /// Canceled, and not to be restarted.
     Ended,
     /// Canceled because it needed revisions below this compact revision.
@@ -58,16 +58,16 @@ pub enum WatcherStatus {
 
 impl Watcher {
     pub fn new(client: usize, op: u32, request: WatchCreateRequest) -> Self {
-        let next = (request.start_revision > 0).then_some(request.start_revision);
+        let next_revision = (request.start_revision > 0).then_some(request.start_revision);
         Self {
             op,
             restarts: 0,
             client,
             request,
             stage: Stage::New,
-            next,
+            next_revision,
             messages: Vec::new(),
-            heard_at: None,
+            last_response_at: None,
             canceled_at: None,
         }
     }
@@ -79,7 +79,7 @@ impl Watcher {
     pub fn id(&self) -> Option<i64> {
         match self.stage {
             Stage::Created(_, id) => Some(id),
-            Stage::New | Stage::Asked(_) => None,
+            Stage::New | Stage::Requested(_) => None,
         }
     }
 
@@ -93,7 +93,7 @@ impl Watcher {
     }
 
     pub fn waits_for_creation(&self) -> bool {
-        matches!(self.stage, Stage::Asked(_))
+        matches!(self.stage, Stage::Requested(_))
     }
 
     pub fn is_canceled(&self) -> bool {
@@ -101,18 +101,18 @@ impl Watcher {
     }
 
     pub fn has_seen(&self, revision: i64) -> bool {
-        self.next.is_some_and(|next| next > revision)
+        self.next_revision.is_some_and(|next| next > revision)
     }
 
     /// Returns whether the watch starts after `revision`.
-    pub fn waits_for_later(&self, revision: i64) -> bool {
+    pub fn starts_after(&self, revision: i64) -> bool {
         self.request.start_revision > revision
     }
 
     /// Returns whether it requested progress notifications but has received nothing since `since`.
-    pub fn is_neglected(&self, newest: i64, since: Micros) -> bool {
+    pub fn is_progress_overdue(&self, newest: i64, since: Micros) -> bool {
         let is_due = self.request.progress_notify && !self.is_canceled();
-        is_due && !self.waits_for_later(newest) && self.heard_at.is_some_and(|at| at < since)
+        is_due && !self.starts_after(newest) && self.last_response_at.is_some_and(|at| at < since)
     }
 
     /// Marks the create request as sent, and returns it.
@@ -123,7 +123,7 @@ impl Watcher {
         member: usize,
         boot: u64,
     ) -> WatchCreateRequest {
-        self.stage = Stage::Asked(Asked { invoked: now, stream, member, boot });
+        self.stage = Stage::Requested(SentRequest { invoked: now, stream, member, boot });
         self.request.clone()
     }
 
@@ -136,82 +136,82 @@ impl Watcher {
     }
 
     /// Marks the watcher as canceled if its pending create request specifies one of `ids`.
-    pub fn cancel_if_asking_for(&mut self, ids: &[i64], now: Micros) {
+    pub fn cancel_if_requested_id(&mut self, ids: &[i64], now: Micros) {
         if self.waits_for_creation() && self.chooses_id() && ids.contains(&self.request.watch_id) {
             self.canceled_at.get_or_insert(now);
         }
     }
 
     /// Records a response, and returns the resulting status.
-    pub fn take_in(&mut self, told: &WatchResponse, now: Micros) -> WatcherStatus {
-        self.messages.push(record::watch_message(told, now));
-        if told.watch_id >= 0 {
-            self.heard_at = Some(now);
+    pub fn on_response(&mut self, response: &WatchResponse, now: Micros) -> WatcherStatus {
+        self.messages.push(record::watch_message(response, now));
+        if response.watch_id >= 0 {
+            self.last_response_at = Some(now);
         }
-        let shown = told.header.as_ref().map_or(0, |header| header.revision);
-        if told.created && !told.canceled {
-            self.on_created(told.watch_id, shown);
-        } else if told.canceled {
-            let overtaken = told.compact_revision > 0 && self.canceled_at.is_none();
-            return if overtaken {
-                WatcherStatus::Compacted(told.compact_revision)
+        let header_revision = response.header.as_ref().map_or(0, |header| header.revision);
+        if response.created && !response.canceled {
+            self.on_created(response.watch_id, header_revision);
+        } else if response.canceled {
+            let compacted = response.compact_revision > 0 && self.canceled_at.is_none();
+            return if compacted {
+                WatcherStatus::Compacted(response.compact_revision)
             } else {
                 WatcherStatus::Ended
             };
         } else {
-            self.on_told(told, shown);
+            self.advance(response, header_revision);
         }
-        WatcherStatus::Runs
+        WatcherStatus::Running
     }
 
-    fn on_created(&mut self, id: i64, shown: i64) {
-        if let Stage::Asked(asked) = self.stage {
-            self.stage = Stage::Created(asked, id);
+    fn on_created(&mut self, id: i64, header_revision: i64) {
+        if let Stage::Requested(sent) = self.stage {
+            self.stage = Stage::Created(sent, id);
         }
         // A watch without a start revision must remember where it started (etcd #11496).
-        self.next.get_or_insert(shown + 1);
+        self.next_revision.get_or_insert(header_revision + 1);
     }
 
     /// Advances the resume revision. The last revision of a fragment may be incomplete.
-    fn on_told(&mut self, told: &WatchResponse, shown: i64) {
-        let last = told.events.last().and_then(|event| event.kv.as_ref());
+    fn advance(&mut self, response: &WatchResponse, header_revision: i64) {
+        let last = response.events.last().and_then(|event| event.kv.as_ref());
         let seen = match last {
-            Some(kv) if told.fragment => kv.mod_revision - 1,
+            Some(kv) if response.fragment => kv.mod_revision - 1,
             Some(kv) => kv.mod_revision,
-            None if told.fragment => return,
-            None => shown,
+            None if response.fragment => return,
+            None => header_revision,
         };
-        self.next = self.next.max(Some(seen + 1));
+        self.next_revision = self.next_revision.max(Some(seen + 1));
     }
 
     /// Returns a watcher that resumes after the last revision that this one has seen.
     pub fn resumed(&self) -> Self {
-        self.again(self.next.unwrap_or(0))
+        self.restarted_at(self.next_revision.unwrap_or(0))
     }
 
     /// Returns a copy that restarts at revision `start`; 0 watches from now on.
-    pub fn again(&self, start: i64) -> Self {
+    pub fn restarted_at(&self, start: i64) -> Self {
         let request = WatchCreateRequest { start_revision: start, ..self.request.clone() };
         Self { restarts: self.restarts + 1, ..Self::new(self.client, self.op, request) }
     }
 
     /// Converts a watcher that the client or the member canceled into its history record.
-    pub fn canceled(self) -> history::Watch {
+    pub fn into_canceled_record(self) -> history::Watch {
         let asked = self.canceled_at.map(history::Micros);
         self.into_record(history::WatchEnd::Canceled { asked })
     }
 
     /// Converts the watcher into its history record.
     pub fn into_record(self, end: history::WatchEnd) -> history::Watch {
-        let (Stage::Asked(asked) | Stage::Created(asked, _)) = self.stage else {
+        let (Stage::Requested(sent) | Stage::Created(sent, _)) = self.stage else {
             panic!("{self} was never asked for")
         };
         history::Watch {
             number: history::WatchNumber(u64::from(self.op) * WATCHES_PER_OP + self.restarts),
             client: history::ClientId(self.client as u64),
-            stream: history::StreamId(asked.stream.0),
-            endpoint: Some(record::endpoint(asked.member, asked.boot)),
-            invoked: history::Micros(asked.invoked),
+            stream: history::StreamId(sent.stream.0),
+            endpoint: Some(record::endpoint(sent.member, sent.boot)),
+            invoked: history::Micros(sent.invoked),
             request: record::watch_request(&self.request),
             messages: self.messages,
             end,
@@ -221,7 +221,7 @@ impl Watcher {
 
 impl fmt::Display for Watcher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let next = self.next.map_or_else(|| "now".to_owned(), |next| next.to_string());
+        let next = self.next_revision.map_or_else(|| "now".to_owned(), |next| next.to_string());
         write!(f, "watch of operation {}, whose next revision is {next}", self.op)
     }
 }

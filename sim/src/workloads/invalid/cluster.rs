@@ -10,11 +10,11 @@ use super::InvalidRequest;
 use crate::base::fate::Fate;
 use crate::plan::types::Settings;
 
-const NOBODY: u64 = 99;
+const UNKNOWN_MEMBER: u64 = 99;
 
 /// Picks an invalid membership change or downgrade.
 pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
-    let (change, refusal) = match fate.named("cluster").below(8) {
+    let (change, error) = match fate.named("cluster").below(8) {
         0 => {
             return downgrade(
                 "3",
@@ -31,34 +31,38 @@ pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
             );
         }
         // These changes could become valid in plans that change the membership.
-        3..7 if settings.spare_machines == 0 => of_founders(fate, settings.members),
-        _ => of_nobody(fate),
+        3..7 if settings.spare_machines == 0 => initial_member_change(fate, settings.members),
+        _ => unknown_member_change(fate),
     };
     let change = MemberChange { change, ..MemberChange::default() };
-    (Request::ChangeMembers(change), refusal)
+    (Request::ChangeMembers(change), error)
 }
 
-fn downgrade(version: &str, action: i32, refusal: &'static str) -> InvalidRequest {
-    (Request::Downgrade(DowngradeRequest { action, version: version.to_owned() }), refusal)
+fn downgrade(version: &str, action: i32, error: &'static str) -> InvalidRequest {
+    (Request::Downgrade(DowngradeRequest { action, version: version.to_owned() }), error)
 }
 
-fn of_nobody(fate: Fate) -> (Option<Change>, &'static str) {
+fn unknown_member_change(fate: Fate) -> (Option<Change>, &'static str) {
     match fate.named("nobody").below(5) {
         0 => (Some(Change::Remove(0)), "etcdserver: member not found"),
         1 => (Some(Change::Add(Member::default())), "etcdserver: given member URLs are invalid"),
-        2 => (Some(Change::Remove(NOBODY)), "etcdserver: member not found"),
-        3 => (Some(Change::Promote(NOBODY)), "etcdserver: member not found"),
-        _ => {
-            (Some(Change::Update(member(NOBODY, "sim://nowhere"))), "etcdserver: member not found")
-        }
+        2 => (Some(Change::Remove(UNKNOWN_MEMBER)), "etcdserver: member not found"),
+        3 => (Some(Change::Promote(UNKNOWN_MEMBER)), "etcdserver: member not found"),
+        _ => (
+            Some(Change::Update(member(UNKNOWN_MEMBER, "sim://nowhere"))),
+            "etcdserver: member not found",
+        ),
     }
 }
 
 /// Picks a change that is invalid as long as the cluster has its initial members.
-fn of_founders(fate: Fate, members: u64) -> (Option<Change>, &'static str) {
-    let (change, refusal) = match fate.named("founders").below(6) {
+fn initial_member_change(fate: Fate, members: u64) -> (Option<Change>, &'static str) {
+    let (change, error) = match fate.named("founders").below(6) {
         0 => (Change::Add(member(1, "sim://nowhere")), "etcdserver: member ID already exist"),
-        1 => (Change::Add(member(NOBODY, "sim://n1")), "etcdserver: Peer URLs already exists"),
+        1 => (
+            Change::Add(member(UNKNOWN_MEMBER, "sim://n1")),
+            "etcdserver: Peer URLs already exists",
+        ),
         2 if members > 1 => {
             (Change::Update(member(1, "sim://n2")), "etcdserver: Peer URLs already exists")
         }
@@ -67,12 +71,12 @@ fn of_founders(fate: Fate, members: u64) -> (Option<Change>, &'static str) {
             "etcdserver: re-configuration failed due to not enough started members",
         ),
         4 => {
-            let learner = Member { is_learner: true, ..member(NOBODY, "sim://nowhere") };
+            let learner = Member { is_learner: true, ..member(UNKNOWN_MEMBER, "sim://nowhere") };
             (Change::Add(learner), "etcdserver: too many learner members in cluster")
         }
         _ => (Change::Promote(1), "etcdserver: can only promote a learner member"),
     };
-    (Some(change), refusal)
+    (Some(change), error)
 }
 
 fn member(id: u64, url: &str) -> Member {

@@ -5,44 +5,44 @@
 
 use quorate_core::api::etcdserverpb::{RequestOp, TxnRequest};
 
-use super::txns::{delete, inside, last_end, put};
+use super::txns::{delete, last_end, nested_op, put};
 use crate::base::fate::Fate;
 
 /// The keys for puts and range bounds. The last one is only used as a range end.
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
 /// The number of keys that can be put.
-const PUT: usize = KEYS.len() - 1;
+const PUT_KEYS: usize = KEYS.len() - 1;
 
 /// Generates one put and some deletes, in random order. If `strict`, they avoid the exceptions of
 /// TX-17.
 pub fn draw(fate: Fate, strict: bool) -> Vec<RequestOp> {
     let fate = fate.named("conflict");
-    let key = fate.named("key").below(PUT as u64) as usize;
-    let many = 1 + fate.named("how many").below(6);
-    let culprit = fate.named("culprit").below(many);
-    let mut operations: Vec<RequestOp> = (0..many)
+    let key = fate.named("key").below(PUT_KEYS as u64) as usize;
+    let count = 1 + fate.named("how many").below(6);
+    let covering = fate.named("culprit").below(count);
+    let mut operations: Vec<RequestOp> = (0..count)
         .map(|nth| {
-            let mut spans = (0..).map(|attempt| span(fate.of(nth).of(attempt), key, strict));
-            let fits = spans.find(|(_, covers)| *covers == (nth == culprit));
-            perhaps_inside(fate.of(nth), fits.expect("there are spans of both kinds").0)
+            let mut spans = (0..).map(|attempt| draw_delete(fate.of(nth).of(attempt), key, strict));
+            let fits = spans.find(|(_, covers)| *covers == (nth == covering));
+            maybe_nested(fate.of(nth), fits.expect("there are spans of both kinds").0)
         })
         .collect();
-    let place = fate.named("place").below(2 * many).min(many) as usize;
+    let index = fate.named("place").below(2 * count).min(count) as usize;
     let put = put(KEYS[key]);
-    operations.insert(place, if strict { put } else { perhaps_inside(fate, put) });
+    operations.insert(index, if strict { put } else { maybe_nested(fate, put) });
     operations
 }
 
 /// Generates a delete of one key, a possibly empty range, or an open-ended range. Also returns
 /// whether it covers `key`.
-fn span(fate: Fate, key: usize, strict: bool) -> (RequestOp, bool) {
-    let first = fate.named("first").below(PUT as u64) as usize;
+fn draw_delete(fate: Fate, key: usize, strict: bool) -> (RequestOp, bool) {
+    let first = fate.named("first").below(PUT_KEYS as u64) as usize;
     let (range_end, covers) = match fate.named("kind").below(8) {
         0 => (last_end(strict), first <= key),
         1 => ("", first == key),
         2 => (KEYS[first], false),
         _ => {
-            let end = first + 1 + fate.named("end").below((PUT - first) as u64) as usize;
+            let end = first + 1 + fate.named("end").below((PUT_KEYS - first) as u64) as usize;
             (KEYS[end], first <= key && key < end)
         }
     };
@@ -50,11 +50,11 @@ fn span(fate: Fate, key: usize, strict: bool) -> (RequestOp, bool) {
 }
 
 /// Occasionally wraps the operation in either branch of a nested transaction.
-fn perhaps_inside(fate: Fate, operation: RequestOp) -> RequestOp {
+fn maybe_nested(fate: Fate, operation: RequestOp) -> RequestOp {
     let list = vec![operation.clone()];
     match fate.named("inside").below(12) {
-        0 => inside(TxnRequest { success: list, ..TxnRequest::default() }),
-        1 => inside(TxnRequest { failure: list, ..TxnRequest::default() }),
+        0 => nested_op(TxnRequest { success: list, ..TxnRequest::default() }),
+        1 => nested_op(TxnRequest { failure: list, ..TxnRequest::default() }),
         _ => operation,
     }
 }

@@ -13,7 +13,7 @@ use crate::base::spec::{MAX_REQUEST_BYTES, MAX_TTL};
 use crate::plan::types::Settings;
 
 /// A key that is never written.
-pub const NOWHERE: &str = "nowhere";
+pub const MISSING_KEY: &str = "nowhere";
 /// A lease that is never granted.
 pub const NO_LEASE: i64 = 0x6e6f_6e65;
 
@@ -28,7 +28,7 @@ pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
 
 fn read(fate: Fate) -> InvalidRequest {
     let all = RangeRequest { key: "a".into(), range_end: vec![0].into(), ..Default::default() };
-    let (range, refusal) = match fate.named("read").below(7) {
+    let (range, error) = match fate.named("read").below(7) {
         0 => (RangeRequest::default(), "etcdserver: key is not provided"),
         1 => (RangeRequest { sort_order: 3, ..all }, "etcdserver: invalid sort option"),
         2 => (RangeRequest { sort_target: -1, ..all }, "etcdserver: invalid sort option"),
@@ -65,7 +65,7 @@ fn read(fate: Fate) -> InvalidRequest {
         ),
     };
     let is_stream = fate.named("stream").below(3) == 0;
-    (if is_stream { Request::RangeStream(range) } else { Request::Range(range) }, refusal)
+    (if is_stream { Request::RangeStream(range) } else { Request::Range(range) }, error)
 }
 
 /// Picks any order except ascending by key. A target without a direction is ascending (KV-14).
@@ -78,8 +78,8 @@ fn custom_order(fate: Fate) -> (SortOrder, SortTarget) {
 }
 
 fn put(fate: Fate, settings: &Settings) -> InvalidRequest {
-    let put = PutRequest { key: NOWHERE.into(), ..PutRequest::default() };
-    let (put, refusal) = match fate.named("put").below(7) {
+    let put = PutRequest { key: MISSING_KEY.into(), ..PutRequest::default() };
+    let (put, error) = match fate.named("put").below(7) {
         0 => (PutRequest::default(), "etcdserver: key is not provided"),
         1 => (
             PutRequest { ignore_value: true, value: "1".into(), ..put },
@@ -95,7 +95,7 @@ fn put(fate: Fate, settings: &Settings) -> InvalidRequest {
         ),
         _ => (PutRequest { lease: NO_LEASE, ..put }, "etcdserver: requested lease not found"),
     };
-    (Request::Put(put), refusal)
+    (Request::Put(put), error)
 }
 
 fn change(fate: Fate) -> InvalidRequest {

@@ -16,14 +16,14 @@ use crate::cluster::Cluster;
 use crate::cluster::router::CallOrigin;
 
 /// On average, one in this many client calls is accompanied by an invalid request.
-const EVERY: u64 = 24;
+const INVALID_ONE_IN: u64 = 24;
 
 /// A request and its expected error message.
 pub type InvalidRequest = (Request, &'static str);
 
 /// Occasionally sends an invalid request alongside client call `number`.
 pub fn send_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
-    if cluster.fate("nonsense").of(u64::from(number)).below(EVERY) > 0 {
+    if cluster.fate("nonsense").of(u64::from(number)).below(INVALID_ONE_IN) > 0 {
         return;
     }
     let (request, _) = invalid_request(cluster, number);

@@ -6,7 +6,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::router::Request;
 
-use super::keys::{NO_LEASE, NOWHERE};
+use super::keys::{MISSING_KEY, NO_LEASE};
 use super::{InvalidRequest, conflicts};
 use crate::base::fate::Fate;
 use crate::base::spec::{MAX_TXN_DEPTH, MAX_TXN_OPS};
@@ -16,38 +16,38 @@ use crate::plan::types::Settings;
 pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
     // Where TX-17 applies, the conflicts must avoid its exceptions.
     let strict = settings.feature_levels;
-    let (mut txn, refusal) = if fate.named("txn").below(2) == 0 {
+    let (mut txn, error) = if fate.named("txn").below(2) == 0 {
         let list = if fate.named("drawn").below(3) == 0 {
-            twice(fate, strict)
+            duplicate_key_ops(fate, strict)
         } else {
             conflicts::draw(fate, strict)
         };
-        (of_list(list), "etcdserver: duplicate key given in txn request")
+        (txn_with(list), "etcdserver: duplicate key given in txn request")
     } else {
         malformed(fate)
     };
     if fate.named("inside").below(4) == 0 {
-        txn = of_list(vec![inside(txn)]);
+        txn = txn_with(vec![nested_op(txn)]);
     }
-    (Request::Txn(txn), refusal)
+    (Request::Txn(txn), error)
 }
 
 /// Picks operations of which two modify the same key.
-fn twice(fate: Fate, strict: bool) -> Vec<RequestOp> {
+fn duplicate_key_ops(fate: Fate, strict: bool) -> Vec<RequestOp> {
     let end = last_end(strict);
-    let among = |list| inside(of_list(list));
-    let otherwise = |failure| inside(TxnRequest { failure, ..TxnRequest::default() });
+    let in_success = |list| nested_op(txn_with(list));
+    let in_failure = |failure| nested_op(TxnRequest { failure, ..TxnRequest::default() });
     match fate.named("twice").below(9) {
         0 => vec![put("b"), put("a"), put("b")],
         1 => vec![put("b"), delete("a", "c")],
         2 => vec![delete("a", end), put("b")],
         3 => vec![delete("b", ""), put("b")],
-        4 => vec![among(vec![put("b")]), delete("b", "")],
-        5 => vec![otherwise(vec![delete("a", end)]), among(vec![put("b")])],
+        4 => vec![in_success(vec![put("b")]), delete("b", "")],
+        5 => vec![in_failure(vec![delete("a", end)]), in_success(vec![put("b")])],
         // The first two deletes merge into one range, and the third is empty.
         6 => vec![delete("a", "c"), delete("b", "e"), delete("d", "d"), put("d")],
         7 => vec![delete("d", "e"), delete("a", end), delete("b", ""), put("f")],
-        _ => vec![delete("b", "c"), delete("a", "d"), among(vec![put("c")])],
+        _ => vec![delete("b", "c"), delete("a", "d"), in_success(vec![put("c")])],
     }
 }
 
@@ -59,14 +59,14 @@ pub const fn last_end(strict: bool) -> &'static str {
 fn malformed(fate: Fate) -> (TxnRequest, &'static str) {
     let compares =
         |keys: &[&'static str]| keys.iter().map(|key| compare(key)).collect::<Vec<Compare>>();
-    let one = |operation| of_list(vec![RequestOp { request: Some(operation) }]);
-    let unknown = || PutRequest { key: NOWHERE.into(), ..PutRequest::default() };
+    let one = |operation| txn_with(vec![RequestOp { request: Some(operation) }]);
+    let unknown = || PutRequest { key: MISSING_KEY.into(), ..PutRequest::default() };
     match fate.named("malformed").below(12) {
         0 => (
-            TxnRequest { compare: compares(&["a", ""]), ..of_list(vec![]) },
+            TxnRequest { compare: compares(&["a", ""]), ..txn_with(vec![]) },
             "etcdserver: key is not provided",
         ),
-        1 => (of_list(vec![RequestOp { request: None }]), "etcdserver: key not found"),
+        1 => (txn_with(vec![RequestOp { request: None }]), "etcdserver: key not found"),
         2 => (one(Op::RequestRange(RangeRequest::default())), "etcdserver: key is not provided"),
         3 => (one(Op::RequestPut(PutRequest::default())), "etcdserver: key is not provided"),
         4 => (
@@ -76,17 +76,17 @@ fn malformed(fate: Fate) -> (TxnRequest, &'static str) {
         5 => {
             let compare = compares(&["a"; MAX_TXN_OPS + 1]);
             (
-                TxnRequest { compare, ..of_list(vec![put("a")]) },
+                TxnRequest { compare, ..txn_with(vec![put("a")]) },
                 "etcdserver: too many operations in txn request",
             )
         }
         6 => (
-            of_list(vec![delete("a", ""); MAX_TXN_OPS + 1]),
+            txn_with(vec![delete("a", ""); MAX_TXN_OPS + 1]),
             "etcdserver: too many operations in txn request",
         ),
         7 => {
             let nested = (0..=MAX_TXN_DEPTH)
-                .fold(of_list(vec![put("a")]), |txn, _| of_list(vec![inside(txn)]));
+                .fold(txn_with(vec![put("a")]), |txn, _| txn_with(vec![nested_op(txn)]));
             (nested, "etcdserver: too many operations in txn request")
         }
         8 => (
@@ -99,10 +99,10 @@ fn malformed(fate: Fate) -> (TxnRequest, &'static str) {
         ),
         // The operations before the invalid one must have no effect either.
         10 => {
-            let lost = PutRequest { lease: NO_LEASE, ..unknown() };
-            let lost = RequestOp { request: Some(Op::RequestPut(lost)) };
+            let invalid_put = PutRequest { lease: NO_LEASE, ..unknown() };
+            let invalid_put = RequestOp { request: Some(Op::RequestPut(invalid_put)) };
             (
-                of_list(vec![put("a"), delete("k", "l"), lost]),
+                txn_with(vec![put("a"), delete("k", "l"), invalid_put]),
                 "etcdserver: requested lease not found",
             )
         }
@@ -116,11 +116,11 @@ fn malformed(fate: Fate) -> (TxnRequest, &'static str) {
     }
 }
 
-fn of_list(success: Vec<RequestOp>) -> TxnRequest {
+fn txn_with(success: Vec<RequestOp>) -> TxnRequest {
     TxnRequest { success, ..TxnRequest::default() }
 }
 
-pub fn inside(txn: TxnRequest) -> RequestOp {
+pub fn nested_op(txn: TxnRequest) -> RequestOp {
     RequestOp { request: Some(Op::RequestTxn(txn)) }
 }
 

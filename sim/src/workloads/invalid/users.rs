@@ -15,12 +15,12 @@ use crate::base::fate::Fate;
 use crate::plan::types::Settings;
 
 /// A user and role name that is never created.
-const NOBODY: &str = "nobody";
+const UNKNOWN_NAME: &str = "nobody";
 
 /// Picks an invalid auth request.
 pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
-    let user = NOBODY.to_owned();
-    let (change, refusal) = match fate.named("users").below(10) {
+    let user = UNKNOWN_NAME.to_owned();
+    let (change, error) = match fate.named("users").below(10) {
         0 => return (Request::User(user), "etcdserver: user name not found"),
         1 => return (Request::Role(user), "etcdserver: role name not found"),
         // Plans without auth have no users.
@@ -33,14 +33,14 @@ pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
         3 if !settings.auth => {
             (Change::Enable(AuthEnableRequest::default()), "etcdserver: root user does not exist")
         }
-        2..7 => of_users(fate),
-        _ => of_roles(fate),
+        2..7 => user_change(fate),
+        _ => role_change(fate),
     };
-    (Request::Auth(AuthCommand { change: Some(change) }), refusal)
+    (Request::Auth(AuthCommand { change: Some(change) }), error)
 }
 
-fn of_users(fate: Fate) -> (Change, &'static str) {
-    let (name, role) = (NOBODY.to_owned(), "root".to_owned());
+fn user_change(fate: Fate) -> (Change, &'static str) {
+    let (name, role) = (UNKNOWN_NAME.to_owned(), "root".to_owned());
     match fate.named("user").below(6) {
         0 => (Change::UserAdd(AuthUserAddRequest::default()), "etcdserver: user name is empty"),
         1 => {
@@ -66,12 +66,15 @@ fn of_users(fate: Fate) -> (Change, &'static str) {
     }
 }
 
-fn of_roles(fate: Fate) -> (Change, &'static str) {
-    let (name, role) = (NOBODY.to_owned(), NOBODY.to_owned());
+fn role_change(fate: Fate) -> (Change, &'static str) {
+    let (name, role) = (UNKNOWN_NAME.to_owned(), UNKNOWN_NAME.to_owned());
     let grant = |key: &'static str, range_end: &'static str| {
         let (key, range_end) = (key.into(), range_end.into());
         let perm = Some(Permission { key, range_end, ..Permission::default() });
-        Change::RoleGrantPermission(AuthRoleGrantPermissionRequest { name: NOBODY.into(), perm })
+        Change::RoleGrantPermission(AuthRoleGrantPermissionRequest {
+            name: UNKNOWN_NAME.into(),
+            perm,
+        })
     };
     match fate.named("role").below(7) {
         0 => (Change::RoleAdd(AuthRoleAddRequest::default()), "etcdserver: role name is empty"),

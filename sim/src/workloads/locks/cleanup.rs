@@ -5,7 +5,7 @@ use quorate_core::api::etcdserverpb::RangeRequest;
 use quorate_core::api::etcdserverpb::response_op::Response as Part;
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::{Failure, Unavailable};
-use quorate_core::lock::Place;
+use quorate_core::lock::QueuePosition;
 use quorate_core::store::Step;
 
 use super::contenders::LockClients;
@@ -17,54 +17,54 @@ use crate::cluster::reply::Reply;
 impl LockClients {
     /// Checks that the key deleted at revision `at` does not belong to a lock holder. The holder
     /// may have recreated the key since then.
-    pub fn check_removed(&mut self, cluster: &mut Cluster, place: &Place, at: i64) {
-        let held = self.holder(&place.key);
+    pub fn check_removed(&mut self, cluster: &mut Cluster, lock_key: &QueuePosition, at: i64) {
+        let held = self.holder(&lock_key.key);
         if let Some(held) = held.filter(|held| held.token() <= at) {
-            let what = format!(
+            let message = format!(
                 "{held} held a lock, but an abandoned call deleted its key; expected it to stay"
             );
-            cluster.fail(Violation::new(Invariant::OneHolder, what));
+            cluster.fail(Violation::new(Invariant::OneHolder, message));
         }
     }
 }
 
 /// Checks that an abandoned call left no key that it was the last to put.
 pub fn check_nothing_left(cluster: &mut Cluster, call: &LockCall) {
-    let Steps::Work(work) = &call.steps else { return };
+    let Steps::Service(work) = &call.steps else { return };
     // A granted lock keeps its key, and a failed call may leave cleanup to lease expiry.
-    let Some(place) = work.place().filter(|_| !call.is_granted && !call.has_failed) else {
+    let Some(lock_key) = work.position().filter(|_| !call.is_granted && !call.has_failed) else {
         return;
     };
-    if place.granted.is_some() && place.created < place.written {
+    if lock_key.granted.is_some() && lock_key.created < lock_key.written {
         return; // An earlier call created the key, and its client may rely on it.
     }
-    if has_pair(cluster, call.member, &place.key, |kv| kv.mod_revision == place.written) {
-        let what = format!(
+    if has_key(cluster, call.member, &lock_key.key, |kv| kv.mod_revision == lock_key.written) {
+        let message = format!(
             "n{} still has the key {:?} of an abandoned lock call; expected its deletion",
             call.member + 1,
-            place.key
+            lock_key.key
         );
-        cluster.fail(Violation::new(Invariant::NothingLeft, what));
+        cluster.fail(Violation::new(Invariant::NothingLeft, message));
     }
 }
 
 /// Returns whether the member is running and has a `key` that satisfies the predicate.
-pub fn has_pair(
+pub fn has_key(
     cluster: &mut Cluster,
     member: usize,
     key: &Bytes,
-    is_it: impl Fn(&KeyValue) -> bool,
+    predicate: impl Fn(&KeyValue) -> bool,
 ) -> bool {
     let Some(running) = cluster.hosts[member].running() else { return false };
     let range = RangeRequest { key: key.clone(), ..RangeRequest::default() };
-    let found = running.store.find(&range, None, running.limits.page.max(1));
+    let found = running.store.range_records(&range, None, running.limits.page.max(1));
     let Ok(Step::Done(found)) = found else { return false };
-    found.response().kvs.iter().any(is_it)
+    found.response().kvs.iter().any(predicate)
 }
 
 /// Returns whether a failure allows a key to remain until its lease expires. Timeouts and leader
 /// changes do not (LO-6).
-pub fn excuses(failure: &Failure) -> bool {
+pub fn may_leave_key(failure: &Failure) -> bool {
     use Unavailable::{LeaderChanged, NeverProposed, Timeout, TimeoutLeaderLost};
     !matches!(
         failure,
@@ -73,7 +73,7 @@ pub fn excuses(failure: &Failure) -> bool {
 }
 
 /// Returns whether the reply reports a deleted key.
-pub fn removes(reply: &Reply) -> bool {
+pub fn deleted_any(reply: &Reply) -> bool {
     match reply {
         Reply::DeleteRange(deleted) => deleted.deleted > 0,
         Reply::Txn(txn) => txn.responses.iter().any(|part| {

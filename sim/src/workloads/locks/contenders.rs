@@ -17,10 +17,10 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::v3electionpb::{CampaignRequest, LeaderKey, ProclaimRequest, ResignRequest};
 use quorate_core::api::v3lockpb::{LockRequest, UnlockRequest};
-use quorate_core::lock::{Place, Request as ServiceCall};
+use quorate_core::lock::{QueuePosition, Request as ServiceCall};
 use quorate_core::router::Request;
 
-use super::{Asker, LockCalls, Told};
+use super::{LockCaller, LockCalls, LockOutcome};
 use crate::base::counters::Counter;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
@@ -33,8 +33,8 @@ use crate::workloads::client_count;
 /// is a prefix of the second, whose keys sort first.
 pub const NAMES: [&[u8]; 2] = [b"a0", b"a0-"];
 /// The first lease ID for lock clients. Each client has a block of IDs.
-const LEASES: i64 = 500_000;
-const LEASES_EACH: i64 = 1000;
+const LEASE_ID_BASE: i64 = 500_000;
+const LEASES_PER_CLIENT: i64 = 1000;
 
 /// All lock clients, and the history of the locks they held.
 #[derive(Debug, Default)]
@@ -59,7 +59,7 @@ struct LockClient {
 /// A lock that a client believes it holds.
 #[derive(Debug)]
 struct Held {
-    place: Place,
+    lock_key: QueuePosition,
     /// The index in `LockClients::held`.
     record: usize,
     writes: u64,
@@ -75,7 +75,7 @@ enum Stage {
 }
 
 /// A client that holds a lock, for messages.
-pub struct Holder<'a>(usize, &'a Place);
+pub struct Holder<'a>(usize, &'a QueuePosition);
 
 impl Holder<'_> {
     /// Returns the fencing token: the create revision of the lock's key.
@@ -86,7 +86,7 @@ impl Holder<'_> {
 
 impl fmt::Display for Holder<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Place { key, created, .. } = self.1;
+        let QueuePosition { key, created, .. } = self.1;
         write!(f, "lock client {} (key {}, token {created})", self.0, key.escape_ascii())
     }
 }
@@ -96,12 +96,12 @@ impl LockClients {
     pub fn holder(&self, key: &Bytes) -> Option<Holder<'_>> {
         let mut all = self.list.iter().enumerate();
         all.find_map(|(number, client)| {
-            let held = client.held.as_ref().filter(|held| held.place.key == *key)?;
-            Some(Holder(number, &held.place))
+            let held = client.held.as_ref().filter(|held| held.lock_key.key == *key)?;
+            Some(Holder(number, &held.lock_key))
         })
     }
 
-    pub fn open_lock_clients(&mut self, cluster: &mut Cluster) {
+    pub fn start(&mut self, cluster: &mut Cluster) {
         for client in 0..cluster.plan.settings.lock_clients as usize {
             self.list.push(LockClient::default());
             let first = self.lock_fate(cluster, client, "first").below(SECOND);
@@ -109,15 +109,15 @@ impl LockClients {
         }
     }
 
-    fn lock_fate(&self, cluster: &Cluster, client: usize, what: &str) -> Fate {
+    fn lock_fate(&self, cluster: &Cluster, client: usize, label: &str) -> Fate {
         let state = &self.list[client];
         let writes = state.held.as_ref().map_or(0, |held| held.writes);
-        let fate = cluster.fate("lock clients").named(what).of(client as u64);
+        let fate = cluster.fate("lock clients").named(label).of(client as u64);
         fate.of(state.round).of(state.attempts).of(writes)
     }
 
     /// Registers a pending call, and returns its target member and timeout.
-    pub fn lock_client_waits(
+    pub fn prepare_call(
         &mut self,
         cluster: &mut Cluster,
         client: usize,
@@ -125,7 +125,7 @@ impl LockClients {
     ) -> (usize, Micros) {
         let fate = self.lock_fate(cluster, client, "call");
         let member = fate.named("member").below(cluster.plan.settings.members) as usize;
-        let patience = match self.list[client].stage {
+        let timeout = match self.list[client].stage {
             Stage::Lock => 100 * MILLI + fate.named("patience").below(3 * SECOND),
             Stage::Write if self.locks_again(cluster, client) => {
                 1 + fate.named("patience").below(10 * MILLI)
@@ -136,7 +136,7 @@ impl LockClients {
         };
         let state = &mut self.list[client];
         (state.call, state.since) = (Some(call), cluster.now);
-        (member, patience)
+        (member, timeout)
     }
 
     /// Returns whether the client repeats its lock request and then quickly abandons it.
@@ -145,9 +145,9 @@ impl LockClients {
             && self.lock_fate(cluster, client, "locks again").happens(300_000)
     }
 
-    fn lease_of_lock(&self, client: usize) -> i64 {
+    fn lease_id(&self, client: usize) -> i64 {
         let round = self.list[client].round.cast_signed();
-        LEASES + client as i64 * LEASES_EACH + round % LEASES_EACH
+        LEASE_ID_BASE + client as i64 * LEASES_PER_CLIENT + round % LEASES_PER_CLIENT
     }
 
     fn lock_session(&self, cluster: &Cluster, client: usize) -> u64 {
@@ -156,24 +156,26 @@ impl LockClients {
     }
 
     /// Handles the outcome of a call, and schedules the client's next step.
-    pub fn tell_lock_client(&mut self, cluster: &mut Cluster, client: usize, told: Told) {
+    pub fn on_outcome(&mut self, cluster: &mut Cluster, client: usize, outcome: LockOutcome) {
         let state = &mut self.list[client];
         state.call = None;
-        let answered = match &told {
-            Told::Plain(reply) => reply.is_an_answer(),
-            Told::Granted(_) | Told::Done => true,
-            Told::Failed => false,
+        let responded = match &outcome {
+            LockOutcome::Plain(reply) => reply.is_an_answer(),
+            LockOutcome::Granted(_) | LockOutcome::Done => true,
+            LockOutcome::Failed => false,
         };
-        if !answered {
+        if !responded {
             state.sessions += 1;
         }
         let think = self.lock_fate(cluster, client, "think");
         let mut pause = think.below(200 * MILLI);
-        match (self.list[client].stage, told) {
-            (Stage::Grant, Told::Plain(_)) if answered => self.set_lock_stage(client, Stage::Lock),
-            (Stage::Lock, Told::Granted(place)) => {
-                self.hold_lock(cluster, client, place);
-                pause = pause_of_holder(cluster, think, pause);
+        match (self.list[client].stage, outcome) {
+            (Stage::Grant, LockOutcome::Plain(_)) if responded => {
+                self.set_lock_stage(client, Stage::Lock);
+            }
+            (Stage::Lock, LockOutcome::Granted(lock_key)) => {
+                self.hold_lock(cluster, client, lock_key);
+                pause = holder_pause(cluster, think, pause);
             }
             // Retry with the same lease, often while the previous call is still in progress.
             (Stage::Lock, _) if think.named("again").happens(700_000) => {
@@ -187,7 +189,7 @@ impl LockClients {
                 if is_over || think.named("leave").happens(300_000) {
                     self.set_lock_stage(client, Stage::Leave);
                 }
-                pause = pause_of_holder(cluster, think, pause);
+                pause = holder_pause(cluster, think, pause);
             }
             (Stage::Grant | Stage::Lock | Stage::Leave, _) => {
                 return self.next_round(cluster, client);
@@ -196,15 +198,15 @@ impl LockClients {
         cluster.schedule_after(pause, Event::LockClient { client });
     }
 
-    fn hold_lock(&mut self, cluster: &mut Cluster, client: usize, place: Place) {
+    fn hold_lock(&mut self, cluster: &mut Cluster, client: usize, lock_key: QueuePosition) {
         cluster.out.count(Counter::LocksGranted);
-        let lease = Lease::new(self.lease_of_lock(client)).expect("it is not 0");
+        let lease = Lease::new(self.lease_id(client)).expect("it is not 0");
         let held = HeldLock {
             client: ClientId(self.lock_session(cluster, client)),
-            key: ByteString::from(&place.key[..]),
+            key: ByteString::from(&lock_key.key[..]),
             lease,
-            created: Revision(place.created),
-            revision: Revision(place.granted.unwrap_or(place.created)),
+            created: Revision(lock_key.created),
+            revision: Revision(lock_key.granted.unwrap_or(lock_key.created)),
             invoked: Moment(self.list[client].since),
             returned: Moment(cluster.now),
             operations: Vec::new(),
@@ -212,7 +214,7 @@ impl LockClients {
         cluster.log(format_args!("lock client {client} has {}", held.key));
         let record = self.held.len();
         self.held.push(held);
-        self.list[client].held = Some(Held { place, record, writes: 0 });
+        self.list[client].held = Some(Held { lock_key, record, writes: 0 });
         self.set_lock_stage(client, Stage::Write);
     }
 
@@ -231,7 +233,7 @@ impl LockClients {
 
 impl LockCalls {
     /// Runs a client's next step, unless the fault phase is over.
-    pub fn lock_client(&mut self, cluster: &mut Cluster, client: usize) {
+    pub fn step_client(&mut self, cluster: &mut Cluster, client: usize) {
         if cluster.timeline.phase != Phase::Safety || self.clients.list[client].call.is_some() {
             return;
         }
@@ -242,16 +244,16 @@ impl LockCalls {
             Stage::Lock => self.lock(cluster, client),
             Stage::Write if self.clients.locks_again(cluster, client) => self.lock(cluster, client),
             Stage::Write => self.write_under_lock(cluster, client),
-            Stage::Leave => self.leave_lock(cluster, client),
+            Stage::Leave => self.release_lock(cluster, client),
         }
     }
 
     fn grant_for_lock(&mut self, cluster: &mut Cluster, client: usize) {
         let ttl = 1 + self.clients.lock_fate(cluster, client, "ttl").below(2).cast_signed();
-        let grant = LeaseGrantRequest { id: self.clients.lease_of_lock(client), ttl };
+        let grant = LeaseGrantRequest { id: self.clients.lease_id(client), ttl };
         self.begin_plain(
             cluster,
-            Asker::Contender(client),
+            LockCaller::Contender(client),
             self.clients.lock_session(cluster, client),
             Request::LeaseGrant(grant),
         );
@@ -261,20 +263,20 @@ impl LockCalls {
         let round = self.clients.list[client].round;
         let fate = cluster.fate("lock").of(client as u64).of(round);
         let name = Bytes::from_static(NAMES[usize::from(fate.named("name").happens(300_000))]);
-        let lease = self.clients.lease_of_lock(client);
+        let lease = self.clients.lease_id(client);
         let request = if fate.named("campaign").happens(300_000) {
             let value = Bytes::from(format!("{client}"));
             ServiceCall::Campaign(CampaignRequest { name, lease, value })
         } else {
             ServiceCall::Lock(LockRequest { name, lease })
         };
-        self.begin_work(cluster, Asker::Contender(client), request.clone());
+        self.begin_service_call(cluster, LockCaller::Contender(client), request.clone());
         let state = &self.clients.list[client];
         if state.stage == Stage::Lock
             && state.call.is_some()
             && self.clients.locks_again(cluster, client)
         {
-            self.begin_and_leave(cluster, Asker::Contender(client), request);
+            self.begin_and_abandon(cluster, LockCaller::Contender(client), request);
         }
     }
 
@@ -289,7 +291,8 @@ impl LockCalls {
         let session = self.clients.lock_session(cluster, client);
         let Some(held) = &mut self.clients.list[client].held else { return };
         held.writes += 1;
-        let (key, created, record) = (held.place.key.clone(), held.place.created, held.record);
+        let (key, created, record) =
+            (held.lock_key.key.clone(), held.lock_key.created, held.record);
         let protected = [b"b".as_slice(), key.split(|byte| *byte == b'/').next().unwrap_or(&[])];
         let put = PutRequest {
             key: protected.concat().into(),
@@ -309,7 +312,7 @@ impl LockCalls {
             let (compare, success) = (vec![is_mine], vec![put]);
             Request::Txn(TxnRequest { compare, success, failure: Vec::new() })
         };
-        let number = self.begin_plain(cluster, Asker::Contender(client), session, request);
+        let number = self.begin_plain(cluster, LockCaller::Contender(client), session, request);
         self.clients.held[record].operations.push(OpNumber(u64::from(number)));
     }
 
@@ -318,30 +321,34 @@ impl LockCalls {
         let Some(held) = &mut self.clients.list[client].held else { return };
         held.writes += 1;
         let value = Bytes::from(format!("{client}.{}", held.writes));
-        let leader = Some(leader_key(&held.place));
+        let leader = Some(leader_key(&held.lock_key));
         let request = ServiceCall::Proclaim(ProclaimRequest { leader, value });
-        self.begin_work(cluster, Asker::Contender(client), request);
+        self.begin_service_call(cluster, LockCaller::Contender(client), request);
     }
 
-    fn leave_lock(&mut self, cluster: &mut Cluster, client: usize) {
-        let way = self.clients.lock_fate(cluster, client, "leave").below(10);
+    fn release_lock(&mut self, cluster: &mut Cluster, client: usize) {
+        let choice = self.clients.lock_fate(cluster, client, "leave").below(10);
         // From here on it does not rely on the lock any more.
         let held = self.clients.list[client].held.take();
         match held {
-            Some(held) if way < 3 && is_observed(cluster) => {
-                let leader = Some(leader_key(&held.place));
+            Some(held) if choice < 3 && is_observed(cluster) => {
+                let leader = Some(leader_key(&held.lock_key));
                 let resign = ServiceCall::Resign(ResignRequest { leader });
-                self.begin_work(cluster, Asker::Contender(client), resign);
+                self.begin_service_call(cluster, LockCaller::Contender(client), resign);
             }
-            Some(held) if way < 6 => {
-                let unlock = UnlockRequest { key: held.place.key };
-                self.begin_work(cluster, Asker::Contender(client), ServiceCall::Unlock(unlock));
+            Some(held) if choice < 6 => {
+                let unlock = UnlockRequest { key: held.lock_key.key };
+                self.begin_service_call(
+                    cluster,
+                    LockCaller::Contender(client),
+                    ServiceCall::Unlock(unlock),
+                );
             }
-            Some(_) if way < 8 => {
-                let revoke = LeaseRevokeRequest { id: self.clients.lease_of_lock(client) };
+            Some(_) if choice < 8 => {
+                let revoke = LeaseRevokeRequest { id: self.clients.lease_id(client) };
                 self.begin_plain(
                     cluster,
-                    Asker::Contender(client),
+                    LockCaller::Contender(client),
                     self.clients.lock_session(cluster, client),
                     Request::LeaseRevoke(revoke),
                 );
@@ -356,7 +363,7 @@ fn is_observed(cluster: &Cluster) -> bool {
 }
 
 /// Returns the holder's next delay. One time in four, it exceeds most lease TTLs.
-fn pause_of_holder(cluster: &mut Cluster, think: Fate, pause: Micros) -> Micros {
+fn holder_pause(cluster: &mut Cluster, think: Fate, pause: Micros) -> Micros {
     if !think.named("pause").happens(250_000) {
         return pause;
     }
@@ -365,8 +372,8 @@ fn pause_of_holder(cluster: &mut Cluster, think: Fate, pause: Micros) -> Micros 
 }
 
 /// Builds the Election service's leader key. With lease 0, the key keeps its current lease.
-fn leader_key(place: &Place) -> LeaderKey {
-    let Place { key, created, .. } = place;
+fn leader_key(lock_key: &QueuePosition) -> LeaderKey {
+    let QueuePosition { key, created, .. } = lock_key;
     let name = key.split(|byte| *byte == b'/').next().unwrap_or(&[]);
     LeaderKey { name: key.slice_ref(name), key: key.clone(), rev: *created, lease: 0 }
 }

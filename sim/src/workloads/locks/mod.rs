@@ -22,11 +22,13 @@ use quorate_checks::history::{Operation, Outcome};
 use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use quorate_core::api::v3electionpb::ResignRequest;
 use quorate_core::api::{Credentials, Subject};
-use quorate_core::lock::{Next, Place, Request as LockRequest, Response as LockResponse, Work};
+use quorate_core::lock::{
+    LockTask, Next, QueuePosition, Request as LockRequest, Response as LockResponse,
+};
 use quorate_core::router::{Call, Caller, Request};
-use quorate_core::watch::{Ending, StreamId, WatchInput};
+use quorate_core::watch::{CloseReason, StreamId, WatchInput};
 
-use self::cleanup::{excuses, removes};
+use self::cleanup::{deleted_any, may_leave_key};
 use self::contenders::LockClients;
 use self::observers::ElectionObservers;
 use crate::base::counters::Counter;
@@ -41,20 +43,20 @@ use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, watch_hub};
 
 /// The first operation number for lock clients and their calls.
-const OPERATIONS: u32 = 3_000_000;
+const OPERATION_BASE: u32 = 3_000_000;
 /// The first session number for the services.
-const SESSIONS: u64 = 1_000_000_000;
+const SESSION_BASE: u64 = 1_000_000_000;
 /// The first watch stream ID for the services. Lower IDs belong to clients.
-const STREAMS: u64 = 1 << 40;
+const STREAM_BASE: u64 = 1 << 40;
 /// The maximum time until a member notices that a client has disconnected.
-const GONE: Micros = 1500 * MILLI;
+const MAX_DISCONNECT_DELAY: Micros = 1500 * MILLI;
 
 /// The lock clients, the election observers, and their open calls.
 #[derive(Debug, Default)]
 pub struct LockCalls {
     open: BTreeMap<u64, LockCall>,
     by_stream: BTreeMap<StreamId, u64>,
-    begun: u64,
+    last_call_id: u64,
     operations: u32,
     streams: u64,
     pub record: Vec<Operation>,
@@ -67,13 +69,13 @@ pub struct LockCall {
     steps: Steps,
     member: usize,
     /// The waiting client, or `None` once it has stopped waiting.
-    client: Option<Asker>,
+    client: Option<LockCaller>,
     observes: bool,
     session: u64,
-    asked: Option<OpenCall>,
+    pending: Option<OpenCall>,
     watches: Option<(StreamId, Vec<WatchCreateRequest>)>,
     /// Whether the member has noticed that the client disconnected.
-    is_given_up: bool,
+    is_abandoned: bool,
     /// Whether the result was delivered to the client.
     is_granted: bool,
     /// Whether the last request failed permanently, in which case a key may be left behind.
@@ -86,7 +88,7 @@ pub struct LockCall {
 
 /// The client that makes a call.
 #[derive(Clone, Copy, Debug)]
-pub enum Asker {
+pub enum LockCaller {
     /// A client that acquires locks.
     Contender(usize),
     /// A client that observes an election.
@@ -97,17 +99,17 @@ pub enum Asker {
 #[derive(Debug)]
 pub enum Steps {
     /// A single KV or lease request.
-    Once(Request),
-    Work(Box<Work>),
+    Plain(Request),
+    Service(Box<LockTask>),
 }
 
 /// The result of a call, as its client sees it.
 #[derive(Debug)]
-pub enum Told {
+pub enum LockOutcome {
     /// The reply to a plain request.
     Plain(Box<Reply>),
     /// The lock was acquired.
-    Granted(Place),
+    Granted(QueuePosition),
     /// Any other successful service response.
     Done,
     /// An error or a timeout.
@@ -124,27 +126,32 @@ impl LockCalls {
     pub fn begin_plain(
         &mut self,
         cluster: &mut Cluster,
-        client: Asker,
+        client: LockCaller,
         session: u64,
         request: Request,
     ) -> u32 {
-        let number = OPERATIONS + self.operations + 1;
-        self.begin_lock_call(cluster, client, session, Steps::Once(request));
+        let number = OPERATION_BASE + self.operations + 1;
+        self.begin_lock_call(cluster, client, session, Steps::Plain(request));
         number
     }
 
     /// Starts a call to the Lock or Election service.
-    pub fn begin_work(&mut self, cluster: &mut Cluster, client: Asker, request: LockRequest) {
-        let session = SESSIONS + self.begun;
+    pub fn begin_service_call(
+        &mut self,
+        cluster: &mut Cluster,
+        client: LockCaller,
+        request: LockRequest,
+    ) {
+        let session = SESSION_BASE + self.last_call_id;
         let resigns = match &request {
             LockRequest::Resign(ResignRequest { leader: Some(it) }) => {
                 Some((it.key.clone(), it.rev))
             }
             _ => None,
         };
-        let work = Box::new(Work::new(request, None));
-        self.begin_lock_call(cluster, client, session, Steps::Work(work));
-        if let Some(call) = self.open.get_mut(&self.begun) {
+        let work = Box::new(LockTask::new(request, None));
+        self.begin_lock_call(cluster, client, session, Steps::Service(work));
+        if let Some(call) = self.open.get_mut(&self.last_call_id) {
             call.resigns = resigns;
         }
     }
@@ -152,145 +159,154 @@ impl LockCalls {
     fn begin_lock_call(
         &mut self,
         cluster: &mut Cluster,
-        client: Asker,
+        client: LockCaller,
         session: u64,
         steps: Steps,
     ) {
-        self.begun += 1;
-        let id = self.begun;
-        let (member, patience) = match client {
-            Asker::Contender(client) => self.clients.lock_client_waits(cluster, client, id),
-            Asker::Observer(observer) => self.observers.observer_waits(cluster, observer, id),
+        self.last_call_id += 1;
+        let id = self.last_call_id;
+        let (member, timeout) = match client {
+            LockCaller::Contender(client) => self.clients.prepare_call(cluster, client, id),
+            LockCaller::Observer(observer) => self.observers.prepare_call(cluster, observer, id),
         };
         let call = LockCall {
             steps,
             member,
             client: Some(client),
-            observes: matches!(client, Asker::Observer(_)),
+            observes: matches!(client, LockCaller::Observer(_)),
             session,
-            asked: None,
+            pending: None,
             watches: None,
-            is_given_up: false,
+            is_abandoned: false,
             is_granted: false,
             has_failed: false,
             compacted: 0,
             resigns: None,
         };
         self.open.insert(id, call);
-        cluster.schedule_after(patience, Event::LockPatienceOver { call: id });
-        self.go_on_with_lock(cluster, id);
+        cluster.schedule_after(timeout, Event::LockPatienceOver { call: id });
+        self.advance(cluster, id);
     }
 
     /// Returns whether an observer should keep waiting for the final leader. A new call would hide
     /// any update that this one missed.
-    pub fn waits_for_the_last(&self, cluster: &Cluster, id: u64) -> bool {
+    pub fn awaits_final_leader(&self, cluster: &Cluster, id: u64) -> bool {
         let client = self.open.get(&id).and_then(|call| call.client);
-        let Some(Asker::Observer(observer)) = client else { return false };
+        let Some(LockCaller::Observer(observer)) = client else { return false };
         cluster.timeline.phase != Phase::Safety && self.observers.has_put(observer)
     }
 
     /// Handles a client timeout. The member notices the disconnect later.
-    pub fn lock_patience_over(&mut self, cluster: &mut Cluster, id: u64) {
-        self.leave_call(cluster, id)
+    pub fn on_timeout(&mut self, cluster: &mut Cluster, id: u64) {
+        self.abandon_call(cluster, id)
             .into_iter()
-            .for_each(|client| self.tell_asker(cluster, client, Told::Failed));
+            .for_each(|client| self.notify_caller(cluster, client, LockOutcome::Failed));
     }
 
     /// Starts a call and abandons it immediately.
-    pub fn begin_and_leave(&mut self, cluster: &mut Cluster, client: Asker, request: LockRequest) {
-        self.begin_work(cluster, client, request);
-        self.leave_call(cluster, self.begun);
+    pub fn begin_and_abandon(
+        &mut self,
+        cluster: &mut Cluster,
+        client: LockCaller,
+        request: LockRequest,
+    ) {
+        self.begin_service_call(cluster, client, request);
+        self.abandon_call(cluster, self.last_call_id);
     }
 
     /// Detaches and returns the waiting client, and schedules the disconnect.
-    fn leave_call(&mut self, cluster: &mut Cluster, id: u64) -> Option<Asker> {
+    fn abandon_call(&mut self, cluster: &mut Cluster, id: u64) -> Option<LockCaller> {
         let client = self.open.get_mut(&id)?.client.take()?;
-        let delay = cluster.fate("lock client gone").of(id).below(GONE);
+        let delay = cluster.fate("lock client gone").of(id).below(MAX_DISCONNECT_DELAY);
         cluster.schedule_after(delay, Event::LockClientGone { call: id });
         Some(client)
     }
 
-    fn tell_asker(&mut self, cluster: &mut Cluster, client: Asker, told: Told) {
+    fn notify_caller(&mut self, cluster: &mut Cluster, client: LockCaller, outcome: LockOutcome) {
         match client {
-            Asker::Contender(client) => self.clients.tell_lock_client(cluster, client, told),
-            Asker::Observer(observer) => self.observers.tell_observer(cluster, observer, &told),
+            LockCaller::Contender(client) => self.clients.on_outcome(cluster, client, outcome),
+            LockCaller::Observer(observer) => {
+                self.observers.on_outcome(cluster, observer, &outcome);
+            }
         }
     }
 
     /// Cancels a call when the member notices that its client has disconnected.
-    pub fn lock_client_gone(&mut self, cluster: &mut Cluster, id: u64) {
+    pub fn on_disconnect(&mut self, cluster: &mut Cluster, id: u64) {
         if let Some(call) = self.open.get_mut(&id)
-            && let Steps::Work(work) = &mut call.steps
+            && let Steps::Service(work) = &mut call.steps
         {
             work.give_up();
-            call.is_given_up = true;
-            cluster.out.count(Counter::LocksGivenUp);
-            self.go_on_with_lock(cluster, id);
+            call.is_abandoned = true;
+            cluster.out.count(Counter::LocksAbandoned);
+            self.advance(cluster, id);
         }
     }
 
     /// Drives a call until it has to wait.
-    fn go_on_with_lock(&mut self, cluster: &mut Cluster, id: u64) {
+    fn advance(&mut self, cluster: &mut Cluster, id: u64) {
         while let Some(call) = self.open.get_mut(&id) {
-            if call.asked.is_some() {
+            if call.pending.is_some() {
                 return;
             }
             let next = match &call.steps {
-                Steps::Once(request) => Next::Call(request.clone()),
-                Steps::Work(work) => work.next(),
+                Steps::Plain(request) => Next::Call(request.clone()),
+                Steps::Service(work) => work.next(),
             };
             match next {
                 // The request queues at the member like any other, which then calls
-                // `lock_admitted`.
+                // `on_admitted`.
                 Next::Admit(request) | Next::Call(request) => {
-                    return self.call_for_lock(cluster, id, request);
+                    return self.send_request(cluster, id, request);
                 }
-                Next::Watch(requests) => return self.watch_for_lock(cluster, id, requests),
+                Next::Watch(requests) => return self.open_watches(cluster, id, requests),
                 Next::Tell(result) => {
-                    let Steps::Work(work) = &mut call.steps else { return };
+                    let Steps::Service(work) = &mut call.steps else { return };
                     // An observer receives a stream of responses.
-                    if let (Some(Asker::Observer(observer)), Ok(LockResponse::Leader(news))) =
-                        (call.client, &result)
+                    if let (
+                        Some(LockCaller::Observer(observer)),
+                        Ok(LockResponse::Leader(leader)),
+                    ) = (call.client, &result)
                     {
-                        work.told(true);
-                        self.hear_of_leader(cluster, observer, news);
+                        work.on_sent(true);
+                        self.on_leader_response(cluster, observer, leader);
                         continue;
                     }
-                    if let Err(why) = &result {
-                        let (code, text) = why.status();
+                    if let Err(reason) = &result {
+                        let (code, text) = reason.status();
                         let line = format_args!("lock call {id} fails: {code:?}, {text}");
                         cluster.log(line);
-                        if text.ends_with("leader changed") && work.place().is_some() {
-                            let what = format!(
+                        if text.ends_with("leader changed") && work.position().is_some() {
+                            let message = format!(
                                 "lock call {id} failed on a leader change; expected a retry"
                             );
-                            cluster.fail(Violation::new(Invariant::Liveness, what));
+                            cluster.fail(Violation::new(Invariant::Liveness, message));
                             return;
                         }
                     }
-                    let place = work.place().filter(|place| place.granted.is_some());
+                    let lock_key = work.position().filter(|lock_key| lock_key.granted.is_some());
                     let resigned = call.resigns.take().filter(|_| result.is_ok());
                     let member = call.member;
                     let client = call.client.take();
-                    work.told(client.is_some());
+                    work.on_sent(client.is_some());
                     call.is_granted = client.is_some();
-                    let told = match (result, place) {
-                        (Ok(_), Some(place)) => Told::Granted(place),
-                        (Ok(_), None) => Told::Done,
-                        (Err(_), _) => Told::Failed,
+                    let outcome = match (result, lock_key) {
+                        (Ok(_), Some(lock_key)) => LockOutcome::Granted(lock_key),
+                        (Ok(_), None) => LockOutcome::Done,
+                        (Err(_), _) => LockOutcome::Failed,
                     };
                     if let Some((key, created)) = resigned
-                        && cleanup::has_pair(cluster, member, &key, |kv| {
+                        && cleanup::has_key(cluster, member, &key, |kv| {
                             kv.create_revision == created
                         })
                     {
-                        let what = format!(
+                        let message = format!(
                             "{key:?} (revision {created}) remains after Resign; expected no key"
                         );
-                        cluster.fail(Violation::new(Invariant::NothingLeft, what));
+                        cluster.fail(Violation::new(Invariant::NothingLeft, message));
                     }
                     if let Some(client) = client {
-                        self.tell_asker(cluster, client, told);
+                        self.notify_caller(cluster, client, outcome);
                     }
                 }
                 Next::Done => return self.end_lock_call(cluster, id),
@@ -298,31 +314,31 @@ impl LockCalls {
         }
     }
 
-    fn call_for_lock(&mut self, cluster: &mut Cluster, id: u64, request: Request) {
+    fn send_request(&mut self, cluster: &mut Cluster, id: u64, request: Request) {
         self.operations += 1;
-        let number = OPERATIONS + self.operations;
+        let number = OPERATION_BASE + self.operations;
         let invoked = cluster.now;
         let Some(call) = self.open.get_mut(&id) else { return };
-        let asked =
+        let pending =
             OpenCall { number, session: call.session, invoked, request: record::request(&request) };
-        call.asked = Some(asked);
+        call.pending = Some(pending);
         let member = call.member;
         let caller = Caller::Client { needs_leader: false, credentials: Credentials::None };
         if !cluster.submit(member, CallOrigin::Lock(id, number), Call { caller, request }) {
-            self.lose_lock_call(cluster, id, "connection refused");
+            self.fail_call(cluster, id, "connection refused");
         }
     }
 
     /// Handles the member's admission of a request. Returns whether it should still be executed.
-    pub fn lock_admitted(&mut self, cluster: &mut Cluster, id: u64) -> bool {
+    pub fn on_admitted(&mut self, cluster: &mut Cluster, id: u64) -> bool {
         let Some(call) = self.open.get_mut(&id) else { return true };
-        let Steps::Work(work) = &mut call.steps else { return true };
+        let Steps::Service(work) = &mut call.steps else { return true };
         match work.next() {
-            Next::Admit(_) if call.is_given_up => {
-                let what = format!(
+            Next::Admit(_) if call.is_abandoned => {
+                let message = format!(
                     "lock call {id} began after its client left; expected it to be canceled"
                 );
-                cluster.fail(Violation::new(Invariant::NothingLeft, what));
+                cluster.fail(Violation::new(Invariant::NothingLeft, message));
                 return false;
             }
             Next::Admit(_) => work.admitted(Ok(())), // A rejection arrives as the response.
@@ -336,48 +352,43 @@ impl LockCalls {
     }
 
     /// Handles the response to a call's pending request.
-    pub fn lock_answered(&mut self, cluster: &mut Cluster, id: u64, told: CallResult) {
+    pub fn on_call_result(&mut self, cluster: &mut Cluster, id: u64, result: CallResult) {
         let now = cluster.now;
         let Some(call) = self.open.get_mut(&id) else { return };
-        let Some(asked) = call.asked.take() else { return };
+        let Some(pending) = call.pending.take() else { return };
         let member = call.member;
-        let reply = told.clone().map_or_else(Reply::Failed, Reply::of);
-        call.has_failed = told.as_ref().is_err_and(excuses);
+        let reply = result.clone().map_or_else(Reply::Failed, Reply::of);
+        call.has_failed = result.as_ref().is_err_and(may_leave_key);
         let endpoint = cluster.hosts[member].boot().map(|boot| (member, boot));
         let operation = record::outcome(&reply, now)
-            .and_then(|outcome| asked.into_record(outcome, endpoint))
+            .and_then(|outcome| pending.into_record(outcome, endpoint))
             .map(record::without_sorted);
         self.record.extend(operation);
         match &mut call.steps {
-            Steps::Work(work) => {
-                let removed = work.place().filter(|_| removes(&reply)).zip(reply.revision());
-                work.answered(told);
-                if let Some((place, at)) = removed {
-                    self.clients.check_removed(cluster, &place, at);
+            Steps::Service(work) => {
+                let removed = work.position().filter(|_| deleted_any(&reply)).zip(reply.revision());
+                work.on_response(result);
+                if let Some((lock_key, at)) = removed {
+                    self.clients.check_removed(cluster, &lock_key, at);
                 }
-                self.go_on_with_lock(cluster, id);
+                self.advance(cluster, id);
             }
-            Steps::Once(_) => {
+            Steps::Plain(_) => {
                 let client = call.client;
                 self.open.remove(&id);
                 if let Some(client) = client {
-                    self.tell_asker(cluster, client, Told::Plain(Box::new(reply)));
+                    self.notify_caller(cluster, client, LockOutcome::Plain(Box::new(reply)));
                 }
             }
         }
     }
 
-    fn watch_for_lock(
-        &mut self,
-        cluster: &mut Cluster,
-        id: u64,
-        requests: Vec<WatchCreateRequest>,
-    ) {
+    fn open_watches(&mut self, cluster: &mut Cluster, id: u64, requests: Vec<WatchCreateRequest>) {
         let Some(call) = self.open.get(&id) else { return };
-        if call.is_given_up {
-            let what =
+        if call.is_abandoned {
+            let message =
                 format!("lock call {id} waits after its client left; expected it to be canceled");
-            return cluster.fail(Violation::new(Invariant::Efficiency, what));
+            return cluster.fail(Violation::new(Invariant::Efficiency, message));
         }
         if call.watches.as_ref().is_some_and(|(_, open)| *open == requests) {
             return;
@@ -385,7 +396,7 @@ impl LockCalls {
         let member = call.member;
         self.close_lock_watches(cluster, id);
         self.streams += 1;
-        let stream = StreamId(STREAMS + self.streams);
+        let stream = StreamId(STREAM_BASE + self.streams);
         self.by_stream.insert(stream, id);
         let subject = Subject::Anonymous;
         watch_hub::send(cluster, member, WatchInput::Open { stream, needs_leader: false, subject });
@@ -407,7 +418,7 @@ impl LockCalls {
     }
 
     /// Handles a watch response. Returns whether the stream belongs to a lock call.
-    pub fn lock_watched(
+    pub fn on_watch_response(
         &mut self,
         cluster: &mut Cluster,
         stream: StreamId,
@@ -417,8 +428,8 @@ impl LockCalls {
         let Some(id) = self.by_stream.get(&stream).copied() else { return false };
         let Some(call) = self.open.get_mut(&id) else { return true };
         let member = call.member;
-        if let Steps::Work(work) = &mut call.steps {
-            work.watched(message);
+        if let Steps::Service(work) = &mut call.steps {
+            work.on_watch_response(message);
         }
         if message.canceled {
             let before = std::mem::replace(&mut call.compacted, message.compact_revision);
@@ -432,42 +443,47 @@ impl LockCalls {
         } else {
             watch_hub::send(cluster, member, WatchInput::Drained { stream, bytes });
         }
-        self.go_on_with_lock(cluster, id);
+        self.advance(cluster, id);
         true
     }
 
     /// Handles the termination of a watch stream. Returns whether it belonged to a lock call.
-    pub fn lock_unwatched(&mut self, cluster: &mut Cluster, stream: StreamId, why: Ending) -> bool {
+    pub fn on_watch_end(
+        &mut self,
+        cluster: &mut Cluster,
+        stream: StreamId,
+        reason: CloseReason,
+    ) -> bool {
         let Some(id) = self.by_stream.remove(&stream) else { return false };
         let Some(call) = self.open.get_mut(&id) else { return true };
         call.watches = None;
         // As in the server, a call with a pending request notices only when it watches again.
-        if call.asked.is_none()
-            && let Steps::Work(work) = &mut call.steps
+        if call.pending.is_none()
+            && let Steps::Service(work) = &mut call.steps
         {
-            work.unwatched(why.unavailable().into());
+            work.on_watch_error(reason.unavailable().into());
         }
-        self.go_on_with_lock(cluster, id);
+        self.advance(cluster, id);
         true
     }
 
     /// Fails all calls on a member that has stopped.
-    pub fn break_locks(&mut self, cluster: &mut Cluster, member: usize) {
+    pub fn disconnect_member(&mut self, cluster: &mut Cluster, member: usize) {
         let calls = self.open.iter().filter(|(_, call)| call.member == member);
         let lost: Vec<u64> = calls.map(|(id, _)| *id).collect();
-        lost.into_iter().for_each(|id| self.lose_lock_call(cluster, id, "connection lost"));
+        lost.into_iter().for_each(|id| self.fail_call(cluster, id, "connection lost"));
     }
 
-    fn lose_lock_call(&mut self, cluster: &mut Cluster, id: u64, why: &str) {
+    fn fail_call(&mut self, cluster: &mut Cluster, id: u64, reason: &str) {
         let Some(call) = self.open.remove(&id) else { return };
         self.by_stream.retain(|_, owner| *owner != id);
-        if let Some(asked) = call.asked {
-            let unknown = Outcome::Unknown { why: why.to_owned() };
+        if let Some(pending) = call.pending {
+            let unknown = Outcome::Unknown { why: reason.to_owned() };
             let endpoint = cluster.hosts[call.member].boot().map(|boot| (call.member, boot));
-            self.record.extend(asked.into_record(unknown, endpoint));
+            self.record.extend(pending.into_record(unknown, endpoint));
         }
         if let Some(client) = call.client {
-            self.tell_asker(cluster, client, Told::Failed);
+            self.notify_caller(cluster, client, LockOutcome::Failed);
         }
     }
 
@@ -475,7 +491,7 @@ impl LockCalls {
         self.close_lock_watches(cluster, id);
         let Some(call) = self.open.remove(&id) else { return };
         if let Some(client) = call.client {
-            self.tell_asker(cluster, client, Told::Done);
+            self.notify_caller(cluster, client, LockOutcome::Done);
         }
         cleanup::check_nothing_left(cluster, &call);
     }

@@ -20,7 +20,7 @@ use quorate_core::lock::Request as ServiceCall;
 use quorate_core::router::Request;
 
 use super::contenders::NAMES;
-use super::{Asker, LockCalls, Told};
+use super::{LockCaller, LockCalls, LockOutcome};
 use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
@@ -33,13 +33,13 @@ use crate::cluster::reply::Reply;
 use crate::workloads::client_count;
 
 /// Follows the election name in the keys that observers put near the end of a run.
-const LAST: &str = "/last-";
+const FINAL_KEY_PREFIX: &str = "/last-";
 
 /// All election observers, and the leaders that they observed.
 #[derive(Debug, Default)]
 pub struct ElectionObservers {
     list: Vec<Observer>,
-    news: Vec<News>,
+    observations: Vec<Observation>,
 }
 
 #[derive(Debug, Default)]
@@ -51,12 +51,12 @@ struct Observer {
     /// The revision and leader of the current call's last response.
     last: Option<(i64, KeyValue)>,
     has_put: bool,
-    knows_last: bool,
+    knows_final_leader: bool,
 }
 
 /// A leader that was reported to an observer.
 #[derive(Debug)]
-struct News {
+struct Observation {
     observer: usize,
     /// The revision of the message.
     revision: i64,
@@ -70,31 +70,35 @@ impl ElectionObservers {
     }
 
     /// Returns whether every observer has learned the final leader.
-    pub fn know_the_last(&self) -> bool {
-        self.list.iter().all(|observer| observer.knows_last)
+    pub fn all_know_final_leader(&self) -> bool {
+        self.list.iter().all(|observer| observer.knows_final_leader)
     }
 
     /// Checks that each reported leader did lead, with that value, at or before the response's
     /// revision.
     pub fn check(&self, history: &AppliedHistory) -> Check {
         for name in NAMES {
-            let leaders = if self.news.is_empty() { Vec::new() } else { leaders(name, history) };
-            let of_name = |news: &&News| name_of(news.observer) == name;
-            for News { observer, revision, leader } in self.news.iter().filter(of_name) {
+            let leaders =
+                if self.observations.is_empty() { Vec::new() } else { leaders(name, history) };
+            let in_election =
+                |observation: &&Observation| election_name(observation.observer) == name;
+            for Observation { observer, revision, leader } in
+                self.observations.iter().filter(in_election)
+            {
                 let led = |(since, other): &(i64, KeyValue)| since <= revision && other == leader;
                 if !leaders.iter().any(led) {
-                    let what = format!(
+                    let message = format!(
                         "observer {observer} received the wrong leader {leader:?} at revision \
                          {revision}; expected a candidate that was the oldest by then"
                     );
-                    return Violation::of(Invariant::TrueLeader, what);
+                    return Violation::of(Invariant::TrueLeader, message);
                 }
             }
         }
         Ok(())
     }
 
-    pub fn open_election_observers(&mut self, cluster: &mut Cluster) {
+    pub fn start(&mut self, cluster: &mut Cluster) {
         for observer in 0..cluster.plan.settings.election_observers as usize {
             self.list.push(Observer::default());
             let first = cluster.fate("first observation").of(observer as u64).below(SECOND);
@@ -104,7 +108,7 @@ impl ElectionObservers {
 
     /// Registers a pending call, and returns its target member and timeout. Any machine can be the
     /// target, because all initial members may have been removed.
-    pub fn observer_waits(
+    pub fn prepare_call(
         &mut self,
         cluster: &mut Cluster,
         observer: usize,
@@ -119,10 +123,11 @@ impl ElectionObservers {
     }
 
     /// Handles the outcome of a call, and schedules the next one.
-    pub fn tell_observer(&mut self, cluster: &mut Cluster, observer: usize, told: &Told) {
+    pub fn on_outcome(&mut self, cluster: &mut Cluster, observer: usize, outcome: &LockOutcome) {
         let state = &mut self.list[observer];
         state.call = None;
-        state.has_put |= matches!(told, Told::Plain(reply) if matches!(**reply, Reply::Put(_)));
+        state.has_put |=
+            matches!(outcome, LockOutcome::Plain(reply) if matches!(**reply, Reply::Put(_)));
         let calls = state.calls;
         let pause =
             cluster.fate("observer pauses").of(observer as u64).of(calls).below(300 * MILLI);
@@ -134,62 +139,67 @@ impl LockCalls {
     /// Starts an observer's next call.
     pub fn observe_election(&mut self, cluster: &mut Cluster, observer: usize) {
         let state = &mut self.observers.list[observer];
-        if state.call.is_some() || state.knows_last {
+        if state.call.is_some() || state.knows_final_leader {
             return;
         }
         (state.calls, state.last) = (state.calls + 1, None);
         let (calls, has_put) = (state.calls, state.has_put);
-        let (asker, name) = (Asker::Observer(observer), Bytes::from_static(name_of(observer)));
+        let (caller, name) =
+            (LockCaller::Observer(observer), Bytes::from_static(election_name(observer)));
         let is_late = cluster.now >= cluster.plan.settings.duration / 4 * 3;
         if is_late && !has_put {
-            let key = [&name, LAST.as_bytes(), &[b'0' + observer as u8]].concat().into();
+            let key =
+                [&name, FINAL_KEY_PREFIX.as_bytes(), &[b'0' + observer as u8]].concat().into();
             let put = PutRequest { key, ..PutRequest::default() };
             let others = client_count(cluster) + cluster.plan.settings.lock_clients as usize;
             let session = (others + observer) as u64 * 100_000 + calls;
-            self.begin_plain(cluster, asker, session, Request::Put(put));
+            self.begin_plain(cluster, caller, session, Request::Put(put));
             return;
         }
-        let asks_once = cluster.fate("ask once").of(observer as u64).of(calls).happens(250_000);
+        let is_unary = cluster.fate("ask once").of(observer as u64).of(calls).happens(250_000);
         let request = LeaderRequest { name };
-        self.begin_work(
+        self.begin_service_call(
             cluster,
-            asker,
-            if asks_once { ServiceCall::Leader(request) } else { ServiceCall::Observe(request) },
+            caller,
+            if is_unary { ServiceCall::Leader(request) } else { ServiceCall::Observe(request) },
         );
     }
 
     /// Records and checks a leader that was reported to an observer.
-    pub fn hear_of_leader(
+    pub fn on_leader_response(
         &mut self,
         cluster: &mut Cluster,
         observer: usize,
-        news: &LeaderResponse,
+        response: &LeaderResponse,
     ) {
-        let revision = news.header.as_ref().map_or(0, |header| header.revision);
-        let Some(leader) = news.kv.as_ref().map(record::pair) else { return };
+        let revision = response.header.as_ref().map_or(0, |header| header.revision);
+        let Some(leader) = response.kv.as_ref().map(record::pair) else { return };
         cluster.out.count(Counter::LeadersObserved);
         let key = &leader.key;
         cluster.log(format_args!("observer {observer} hears that {key} leads"));
         let state = &mut self.observers.list[observer];
         let last = state.last.replace((revision, leader.clone()));
-        let is_kept = |revision: i64| revision >= cluster.ledger.applied.compact_revision();
+        let is_retained = |revision: i64| revision >= cluster.ledger.applied.compact_revision();
         let skips = last.as_ref().is_some_and(|(_, last)| {
             let stays = (&last.key, last.create_revision) == (&leader.key, leader.create_revision);
-            stays && is_kept(last.mod_revision.0) && leader.version > last.version + 1
+            stays && is_retained(last.mod_revision.0) && leader.version > last.version + 1
         });
-        let is_news = last.is_none_or(|(then, other)| then <= revision && other != leader);
-        let is_last = leader.key.strip_prefix(name_of(observer));
-        state.knows_last = is_last.is_some_and(|rest| rest.starts_with(LAST.as_bytes()));
-        let leaves = state.call.filter(|_| state.knows_last);
-        if !is_news || skips {
-            let why = if skips { "but missed the previous value" } else { "twice or out of order" };
-            let what =
-                format!("observer {observer} received {leader:?} {why}; expected each value once");
-            cluster.fail(Violation::new(Invariant::TrueLeader, what));
+        let is_new = last.is_none_or(|(then, other)| then <= revision && other != leader);
+        let is_last = leader.key.strip_prefix(election_name(observer));
+        state.knows_final_leader =
+            is_last.is_some_and(|rest| rest.starts_with(FINAL_KEY_PREFIX.as_bytes()));
+        let finished_call = state.call.filter(|_| state.knows_final_leader);
+        if !is_new || skips {
+            let reason =
+                if skips { "but missed the previous value" } else { "twice or out of order" };
+            let message = format!(
+                "observer {observer} received {leader:?} {reason}; expected each value once"
+            );
+            cluster.fail(Violation::new(Invariant::TrueLeader, message));
         }
-        self.observers.news.push(News { observer, revision, leader });
-        if let Some(call) = leaves {
-            self.lock_patience_over(cluster, call);
+        self.observers.observations.push(Observation { observer, revision, leader });
+        if let Some(call) = finished_call {
+            self.on_timeout(cluster, call);
         }
     }
 }
@@ -198,21 +208,21 @@ impl LockCalls {
 fn leaders(name: &[u8], history: &AppliedHistory) -> Vec<(i64, KeyValue)> {
     let mut contenders = BTreeMap::new();
     let mut leaders = Vec::new();
-    for revealed in history.revisions() {
+    for applied in history.revisions() {
         let under = |key: &[u8]| key.strip_prefix(name).is_some_and(|rest| rest.starts_with(b"/"));
-        for event in revealed.events.iter().filter(|event| under(&event.kv.key)) {
+        for event in applied.events.iter().filter(|event| under(&event.kv.key)) {
             match event.kind {
                 EventKind::Put => contenders.insert(event.kv.key.clone(), event.kv.clone()),
                 EventKind::Delete => contenders.remove(&event.kv.key),
             };
         }
-        let leader = contenders.values().min_by_key(|pair| pair.create_revision);
-        leaders.extend(leader.map(|leader| (revealed.revision.0, leader.clone())));
+        let leader = contenders.values().min_by_key(|kv| kv.create_revision);
+        leaders.extend(leader.map(|leader| (applied.revision.0, leader.clone())));
     }
     leaders.dedup_by(|next, last| next.1 == last.1);
     leaders
 }
 
-fn name_of(observer: usize) -> &'static [u8] {
+fn election_name(observer: usize) -> &'static [u8] {
     NAMES[observer % NAMES.len()]
 }

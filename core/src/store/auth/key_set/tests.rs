@@ -16,7 +16,7 @@ fn covers(set: &KeySet, key: &str, end: &str) -> bool {
 }
 
 #[test]
-fn neighbouring_ranges_count_as_one() {
+fn adjacent_ranges_are_merged() {
     let halves = set(&[("a", "c"), ("c", "e"), ("k", "")]);
     assert!(covers(&halves, "b", "d") && covers(&halves, "a", "e") && covers(&halves, "k", ""));
     assert!(covers(&halves, "k", "k\0"), "the interval of a single key");
@@ -28,7 +28,7 @@ fn neighbouring_ranges_count_as_one() {
 }
 
 #[test]
-fn of_an_empty_range_the_first_key_counts() {
+fn empty_range_is_checked_by_its_start_key() {
     let set = set(&[("b", "d"), ("x", "a")]);
     assert!(covers(&set, "c", "a") && !covers(&set, "d", "a") && !covers(&set, "x", "a"));
 }
@@ -59,27 +59,28 @@ fn a_set_covers_what_its_ranges_cover_together() {
             bytes.iter().zip(&given).filter_map(|(it, (_, _, kind))| range(it, *kind)).collect();
         let set = KeySet::new(owned.iter().map(|(key, end)| KeyRange::new(key, end)));
         // Position 2n stands for letter n, and 2n + 1 for all longer keys that start with it.
-        let places = |first: u64, end: u64, kind: u64| match kind {
+        let positions = |first: u64, end: u64, kind: u64| match kind {
             0 => 2 * first..2 * first + 1,
             1 => 2 * first..40,
             _ => 2 * first..2 * end,
         };
-        let has =
-            |place: u64| given.iter().any(|(f, e, kind)| places(*f, *e, *kind).contains(&place));
-        let wanted = places(first, end, kind).all(has);
-        let (asked, until) = range(&(key(first), key(end)), kind).unwrap();
-        assert_eq!(set.covers(KeyRange::new(&asked, &until)), wanted, "seed {seed}: {set:?}");
+        let has = |position: u64| {
+            given.iter().any(|(f, e, kind)| positions(*f, *e, *kind).contains(&position))
+        };
+        let expected = positions(first, end, kind).all(has);
+        let (start, until) = range(&(key(first), key(end)), kind).unwrap();
+        assert_eq!(set.covers(KeyRange::new(&start, &until)), expected, "seed {seed}: {set:?}");
     }
 }
 
 /// Returns whether `set` covers the sorted `keys`, and the number of lookups that took.
 fn covers_all(set: &KeySet, keys: &[Vec<u8>]) -> (bool, usize) {
-    let mut looks = 0;
+    let mut lookups = 0;
     let covers = set.covers_all(|from| {
-        looks += 1;
+        lookups += 1;
         keys.iter().map(Vec::as_slice).find(|key| *key >= from)
     });
-    (covers, looks)
+    (covers, lookups)
 }
 
 #[test]
@@ -96,7 +97,7 @@ fn keys_are_covered_together_if_each_one_is() {
 }
 
 #[test]
-fn many_keys_take_one_look_for_each_interval() {
+fn covers_all_takes_one_lookup_per_interval() {
     let under = |prefix: u8| (0..=255).map(move |last| [prefix, last].to_vec());
     let keys: Vec<Vec<u8>> = under(b'a').chain(under(b'x')).collect();
     assert_eq!(covers_all(&set(&[("a", "b"), ("k", "l"), ("x", "y")]), &keys), (true, 3));

@@ -112,7 +112,7 @@ fn load_latest(
     files: &dyn Files,
     state: &mut State,
 ) -> Result<(), Damage> {
-    let mut loader = loader.behind(Position {
+    let mut loader = loader.with_position(Position {
         // Leases may be newer than an outdated position.
         applied: LogId { index: Index(u64::MAX), ..selection.position.applied },
         revision: survey.revision,

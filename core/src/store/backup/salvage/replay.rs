@@ -117,7 +117,7 @@ impl State {
             (self.store.alarms, self.may_lack_leases) = (Alarms::default(), true);
         }
         // An entry takes at most one revision, and most take one. Later transactions compare them.
-        self.store.space.skip_revisions(count.cast_signed());
+        self.store.keyspace.skip_revisions(count.cast_signed());
         (self.store.applied.index, self.is_incomplete) = (last, true);
     }
 
@@ -203,13 +203,13 @@ impl State {
         }
         if self.is_revision_unknown {
             losses.push(format!("the last revision is unknown, so {REVISION_BUMP} was added"));
-            store.space.skip_revisions(REVISION_BUMP);
+            store.keyspace.skip_revisions(REVISION_BUMP);
         }
         if !losses.is_empty() {
             // Compact at a revision that no client has seen. A watcher that was up to date resumes
             // at the next revision, which must fail too.
-            store.space.skip_revisions(self.slack + 2);
-            store.space.compact(store.revision()).expect("the revision is new");
+            store.keyspace.skip_revisions(self.slack + 2);
+            store.keyspace.compact(store.revision()).expect("the revision is new");
             // etcd 3.4 takes its revision only from a compaction that has finished.
             while store.sweep(SWEEP).left == Left::More {}
         }

@@ -12,7 +12,7 @@ use crc32c::crc32c_append;
 use super::{Files, Hole, Inventory, RowVersion};
 use crate::request::LARGEST_REQUEST_BYTES;
 use crate::store::rows::FIRST_RECORD;
-use crate::store::snapshot::{BLOCK, HEADER, LAST, field, word};
+use crate::store::snapshot::{BLOCK_HEADER_LEN, HEADER_LEN, LAST_BLOCK, read_field, read_u32};
 use crate::store::{Damage, ReadAt};
 use crate::types::LogId;
 use crate::wal::Extracted;
@@ -43,14 +43,15 @@ impl Inventory {
         spares.iter_mut().for_each(|row| row.sequence = 0);
         *self = Self { spares, applied: Some(id), ..Self::default() };
 
-        let header = file.read_at(0, HEADER);
-        let mut seeds = header
-            .map_or(Vec::new(), |it| vec![word(&it, 12), crc32c_append(word(&it, 8), &it[16..])]);
-        let (mut at, mut hole) = (HEADER as u64, None::<Hole>);
+        let header = file.read_at(0, HEADER_LEN);
+        let mut seeds = header.map_or(Vec::new(), |it| {
+            vec![read_u32(&it, 12), crc32c_append(read_u32(&it, 8), &it[16..])]
+        });
+        let (mut at, mut hole) = (HEADER_LEN as u64, None::<Hole>);
         loop {
             let Some((block, rows)) = block_at(file, number, at) else {
                 if hole.is_none() {
-                    seeds.extend(file.read_at(at, 4).map(|sum| word(&sum, 0)));
+                    seeds.extend(file.read_at(at, 4).map(|sum| read_u32(&sum, 0)));
                     hole = Some(self.hole_at(path, at));
                 }
                 at += 1;
@@ -59,13 +60,13 @@ impl Inventory {
                 }
                 continue;
             };
-            let stored = word(&block, 0);
+            let stored = read_u32(&block, 0);
             seeds = seeds.iter().map(|seed| crc32c_append(*seed, &block[4..])).collect();
             if seeds.contains(&stored) {
                 let through = rows[0].key.to_vec();
                 self.holes.extend(hole.take().map(|hole| Hole { through, ..hole }));
                 self.rows.extend(rows);
-                if word(&block, 8) == LAST {
+                if read_u32(&block, 8) == LAST_BLOCK {
                     return;
                 }
             } else {
@@ -84,15 +85,17 @@ impl Inventory {
 
 /// Decodes a well-formed block with at least one row, without verifying its checksum.
 fn block_at(file: &impl ReadAt, number: u32, at: u64) -> Option<(Bytes, Vec<RowVersion>)> {
-    let head = file.read_at(at, BLOCK).ok()?;
-    let (len, flags, count) = (word(&head, 4) as usize, word(&head, 8), word(&head, 12) as usize);
-    if len > 2 * LARGEST_REQUEST_BYTES || flags > LAST || !(1..len / 8 + 1).contains(&count) {
+    let head = file.read_at(at, BLOCK_HEADER_LEN).ok()?;
+    let (len, flags, count) =
+        (read_u32(&head, 4) as usize, read_u32(&head, 8), read_u32(&head, 12) as usize);
+    if len > 2 * LARGEST_REQUEST_BYTES || flags > LAST_BLOCK || !(1..len / 8 + 1).contains(&count) {
         return None;
     }
-    let block = file.read_at(at, BLOCK + len).ok()?;
-    let (mut rest, mut rows) = (&block[BLOCK..], Vec::new());
+    let block = file.read_at(at, BLOCK_HEADER_LEN + len).ok()?;
+    let (mut rest, mut rows) = (&block[BLOCK_HEADER_LEN..], Vec::new());
     for _ in 0..count {
-        let (key, value) = (field(&mut rest).filter(|key| !key.is_empty())?, field(&mut rest)?);
+        let (key, value) =
+            (read_field(&mut rest).filter(|key| !key.is_empty())?, read_field(&mut rest)?);
         let offset = at + (block.len() - rest.len() - value.len()) as u64;
         rows.push(RowVersion::new(key, Some(value), number, offset, SEQUENCE));
     }

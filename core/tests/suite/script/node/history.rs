@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
-use quorate_core::api::etcdserverpb::response_op::Response as Done;
+use quorate_core::api::etcdserverpb::response_op::Response as OpResponse;
 use quorate_core::api::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     ResponseHeader, TxnRequest, TxnResponse,
@@ -17,9 +17,9 @@ use quorate_core::member::Input;
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
 use quorate_core::store::{HashStep, Record, Written};
 use quorate_core::types::RequestId;
-use quorate_testkit::store::harness::whole;
+use quorate_testkit::store::harness::all_events;
 
-use super::{Node, pair};
+use super::{Node, format_kv};
 use crate::script::{Words, number};
 
 impl Node {
@@ -28,13 +28,13 @@ impl Node {
         match verb {
             "txn" => {
                 let txn = txn(words)?;
-                self.ask(|id| request::txn(id, txn, MAX_REQUEST_BYTES));
+                self.submit(|id| request::txn(id, txn, MAX_REQUEST_BYTES));
             }
             "compact" => {
                 let revision = number(words.next()?)?;
                 let physical = words.0.pop_front_if(|word| *word == "physical").is_some();
                 let compaction = CompactionRequest { revision, physical };
-                self.ask(|id| request::compact(id, compaction, MAX_REQUEST_BYTES));
+                self.submit(|id| request::compact(id, compaction, MAX_REQUEST_BYTES));
             }
             "sweep" => {
                 let swept = self.store.sweep(words.count(1000)?);
@@ -43,15 +43,17 @@ impl Node {
                 self.lines.push(format!("sweep removed{gone}; left: {:?}", swept.left));
             }
             "past" => {
-                let past = self.past().iter().map(|key| name(key)).collect::<String>();
+                let past = self.record_keys().iter().map(|key| name(key)).collect::<String>();
                 self.lines.push(format!("past{past}"));
             }
             "changes" => {
-                let told = self.store.events(number(words.next()?)?, i64::MAX, usize::MAX, whole);
-                let told = told.map(|events| events.changes.iter().map(change).collect::<String>());
-                self.lines.push(match told {
-                    Ok(told) => format!("changes{told}"),
-                    Err(refusal) => format!("changes: {refusal}"),
+                let changes =
+                    self.store.events(number(words.next()?)?, i64::MAX, usize::MAX, all_events);
+                let changes =
+                    changes.map(|events| events.changes.iter().map(change).collect::<String>());
+                self.lines.push(match changes {
+                    Ok(changes) => format!("changes{changes}"),
+                    Err(error) => format!("changes: {error}"),
                 });
             }
             _ => {
@@ -59,7 +61,7 @@ impl Node {
                 self.lines.push(match hash {
                     Ok(HashStep::Done(hash)) => format!("hash {:08x}", hash.hash),
                     Ok(HashStep::More(_)) => unreachable!("the budget is without end"),
-                    Err(refusal) => format!("hash: {refusal}"),
+                    Err(error) => format!("hash: {error}"),
                 });
             }
         }
@@ -67,26 +69,26 @@ impl Node {
     }
 
     /// Submits a request, or prints its validation error.
-    fn ask(&mut self, make: impl FnOnce(RequestId) -> Result<Request, Refusal>) {
+    fn submit(&mut self, make: impl FnOnce(RequestId) -> Result<Request, Refusal>) {
         let id = self.waiters.id();
         match make(id) {
             Ok(request) => {
                 self.waiters.wait(id, 0, Bytes::new()).expect("there is room");
-                self.take_in([Input::Request(id, request)]);
+                self.handle([Input::Request(id, request)]);
             }
-            Err(refusal) => self.lines.push(format!("refused {id} {refusal}")),
+            Err(error) => self.lines.push(format!("refused {id} {error}")),
         }
     }
 
     /// Releases the responses that waited for a physical compaction to be durable.
-    pub fn removal_is_durable(&mut self) {
+    pub fn on_compaction_durable(&mut self) {
         self.held.synced(self.store.removed());
         let due = self.held.release();
-        self.answer(due);
+        self.respond(due);
     }
 
     /// Returns the backend keys of the records that the store retains.
-    fn past(&self) -> Vec<Vec<u8>> {
+    fn record_keys(&self) -> Vec<Vec<u8>> {
         let mut past = std::collections::BTreeSet::new();
         for row in self.rows.iter().filter(|row| row.key[0] == b'k') {
             match row.value {
@@ -106,11 +108,12 @@ fn name(key: &[u8]) -> String {
 }
 
 fn change(change: &Written) -> String {
-    let what = |record: &Record| pair(&record.key_value());
-    let was = change.previous.as_ref().map_or(String::new(), |was| format!(" (was {})", what(was)));
+    let describe = |record: &Record| format_kv(&record.key_value());
+    let was =
+        change.previous.as_ref().map_or(String::new(), |was| format!(" (was {})", describe(was)));
     let key = change.record.key().escape_ascii();
     let now = match change.record.kind() {
-        quorate_core::store::Kind::Put => what(&change.record),
+        quorate_core::store::Kind::Put => describe(&change.record),
         quorate_core::store::Kind::Tombstone => format!("no {key}"),
     };
     format!(" | {} {now}{was}", change.at)
@@ -197,18 +200,18 @@ pub fn range(word: &str) -> Result<RangeRequest, String> {
 }
 
 /// Formats a transaction response. `@` precedes the revision of each inner header.
-pub fn told(txn: &TxnResponse) -> String {
+pub fn format_txn(txn: &TxnResponse) -> String {
     let at = |header: &Option<ResponseHeader>| header.as_ref().map_or(0, |header| header.revision);
     let done = txn.responses.iter().map(|response| match &response.response {
-        Some(Done::ResponsePut(done)) => format!("put @{}", at(&done.header)),
-        Some(Done::ResponseDeleteRange(done)) => {
+        Some(OpResponse::ResponsePut(done)) => format!("put @{}", at(&done.header)),
+        Some(OpResponse::ResponseDeleteRange(done)) => {
             format!("deleted {} @{}", done.deleted, at(&done.header))
         }
-        Some(Done::ResponseRange(done)) => {
-            let found = done.kvs.first().map_or("nothing".to_string(), pair);
+        Some(OpResponse::ResponseRange(done)) => {
+            let found = done.kvs.first().map_or("nothing".to_string(), format_kv);
             format!("{found} @{}", at(&done.header))
         }
-        Some(Done::ResponseTxn(nested)) => format!("[ {} ]", told(nested)),
+        Some(OpResponse::ResponseTxn(nested)) => format!("[ {} ]", format_txn(nested)),
         None => "nothing".to_string(),
     });
     let list = if txn.succeeded { "then" } else { "else" };

@@ -17,13 +17,13 @@ impl Node {
             "grant" | "revoke" | "hold-with" | "renew" | "ttl" => {
                 let mut requests = Vec::new();
                 while !words.0.is_empty() {
-                    requests.push(self.ask_about_lease(verb, words)?);
+                    requests.push(self.lease_request(verb, words)?);
                 }
-                self.take_in(requests);
+                self.handle(requests);
             }
             "doze" => {
                 let ticks = Ticks(number(words.next()?)?);
-                self.take_in([Input::Tick(ticks)]);
+                self.handle([Input::Tick(ticks)]);
             }
             "leases" => self.lines.push(self.leases()),
             unknown => return Err(format!("there is no command {unknown:?}")),
@@ -31,7 +31,7 @@ impl Node {
         Ok(())
     }
 
-    fn ask_about_lease(&mut self, verb: &str, words: &mut Words<'_>) -> Result<Input, String> {
+    fn lease_request(&mut self, verb: &str, words: &mut Words<'_>) -> Result<Input, String> {
         let lease = LeaseId(number(words.next()?)?);
         let id = self.waiters.id();
         let request = match verb {
@@ -52,27 +52,32 @@ impl Node {
             _ => Ok(Request::TimeToLive(lease)),
         };
         // A TTL request stores its lease ID in the waiter, to build the response.
-        let asked = if verb == "ttl" { lease.0.to_be_bytes().to_vec() } else { Vec::new() };
-        self.waiters.wait(id, 0, Bytes::from(asked)).expect("there is room");
-        Ok(Input::Request(id, request.map_err(|refusal: Refusal| refusal.to_string())?))
+        let ttl_lease = if verb == "ttl" { lease.0.to_be_bytes().to_vec() } else { Vec::new() };
+        self.waiters.wait(id, 0, Bytes::from(ttl_lease)).expect("there is room");
+        Ok(Input::Request(id, request.map_err(|error: Refusal| error.to_string())?))
     }
 
     /// Formats the response to a keep-alive or TTL request.
-    pub fn told_of_lease(&self, id: RequestId, asked: &[u8], life: Option<LeaseLife>) -> String {
-        let Ok(lease) = asked.try_into().map(i64::from_be_bytes).map(LeaseId) else {
+    pub fn format_lease_response(
+        &self,
+        id: RequestId,
+        ttl_lease: &[u8],
+        life: Option<LeaseLife>,
+    ) -> String {
+        let Ok(lease) = ttl_lease.try_into().map(i64::from_be_bytes).map(LeaseId) else {
             let ttl = life.map_or(0, |life| life.granted.0);
             return format!("answer {id} ttl {ttl}");
         };
-        let told = self.store.time_to_live(lease, life, true);
-        let keys = keys(told.keys.iter().map(|key| &**key));
-        format!("answer {id} ttl {} of {}{keys}", told.ttl, told.granted_ttl)
+        let response = self.store.time_to_live(lease, life, true);
+        let keys = keys(response.keys.iter().map(|key| &**key));
+        format!("answer {id} ttl {} of {}{keys}", response.ttl, response.granted_ttl)
     }
 
     fn leases(&self) -> String {
         let leases = self.store.leases().map(|(id, span)| {
             let keys = keys(self.store.keys_of(id));
-            let told = span.remaining.map_or(String::new(), |left| format!(", {left} left"));
-            format!(" {}: {} since {}{told}{keys}", id.0, span.ttl, span.since)
+            let remaining = span.remaining.map_or(String::new(), |left| format!(", {left} left"));
+            format!(" {}: {} since {}{remaining}{keys}", id.0, span.ttl, span.since)
         });
         let leases: Vec<String> = leases.collect();
         if leases.is_empty() {

@@ -15,37 +15,37 @@ use crate::script::{Words, with_names};
 impl Node {
     pub(super) fn run_members(&mut self, verb: &str, words: &mut Words<'_>) -> Result<(), String> {
         if verb == "members" {
-            let list = listed(self.store.members());
+            let list = format_members(self.store.members());
             self.lines.push(format!("members {list}; {}", self.store.configuration()));
             return Ok(());
         }
         let kind = words.next()?;
         let is_learner = kind == "learner";
-        let who = words.node().filter(|_| is_learner || kind == "member");
-        let who = who.ok_or(format!("{verb} n1 member n2, or learner"))?;
+        let target = words.node().filter(|_| is_learner || kind == "member");
+        let target = target.ok_or(format!("{verb} n1 member n2, or learner"))?;
         let change = match verb {
             "add" => Change::Add(Member {
-                id: who.0,
-                name: with_names(&who.to_string()),
-                peer_ur_ls: vec![format!("http://{who}")],
+                id: target.0,
+                name: with_names(&target.to_string()),
+                peer_ur_ls: vec![format!("http://{target}")],
                 is_learner,
                 ..Member::default()
             }),
-            "remove" => Change::Remove(who.0),
-            _ => Change::Promote(who.0),
+            "remove" => Change::Remove(target.0),
+            _ => Change::Promote(target.0),
         };
         let change = MemberChange { change: Some(change), most_learners: 1, ..Default::default() };
         let id = self.waiters.id();
         self.waiters.wait(id, 0, Bytes::new()).expect("there is room");
         let action = Action::MemberChange(change);
         let request = request::command(id.into(), action, Seconds(1), RequestLimits::USUAL);
-        self.take_in([Input::Request(id, request.map_err(|refusal| refusal.to_string())?)]);
+        self.handle([Input::Request(id, request.map_err(|error| error.to_string())?)]);
         Ok(())
     }
 }
 
 /// Formats the member list on one line.
-pub(super) fn listed(members: &[Member]) -> String {
+pub(super) fn format_members(members: &[Member]) -> String {
     let each = members.iter().map(|member| {
         let learner = if member.is_learner { " (learner)" } else { "" };
         format!("{}{learner}", NodeId(member.id))

@@ -19,9 +19,9 @@ impl Node {
         }
         if verb == "hears" {
             let of = words.next()? == "of";
-            let who = words.node().filter(|_| of).ok_or("n1 hears of which node?")?;
+            let peer = words.node().filter(|_| of).ok_or("n1 hears of which node?")?;
             let release = words.next()?;
-            self.take_in([Input::Runs(who, Release::parse(release))]);
+            self.handle([Input::Runs(peer, Release::parse(release))]);
             return Ok(());
         }
         let target = match words.next()? {
@@ -34,7 +34,7 @@ impl Node {
         self.waiters.wait(id, 0, Bytes::new()).expect("there is room");
         let action = Action::Downgrade(Downgrade { target });
         let request = request::command(id.into(), action, Seconds(1), RequestLimits::USUAL);
-        self.take_in([Input::Request(id, request.map_err(|refusal| refusal.to_string())?)]);
+        self.handle([Input::Request(id, request.map_err(|error| error.to_string())?)]);
         Ok(())
     }
 }

@@ -20,11 +20,11 @@ const SIZES: [(u64, usize); 4] =
     [(10_000, 50), (100_000, 200), (1_000_000, 500), (3_000_000, 1000)];
 
 /// The size of a key, excluding its prefix.
-const KEY: usize = 512;
-const VALUE: usize = 512;
+const KEY_BYTES: usize = 512;
+const VALUE_BYTES: usize = 512;
 
 /// Enough for the largest load at 1000 puts per second.
-const LONGEST: Duration = Duration::from_secs(3000);
+const MAX_DURATION: Duration = Duration::from_secs(3000);
 
 /// `check datascale`
 pub async fn check(
@@ -38,17 +38,17 @@ pub async fn check(
     printer.line(&format!(
         "Start data scale check for work load [{total} key-value pairs, {} bytes per key-value, \
          {clients} concurrent clients].",
-        KEY + VALUE
+        KEY_BYTES + VALUE_BYTES
     ))?;
     let load = Load {
         prefix: flags.text("prefix").to_owned(),
-        key_size: KEY,
-        value_size: VALUE,
+        key_size: KEY_BYTES,
+        value_size: VALUE_BYTES,
         clients,
         total,
         interval: Duration::ZERO,
-        duration: LONGEST,
-        ends_at_error: true,
+        duration: MAX_DURATION,
+        stops_on_error: true,
     };
     let bar = progress::bar(total, "{bar:40} {pos}/{len} {per_sec} {eta}");
     let outcome = load.run(&check.client, |done| bar.set_position(done)).await;
@@ -81,10 +81,10 @@ async fn measure(
     when: &str,
     printer: &mut Printer<impl Write>,
 ) -> Result<f64, Failure> {
-    match memory::of(&settings.endpoints[0], settings).await {
+    match memory::resident_bytes(&settings.endpoints[0], settings).await {
         Ok(bytes) => Ok(bytes),
-        Err(why) => {
-            printer.line(&why)?;
+        Err(error) => {
+            printer.line(&error)?;
             printer.line(&format!(
                 "FAIL: Could not read {} {when} the put operations.",
                 memory::METRIC

@@ -20,7 +20,7 @@ use quorate_core::api::etcdserverpb::PutRequest;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep_until, timeout};
 
-use super::ANSWER;
+use super::REQUEST_TIMEOUT;
 use crate::bench::load::{Outcome, PROGRESS_INTERVAL, Tally};
 
 /// Scatters the keys. Multiplying by an odd number keeps them distinct.
@@ -43,7 +43,7 @@ pub struct Load {
     /// The time after which no new request starts.
     pub duration: Duration,
     /// Whether the first error stops the workload.
-    pub ends_at_error: bool,
+    pub stops_on_error: bool,
 }
 
 /// The schedule of the remaining puts.
@@ -95,18 +95,18 @@ impl Load {
         let mut tally = Tally::new();
         let mut signal = pin!(wait_for_signal());
         let mut is_stopped = false;
-        let mut moments = interval(PROGRESS_INTERVAL);
+        let mut progress_timer = interval(PROGRESS_INTERVAL);
         loop {
             tokio::select! {
-                of_one = clients.join_next() => match of_one {
-                    Some(of_one) => tally.add(&of_one.expect("a client does not panic")),
+                result = clients.join_next() => match result {
+                    Some(result) => tally.add(&result.expect("a client does not panic")),
                     None => return Ok(Outcome { tally, elapsed: start.elapsed() }),
                 },
                 _ = &mut signal, if !is_stopped => {
                     is_stopped = true;
                     run.stop();
                 }
-                _ = moments.tick() => show(run.done.load(Ordering::Relaxed)),
+                _ = progress_timer.tick() => show(run.done.load(Ordering::Relaxed)),
             }
         }
     }
@@ -135,16 +135,16 @@ async fn put(run: Arc<RunState>, channel: UserChannel) -> Tally {
         sleep_until(due).await;
         let request = run.request(number);
         let begin = Instant::now();
-        let error = match timeout(ANSWER, service.put(request)).await {
+        let error = match timeout(REQUEST_TIMEOUT, service.put(request)).await {
             Ok(Ok(_)) => None,
             Ok(Err(status)) => Some(error_text(&status)),
             Err(_) => Some("context deadline exceeded".to_owned()),
         };
         match error {
-            None => tally.answered(begin.elapsed()),
+            None => tally.record_response(begin.elapsed()),
             Some(text) => {
-                tally.failed(text);
-                if run.load.ends_at_error {
+                tally.record_failure(text);
+                if run.load.stops_on_error {
                     run.stop();
                 }
             }
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_late_is_not_made_up_for() {
+    fn late_puts_do_not_cause_a_burst() {
         let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
         let mut pace =

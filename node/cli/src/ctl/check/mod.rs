@@ -2,7 +2,7 @@
 //!
 //! Reading order: [`load`] (the puts), [`perf`] and [`datascale`] (the commands), [`memory`].
 //!
-//! A check always terminates, because each request times out after [`ANSWER`].
+//! A check always terminates, because each request times out after [`REQUEST_TIMEOUT`].
 //!
 //! Difference from etcd: an empty prefix is rejected, because the cleanup would delete every key in
 //! the cluster.
@@ -15,7 +15,7 @@ pub mod perf;
 use std::io::Write;
 use std::time::Duration;
 
-use quorate_client::client::{Client, Repeat, revision};
+use quorate_client::client::{Client, RetryPolicy, revision};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
 use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
@@ -30,7 +30,7 @@ use super::print::Printer;
 use super::settings::Settings;
 use crate::bench::load::Tally;
 
-const ANSWER: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The values of `--load`, from smallest to largest.
 const LOADS: [[&str; 2]; 4] = [["s", "small"], ["m", "medium"], ["l", "large"], ["xl", "xLarge"]];
@@ -55,7 +55,7 @@ struct Check<'a> {
 impl<'a> Check<'a> {
     /// Fails if the prefix already has keys. The error suggests a command to delete them, enclosed
     /// in the given quote.
-    async fn new(flags: &'a Flags, settings: &'a Settings, mark: &str) -> Result<Self, Failure> {
+    async fn new(flags: &'a Flags, settings: &'a Settings, quote: &str) -> Result<Self, Failure> {
         let prefix = flags.text("prefix");
         if prefix.is_empty() {
             let text = "--prefix must not be empty: the check deletes all keys with that prefix";
@@ -66,22 +66,22 @@ impl<'a> Check<'a> {
         let request = RangeRequest { key, range_end, limit: 1, ..RangeRequest::default() };
         if !kv::range(&client, request).await?.kvs.is_empty() {
             let quoted = go::quote(prefix.as_bytes());
-            let advice = format!("{mark}etcdctl del --prefix {prefix}{mark}");
+            let advice = format!("{quote}etcdctl del --prefix {prefix}{quote}");
             let text = format!("prefix {quoted} has keys. Delete with {advice} first");
             return Err(Failure::new(Exit::Input, text));
         }
-        Ok(Self { client: client.within(ANSWER), flags, settings })
+        Ok(Self { client: client.within(REQUEST_TIMEOUT), flags, settings })
     }
 
     /// Deletes the test keys, and returns the resulting revision.
     async fn delete_keys(&self) -> Result<i64, Failure> {
         let (key, range_end) = kv::prefix(self.flags.text("prefix").as_bytes());
         let request = DeleteRangeRequest { key, range_end, prev_kv: false };
-        let answer = self.client.call(Repeat::Harmless, |channel| {
+        let response = self.client.call(RetryPolicy::Harmless, |channel| {
             let request = request.clone();
             async move { KvClient::new(channel).delete_range(request).await }
         });
-        Ok(revision(answer.await?.header))
+        Ok(revision(response.await?.header))
     }
 
     /// Compacts the history if `--auto-compact` is set.
@@ -95,10 +95,10 @@ impl<'a> Check<'a> {
         }
         printer.line(&format!("Compacting with revision {revision}"))?;
         let request = CompactionRequest { revision, physical: true };
-        let answer = self.client.call(Repeat::Never, |channel| async move {
+        let response = self.client.call(RetryPolicy::Never, |channel| async move {
             KvClient::new(channel).compact(request).await
         });
-        answer.await?;
+        response.await?;
         printer.line(&format!("Compacted with revision {revision}"))
     }
 
@@ -110,11 +110,12 @@ impl<'a> Check<'a> {
         for endpoint in &self.settings.endpoints {
             let name = go::quote(endpoint.as_bytes());
             printer.line(&format!("Defragmenting {name}"))?;
-            let client = Client::to(std::slice::from_ref(endpoint), self.settings)?.within(ANSWER);
-            let answer = client.call(Repeat::Never, |channel| async move {
+            let client =
+                Client::to(std::slice::from_ref(endpoint), self.settings)?.within(REQUEST_TIMEOUT);
+            let response = client.call(RetryPolicy::Never, |channel| async move {
                 MaintenanceClient::new(channel).defragment(DefragmentRequest {}).await
             });
-            answer.await?;
+            response.await?;
             printer.line(&format!("Defragmented {name}"))?;
         }
         Ok(())
@@ -124,8 +125,8 @@ impl<'a> Check<'a> {
 /// Returns the index of `--load` in [`LOADS`].
 fn load_index(flags: &Flags) -> Result<usize, Failure> {
     let name = flags.text("load");
-    let place = LOADS.iter().position(|names| names.contains(&name));
-    place.ok_or_else(|| Failure::new(Exit::Feature, format!("unknown load option {name}")))
+    let index = LOADS.iter().position(|names| names.contains(&name));
+    index.ok_or_else(|| Failure::new(Exit::Feature, format!("unknown load option {name}")))
 }
 
 /// Returns the report lines for failed requests, if any.

@@ -23,9 +23,9 @@ const RATES: [(u32, usize); 4] = [(150, 50), (1000, 200), (8000, 500), (15_000, 
 const DURATION: Duration = Duration::from_secs(60);
 
 /// The thresholds for passing.
-const SHARE: f64 = 0.9;
-const SLOWEST: f64 = 0.5;
-const DEVIATION: f64 = 0.1;
+const MIN_THROUGHPUT_RATIO: f64 = 0.9;
+const MAX_LATENCY_SECONDS: f64 = 0.5;
+const MAX_STDDEV_SECONDS: f64 = 0.1;
 
 /// `check perf`
 pub async fn check(
@@ -43,7 +43,7 @@ pub async fn check(
         total: u64::from(rate) * DURATION.as_secs(),
         interval: Duration::from_secs(1) / rate,
         duration: DURATION,
-        ends_at_error: false,
+        stops_on_error: false,
     };
     let bar = progress::bar(DURATION.as_secs(), "{bar:40} {pos}/{len} s");
     let outcome = load.run(&check.client, |_| bar.set_position(bar.elapsed().as_secs())).await;
@@ -55,39 +55,42 @@ pub async fn check(
         }
     }
     check.defragment(printer).await?;
-    let (lines, is_good) = verdict(&outcome?, rate);
+    let (lines, passed) = verdict(&outcome?, rate);
     for line in lines {
         printer.line(&line)?;
     }
-    if is_good { Ok(()) } else { Err(Failure::silent(Exit::Error)) }
+    if passed { Ok(()) } else { Err(Failure::silent(Exit::Error)) }
 }
 
 /// Returns the report lines, and whether the cluster passed.
 fn verdict(Outcome { tally, elapsed }: &Outcome, rate: u32) -> (Vec<String>, bool) {
     let mut lines = error_lines(tally);
     let throughput = tally.latencies.len() as f64 / elapsed.as_secs_f64();
-    let whole = throughput as u64 + 1;
+    let rounded = throughput as u64 + 1;
     let slowest = tally.latencies.max() as f64 / 1e6;
     let deviation = tally.latencies.stdev() / 1e6;
-    let is_fast = throughput / f64::from(rate) > SHARE;
-    let is_good = lines.is_empty() && is_fast && slowest <= SLOWEST && deviation <= DEVIATION;
+    let is_fast = throughput / f64::from(rate) > MIN_THROUGHPUT_RATIO;
+    let passed = lines.is_empty()
+        && is_fast
+        && slowest <= MAX_LATENCY_SECONDS
+        && deviation <= MAX_STDDEV_SECONDS;
     lines.push(if is_fast {
-        format!("PASS: Throughput is {whole} writes/s")
+        format!("PASS: Throughput is {rounded} writes/s")
     } else {
-        format!("FAIL: Throughput too low: {whole} writes/s")
+        format!("FAIL: Throughput too low: {rounded} writes/s")
     });
-    lines.push(if slowest <= SLOWEST {
+    lines.push(if slowest <= MAX_LATENCY_SECONDS {
         format!("PASS: Slowest request took {slowest:.6}s")
     } else {
         format!("Slowest request took too long: {slowest:.6}s")
     });
-    lines.push(if deviation <= DEVIATION {
+    lines.push(if deviation <= MAX_STDDEV_SECONDS {
         format!("PASS: Stddev is {deviation:.6}s")
     } else {
         format!("Stddev too high: {deviation:.6}s")
     });
-    lines.push(if is_good { "PASS" } else { "FAIL" }.to_owned());
-    (lines, is_good)
+    lines.push(if passed { "PASS" } else { "FAIL" }.to_owned());
+    (lines, passed)
 }
 
 #[cfg(test)]
@@ -98,14 +101,14 @@ mod tests {
     fn verdict_of(latencies: &[(u64, u64)], error: Option<&str>) -> String {
         let mut tally = Tally::new();
         for (count, millis) in latencies {
-            (0..*count).for_each(|_| tally.answered(Duration::from_millis(*millis)));
+            (0..*count).for_each(|_| tally.record_response(Duration::from_millis(*millis)));
         }
-        error.into_iter().for_each(|text| tally.failed(text.to_owned()));
+        error.into_iter().for_each(|text| tally.record_failure(text.to_owned()));
         verdict(&Outcome { tally, elapsed: Duration::from_secs(10) }, 10).0.join("\n")
     }
 
     #[test]
-    fn each_figure_has_its_limit() {
+    fn verdict_checks_each_threshold() {
         assert_eq!(
             verdict_of(&[(100, 1)], None),
             "PASS: Throughput is 11 writes/s\nPASS: Slowest request took 0.001000s\n\

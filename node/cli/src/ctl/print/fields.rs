@@ -15,205 +15,205 @@ use quorate_core::store::alarm_name;
 
 use crate::ctl::endpoint::{EndpointHash, EndpointHealth, EndpointStatus};
 
-pub fn put(answer: &PutResponse, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(answer.header.as_ref());
-    answer.prev_kv.iter().for_each(|pair| page.pair("Prev", pair));
-    page.done()
+pub fn put(response: &PutResponse, hex: bool) -> Vec<u8> {
+    let mut fields = FieldWriter::new(hex);
+    fields.header(response.header.as_ref());
+    response.prev_kv.iter().for_each(|kv| fields.key_value("Prev", kv));
+    fields.finish()
 }
 
-pub fn get(answer: &RangeResponse, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(answer.header.as_ref());
-    answer.kvs.iter().for_each(|pair| page.pair("", pair));
-    page.line("More", answer.more);
-    page.line("Count", answer.count);
-    page.done()
+pub fn get(response: &RangeResponse, hex: bool) -> Vec<u8> {
+    let mut fields = FieldWriter::new(hex);
+    fields.header(response.header.as_ref());
+    response.kvs.iter().for_each(|kv| fields.key_value("", kv));
+    fields.line("More", response.more);
+    fields.line("Count", response.count);
+    fields.finish()
 }
 
-pub fn del(answer: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(answer.header.as_ref());
-    page.line("Deleted", answer.deleted);
-    answer.prev_kvs.iter().for_each(|pair| page.pair("Prev", pair));
-    page.done()
+pub fn del(response: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
+    let mut fields = FieldWriter::new(hex);
+    fields.header(response.header.as_ref());
+    fields.line("Deleted", response.deleted);
+    response.prev_kvs.iter().for_each(|kv| fields.key_value("Prev", kv));
+    fields.finish()
 }
 
-pub fn txn(answer: &TxnResponse, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(answer.header.as_ref());
-    page.line("Succeeded", answer.succeeded);
-    let mut text = page.done();
-    for operation in &answer.responses {
+pub fn txn(response: &TxnResponse, hex: bool) -> Vec<u8> {
+    let mut fields = FieldWriter::new(hex);
+    fields.header(response.header.as_ref());
+    fields.line("Succeeded", response.succeeded);
+    let mut text = fields.finish();
+    for operation in &response.responses {
         text.extend(match &operation.response {
-            Some(Response::ResponseRange(answer)) => get(answer, hex),
-            Some(Response::ResponsePut(answer)) => put(answer, hex),
-            Some(Response::ResponseDeleteRange(answer)) => del(answer, hex),
-            Some(Response::ResponseTxn(answer)) => txn(answer, hex),
+            Some(Response::ResponseRange(response)) => get(response, hex),
+            Some(Response::ResponsePut(response)) => put(response, hex),
+            Some(Response::ResponseDeleteRange(response)) => del(response, hex),
+            Some(Response::ResponseTxn(response)) => txn(response, hex),
             None => Vec::new(),
         });
     }
     text
 }
 
-pub fn watch(answer: &WatchResponse, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(answer.header.as_ref());
-    for event in &answer.events {
-        page.line("Type", event.r#type().as_str_name());
-        event.prev_kv.iter().for_each(|pair| page.pair("Prev", pair));
-        event.kv.iter().for_each(|pair| page.pair("", pair));
+pub fn watch(response: &WatchResponse, hex: bool) -> Vec<u8> {
+    let mut fields = FieldWriter::new(hex);
+    fields.header(response.header.as_ref());
+    for event in &response.events {
+        fields.line("Type", event.r#type().as_str_name());
+        event.prev_kv.iter().for_each(|kv| fields.key_value("Prev", kv));
+        event.kv.iter().for_each(|kv| fields.key_value("", kv));
     }
-    page.done()
+    fields.finish()
 }
 
-pub fn lease_grant(answer: &LeaseGrantResponse, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(answer.header.as_ref());
-    page.lease("ID", answer.id);
-    page.line("TTL", answer.ttl);
-    page.done()
+pub fn lease_grant(response: &LeaseGrantResponse, hex: bool) -> Vec<u8> {
+    let mut fields = FieldWriter::new(hex);
+    fields.header(response.header.as_ref());
+    fields.lease("ID", response.id);
+    fields.line("TTL", response.ttl);
+    fields.finish()
 }
 
-pub fn lease_time_to_live(answer: &LeaseTimeToLiveResponse, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(answer.header.as_ref());
-    page.lease("ID", answer.id);
-    page.line("TTL", answer.ttl);
-    page.line("GrantedTTL", answer.granted_ttl);
-    answer.keys.iter().for_each(|key| page.line("Key", go::quote(key)));
-    page.done()
+pub fn lease_time_to_live(response: &LeaseTimeToLiveResponse, hex: bool) -> Vec<u8> {
+    let mut fields = FieldWriter::new(hex);
+    fields.header(response.header.as_ref());
+    fields.lease("ID", response.id);
+    fields.line("TTL", response.ttl);
+    fields.line("GrantedTTL", response.granted_ttl);
+    response.keys.iter().for_each(|key| fields.line("Key", go::quote(key)));
+    fields.finish()
 }
 
-pub fn lease_list(answer: &LeaseLeasesResponse, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(answer.header.as_ref());
-    answer.leases.iter().for_each(|lease| page.lease("ID", lease.id));
-    page.done()
+pub fn lease_list(response: &LeaseLeasesResponse, hex: bool) -> Vec<u8> {
+    let mut fields = FieldWriter::new(hex);
+    fields.header(response.header.as_ref());
+    response.leases.iter().for_each(|lease| fields.lease("ID", lease.id));
+    fields.finish()
 }
 
-pub fn lease_keep_alive(answer: &LeaseKeepAliveResponse, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(answer.header.as_ref());
-    page.lease("ID", answer.id);
-    page.line("TTL", answer.ttl);
-    page.done()
+pub fn lease_keep_alive(response: &LeaseKeepAliveResponse, hex: bool) -> Vec<u8> {
+    let mut fields = FieldWriter::new(hex);
+    fields.header(response.header.as_ref());
+    fields.lease("ID", response.id);
+    fields.line("TTL", response.ttl);
+    fields.finish()
 }
 
-pub fn alarms(answer: &AlarmResponse, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(answer.header.as_ref());
-    for alarm in &answer.alarms {
-        page.line("MemberID", alarm.member_id);
-        page.line("AlarmType", alarm_name(alarm.alarm));
-        page.gap();
+pub fn alarms(response: &AlarmResponse, hex: bool) -> Vec<u8> {
+    let mut fields = FieldWriter::new(hex);
+    fields.header(response.header.as_ref());
+    for alarm in &response.alarms {
+        fields.line("MemberID", alarm.member_id);
+        fields.line("AlarmType", alarm_name(alarm.alarm));
+        fields.blank_line();
     }
-    page.done()
+    fields.finish()
 }
 
-pub fn member_list(answer: &MemberListResponse, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(answer.header.as_ref());
-    for member in &answer.members {
-        page.id("ID", member.id);
-        page.quoted("Name", &member.name);
-        member.peer_ur_ls.iter().for_each(|url| page.quoted("PeerURL", url));
-        member.client_ur_ls.iter().for_each(|url| page.quoted("ClientURL", url));
-        page.line("IsLearner", member.is_learner);
-        page.gap();
+pub fn member_list(response: &MemberListResponse, hex: bool) -> Vec<u8> {
+    let mut fields = FieldWriter::new(hex);
+    fields.header(response.header.as_ref());
+    for member in &response.members {
+        fields.id("ID", member.id);
+        fields.quoted("Name", &member.name);
+        member.peer_ur_ls.iter().for_each(|url| fields.quoted("PeerURL", url));
+        member.client_ur_ls.iter().for_each(|url| fields.quoted("ClientURL", url));
+        fields.line("IsLearner", member.is_learner);
+        fields.blank_line();
     }
-    page.done()
+    fields.finish()
 }
 
 pub fn endpoint_status(list: &[EndpointStatus], hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
+    let mut fields = FieldWriter::new(hex);
     for EndpointStatus { endpoint, status } in list {
-        page.header(status.header.as_ref());
-        page.quoted("Version", &status.version);
-        page.quoted("StorageVersion", &status.storage_version);
-        page.line("DBSize", status.db_size);
-        page.line("DBSizeInUse", status.db_size_in_use);
-        page.line("DBSizeQuota", status.db_size_quota);
-        page.line("Leader", status.leader);
-        page.line("IsLearner", status.is_learner);
-        page.line("RaftIndex", status.raft_index);
-        page.line("RaftTerm", status.raft_term);
-        page.line("RaftAppliedIndex", status.raft_applied_index);
-        page.line("Errors", format_args!("[{}]", status.errors.join(" ")));
-        page.quoted("Endpoint", endpoint);
+        fields.header(status.header.as_ref());
+        fields.quoted("Version", &status.version);
+        fields.quoted("StorageVersion", &status.storage_version);
+        fields.line("DBSize", status.db_size);
+        fields.line("DBSizeInUse", status.db_size_in_use);
+        fields.line("DBSizeQuota", status.db_size_quota);
+        fields.line("Leader", status.leader);
+        fields.line("IsLearner", status.is_learner);
+        fields.line("RaftIndex", status.raft_index);
+        fields.line("RaftTerm", status.raft_term);
+        fields.line("RaftAppliedIndex", status.raft_applied_index);
+        fields.line("Errors", format_args!("[{}]", status.errors.join(" ")));
+        fields.quoted("Endpoint", endpoint);
         let downgrade = status.downgrade_info.clone().unwrap_or_default();
-        page.quoted("DowngradeTargetVersion", &downgrade.target_version);
-        page.line("DowngradeEnabled", downgrade.enabled);
-        page.gap();
+        fields.quoted("DowngradeTargetVersion", &downgrade.target_version);
+        fields.line("DowngradeEnabled", downgrade.enabled);
+        fields.blank_line();
     }
-    page.done()
+    fields.finish()
 }
 
 pub fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
-    let mut page = Page::new(false);
+    let mut fields = FieldWriter::new(false);
     for EndpointHealth { endpoint, took, error } in list {
-        page.quoted("Endpoint", endpoint);
-        page.line("Health", error.is_none());
-        page.line("Took", go::duration(*took));
-        page.line("Error", error.as_deref().unwrap_or_default());
-        page.gap();
+        fields.quoted("Endpoint", endpoint);
+        fields.line("Health", error.is_none());
+        fields.line("Took", go::duration(*took));
+        fields.line("Error", error.as_deref().unwrap_or_default());
+        fields.blank_line();
     }
-    page.done()
+    fields.finish()
 }
 
 pub fn endpoint_hash_kv(list: &[EndpointHash], hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
+    let mut fields = FieldWriter::new(hex);
     for EndpointHash { endpoint, hash } in list {
-        page.header(hash.header.as_ref());
-        page.quoted("Endpoint", endpoint);
-        page.line("Hash", hash.hash);
-        page.line("HashRevision", hash.hash_revision);
-        page.gap();
+        fields.header(hash.header.as_ref());
+        fields.quoted("Endpoint", endpoint);
+        fields.line("Hash", hash.hash);
+        fields.line("HashRevision", hash.hash_revision);
+        fields.blank_line();
     }
-    page.done()
+    fields.finish()
 }
 
 /// Formats a response that has only a header.
 pub fn header_only(header: Option<&ResponseHeader>, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(header);
-    page.done()
+    let mut fields = FieldWriter::new(hex);
+    fields.header(header);
+    fields.finish()
 }
 
-pub fn role_get(answer: &AuthRoleGetResponse, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(answer.header.as_ref());
-    for permission in &answer.perm {
+pub fn role_get(response: &AuthRoleGetResponse, hex: bool) -> Vec<u8> {
+    let mut fields = FieldWriter::new(hex);
+    fields.header(response.header.as_ref());
+    for permission in &response.perm {
         let kind = Type::try_from(permission.perm_type);
         let kind = kind.map_or(permission.perm_type.to_string(), |it| it.as_str_name().to_owned());
         // etcdctl prints two spaces here.
-        page.line("PermType", format_args!(" {kind}"));
-        page.line("Key", go::quote(&permission.key));
-        page.line("RangeEnd", go::quote(&permission.range_end));
+        fields.line("PermType", format_args!(" {kind}"));
+        fields.line("Key", go::quote(&permission.key));
+        fields.line("RangeEnd", go::quote(&permission.range_end));
     }
-    page.done()
+    fields.finish()
 }
 
-pub fn role_list(answer: &AuthRoleListResponse, hex: bool) -> Vec<u8> {
-    let mut page = Page::new(hex);
-    page.header(answer.header.as_ref());
+pub fn role_list(response: &AuthRoleListResponse, hex: bool) -> Vec<u8> {
+    let mut fields = FieldWriter::new(hex);
+    fields.header(response.header.as_ref());
     let roles: String =
-        answer.roles.iter().map(|role| format!(" {}", go::quote(role.as_bytes()))).collect();
-    page.text.push_str(&format!("\"Roles\" :{roles}\n"));
-    page.done()
+        response.roles.iter().map(|role| format!(" {}", go::quote(role.as_bytes()))).collect();
+    fields.text.push_str(&format!("\"Roles\" :{roles}\n"));
+    fields.finish()
 }
 
-struct Page {
+struct FieldWriter {
     hex: bool,
     text: String,
 }
 
-impl Page {
+impl FieldWriter {
     fn new(hex: bool) -> Self {
         Self { hex, text: String::new() }
     }
 
-    fn done(self) -> Vec<u8> {
+    fn finish(self) -> Vec<u8> {
         self.text.into_bytes()
     }
 
@@ -241,7 +241,7 @@ impl Page {
         }
     }
 
-    fn gap(&mut self) {
+    fn blank_line(&mut self) {
         self.text.push('\n');
     }
 
@@ -255,12 +255,12 @@ impl Page {
         self.line("RaftTerm", header.raft_term);
     }
 
-    fn pair(&mut self, prefix: &str, pair: &KeyValue) {
-        self.line(&format!("{prefix}Key"), go::quote(&pair.key));
-        self.line(&format!("{prefix}CreateRevision"), pair.create_revision);
-        self.line(&format!("{prefix}ModRevision"), pair.mod_revision);
-        self.line(&format!("{prefix}Version"), pair.version);
-        self.line(&format!("{prefix}Value"), go::quote(&pair.value));
-        self.lease(&format!("{prefix}Lease"), pair.lease);
+    fn key_value(&mut self, prefix: &str, key_value: &KeyValue) {
+        self.line(&format!("{prefix}Key"), go::quote(&key_value.key));
+        self.line(&format!("{prefix}CreateRevision"), key_value.create_revision);
+        self.line(&format!("{prefix}ModRevision"), key_value.mod_revision);
+        self.line(&format!("{prefix}Version"), key_value.version);
+        self.line(&format!("{prefix}Value"), go::quote(&key_value.value));
+        self.lease(&format!("{prefix}Lease"), key_value.lease);
     }
 }

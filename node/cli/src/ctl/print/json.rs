@@ -19,86 +19,86 @@ use quorate_core::api::mvccpb::{Event, KeyValue};
 
 use crate::ctl::endpoint::{EndpointHash, EndpointHealth, EndpointStatus};
 
-pub fn put(answer: &PutResponse) -> Vec<u8> {
-    put_object(answer).line()
+pub fn put(response: &PutResponse) -> Vec<u8> {
+    put_object(response).line()
 }
 
-pub fn get(answer: &RangeResponse) -> Vec<u8> {
-    range_object(answer).line()
+pub fn get(response: &RangeResponse) -> Vec<u8> {
+    range_object(response).line()
 }
 
-pub fn del(answer: &DeleteRangeResponse) -> Vec<u8> {
-    delete_object(answer).line()
+pub fn del(response: &DeleteRangeResponse) -> Vec<u8> {
+    delete_object(response).line()
 }
 
-pub fn txn(answer: &TxnResponse) -> Vec<u8> {
-    txn_object(answer).line()
+pub fn txn(response: &TxnResponse) -> Vec<u8> {
+    txn_object(response).line()
 }
 
-/// Formats a watch response. A cancellation that the client generated (`Watchers::refuse`) has
+/// Formats a watch response. A cancellation that the client generated (`Watchers::cancel`) has
 /// neither a header nor a list of events.
-pub fn watch(answer: &WatchResponse) -> Vec<u8> {
+pub fn watch(response: &WatchResponse) -> Vec<u8> {
     let mut object = Object::new();
-    object.raw("Header", &answer.header.as_ref().map_or(Object::new(), header).closed());
-    let events: Vec<_> = answer.events.iter().map(|it| event(it).closed()).collect();
-    let events = answer.header.map(|_| format!("[{}]", events.join(",")));
+    object.raw("Header", &response.header.as_ref().map_or(Object::new(), header).finish());
+    let events: Vec<_> = response.events.iter().map(|it| event(it).finish()).collect();
+    let events = response.header.map(|_| format!("[{}]", events.join(",")));
     object.raw("Events", events.as_deref().unwrap_or("null"));
-    object.raw("CompactRevision", &answer.compact_revision.to_string());
-    object.raw("Canceled", &answer.canceled.to_string());
-    object.raw("Created", &answer.created.to_string());
+    object.raw("CompactRevision", &response.compact_revision.to_string());
+    object.raw("Canceled", &response.canceled.to_string());
+    object.raw("Created", &response.created.to_string());
     object.line()
 }
 
-pub fn lease_grant(answer: &LeaseGrantResponse) -> Vec<u8> {
-    let mut object = answer.header.as_ref().map_or(Object::new(), header);
-    object.raw("ID", &answer.id.to_string());
-    object.raw("TTL", &answer.ttl.to_string());
-    object.raw("Error", &text(&answer.error));
+pub fn lease_grant(response: &LeaseGrantResponse) -> Vec<u8> {
+    let mut object = response.header.as_ref().map_or(Object::new(), header);
+    object.raw("ID", &response.id.to_string());
+    object.raw("TTL", &response.ttl.to_string());
+    object.raw("Error", &text(&response.error));
     object.line()
 }
 
-pub fn lease_time_to_live(answer: &LeaseTimeToLiveResponse) -> Vec<u8> {
-    let mut object = answer.header.as_ref().map_or(Object::new(), header);
-    object.raw("id", &answer.id.to_string());
-    object.raw("ttl", &answer.ttl.to_string());
-    object.raw("granted-ttl", &answer.granted_ttl.to_string());
-    let keys: Vec<_> = answer.keys.iter().map(|key| base64(key)).collect();
+pub fn lease_time_to_live(response: &LeaseTimeToLiveResponse) -> Vec<u8> {
+    let mut object = response.header.as_ref().map_or(Object::new(), header);
+    object.raw("id", &response.id.to_string());
+    object.raw("ttl", &response.ttl.to_string());
+    object.raw("granted-ttl", &response.granted_ttl.to_string());
+    let keys: Vec<_> = response.keys.iter().map(|key| base64(key)).collect();
     let keys = (!keys.is_empty()).then(|| format!("[{}]", keys.join(",")));
     object.raw("keys", keys.as_deref().unwrap_or("null"));
     object.line()
 }
 
-pub fn lease_list(answer: &LeaseLeasesResponse) -> Vec<u8> {
-    let mut object = answer.header.as_ref().map_or(Object::new(), header);
-    let leases: Vec<_> = answer.leases.iter().map(|it| format!("{{\"id\":{}}}", it.id)).collect();
+pub fn lease_list(response: &LeaseLeasesResponse) -> Vec<u8> {
+    let mut object = response.header.as_ref().map_or(Object::new(), header);
+    let leases: Vec<_> = response.leases.iter().map(|it| format!("{{\"id\":{}}}", it.id)).collect();
     object.raw("leases", &format!("[{}]", leases.join(",")));
     object.line()
 }
 
-pub fn lease_keep_alive(answer: &LeaseKeepAliveResponse) -> Vec<u8> {
-    let mut object = answer.header.as_ref().map_or(Object::new(), header);
-    object.raw("ID", &answer.id.to_string());
-    object.raw("TTL", &answer.ttl.to_string());
+pub fn lease_keep_alive(response: &LeaseKeepAliveResponse) -> Vec<u8> {
+    let mut object = response.header.as_ref().map_or(Object::new(), header);
+    object.raw("ID", &response.id.to_string());
+    object.raw("TTL", &response.ttl.to_string());
     object.line()
 }
 
 /// Formats a response that has only a header.
-pub fn header_only(answer: Option<&ResponseHeader>) -> Vec<u8> {
-    with_header(answer).line()
+pub fn header_only(response: Option<&ResponseHeader>) -> Vec<u8> {
+    with_header(response).line()
 }
 
-pub fn member_add(added: Option<&Member>, answer: &MemberListResponse) -> Vec<u8> {
-    let mut object = with_header(answer.header.as_ref());
+pub fn member_add(added: Option<&Member>, response: &MemberListResponse) -> Vec<u8> {
+    let mut object = with_header(response.header.as_ref());
     object.some("member", added.map(|added| member(added, false)));
-    object.list("members", answer.members.iter().map(|it| member(it, false)));
+    object.list("members", response.members.iter().map(|it| member(it, false)));
     object.line()
 }
 
-pub fn member_list(answer: &MemberListResponse, hex: bool) -> Vec<u8> {
+pub fn member_list(response: &MemberListResponse, hex: bool) -> Vec<u8> {
     let mut object = Object::new();
     let form = if hex { hex_header } else { header };
-    object.some("header", answer.header.as_ref().map(form));
-    object.list("members", answer.members.iter().map(|it| member(it, hex)));
+    object.some("header", response.header.as_ref().map(form));
+    object.list("members", response.members.iter().map(|it| member(it, hex)));
     object.line()
 }
 
@@ -106,7 +106,7 @@ pub fn endpoint_status(list: &[EndpointStatus]) -> Vec<u8> {
     array_line(list.iter().map(|entry| {
         let mut object = Object::new();
         object.raw("Endpoint", &text(&entry.endpoint));
-        object.raw("Status", &status(&entry.status).closed());
+        object.raw("Status", &status(&entry.status).finish());
         object
     }))
 }
@@ -126,47 +126,47 @@ pub fn endpoint_hash_kv(list: &[EndpointHash]) -> Vec<u8> {
     array_line(list.iter().map(|entry| {
         let mut object = Object::new();
         object.raw("Endpoint", &text(&entry.endpoint));
-        object.raw("HashKV", &hash(&entry.hash).closed());
+        object.raw("HashKV", &hash(&entry.hash).finish());
         object
     }))
 }
 
-pub fn user_get(answer: &AuthUserGetResponse) -> Vec<u8> {
-    let mut object = with_header(answer.header.as_ref());
-    object.texts("roles", &answer.roles);
+pub fn user_get(response: &AuthUserGetResponse) -> Vec<u8> {
+    let mut object = with_header(response.header.as_ref());
+    object.texts("roles", &response.roles);
     object.line()
 }
 
-pub fn user_list(answer: &AuthUserListResponse) -> Vec<u8> {
-    let mut object = with_header(answer.header.as_ref());
-    object.texts("users", &answer.users);
+pub fn user_list(response: &AuthUserListResponse) -> Vec<u8> {
+    let mut object = with_header(response.header.as_ref());
+    object.texts("users", &response.users);
     object.line()
 }
 
-pub fn role_get(answer: &AuthRoleGetResponse) -> Vec<u8> {
-    let mut object = with_header(answer.header.as_ref());
-    object.list("perm", answer.perm.iter().map(permission));
+pub fn role_get(response: &AuthRoleGetResponse) -> Vec<u8> {
+    let mut object = with_header(response.header.as_ref());
+    object.list("perm", response.perm.iter().map(permission));
     object.line()
 }
 
-pub fn role_list(answer: &AuthRoleListResponse) -> Vec<u8> {
-    let mut object = with_header(answer.header.as_ref());
-    object.texts("roles", &answer.roles);
+pub fn role_list(response: &AuthRoleListResponse) -> Vec<u8> {
+    let mut object = with_header(response.header.as_ref());
+    object.texts("roles", &response.roles);
     object.line()
 }
 
-pub fn auth_status(answer: &AuthStatusResponse) -> Vec<u8> {
-    let mut object = with_header(answer.header.as_ref());
-    object.flag("enabled", answer.enabled);
-    object.number("authRevision", answer.auth_revision);
+pub fn auth_status(response: &AuthStatusResponse) -> Vec<u8> {
+    let mut object = with_header(response.header.as_ref());
+    object.flag("enabled", response.enabled);
+    object.number("authRevision", response.auth_revision);
     object.line()
 }
 
-pub fn alarms(answer: &AlarmResponse) -> Vec<u8> {
-    let mut object = with_header(answer.header.as_ref());
+pub fn alarms(response: &AlarmResponse) -> Vec<u8> {
+    let mut object = with_header(response.header.as_ref());
     object.list(
         "alarms",
-        answer.alarms.iter().map(|alarm| {
+        response.alarms.iter().map(|alarm| {
             let mut object = Object::new();
             object.number("memberID", alarm.member_id);
             object.number("alarm", alarm.alarm);
@@ -177,48 +177,48 @@ pub fn alarms(answer: &AlarmResponse) -> Vec<u8> {
 }
 
 /// Formats the response to a `downgrade` command.
-pub fn downgraded(answer: &DowngradeResponse) -> Vec<u8> {
-    let mut object = with_header(answer.header.as_ref());
-    object.text("version", &answer.version);
+pub fn downgraded(response: &DowngradeResponse) -> Vec<u8> {
+    let mut object = with_header(response.header.as_ref());
+    object.text("version", &response.version);
     object.line()
 }
 
-fn put_object(answer: &PutResponse) -> Object {
-    let mut object = with_header(answer.header.as_ref());
-    object.some("prev_kv", answer.prev_kv.as_ref().map(pair));
+fn put_object(response: &PutResponse) -> Object {
+    let mut object = with_header(response.header.as_ref());
+    object.some("prev_kv", response.prev_kv.as_ref().map(key_value));
     object
 }
 
-fn range_object(answer: &RangeResponse) -> Object {
-    let mut object = with_header(answer.header.as_ref());
-    object.list("kvs", answer.kvs.iter().map(pair));
-    object.flag("more", answer.more);
-    object.number("count", answer.count);
+fn range_object(response: &RangeResponse) -> Object {
+    let mut object = with_header(response.header.as_ref());
+    object.list("kvs", response.kvs.iter().map(key_value));
+    object.flag("more", response.more);
+    object.number("count", response.count);
     object
 }
 
-fn delete_object(answer: &DeleteRangeResponse) -> Object {
-    let mut object = with_header(answer.header.as_ref());
-    object.number("deleted", answer.deleted);
-    object.list("prev_kvs", answer.prev_kvs.iter().map(pair));
+fn delete_object(response: &DeleteRangeResponse) -> Object {
+    let mut object = with_header(response.header.as_ref());
+    object.number("deleted", response.deleted);
+    object.list("prev_kvs", response.prev_kvs.iter().map(key_value));
     object
 }
 
-fn txn_object(answer: &TxnResponse) -> Object {
-    let mut object = with_header(answer.header.as_ref());
-    object.flag("succeeded", answer.succeeded);
-    object.list("responses", answer.responses.iter().map(operation));
+fn txn_object(response: &TxnResponse) -> Object {
+    let mut object = with_header(response.header.as_ref());
+    object.flag("succeeded", response.succeeded);
+    object.list("responses", response.responses.iter().map(operation));
     object
 }
 
 fn operation(operation: &ResponseOp) -> Object {
     let (name, inner) = match &operation.response {
-        Some(Response::ResponseRange(answer)) => ("response_range", range_object(answer)),
-        Some(Response::ResponsePut(answer)) => ("response_put", put_object(answer)),
-        Some(Response::ResponseDeleteRange(answer)) => {
-            ("response_delete_range", delete_object(answer))
+        Some(Response::ResponseRange(response)) => ("response_range", range_object(response)),
+        Some(Response::ResponsePut(response)) => ("response_put", put_object(response)),
+        Some(Response::ResponseDeleteRange(response)) => {
+            ("response_delete_range", delete_object(response))
         }
-        Some(Response::ResponseTxn(answer)) => ("response_txn", txn_object(answer)),
+        Some(Response::ResponseTxn(response)) => ("response_txn", txn_object(response)),
         None => return Object::new(),
     };
     let mut choice = Object::new();
@@ -231,8 +231,8 @@ fn operation(operation: &ResponseOp) -> Object {
 fn event(event: &Event) -> Object {
     let mut object = Object::new();
     object.number("type", event.r#type);
-    object.some("kv", event.kv.as_ref().map(pair));
-    object.some("prev_kv", event.prev_kv.as_ref().map(pair));
+    object.some("kv", event.kv.as_ref().map(key_value));
+    object.some("prev_kv", event.prev_kv.as_ref().map(key_value));
     object
 }
 
@@ -254,9 +254,9 @@ fn permission(permission: &Permission) -> Object {
 }
 
 /// Starts an object with its `header` field.
-fn with_header(answer: Option<&ResponseHeader>) -> Object {
+fn with_header(response: Option<&ResponseHeader>) -> Object {
     let mut object = Object::new();
-    object.some("header", answer.map(header));
+    object.some("header", response.map(header));
     object
 }
 
@@ -278,14 +278,14 @@ fn hex_header(header: &ResponseHeader) -> Object {
     object
 }
 
-fn pair(pair: &KeyValue) -> Object {
+fn key_value(key_value: &KeyValue) -> Object {
     let mut object = Object::new();
-    object.bytes("key", &pair.key);
-    object.number("create_revision", pair.create_revision);
-    object.number("mod_revision", pair.mod_revision);
-    object.number("version", pair.version);
-    object.bytes("value", &pair.value);
-    object.number("lease", pair.lease);
+    object.bytes("key", &key_value.key);
+    object.number("create_revision", key_value.create_revision);
+    object.number("mod_revision", key_value.mod_revision);
+    object.number("version", key_value.version);
+    object.bytes("value", &key_value.value);
+    object.number("lease", key_value.lease);
     object
 }
 
@@ -376,28 +376,28 @@ impl Object {
 
     fn some(&mut self, name: &str, value: Option<Self>) {
         if let Some(value) = value {
-            self.raw(name, &value.closed());
+            self.raw(name, &value.finish());
         }
     }
 
     fn list(&mut self, name: &str, values: impl Iterator<Item = Self>) {
-        let values: Vec<_> = values.map(Self::closed).collect();
+        let values: Vec<_> = values.map(Self::finish).collect();
         if !values.is_empty() {
             self.raw(name, &format!("[{}]", values.join(",")));
         }
     }
 
-    fn closed(self) -> String {
+    fn finish(self) -> String {
         format!("{{{}}}", self.0)
     }
 
     fn line(self) -> Vec<u8> {
-        (self.closed() + "\n").into_bytes()
+        (self.finish() + "\n").into_bytes()
     }
 }
 
 fn array_line(values: impl Iterator<Item = Object>) -> Vec<u8> {
-    let values: Vec<_> = values.map(Object::closed).collect();
+    let values: Vec<_> = values.map(Object::finish).collect();
     format!("[{}]\n", values.join(",")).into_bytes()
 }
 

@@ -40,68 +40,68 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints the response to `put`.
-    pub fn put(&mut self, answer: &PutResponse) -> Result<(), Failure> {
+    pub fn put(&mut self, response: &PutResponse) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::put(answer, self.hex),
-            Format::Json => json::put(answer),
-            Format::Fields => fields::put(answer, self.hex),
-            Format::Protobuf => answer.encode_to_vec(),
+            Format::Simple => simple::put(response, self.hex),
+            Format::Json => json::put(response),
+            Format::Fields => fields::put(response, self.hex),
+            Format::Protobuf => response.encode_to_vec(),
             Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
     }
 
     /// Prints the response to `get`.
-    pub fn get(&mut self, answer: &RangeResponse, value_only: bool) -> Result<(), Failure> {
+    pub fn get(&mut self, response: &RangeResponse, value_only: bool) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::get(answer, self.hex, value_only),
-            Format::Json => json::get(answer),
-            Format::Fields => fields::get(answer, self.hex),
-            Format::Protobuf => answer.encode_to_vec(),
+            Format::Simple => simple::get(response, self.hex, value_only),
+            Format::Json => json::get(response),
+            Format::Fields => fields::get(response, self.hex),
+            Format::Protobuf => response.encode_to_vec(),
             Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
     }
 
     /// Prints the response to `del`.
-    pub fn del(&mut self, answer: &DeleteRangeResponse) -> Result<(), Failure> {
+    pub fn del(&mut self, response: &DeleteRangeResponse) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::del(answer, self.hex),
-            Format::Json => json::del(answer),
-            Format::Fields => fields::del(answer, self.hex),
-            Format::Protobuf => answer.encode_to_vec(),
+            Format::Simple => simple::del(response, self.hex),
+            Format::Json => json::del(response),
+            Format::Fields => fields::del(response, self.hex),
+            Format::Protobuf => response.encode_to_vec(),
             Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
     }
 
     /// Prints the response to `txn`.
-    pub fn txn(&mut self, answer: &TxnResponse) -> Result<(), Failure> {
+    pub fn txn(&mut self, response: &TxnResponse) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::txn(answer, self.hex),
-            Format::Json => json::txn(answer),
-            Format::Fields => fields::txn(answer, self.hex),
-            Format::Protobuf => answer.encode_to_vec(),
+            Format::Simple => simple::txn(response, self.hex),
+            Format::Json => json::txn(response),
+            Format::Fields => fields::txn(response, self.hex),
+            Format::Protobuf => response.encode_to_vec(),
             Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
     }
 
     /// Prints a watch response. A progress notification adds the same line in every format.
-    pub fn watch(&mut self, answer: &WatchResponse) -> Result<(), Failure> {
-        let revision = answer.header.map_or(0, |header| header.revision);
-        if answer.events.is_empty() && !answer.canceled {
+    pub fn watch(&mut self, response: &WatchResponse) -> Result<(), Failure> {
+        let revision = response.header.map_or(0, |header| header.revision);
+        if response.events.is_empty() && !response.canceled {
             self.line(&format!("progress notify: {revision}"))?;
         }
         let text = match self.format {
-            Format::Simple => simple::watch(answer, self.hex),
-            Format::Json => json::watch(answer),
-            Format::Fields => fields::watch(answer, self.hex),
+            Format::Simple => simple::watch(response, self.hex),
+            Format::Json => json::watch(response),
+            Format::Fields => fields::watch(response, self.hex),
             Format::Protobuf => WatchResponse {
                 // etcdctl leaves these two fields out.
                 watch_id: 0,
                 cancel_reason: String::new(),
-                ..answer.clone()
+                ..response.clone()
             }
             .encode_to_vec(),
             Format::Table => return Err(self.unsupported()),
@@ -110,23 +110,23 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints a granted lease.
-    pub fn lease_grant(&mut self, answer: &LeaseGrantResponse) -> Result<(), Failure> {
+    pub fn lease_grant(&mut self, response: &LeaseGrantResponse) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::lease_grant(answer),
-            Format::Json => json::lease_grant(answer),
-            Format::Fields => fields::lease_grant(answer, self.hex),
-            Format::Protobuf => header_only(answer.header.as_ref()),
+            Format::Simple => simple::lease_grant(response),
+            Format::Json => json::lease_grant(response),
+            Format::Fields => fields::lease_grant(response, self.hex),
+            Format::Protobuf => header_only(response.header.as_ref()),
             Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
     }
 
     /// Confirms that a lease was revoked.
-    pub fn lease_revoke(&mut self, id: i64, answer: &LeaseRevokeResponse) -> Result<(), Failure> {
+    pub fn lease_revoke(&mut self, id: i64, response: &LeaseRevokeResponse) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => simple::lease_revoke(id),
-            Format::Json => json::header_only(answer.header.as_ref()),
-            Format::Fields => fields::header_only(answer.header.as_ref(), self.hex),
+            Format::Json => json::header_only(response.header.as_ref()),
+            Format::Fields => fields::header_only(response.header.as_ref(), self.hex),
             Format::Protobuf => {
                 let text = "marshal unsupported for type clientv3.LeaseRevokeResponse";
                 return Err(Failure::new(Exit::Feature, text));
@@ -139,38 +139,38 @@ impl<W: Write> Printer<W> {
     /// Prints a lease's remaining TTL.
     pub fn lease_time_to_live(
         &mut self,
-        answer: &LeaseTimeToLiveResponse,
+        response: &LeaseTimeToLiveResponse,
         with_keys: bool,
     ) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::lease_time_to_live(answer, with_keys),
-            Format::Json => json::lease_time_to_live(answer),
-            Format::Fields => fields::lease_time_to_live(answer, self.hex),
-            Format::Protobuf => header_only(answer.header.as_ref()),
+            Format::Simple => simple::lease_time_to_live(response, with_keys),
+            Format::Json => json::lease_time_to_live(response),
+            Format::Fields => fields::lease_time_to_live(response, self.hex),
+            Format::Protobuf => header_only(response.header.as_ref()),
             Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
     }
 
     /// Prints the active leases.
-    pub fn lease_list(&mut self, answer: &LeaseLeasesResponse) -> Result<(), Failure> {
+    pub fn lease_list(&mut self, response: &LeaseLeasesResponse) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::lease_list(answer),
-            Format::Json => json::lease_list(answer),
-            Format::Fields => fields::lease_list(answer, self.hex),
-            Format::Protobuf => header_only(answer.header.as_ref()),
+            Format::Simple => simple::lease_list(response),
+            Format::Json => json::lease_list(response),
+            Format::Fields => fields::lease_list(response, self.hex),
+            Format::Protobuf => header_only(response.header.as_ref()),
             Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
     }
 
     /// Confirms that a lease was renewed.
-    pub fn lease_keep_alive(&mut self, answer: &LeaseKeepAliveResponse) -> Result<(), Failure> {
+    pub fn lease_keep_alive(&mut self, response: &LeaseKeepAliveResponse) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::lease_keep_alive(answer),
-            Format::Json => json::lease_keep_alive(answer),
-            Format::Fields => fields::lease_keep_alive(answer, self.hex),
-            Format::Protobuf => header_only(answer.header.as_ref()),
+            Format::Simple => simple::lease_keep_alive(response),
+            Format::Json => json::lease_keep_alive(response),
+            Format::Fields => fields::lease_keep_alive(response, self.hex),
+            Format::Protobuf => header_only(response.header.as_ref()),
             Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
@@ -187,14 +187,14 @@ impl<W: Write> Printer<W> {
     }
 
     /// Confirms that a downgrade was validated, enabled or canceled.
-    pub fn downgrade(&mut self, what: &str, answer: &DowngradeResponse) -> Result<(), Failure> {
-        let version = &answer.version;
+    pub fn downgrade(&mut self, action: &str, response: &DowngradeResponse) -> Result<(), Failure> {
+        let version = &response.version;
         match self.format {
             Format::Simple => {
-                self.line(&format!("Downgrade {what} success, cluster version {version}"))
+                self.line(&format!("Downgrade {action} success, cluster version {version}"))
             }
-            Format::Json => self.write(&json::downgraded(answer)),
-            Format::Protobuf => self.write(&answer.encode_to_vec()),
+            Format::Json => self.write(&json::downgraded(response)),
+            Format::Protobuf => self.write(&response.encode_to_vec()),
             Format::Fields | Format::Table => Err(self.unsupported()),
         }
     }
@@ -204,12 +204,12 @@ impl<W: Write> Printer<W> {
         &mut self,
         from: u64,
         to: u64,
-        answer: &MoveLeaderResponse,
+        response: &MoveLeaderResponse,
     ) -> Result<(), Failure> {
         match self.format {
             Format::Simple => self.line(&format!("Leadership transferred from {from:x} to {to:x}")),
-            Format::Json => self.write(&json::header_only(answer.header.as_ref())),
-            Format::Protobuf => self.write(&answer.encode_to_vec()),
+            Format::Json => self.write(&json::header_only(response.header.as_ref())),
+            Format::Protobuf => self.write(&response.encode_to_vec()),
             Format::Fields | Format::Table => Err(self.unsupported()),
         }
     }
@@ -219,14 +219,15 @@ impl<W: Write> Printer<W> {
     pub fn member_add(
         &mut self,
         name: &str,
-        as_before: bool,
-        answer: &MemberAddResponse,
+        is_v2_syntax: bool,
+        response: &MemberAddResponse,
     ) -> Result<(), Failure> {
-        let members = MemberListResponse { header: answer.header, members: answer.members.clone() };
+        let members =
+            MemberListResponse { header: response.header, members: response.members.clone() };
         match self.format {
-            Format::Simple => self.write(&simple::member_add(name, as_before, answer)),
-            Format::Json => self.write(&json::member_add(answer.member.as_ref(), &members)),
-            Format::Protobuf => self.write(&answer.encode_to_vec()),
+            Format::Simple => self.write(&simple::member_add(name, is_v2_syntax, response)),
+            Format::Json => self.write(&json::member_add(response.member.as_ref(), &members)),
+            Format::Protobuf => self.write(&response.encode_to_vec()),
             Format::Fields | Format::Table => Err(self.unsupported()),
         }
     }
@@ -234,35 +235,35 @@ impl<W: Write> Printer<W> {
     /// Confirms that a member was removed, updated or promoted.
     pub fn member_changed(
         &mut self,
-        done: &str,
+        action: &str,
         id: u64,
         header: Option<&ResponseHeader>,
-        answer: &impl Message,
+        response: &impl Message,
     ) -> Result<(), Failure> {
         match self.format {
             Format::Simple => {
                 let cluster = header.map_or(0, |header| header.cluster_id);
-                self.line(&format!("Member {id:>16x} {done} cluster {cluster:>16x}"))
+                self.line(&format!("Member {id:>16x} {action} cluster {cluster:>16x}"))
             }
             Format::Json => {
                 // These responses have the same fields as `MemberListResponse`.
-                let bytes = answer.encode_to_vec();
+                let bytes = response.encode_to_vec();
                 let list = MemberListResponse::decode(&bytes[..]).unwrap_or_default();
                 self.write(&json::member_list(&list, false))
             }
-            Format::Protobuf => self.write(&answer.encode_to_vec()),
+            Format::Protobuf => self.write(&response.encode_to_vec()),
             Format::Fields | Format::Table => Err(self.unsupported()),
         }
     }
 
     /// Prints the member list.
-    pub fn member_list(&mut self, answer: &MemberListResponse) -> Result<(), Failure> {
+    pub fn member_list(&mut self, response: &MemberListResponse) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::member_list(answer),
-            Format::Json => json::member_list(answer, self.hex),
-            Format::Fields => fields::member_list(answer, self.hex),
-            Format::Protobuf => answer.encode_to_vec(),
-            Format::Table => table::member_list(answer),
+            Format::Simple => simple::member_list(response),
+            Format::Json => json::member_list(response, self.hex),
+            Format::Fields => fields::member_list(response, self.hex),
+            Format::Protobuf => response.encode_to_vec(),
+            Format::Table => table::member_list(response),
         };
         self.write(&text)
     }
@@ -305,7 +306,11 @@ impl<W: Write> Printer<W> {
 
     /// Confirms a change to users or roles. The simple format prints `line`, and the others the
     /// header.
-    pub fn changed(&mut self, line: &[u8], header: Option<&ResponseHeader>) -> Result<(), Failure> {
+    pub fn auth_changed(
+        &mut self,
+        line: &[u8],
+        header: Option<&ResponseHeader>,
+    ) -> Result<(), Failure> {
         let text = match self.format {
             Format::Simple => [line, b"\n"].concat(),
             Format::Json => json::header_only(header),
@@ -318,69 +323,69 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints a user's roles.
-    pub fn user_get(&mut self, name: &str, answer: &AuthUserGetResponse) -> Result<(), Failure> {
+    pub fn user_get(&mut self, name: &str, response: &AuthUserGetResponse) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::user_get(name, answer),
-            Format::Json => json::user_get(answer),
-            Format::Protobuf => answer.encode_to_vec(),
+            Format::Simple => simple::user_get(name, response),
+            Format::Json => json::user_get(response),
+            Format::Protobuf => response.encode_to_vec(),
             Format::Fields | Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
     }
 
     /// Prints the names of all users.
-    pub fn user_list(&mut self, answer: &AuthUserListResponse) -> Result<(), Failure> {
+    pub fn user_list(&mut self, response: &AuthUserListResponse) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::names(&answer.users),
-            Format::Json => json::user_list(answer),
-            Format::Protobuf => answer.encode_to_vec(),
+            Format::Simple => simple::names(&response.users),
+            Format::Json => json::user_list(response),
+            Format::Protobuf => response.encode_to_vec(),
             Format::Fields | Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
     }
 
     /// Prints a role's permissions.
-    pub fn role_get(&mut self, name: &str, answer: &AuthRoleGetResponse) -> Result<(), Failure> {
+    pub fn role_get(&mut self, name: &str, response: &AuthRoleGetResponse) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::role_get(name, answer),
-            Format::Json => json::role_get(answer),
-            Format::Fields => fields::role_get(answer, self.hex),
-            Format::Protobuf => answer.encode_to_vec(),
+            Format::Simple => simple::role_get(name, response),
+            Format::Json => json::role_get(response),
+            Format::Fields => fields::role_get(response, self.hex),
+            Format::Protobuf => response.encode_to_vec(),
             Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
     }
 
     /// Prints the names of all roles.
-    pub fn role_list(&mut self, answer: &AuthRoleListResponse) -> Result<(), Failure> {
+    pub fn role_list(&mut self, response: &AuthRoleListResponse) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::names(&answer.roles),
-            Format::Json => json::role_list(answer),
-            Format::Fields => fields::role_list(answer, self.hex),
-            Format::Protobuf => answer.encode_to_vec(),
+            Format::Simple => simple::names(&response.roles),
+            Format::Json => json::role_list(response),
+            Format::Fields => fields::role_list(response, self.hex),
+            Format::Protobuf => response.encode_to_vec(),
             Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
     }
 
     /// Prints whether authentication is enabled.
-    pub fn auth_status(&mut self, answer: &AuthStatusResponse) -> Result<(), Failure> {
+    pub fn auth_status(&mut self, response: &AuthStatusResponse) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::auth_status(answer),
-            Format::Json => json::auth_status(answer),
-            Format::Protobuf => answer.encode_to_vec(),
+            Format::Simple => simple::auth_status(response),
+            Format::Json => json::auth_status(response),
+            Format::Protobuf => response.encode_to_vec(),
             Format::Fields | Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
     }
 
     /// Prints active or disarmed alarms.
-    pub fn alarms(&mut self, answer: &AlarmResponse) -> Result<(), Failure> {
+    pub fn alarms(&mut self, response: &AlarmResponse) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Simple => simple::alarms(answer),
-            Format::Json => json::alarms(answer),
-            Format::Fields => fields::alarms(answer, self.hex),
-            Format::Protobuf => answer.encode_to_vec(),
+            Format::Simple => simple::alarms(response),
+            Format::Json => json::alarms(response),
+            Format::Fields => fields::alarms(response, self.hex),
+            Format::Protobuf => response.encode_to_vec(),
             Format::Table => return Err(self.unsupported()),
         };
         self.write(&text)
@@ -405,12 +410,12 @@ impl<W: Write> Printer<W> {
 
     fn write(&mut self, text: &[u8]) -> Result<(), Failure> {
         let written = self.out.write_all(text).and_then(|()| self.out.flush());
-        written.map_err(|why| {
+        written.map_err(|error| {
             // Exit silently, since tools such as `head` close the pipe early.
-            if why.kind() == ErrorKind::BrokenPipe {
+            if error.kind() == ErrorKind::BrokenPipe {
                 return Failure::silent(Exit::Output);
             }
-            Failure::new(Exit::Output, format!("cannot write the response: {why}"))
+            Failure::new(Exit::Output, format!("cannot write the response: {error}"))
         })
     }
 
@@ -431,13 +436,13 @@ mod tests {
 
     /// Other outputs are compared with the installed etcdctl, which lacks this command.
     #[test]
-    fn the_status_of_authentication() {
+    fn prints_auth_status() {
         let header = ResponseHeader { cluster_id: 1, ..ResponseHeader::default() };
         let on = AuthStatusResponse { header: Some(header), enabled: true, auth_revision: 7 };
         let off = AuthStatusResponse { enabled: false, auth_revision: 1, ..on };
-        let shown = |format, answer| {
+        let shown = |format, response| {
             let mut printer = Printer::new(format, false, Vec::new());
-            printer.auth_status(answer).map(|()| String::from_utf8(printer.out).unwrap())
+            printer.auth_status(response).map(|()| String::from_utf8(printer.out).unwrap())
         };
         let lines = "Authentication Status: true\nAuthRevision: 7\n";
         assert_eq!(shown(Format::Simple, &on).unwrap(), lines);

@@ -16,57 +16,57 @@ use quorate_core::store::alarm_name;
 use crate::ctl::endpoint::{EndpointHash, EndpointHealth, EndpointStatus};
 use crate::ctl::{kv, role};
 
-pub fn put(answer: &PutResponse, hex: bool) -> Vec<u8> {
+pub fn put(response: &PutResponse, hex: bool) -> Vec<u8> {
     let mut text = b"OK\n".to_vec();
-    answer.prev_kv.iter().for_each(|pair| push_pair(&mut text, pair, hex));
+    response.prev_kv.iter().for_each(|kv| push_kv(&mut text, kv, hex));
     text
 }
 
-pub fn get(answer: &RangeResponse, hex: bool, value_only: bool) -> Vec<u8> {
+pub fn get(response: &RangeResponse, hex: bool, value_only: bool) -> Vec<u8> {
     let mut text = Vec::new();
-    for pair in &answer.kvs {
+    for kv in &response.kvs {
         if value_only {
-            push_line(&mut text, &pair.value, hex);
+            push_line(&mut text, &kv.value, hex);
         } else {
-            push_pair(&mut text, pair, hex);
+            push_kv(&mut text, kv, hex);
         }
     }
     text
 }
 
-pub fn del(answer: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
-    let mut text = format!("{}\n", answer.deleted).into_bytes();
-    answer.prev_kvs.iter().for_each(|pair| push_pair(&mut text, pair, hex));
+pub fn del(response: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
+    let mut text = format!("{}\n", response.deleted).into_bytes();
+    response.prev_kvs.iter().for_each(|kv| push_kv(&mut text, kv, hex));
     text
 }
 
-pub fn txn(answer: &TxnResponse, hex: bool) -> Vec<u8> {
-    let verdict = if answer.succeeded { "SUCCESS\n" } else { "FAILURE\n" };
+pub fn txn(response: &TxnResponse, hex: bool) -> Vec<u8> {
+    let verdict = if response.succeeded { "SUCCESS\n" } else { "FAILURE\n" };
     let mut text = verdict.as_bytes().to_vec();
-    for operation in &answer.responses {
+    for operation in &response.responses {
         text.push(b'\n');
         text.extend(match &operation.response {
-            Some(Response::ResponseRange(answer)) => get(answer, hex, false),
-            Some(Response::ResponsePut(answer)) => put(answer, hex),
-            Some(Response::ResponseDeleteRange(answer)) => del(answer, hex),
-            Some(Response::ResponseTxn(answer)) => txn(answer, hex),
+            Some(Response::ResponseRange(response)) => get(response, hex, false),
+            Some(Response::ResponsePut(response)) => put(response, hex),
+            Some(Response::ResponseDeleteRange(response)) => del(response, hex),
+            Some(Response::ResponseTxn(response)) => txn(response, hex),
             None => Vec::new(),
         });
     }
     text
 }
 
-pub fn watch(answer: &WatchResponse, hex: bool) -> Vec<u8> {
+pub fn watch(response: &WatchResponse, hex: bool) -> Vec<u8> {
     let mut text = Vec::new();
-    for event in &answer.events {
+    for event in &response.events {
         text.extend(format!("{}\n", event.r#type().as_str_name()).bytes());
-        event.prev_kv.iter().chain(&event.kv).for_each(|pair| push_pair(&mut text, pair, hex));
+        event.prev_kv.iter().chain(&event.kv).for_each(|kv| push_kv(&mut text, kv, hex));
     }
     text
 }
 
-pub fn lease_grant(answer: &LeaseGrantResponse) -> Vec<u8> {
-    let (id, ttl) = (go::padded_hex(answer.id), answer.ttl);
+pub fn lease_grant(response: &LeaseGrantResponse) -> Vec<u8> {
+    let (id, ttl) = (go::padded_hex(response.id), response.ttl);
     format!("lease {id} granted with TTL({ttl}s)\n").into_bytes()
 }
 
@@ -75,8 +75,8 @@ pub fn lease_revoke(id: i64) -> Vec<u8> {
 }
 
 /// Formats a lease's TTL. Keys are printed verbatim, even with `--hex`.
-pub fn lease_time_to_live(answer: &LeaseTimeToLiveResponse, with_keys: bool) -> Vec<u8> {
-    let (id, ttl, granted) = (go::padded_hex(answer.id), answer.ttl, answer.granted_ttl);
+pub fn lease_time_to_live(response: &LeaseTimeToLiveResponse, with_keys: bool) -> Vec<u8> {
+    let (id, ttl, granted) = (go::padded_hex(response.id), response.ttl, response.granted_ttl);
     if granted == 0 {
         return format!("lease {id} already expired\n").into_bytes();
     }
@@ -85,20 +85,20 @@ pub fn lease_time_to_live(answer: &LeaseTimeToLiveResponse, with_keys: bool) -> 
         return (text + "\n").into_bytes();
     }
     text.push_str(", attached keys([");
-    [text.as_bytes(), &answer.keys.join(&b' '), b"])\n"].concat()
+    [text.as_bytes(), &response.keys.join(&b' '), b"])\n"].concat()
 }
 
-pub fn lease_list(answer: &LeaseLeasesResponse) -> Vec<u8> {
-    let mut text = format!("found {} leases\n", answer.leases.len());
-    for lease in &answer.leases {
+pub fn lease_list(response: &LeaseLeasesResponse) -> Vec<u8> {
+    let mut text = format!("found {} leases\n", response.leases.len());
+    for lease in &response.leases {
         text.push_str(&go::padded_hex(lease.id));
         text.push('\n');
     }
     text.into_bytes()
 }
 
-pub fn lease_keep_alive(answer: &LeaseKeepAliveResponse) -> Vec<u8> {
-    let (id, ttl) = (go::padded_hex(answer.id), answer.ttl);
+pub fn lease_keep_alive(response: &LeaseKeepAliveResponse) -> Vec<u8> {
+    let (id, ttl) = (go::padded_hex(response.id), response.ttl);
     format!("lease {id} keepalived with TTL({ttl})\n").into_bytes()
 }
 
@@ -106,20 +106,20 @@ pub fn lease_keep_alive(answer: &LeaseKeepAliveResponse) -> Vec<u8> {
 ///
 /// The v2 syntax gets the output of etcdctl v2, which omits the advertised peer URLs. Old guides
 /// pass them as a flag, and the server rejects a setting that is given twice.
-pub fn member_add(name: &str, as_before: bool, answer: &MemberAddResponse) -> Vec<u8> {
-    let added = answer.member.clone().unwrap_or_default();
-    let cluster = answer.header.as_ref().map_or(0, |header| header.cluster_id);
+pub fn member_add(name: &str, is_v2_syntax: bool, response: &MemberAddResponse) -> Vec<u8> {
+    let added = response.member.clone().unwrap_or_default();
+    let cluster = response.header.as_ref().map_or(0, |header| header.cluster_id);
     let learner = if added.is_learner { " as learner" } else { "" };
     let named = |member: &Member| {
         let name = if member.id == added.id { name } else { &member.name }.to_owned();
         member.peer_ur_ls.iter().map(|url| format!("{name}={url}")).collect::<Vec<_>>()
     };
-    let all: Vec<String> = answer.members.iter().flat_map(named).collect();
+    let all: Vec<String> = response.members.iter().flat_map(named).collect();
     let quoted = |text: &str| go::quote(text.as_bytes());
     let advertised = quoted(&added.peer_ur_ls.join(","));
     let advertised = format!("ETCD_INITIAL_ADVERTISE_PEER_URLS={advertised}\n");
-    let advertised = if as_before { String::new() } else { advertised };
-    let first = if as_before {
+    let advertised = if is_v2_syntax { String::new() } else { advertised };
+    let first = if is_v2_syntax {
         format!("Added member named {name} with ID {:x} to cluster", added.id)
     } else {
         format!("Member {:>16x} added{learner} to cluster {cluster:>16x}", added.id)
@@ -136,8 +136,8 @@ pub fn member_add(name: &str, as_before: bool, answer: &MemberAddResponse) -> Ve
     .into_bytes()
 }
 
-pub fn member_list(answer: &MemberListResponse) -> Vec<u8> {
-    let lines = answer.members.iter().map(|member| member_cells(member).join(", ") + "\n");
+pub fn member_list(response: &MemberListResponse) -> Vec<u8> {
+    let lines = response.members.iter().map(|member| member_cells(member).join(", ") + "\n");
     lines.collect::<String>().into_bytes()
 }
 
@@ -160,8 +160,8 @@ pub fn endpoint_hash_kv(list: &[EndpointHash]) -> Vec<u8> {
     lines.collect::<String>().into_bytes()
 }
 
-pub fn user_get(name: &str, answer: &AuthUserGetResponse) -> Vec<u8> {
-    let roles: String = answer.roles.iter().map(|role| format!(" {role}")).collect();
+pub fn user_get(name: &str, response: &AuthUserGetResponse) -> Vec<u8> {
+    let roles: String = response.roles.iter().map(|role| format!(" {role}")).collect();
     format!("User: {name}\nRoles:{roles}\n").into_bytes()
 }
 
@@ -171,10 +171,10 @@ pub fn names(names: &[String]) -> Vec<u8> {
 }
 
 /// Formats a role's permissions. The root role has full access without any explicit permission.
-pub fn role_get(name: &str, answer: &AuthRoleGetResponse) -> Vec<u8> {
+pub fn role_get(name: &str, response: &AuthRoleGetResponse) -> Vec<u8> {
     let everything = Permission { perm_type: Type::Readwrite.into(), ..Permission::default() };
     let everything = Permission { range_end: kv::ZERO.into(), ..everything };
-    let permissions = match answer.perm.as_slice() {
+    let permissions = match response.perm.as_slice() {
         [] if name == "root" => &[everything],
         permissions => permissions,
     };
@@ -202,17 +202,17 @@ fn push_permission(text: &mut Vec<u8>, Permission { key, range_end, .. }: &Permi
     text.push(b'\n');
 }
 
-pub fn auth_status(answer: &AuthStatusResponse) -> Vec<u8> {
-    let AuthStatusResponse { enabled, auth_revision, .. } = answer;
+pub fn auth_status(response: &AuthStatusResponse) -> Vec<u8> {
+    let AuthStatusResponse { enabled, auth_revision, .. } = response;
     format!("Authentication Status: {enabled}\nAuthRevision: {auth_revision}\n").into_bytes()
 }
 
 /// Formats alarms as Go does, with a trailing space.
-pub fn alarms(answer: &AlarmResponse) -> Vec<u8> {
+pub fn alarms(response: &AlarmResponse) -> Vec<u8> {
     let line = |AlarmMember { member_id, alarm }: &AlarmMember| {
         format!("memberID:{member_id} alarm:{} \n", alarm_name(*alarm))
     };
-    answer.alarms.iter().map(line).collect::<String>().into_bytes()
+    response.alarms.iter().map(line).collect::<String>().into_bytes()
 }
 
 /// Returns the columns for a hash.
@@ -264,9 +264,9 @@ fn percentage_not_in_use(status: &StatusResponse) -> String {
     format!("{}%", 100 - used)
 }
 
-fn push_pair(text: &mut Vec<u8>, pair: &KeyValue, hex: bool) {
-    push_line(text, &pair.key, hex);
-    push_line(text, &pair.value, hex);
+fn push_kv(text: &mut Vec<u8>, kv: &KeyValue, hex: bool) {
+    push_line(text, &kv.key, hex);
+    push_line(text, &kv.value, hex);
 }
 
 fn push_line(text: &mut Vec<u8>, bytes: &[u8], hex: bool) {

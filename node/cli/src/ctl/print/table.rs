@@ -5,11 +5,11 @@ use quorate_core::api::etcdserverpb::MemberListResponse;
 
 use super::simple;
 use crate::ctl::endpoint::{EndpointHash, EndpointHealth, EndpointStatus};
-use crate::output::framed;
+use crate::output::render_table;
 
-pub fn member_list(answer: &MemberListResponse) -> Vec<u8> {
+pub fn member_list(response: &MemberListResponse) -> Vec<u8> {
     let titles = ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
-    framed(titles, answer.members.iter().map(simple::member_cells))
+    render_table(titles, response.members.iter().map(simple::member_cells))
 }
 
 pub fn endpoint_status(list: &[EndpointStatus]) -> Vec<u8> {
@@ -31,7 +31,7 @@ pub fn endpoint_status(list: &[EndpointStatus]) -> Vec<u8> {
         "DOWNGRADE TARGET VERSION",
         "DOWNGRADE ENABLED",
     ];
-    framed(titles, list.iter().map(simple::status_cells))
+    render_table(titles, list.iter().map(simple::status_cells))
 }
 
 pub fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
@@ -39,11 +39,11 @@ pub fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
         let healthy = error.is_none().to_string();
         [endpoint.clone(), healthy, go::duration(*took), error.clone().unwrap_or_default()]
     });
-    framed(["ENDPOINT", "HEALTH", "TOOK", "ERROR"], rows)
+    render_table(["ENDPOINT", "HEALTH", "TOOK", "ERROR"], rows)
 }
 
 pub fn endpoint_hash_kv(list: &[EndpointHash]) -> Vec<u8> {
-    framed(["ENDPOINT", "HASH", "HASH REVISION"], list.iter().map(simple::hash_cells))
+    render_table(["ENDPOINT", "HASH", "HASH REVISION"], list.iter().map(simple::hash_cells))
 }
 
 #[cfg(test)]
@@ -63,7 +63,7 @@ mod tests {
 | longer |                          |
 +--------+--------------------------+
 ";
-        let table = framed(["NUMBER", "ERRORS"], rows.into_iter());
+        let table = render_table(["NUMBER", "ERRORS"], rows.into_iter());
         assert_eq!(String::from_utf8(table).unwrap(), expected);
     }
 }

@@ -6,7 +6,7 @@ use quorate_common::go;
 use quorate_common::grpc::stubs::quoratepb::{UsageEntry, UsageResponse};
 use serde_json::{Value, json};
 
-use crate::output::framed;
+use crate::output::render_table;
 
 type Row = [String; 6];
 
@@ -22,7 +22,7 @@ pub fn simple(prefix: &[u8], response: &UsageResponse, hex: bool) -> Vec<u8> {
 }
 
 pub fn table(prefix: &[u8], response: &UsageResponse, hex: bool) -> Vec<u8> {
-    report(prefix, response, hex, |titles, rows| framed(titles, rows.into_iter()))
+    report(prefix, response, hex, |titles, rows| render_table(titles, rows.into_iter()))
 }
 
 /// Sizes are exact. Names are in base64, as in the JSON of other commands.

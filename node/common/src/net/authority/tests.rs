@@ -2,7 +2,7 @@
 
 use quorate_reached::fuzz::Fuzz;
 
-use super::{AuthorityFilter, LARGEST, PREFACE, Stage};
+use super::{AuthorityFilter, MAX_FRAME_BYTES, PREFACE, Stage};
 
 /// The header block of `etcdctl --endpoints http://127.0.0.1:31001 endpoint status`.
 const URL: &str = "8386459760a924882d9dcb6571afa066a925a87510ac6e48d36a3f41909d29aee30c044eae05c0b86e\
@@ -33,11 +33,11 @@ fn connection(block: &str, flags: u8) -> Vec<u8> {
 }
 
 /// Filters a complete stream in chunks of `size` bytes.
-fn through(stream: &[u8], size: usize) -> Vec<u8> {
+fn filtered(stream: &[u8], size: usize) -> Vec<u8> {
     let mut filter = AuthorityFilter::default();
     stream.chunks(size).for_each(|piece| filter.push(piece));
     filter.push(&[]);
-    assert!(filter.stage == Stage::Over && filter.held.is_empty());
+    assert!(filter.stage == Stage::Passthrough && filter.held.is_empty());
     filter.ready
 }
 
@@ -46,7 +46,7 @@ const INITIALLY: &str = "4196ffa35464987451ea0ffd844eae05c0b86e09975fffe7";
 
 /// A client resends the value after it is evicted from the HPACK table.
 #[test]
-fn what_names_no_host_is_blanked_in_every_request() {
+fn invalid_authority_is_blanked_in_every_request() {
     let initially = URL.replace(VALUE, INITIALLY);
     let blanked = format!("4116{}", "78".repeat(22));
     for (block, expected) in
@@ -55,13 +55,13 @@ fn what_names_no_host_is_blanked_in_every_request() {
         let (stream, expected) = (connection(block, 4), connection(&expected, 4));
         assert_ne!(stream, expected);
         for size in 1..=stream.len() {
-            assert_eq!(through(&stream, size), expected, "in pieces of {size}");
+            assert_eq!(filtered(&stream, size), expected, "in pieces of {size}");
         }
     }
 }
 
 #[test]
-fn a_host_is_told_from_what_is_none() {
+fn recognizes_valid_hosts() {
     let coded = |hex| crate::net::authority::is_huffman_host(&bytes(hex));
     // 127.0.0.1:31001, etcd.example.com:2379
     assert!(coded("089d5c0b8170dc6420007f") && coded("2a4922e5f23a6ba0ab90f4dc132ebf"));
@@ -83,14 +83,15 @@ fn a_long_authority_is_blanked_too() {
         [PREFACE, &frame(1, 4, &block)].concat()
     };
     for (coded, fill) in [(0, b'#'), (0x80, 0xff)] {
-        assert_eq!(through(&block(coded, fill), 50), block(0, b'x'));
+        assert_eq!(filtered(&block(coded, fill), 50), block(0, b'x'));
     }
 }
 
 #[test]
-fn all_else_goes_through_as_it_is() {
+fn other_input_passes_unchanged() {
     let http1 = b"GET /metrics HTTP/1.1\r\nHost: http://a\r\n\r\n".to_vec();
-    let huge = [PREFACE, &frame(1, 4, &vec![7; LARGEST]), &frame(1, 4, &bytes(URL))].concat();
+    let huge =
+        [PREFACE, &frame(1, 4, &vec![7; MAX_FRAME_BYTES]), &frame(1, 4, &bytes(URL))].concat();
     let unfinished = connection(URL, 4)[..60].to_vec();
     for stream in [
         connection(HOST, 4),
@@ -104,7 +105,7 @@ fn all_else_goes_through_as_it_is() {
         Vec::new(),
     ] {
         for size in [1, 7, 1024] {
-            assert_eq!(through(&stream, size), stream);
+            assert_eq!(filtered(&stream, size), stream);
         }
     }
 }
@@ -118,10 +119,10 @@ fn a_broken_block_is_left_to_the_library() {
             let mut broken = block.clone();
             broken[at] = value;
             let stream = [PREFACE, &frame(1, 4, &broken)].concat();
-            assert_eq!(through(&stream, 1024).len(), stream.len());
+            assert_eq!(filtered(&stream, 1024).len(), stream.len());
         }
         let cut = [PREFACE, &frame(1, 4, &block[..at])].concat();
-        assert_eq!(through(&cut, 1024).len(), cut.len());
+        assert_eq!(filtered(&cut, 1024).len(), cut.len());
     }
 }
 
@@ -130,7 +131,7 @@ fn a_url_without_huffmans_code_is_blanked_too() {
     let plain = [&[0x41, 15][..], b"http://10.0.0.1"].concat();
     let blanked = [&[0x41, 15][..], b"xxxxxxxxxxxxxxx"].concat();
     let [stream, expected] = [plain, blanked].map(|block| [PREFACE, &frame(1, 4, &block)].concat());
-    assert_eq!(through(&stream, 3), expected);
+    assert_eq!(filtered(&stream, 3), expected);
 }
 
 #[test]
@@ -138,8 +139,8 @@ fn fuzz_authority() {
     let initially = URL.replace(VALUE, INITIALLY);
     let seeds = [URL, HOST, &initially].map(|block| connection(block, 4));
     Fuzz::new("authority").seeds(seeds).run(|stream| {
-        let whole = through(stream, stream.len().max(1));
+        let whole = filtered(stream, stream.len().max(1));
         assert_eq!(whole.len(), stream.len(), "the length changed");
-        assert_eq!(through(stream, 7), whole, "the output depends on the chunk size");
+        assert_eq!(filtered(stream, 7), whole, "the output depends on the chunk size");
     });
 }

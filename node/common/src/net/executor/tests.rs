@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 use tokio::task::{Id, id};
 
 use super::{
-    POLLS_AWAY, TURN_ENDS, after_other_requests, defer_write, leave_connection, run_in_slices,
-    spawn,
+    MAX_OFFLOADED_POLLS, TURN_ENDS, after_other_requests, defer_write, leave_connection,
+    run_in_slices, spawn,
 };
 
 /// Runs a connection whose turns never time out, however busy the machine is.
@@ -21,12 +21,12 @@ fn run<T>(connection: impl Future<Output = T>) -> impl Future<Output = T> {
 /// Returns the task IDs of a connection and of its request, after the request has awaited `first`.
 async fn tasks(first: impl Future<Output = ()> + Send + 'static) -> (Id, Id) {
     let connection = async {
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         spawn(async {
             first.await;
-            tell.send(id()).unwrap();
+            sender.send(id()).unwrap();
         });
-        (id(), told.await.unwrap())
+        (id(), receiver.await.unwrap())
     };
     tokio::spawn(run(connection)).await.unwrap()
 }
@@ -41,13 +41,13 @@ async fn a_request_runs_in_the_task_of_its_connection_until_it_leaves() {
 
 #[tokio::test]
 async fn without_a_connection_a_future_gets_a_task() {
-    let (tell, told) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     spawn(async {
         after_other_requests().await;
         leave_connection().await;
-        tell.send(()).unwrap();
+        sender.send(()).unwrap();
     });
-    told.await.unwrap();
+    receiver.await.unwrap();
 }
 
 #[tokio::test]
@@ -84,7 +84,7 @@ async fn a_request_can_let_the_others_run_first() {
 }
 
 #[tokio::test]
-async fn a_request_that_always_wakes_itself_keeps_neither_its_connection_nor_other_tasks_waiting() {
+async fn self_waking_request_does_not_starve_connection_or_other_tasks() {
     let other = tokio::spawn(async {});
     run(async {
         spawn(async {
@@ -100,14 +100,14 @@ async fn a_request_that_always_wakes_itself_keeps_neither_its_connection_nor_oth
 #[tokio::test]
 async fn when_the_time_is_up_new_requests_leave_and_the_others_wait_for_the_connection() {
     let order = Arc::new(Mutex::new(Vec::new()));
-    let note = |what: &'static str| {
+    let record = |what: &'static str| {
         let order = Arc::clone(&order);
         move || order.lock().unwrap().push((what, id()))
     };
-    let (new, old, connection) = (note("new"), note("old"), note("connection"));
+    let (new, old, connection) = (record("new"), record("old"), record("connection"));
     let task = tokio::spawn(run(async move {
         let ((begin, begun), (wake, woken)) = (oneshot::channel(), oneshot::channel());
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         spawn(async move {
             begin.send(()).unwrap();
             woken.await.unwrap();
@@ -117,10 +117,10 @@ async fn when_the_time_is_up_new_requests_leave_and_the_others_wait_for_the_conn
         spawn(async move {
             wake.send(()).unwrap();
             TURN_ENDS.set(Some(Instant::now()));
-            tell.send(()).unwrap();
+            sender.send(()).unwrap();
         });
         spawn(async move { new() });
-        told.await.unwrap();
+        receiver.await.unwrap();
         connection();
         for _ in 0..3 {
             tokio::task::yield_now().await;
@@ -129,9 +129,9 @@ async fn when_the_time_is_up_new_requests_leave_and_the_others_wait_for_the_conn
     let own = task.id();
     task.await.unwrap();
     let order = order.lock().unwrap();
-    let place = |what| order.iter().position(|(it, _)| *it == what).unwrap();
-    assert_ne!(order[place("new")].1, own);
-    assert!(place("connection") < place("old"), "{order:?}");
+    let position = |what| order.iter().position(|(it, _)| *it == what).unwrap();
+    assert_ne!(order[position("new")].1, own);
+    assert!(position("connection") < position("old"), "{order:?}");
 }
 
 /// Spawns a request in an expired turn. Returns the connection's task ID and the ID that the
@@ -140,22 +140,24 @@ async fn after_a_long_turn<F: Future<Output = ()> + Send + 'static>(
     request: impl FnOnce(oneshot::Sender<Id>) -> F + Send + 'static,
 ) -> (Id, Id) {
     let connection = async {
-        let (tell, told) = oneshot::channel();
-        spawn(request(tell));
+        let (sender, receiver) = oneshot::channel();
+        spawn(request(sender));
         TURN_ENDS.set(Some(Instant::now()));
-        (id(), told.await.unwrap())
+        (id(), receiver.await.unwrap())
     };
     tokio::spawn(run(connection)).await.unwrap()
 }
 
 #[tokio::test]
-async fn a_call_that_a_long_turn_has_sent_away_ends_there_and_a_stream_returns() {
-    for (waits, returns) in [(0, false), (POLLS_AWAY - 1, false), (POLLS_AWAY, true)] {
-        let (connection, request) = after_a_long_turn(async move |tell| {
+async fn offloaded_request_moves_back_only_if_long_lived() {
+    for (waits, returns) in
+        [(0, false), (MAX_OFFLOADED_POLLS - 1, false), (MAX_OFFLOADED_POLLS, true)]
+    {
+        let (connection, request) = after_a_long_turn(async move |sender| {
             for _ in 0..waits {
                 tokio::task::yield_now().await;
             }
-            tell.send(id()).unwrap();
+            sender.send(id()).unwrap();
         })
         .await;
         assert_eq!(connection == request, returns, "after {waits} waits");
@@ -163,24 +165,24 @@ async fn a_call_that_a_long_turn_has_sent_away_ends_there_and_a_stream_returns()
 }
 
 #[tokio::test]
-async fn a_request_that_leaves_while_it_is_away_does_not_return() {
-    let (connection, request) = after_a_long_turn(async |tell| {
+async fn offloaded_request_that_leaves_does_not_move_back() {
+    let (connection, request) = after_a_long_turn(async |sender| {
         leave_connection().await;
-        for _ in 0..POLLS_AWAY {
+        for _ in 0..MAX_OFFLOADED_POLLS {
             tokio::task::yield_now().await;
         }
-        tell.send(id()).unwrap();
+        sender.send(id()).unwrap();
     })
     .await;
     assert_ne!(connection, request);
 }
 
 #[tokio::test]
-async fn what_a_request_spawns_while_it_is_away_runs_in_the_task_of_its_connection() {
-    for goes_on in [false, true] {
-        let (connection, spawned) = after_a_long_turn(async move |tell| {
-            spawn(async { tell.send(id()).unwrap() });
-            if goes_on {
+async fn offloaded_request_spawns_into_the_connection_task() {
+    for keeps_running in [false, true] {
+        let (connection, spawned) = after_a_long_turn(async move |sender| {
+            spawn(async { sender.send(id()).unwrap() });
+            if keeps_running {
                 pending::<()>().await;
             }
         })
@@ -190,14 +192,14 @@ async fn what_a_request_spawns_while_it_is_away_runs_in_the_task_of_its_connecti
 }
 
 #[tokio::test]
-async fn a_request_that_comes_with_the_end_of_its_connection_is_begun() {
-    let (tell, told) = oneshot::channel();
-    run(async { spawn(async { tell.send(()).unwrap() }) }).await;
-    told.await.unwrap();
+async fn request_starts_even_if_its_connection_closes_immediately() {
+    let (sender, receiver) = oneshot::channel();
+    run(async { spawn(async { sender.send(()).unwrap() }) }).await;
+    receiver.await.unwrap();
 }
 
 #[tokio::test]
-async fn a_connection_that_is_always_woken_comes_to_write() {
+async fn constantly_woken_connection_still_flushes() {
     let mut polls = 0;
     let connection = poll_fn(|context| {
         polls += 1;
@@ -211,18 +213,19 @@ async fn a_connection_that_is_always_woken_comes_to_write() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_wakeup_by_another_thread_is_lost() {
-    let (ask, asked) = std::sync::mpsc::channel::<oneshot::Sender<()>>();
-    let thread = std::thread::spawn(|| asked.into_iter().for_each(|to| to.send(()).unwrap()));
+    let (to_thread, wakeups) = std::sync::mpsc::channel::<oneshot::Sender<()>>();
+    let thread = std::thread::spawn(|| wakeups.into_iter().for_each(|to| to.send(()).unwrap()));
     run(async move {
         for _ in 0..5000 {
-            let ((question, answer), (tell, told)) = (oneshot::channel(), oneshot::channel());
-            let ask = ask.clone();
+            let ((wake_request, request_woken), (sender, receiver)) =
+                (oneshot::channel(), oneshot::channel());
+            let to_thread = to_thread.clone();
             spawn(async move {
-                ask.send(question).unwrap();
-                answer.await.unwrap();
-                ask.send(tell).unwrap();
+                to_thread.send(wake_request).unwrap();
+                request_woken.await.unwrap();
+                to_thread.send(sender).unwrap();
             });
-            told.await.unwrap();
+            receiver.await.unwrap();
         }
     })
     .await;

@@ -29,7 +29,7 @@ fn both_ends() -> (Wire, OtherEnd) {
     (Wire::new((Stream::Unix(near), slot), None), far.into_std().unwrap())
 }
 
-async fn begun_with(first: &[u8]) -> (Wire, OtherEnd) {
+async fn connect_with(first: &[u8]) -> (Wire, OtherEnd) {
     let (mut wire, mut far) = both_ends();
     far.write_all(first).unwrap();
     wire.read_exact(&mut vec![0; first.len()]).await.unwrap();
@@ -52,8 +52,8 @@ async fn respond(wire: &mut Wire, times: usize) {
 }
 
 #[tokio::test]
-async fn responses_of_one_turn_are_sent_at_its_end_also_if_the_library_only_reads_then() {
-    let (mut wire, mut far) = begun_with(HTTP2).await;
+async fn buffer_is_sent_at_end_of_turn_even_if_only_a_read_follows() {
+    let (mut wire, mut far) = connect_with(HTTP2).await;
     run(async {
         respond(&mut wire, 20).await;
         assert_eq!(arrived(&mut far), 0);
@@ -64,13 +64,13 @@ async fn responses_of_one_turn_are_sent_at_its_end_also_if_the_library_only_read
     })
     .await;
     assert_eq!(arrived(&mut far), 20 * 300);
-    assert_eq!(wire.gathered.capacity(), 0, "it is idle");
+    assert_eq!(wire.write_buffer.capacity(), 0, "it is idle");
 }
 
 /// Timers fire only while the test yields.
 #[tokio::test]
-async fn acknowledgements_of_frequent_pings_go_with_the_next_response_or_after_a_while() {
-    let (mut wire, mut far) = begun_with(HTTP2).await;
+async fn frequent_ping_acks_wait_for_the_next_response_or_the_timer() {
+    let (mut wire, mut far) = connect_with(HTTP2).await;
     let ack = [PING_ACK, &[7; 8]].concat();
     let mut acknowledge = async |wire: &mut Wire| {
         wire.write_all(&ack).await.unwrap();
@@ -93,8 +93,8 @@ async fn acknowledgements_of_frequent_pings_go_with_the_next_response_or_after_a
 }
 
 #[tokio::test]
-async fn what_was_gathered_is_sent_before_the_end() {
-    let (mut wire, mut far) = begun_with(HTTP2).await;
+async fn shutdown_flushes_the_buffer() {
+    let (mut wire, mut far) = connect_with(HTTP2).await;
     run(async {
         respond(&mut wire, 2).await;
         wire.shutdown().await.unwrap();
@@ -104,15 +104,15 @@ async fn what_was_gathered_is_sent_before_the_end() {
 }
 
 #[tokio::test]
-async fn responses_of_http_1_are_sent_at_once() {
-    let (mut wire, mut far) = begun_with(HTTP1).await;
+async fn http1_is_not_buffered() {
+    let (mut wire, mut far) = connect_with(HTTP1).await;
     run(respond(&mut wire, 1)).await;
     assert_eq!(arrived(&mut far), 300);
 }
 
 #[tokio::test]
-async fn little_is_gathered_for_a_client_that_does_not_read() {
-    let (mut wire, _far) = begun_with(HTTP2).await;
+async fn buffer_is_bounded_if_the_client_does_not_read() {
+    let (mut wire, _far) = connect_with(HTTP2).await;
     let pause = async {
         for _ in 0..100 {
             yield_now().await;
@@ -120,7 +120,7 @@ async fn little_is_gathered_for_a_client_that_does_not_read() {
     };
     tokio::select! {
         () = run(respond(&mut wire, 100_000)) => panic!("30 MB were taken"),
-        () = pause => assert!(wire.gathered.len() < FULL + 300),
+        () = pause => assert!(wire.write_buffer.len() < FLUSH_THRESHOLD + 300),
     }
 }
 
@@ -146,7 +146,8 @@ async fn responses_of_all_sizes_arrive_whole_through_a_full_socket() {
     };
     let _unanswered = get("never");
     let mut calls = JoinSet::new();
-    for size in [1, 300, FIRST, FULL - 10, FULL, 1 << 20].repeat(5) {
+    for size in [1, 300, INITIAL_CAPACITY, FLUSH_THRESHOLD - 10, FLUSH_THRESHOLD, 1 << 20].repeat(5)
+    {
         let response = get(&size.to_string());
         calls.spawn(async move {
             let (mut pieces, mut all) = (response.await.unwrap().into_body(), Vec::new());

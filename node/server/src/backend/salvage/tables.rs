@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::Progress;
 use super::file::{FaultyFile, ScannedFiles, unless_lost};
-use crate::backend::check::{TABLES, current_list, listed, parse_number};
+use crate::backend::check::{TABLES, current_manifest, parse_number, read_manifest};
 
 const HEADER: usize = Header::serialized_len();
 
@@ -49,7 +49,7 @@ pub fn scan(
     files: &mut ScannedFiles,
     inventory: &mut Inventory,
 ) -> io::Result<Option<Progress>> {
-    let Ok(runs) = current_list(keyspace).and_then(|manifest| listed(&manifest)) else {
+    let Ok(runs) = current_manifest(keyspace).and_then(|manifest| read_manifest(&manifest)) else {
         return scan_unlisted(keyspace, files, inventory);
     };
     let mut progress = None;
@@ -119,23 +119,23 @@ impl Table {
         let (number, file) = files.open(path)?;
         let mut table = Self::default();
         let hole = |table: &Self| {
-            let place = format!("{} at byte {}", path.display(), table.data_end);
-            Hole::new(place, table.rows.last().map_or(after, |row| &row.key))
+            let location = format!("{} at byte {}", path.display(), table.data_end);
+            Hole::new(location, table.rows.last().map_or(after, |row| &row.key))
         };
         for (at, block) in blocks(&file) {
             match block.header.block_type {
                 BlockType::Data => {
                     let (skipped, first) =
                         ((at > table.data_end).then(|| hole(&table)), table.rows.len());
-                    table.data(number, at, &DataBlock::new(block));
+                    table.read_data(number, at, &DataBlock::new(block));
                     if let Some((mut hole, next)) = skipped.zip(table.rows.get(first)) {
                         hole.through = next.key.to_vec();
                         table.holes.insert(at, hole);
                     }
                 }
-                BlockType::Index => table.index(at, &IndexBlock::new(block)),
-                BlockType::Filter => table.filter(at, &block),
-                BlockType::Meta => table.meta(&DataBlock::new(block)),
+                BlockType::Index => table.read_index(at, &IndexBlock::new(block)),
+                BlockType::Filter => table.read_filter(at, &block),
+                BlockType::Meta => table.read_meta(&DataBlock::new(block)),
             }
         }
         if !table.has_last_block {
@@ -151,7 +151,7 @@ impl Table {
         self.positions.iter().map(|(_, progress)| *progress).max()
     }
 
-    fn data(&mut self, file: u32, at: u64, block: &DataBlock) {
+    fn read_data(&mut self, file: u32, at: u64, block: &DataBlock) {
         let start = at + HEADER as u64;
         for item in block.iter() {
             let offset = start + item.value.as_ref().map_or(0, |range| range.0 as u64);
@@ -165,7 +165,7 @@ impl Table {
     }
 
     /// An index has the last key of each block that it points to.
-    fn index(&mut self, at: u64, block: &IndexBlock) {
+    fn read_index(&mut self, at: u64, block: &IndexBlock) {
         self.has_last_block |= at == self.data_end;
         let handles = || block.iter().map(|item| item.materialize(block.as_slice()));
         for handle in handles() {
@@ -178,14 +178,14 @@ impl Table {
             auth.is_some_and(|it| self.excluding_filters.contains(&it.offset()));
     }
 
-    fn filter(&mut self, at: u64, block: &Block) {
+    fn read_filter(&mut self, at: u64, block: &Block) {
         let hash = Builder::get_hash(Hole::AUTH_STATE);
         if StandardBloomFilterReader::new(&block.data).is_ok_and(|it| !it.contains_hash(hash)) {
             self.excluding_filters.insert(at);
         }
     }
 
-    fn meta(&mut self, block: &DataBlock) {
+    fn read_meta(&mut self, block: &DataBlock) {
         let get = |name: &str| Some(block.point_read(name.as_bytes(), u64::MAX)?.value.to_vec());
         let is = |name, number: u64| get(name).is_some_and(|value| value == number.to_le_bytes());
         // Despite its name, this is the size of the data blocks.

@@ -4,35 +4,35 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_core::router::DiskRoom;
+use quorate_core::router::DiskSpace;
 use rustix::fs::statvfs;
 
 use crate::backend::Tables;
 
 /// More bytes than clients can write between two measurements.
-const AMPLE: u64 = 1 << 30;
+const AMPLE_BYTES: u64 = 1 << 30;
 /// How long a file system may take to count the blocks of removed tables as free.
-const FREEING: Duration = Duration::from_secs(2);
+const FREE_DELAY: Duration = Duration::from_secs(2);
 
 /// A directory on each of the member's disks.
 pub struct Directories {
     /// A directory on the backend's disk.
     pub data: PathBuf,
     /// The WAL directory.
-    pub log: PathBuf,
+    pub wal: PathBuf,
 }
 
 /// The member's disks, with their latest measurement.
 pub struct Disks {
     pub directories: Directories,
-    last: Mutex<Look>,
+    last: Mutex<Measurement>,
 }
 
 /// The usage of both disks at one point in time.
 #[derive(Clone, Copy)]
-pub struct Look {
-    pub data: DiskRoom,
-    pub log: DiskRoom,
+pub struct Measurement {
+    pub data: DiskSpace,
+    pub wal: DiskSpace,
     at: Instant,
     /// When the value of `data.merging` was last observed.
     merged: Instant,
@@ -41,19 +41,19 @@ pub struct Look {
 impl Disks {
     /// Takes the first measurement.
     pub fn new(directories: Directories, tables: &Tables) -> Self {
-        let last = Mutex::new(directories.look(tables));
+        let last = Mutex::new(directories.measure(tables));
         Self { directories, last }
     }
 
-    /// Returns the latest measurement, or takes a new one if it is older than `age`.
-    pub fn look(&self, tables: &Tables, age: Duration) -> Look {
+    /// Returns the latest measurement, or takes a new one if it is older than `max_age`.
+    pub fn measure(&self, tables: &Tables, max_age: Duration) -> Measurement {
         let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let before = *last();
-        if before.at.elapsed() < age {
+        if before.at.elapsed() < max_age {
             return before;
         }
-        let mut now = self.directories.look(tables);
-        if now.data.merging < before.data.merging && before.merged.elapsed() < FREEING {
+        let mut now = self.directories.measure(tables);
+        if now.data.merging < before.data.merging && before.merged.elapsed() < FREE_DELAY {
             (now.data.merging, now.merged) = (before.data.merging, before.merged);
         }
         // Another thread may have stored a newer measurement.
@@ -66,27 +66,27 @@ impl Disks {
 }
 
 impl Directories {
-    fn look(&self, tables: &Tables) -> Look {
-        let (at, mut data, log) = (Instant::now(), measure(&self.data), measure(&self.log));
+    fn measure(&self, tables: &Tables) -> Measurement {
+        let (at, mut data, wal) = (Instant::now(), measure(&self.data), measure(&self.wal));
         // This costs a system call per table, so skip it while space is ample.
-        if data.left(u64::MAX) < AMPLE {
-            data.merging = tables.bytes_of_merge();
+        if data.left(u64::MAX) < AMPLE_BYTES {
+            data.merging = tables.merge_overhead();
         }
-        Look { data, log, at, merged: at }
+        Measurement { data, wal, at, merged: at }
     }
 }
 
 /// Measures the file system of `directory`. One that reports no size is treated as unlimited.
-pub fn measure(directory: &Path) -> DiskRoom {
+pub fn measure(directory: &Path) -> DiskSpace {
     let disk = statvfs(directory).ok().filter(|disk| disk.f_blocks > 0);
-    let room = disk.map(|disk| (disk.f_frsize * disk.f_blocks, disk.f_frsize * disk.f_bavail));
-    let (size, free) = room.unwrap_or((u64::MAX, u64::MAX));
-    DiskRoom { size, free, merging: 0 }
+    let usage = disk.map(|disk| (disk.f_frsize * disk.f_blocks, disk.f_frsize * disk.f_bavail));
+    let (size, free) = usage.unwrap_or((u64::MAX, u64::MAX));
+    DiskSpace { size, free, merging: 0 }
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::router::{Room, USUAL_QUOTA};
+    use quorate_core::router::{DEFAULT_QUOTA, WriteCapacity};
     use quorate_core::store::Store;
     use quorate_core::types::NodeId;
 
@@ -102,20 +102,20 @@ mod tests {
         std::fs::create_dir(&backend).unwrap();
         let storage = Recovery::read(&backend).unwrap().open().unwrap();
         let (store, member) = (Store::new(), NodeId(1));
-        let empty = DiskRoom { size: 1 << 40, free: 1 << 40, merging: 0 };
-        let full = DiskRoom { free: 1 << 20, ..empty };
-        let exhausted = Room::new(Some(0), &store, member);
-        for quota in [None, Some(USUAL_QUOTA)] {
-            let directories = Directories { data: path.into(), log: path.into() };
+        let empty = DiskSpace { size: 1 << 40, free: 1 << 40, merging: 0 };
+        let full = DiskSpace { free: 1 << 20, ..empty };
+        let exhausted = WriteCapacity::new(Some(0), &store, member);
+        for quota in [None, Some(DEFAULT_QUOTA)] {
+            let directories = Directories { data: path.into(), wal: path.into() };
             let space = Space::new(member, quota, false, storage.tables(), &store, directories);
-            for (data, log, is_full) in
+            for (data, wal, is_full) in
                 [(empty, empty, false), (full, empty, true), (empty, full, true)]
             {
                 // A measurement dated in the future is not repeated.
                 let at = Instant::now() + Duration::from_secs(86_400);
-                *space.disks.last.lock().unwrap() = Look { data, log, at, merged: at };
-                space.note(&store);
-                assert_eq!(space.room() == exhausted, is_full, "{quota:?}, {data:?}, {log:?}");
+                *space.disks.last.lock().unwrap() = Measurement { data, wal, at, merged: at };
+                space.refresh(&store);
+                assert_eq!(space.capacity() == exhausted, is_full, "{quota:?}, {data:?}, {wal:?}");
             }
         }
     }

@@ -10,7 +10,7 @@ use quorate_core::store::{RefillStep, Row};
 
 use super::scratch;
 use crate::backend::{
-    KEYSPACE, MEMTABLE, Recovery, Storage, StorageError, builder, journal, options,
+    KEYSPACE, MEMTABLE_BYTES, Recovery, Storage, StorageError, builder, journal, options,
 };
 
 fn row(bytes: usize) -> Vec<Row> {
@@ -20,23 +20,29 @@ fn row(bytes: usize) -> Vec<Row> {
 fn without_worker(path: &Path, options: KeyspaceCreateOptions) -> Storage {
     let database = builder(path).worker_threads_unchecked(0).open().unwrap();
     let rows = database.keyspace(KEYSPACE, || options).unwrap();
-    Storage { path: path.into(), database, rows, progress: Default::default(), cleared: None }
+    Storage {
+        path: path.into(),
+        database,
+        rows,
+        progress: Default::default(),
+        journal_with_clear: None,
+    }
 }
 
 #[test]
-fn no_write_leaves_a_full_memtable_to_the_worker() {
+fn writer_rotates_full_memtable() {
     let directory = scratch();
     let storage = Storage::open(directory.path()).unwrap();
     // Block the worker in its first flush.
     let _busy = storage.rows.tree.get_flush_lock();
     for _ in 0..3 {
         storage.write(row(200 << 10)).unwrap();
-        assert!(storage.rows.tree.active_memtable().size() <= MEMTABLE);
+        assert!(storage.rows.tree.active_memtable().size() <= MEMTABLE_BYTES);
     }
 }
 
 #[test]
-fn a_journal_ends_though_only_large_batches_empty_the_memtable() {
+fn journal_rotates_when_only_large_batches_flush() {
     let directory = scratch();
     let storage = Storage::open(directory.path()).unwrap();
     for _ in 0..700 {
@@ -50,7 +56,7 @@ fn a_journal_ends_though_only_large_batches_empty_the_memtable() {
 
 /// One process exits right after a clear. The next starts another journal and exits too.
 #[test]
-fn batches_are_counted_on_after_all_rows_were_removed() {
+fn sequence_numbers_continue_after_clear() {
     let directory = scratch();
     let open = || Recovery::read(directory.path()).unwrap().open().unwrap();
     let mut storage = open();
@@ -63,7 +69,7 @@ fn batches_are_counted_on_after_all_rows_were_removed() {
 }
 
 #[test]
-fn rows_replace_those_of_the_tables_after_the_journals_and_the_lock_were_lost() {
+fn new_rows_override_tables_after_losing_journals_and_lock() {
     let directory = scratch();
     let open = || Recovery::read(directory.path()).unwrap().open().unwrap();
     let storage = open();
@@ -77,21 +83,24 @@ fn rows_replace_those_of_the_tables_after_the_journals_and_the_lock_were_lost() 
 }
 
 #[test]
-fn a_batch_with_the_highest_number_counts_as_torn() {
+fn out_of_range_sequence_number_is_treated_as_torn() {
     let directory = scratch();
     let open = || Recovery::read(directory.path()).unwrap().open().unwrap();
     open().write(row(1)).unwrap();
     let path = directory.path().join("0.jnl");
     let journal = File::options().write(true).open(path).unwrap();
     journal.write_all_at(&[0x80], 12).unwrap();
-    let flaw = Recovery::read(directory.path()).unwrap().flaw().unwrap();
-    assert!(flaw.ends_with("0.jnl at byte 0: a batch number is out of range"), "{flaw}");
+    let corruption = Recovery::read(directory.path()).unwrap().corruption().unwrap();
+    assert!(
+        corruption.ends_with("0.jnl at byte 0: a batch number is out of range"),
+        "{corruption}"
+    );
     open().write(row(2)).unwrap();
 }
 
 /// Without a worker, the fourth sealed memtable would halt the writer forever.
 #[test]
-fn writes_go_on_while_the_worker_does_not_flush() {
+fn writes_continue_while_worker_does_not_flush() {
     let directory = scratch();
     let storage = without_worker(directory.path(), KeyspaceCreateOptions::default());
     for bytes in 200_000..200_010 {
@@ -103,7 +112,7 @@ fn writes_go_on_while_the_worker_does_not_flush() {
 
 /// The storage thread has just started a flush, so the active memtable is empty.
 #[test]
-fn a_merge_takes_in_removals_that_are_on_their_way_to_a_table() {
+fn merge_includes_deletions_being_flushed() {
     let directory = scratch();
     let storage = Storage::open(directory.path()).unwrap();
     storage.write_table(row(1 << 20)).unwrap();
@@ -118,7 +127,7 @@ fn a_merge_takes_in_removals_that_are_on_their_way_to_a_table() {
 }
 
 #[test]
-fn a_stopped_member_is_defragmented_though_the_worker_has_ended() {
+fn offline_defragmentation_needs_no_worker() {
     let directory = scratch();
     let storage = without_worker(directory.path(), options());
     storage.write(row(1000)).unwrap();
@@ -127,7 +136,7 @@ fn a_stopped_member_is_defragmented_though_the_worker_has_ended() {
 }
 
 #[test]
-fn a_merge_that_finds_damage_is_not_tried_again() {
+fn merge_is_not_retried_after_corruption() {
     let directory = scratch();
     let storage = without_worker(directory.path(), options());
     for _ in 0..2 {
@@ -139,31 +148,31 @@ fn a_merge_that_finds_damage_is_not_tried_again() {
     let table = File::options().write(true).open(table.unwrap().path()).unwrap();
     table.write_all_at(b"rot", 50).unwrap();
     let tables = storage.tables();
-    assert!(matches!(tables.merge(), Err(StorageError::Damage(_))));
+    assert!(matches!(tables.merge(), Err(StorageError::Corrupt(_))));
     assert!(
         tables.merge().unwrap_err().to_string().starts_with("a table merge detected corruption")
     );
 }
 
 #[test]
-fn tables_that_a_merge_has_replaced_count_as_its_room_until_they_are_released() {
+fn replaced_tables_are_merge_overhead_until_released() {
     let directory = scratch();
     let storage = without_worker(directory.path(), KeyspaceCreateOptions::default());
     (1..=3).for_each(|_| storage.write_table(row(1 << 16)).unwrap());
     let tables = storage.tables();
-    tables.release_former().unwrap();
+    tables.release_old_versions().unwrap();
     // fjall does not count the last kilobyte of each file.
-    let in_tables = || tables.bytes_of_merge() >> 16;
+    let in_tables = || tables.merge_overhead() >> 16;
     assert_eq!(in_tables(), 0);
     storage.rows.tree.major_compact(u64::MAX, 0).unwrap();
     assert_eq!(in_tables(), 3);
-    tables.release_former().unwrap();
+    tables.release_old_versions().unwrap();
     assert_eq!(in_tables(), 0);
 }
 
 /// A blocked writer would merge the tables, so their number shows that none was blocked.
 #[test]
-fn small_and_large_batches_go_on_beside_a_long_merge_and_are_found_after_it() {
+fn batches_written_during_long_merge_are_recovered() {
     let directory = scratch();
     let storage = without_worker(directory.path(), KeyspaceCreateOptions::default());
     for bytes in 1..=40 {
@@ -179,7 +188,7 @@ fn small_and_large_batches_go_on_beside_a_long_merge_and_are_found_after_it() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
-fn who_waits_for_a_merge_that_nobody_begins_does_it() {
+fn blocked_writer_runs_the_merge() {
     let directory = scratch();
     let storage = without_worker(directory.path(), KeyspaceCreateOptions::default());
     (1..=30).for_each(|bytes| storage.write_table(row(bytes)).unwrap());
@@ -199,7 +208,7 @@ fn bytes_for_one_row(options: KeyspaceCreateOptions) -> u64 {
     storage.write_table((0..20_000).map(row).collect()).unwrap();
     while storage.rows.tree.l0_run_count() > 0 {
         storage.write_table(vec![row(0)]).unwrap();
-        storage.rows.tree.compact(crate::backend::pace::merges(), 0).unwrap();
+        storage.rows.tree.compact(crate::backend::backpressure::merge_strategy(), 0).unwrap();
     }
     drop(storage);
     let storage = Storage::open(directory.path()).unwrap();

@@ -4,7 +4,7 @@ use quorate_reached::fuzz::Fuzz;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::scratch;
-use crate::backend::check::read_list;
+use crate::backend::check::parse_runs;
 use crate::backend::journal::Journal;
 
 /// Frames `input` as a batch with a valid checksum. Its first byte is the number of changes.
@@ -37,7 +37,7 @@ fn fuzz_journals() {
                 rows += batch.changes.iter().filter(|change| change.row.is_some()).count();
             });
             assert!(rows <= bytes.len());
-            let _ = journal.unwrap().flaw();
+            let _ = journal.unwrap().corruption();
         }
     });
 }
@@ -46,5 +46,5 @@ fn fuzz_journals() {
 fn fuzz_table_lists() {
     let table = [&[9; 8][..], &[0], &[7; 16], &[5; 8]].concat();
     let seeds = [[&[2, 1, 1, 0, 0, 0][..], &table, &[1, 1, 0, 0, 0], &table].concat()];
-    Fuzz::new("table-lists").seeds(seeds).run(|mut input| drop(read_list(&mut input)));
+    Fuzz::new("table-lists").seeds(seeds).run(|mut input| drop(parse_runs(&mut input)));
 }

@@ -49,16 +49,16 @@ pub fn written(bytes: &[u8]) -> usize {
 
 /// Reads all files under `root`.
 pub fn files(root: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut found = BTreeMap::new();
+    let mut recovered = BTreeMap::new();
     for entry in fs::read_dir(root).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            found.extend(files(&path));
+            recovered.extend(files(&path));
         } else {
-            found.insert(path.clone(), fs::read(path).unwrap());
+            recovered.insert(path.clone(), fs::read(path).unwrap());
         }
     }
-    found
+    recovered
 }
 
 /// Drops random unsynced pages of the newest journal, and returns their number.
@@ -90,49 +90,54 @@ fn lose_pages(writer: &Writer, random: &mut Random) -> usize {
 }
 
 /// Checks the state recovered after a crash.
-fn check(writer: &Writer, progress: Progress, power: bool) {
-    let what = || format!("{writer:?} {progress:?} power={power}");
+fn check(writer: &Writer, progress: Progress, power_loss: bool) {
+    let context = || format!("{writer:?} {progress:?} power={power_loss}");
     let before = files(&writer.store());
-    let found =
-        Recovery::read(&writer.store()).unwrap_or_else(|error| panic!("{error}: {}", what()));
-    let position = found.position().unwrap_or_else(|error| panic!("{error}: {}", what()));
+    let recovered =
+        Recovery::read(&writer.store()).unwrap_or_else(|error| panic!("{error}: {}", context()));
+    let position = recovered.position().unwrap_or_else(|error| panic!("{error}: {}", context()));
     match position {
-        None => assert!(progress.refills || progress.oldest(power) == 0, "lost: {}", what()),
+        None => assert!(
+            progress.is_installing || progress.oldest(power_loss) == 0,
+            "lost: {}",
+            context()
+        ),
         Some(position) => {
             let Index(at) = position.index;
-            let span = progress.oldest(power)..=progress.newest;
-            assert!(span.contains(&at), "came back at {at}: {}", what());
-            let store = found.load(u64::MAX).unwrap_or_else(|error| panic!("{error}: {}", what()));
-            assert_eq!(store.full_hash(), store_at(writer.seed, at).full_hash(), "{}", what());
+            let span = progress.oldest(power_loss)..=progress.newest;
+            assert!(span.contains(&at), "came back at {at}: {}", context());
+            let store =
+                recovered.load(u64::MAX).unwrap_or_else(|error| panic!("{error}: {}", context()));
+            assert_eq!(store.full_hash(), store_at(writer.seed, at).full_hash(), "{}", context());
         }
     }
-    drop(found);
-    assert_eq!(before, files(&writer.store()), "recovery changed a file: {}", what());
+    drop(recovered);
+    assert_eq!(before, files(&writer.store()), "recovery changed a file: {}", context());
 }
 
 #[test]
-fn a_crash_takes_the_newest_batches_and_nothing_synced() {
-    let (mut lost, mut lives) = (0, 0);
+fn crash_loses_only_unsynced_batches() {
+    let (mut lost, mut runs) = (0, 0);
     for seed in 0..10 {
         let writer = Writer::new(seed);
         let mut random = Random::new(seed);
-        for life in 0..5 {
-            let progress = writer.live(life);
-            let power = random.below(3) > 0;
-            lost += if power { lose_pages(&writer, &mut random) } else { 0 };
-            check(&writer, progress, power);
-            lives += usize::from(progress.newest > 0);
+        for run in 0..5 {
+            let progress = writer.run_once(run);
+            let power_loss = random.below(3) > 0;
+            lost += if power_loss { lose_pages(&writer, &mut random) } else { 0 };
+            check(&writer, progress, power_loss);
+            runs += usize::from(progress.newest > 0);
         }
     }
-    assert!(lost > 20 && lives > 20, "only {lost} pages were lost in {lives} lives");
+    assert!(lost > 20 && runs > 20, "only {lost} pages were lost in {runs} lives");
 }
 
 /// Creates a stopped backend whose newest journal has rows that no table has.
-fn at_rest() -> Writer {
+fn stopped_writer() -> Writer {
     let writer = Writer::new(100);
-    for life in 0.. {
-        writer.live(life);
-        if life >= 2 && ends_in_journal(&writer.store()) {
+    for run in 0.. {
+        writer.run_once(run);
+        if run >= 2 && ends_in_journal(&writer.store()) {
             break;
         }
     }
@@ -142,24 +147,24 @@ fn at_rest() -> Writer {
 /// Whether the newest journal advances the backend's position. It does not if the kill came when it
 /// was new or fully flushed, or during a snapshot installation.
 fn ends_in_journal(store: &Path) -> bool {
-    let end = || Recovery::read(store).and_then(|found| found.position()).unwrap();
+    let end = || Recovery::read(store).and_then(|recovered| recovered.position()).unwrap();
     let newest = journal::list(store).unwrap().pop().unwrap();
     let mut first = [0];
     let journal = File::options().read(true).write(true).open(newest).unwrap();
     journal.read_exact_at(&mut first, 0).unwrap();
-    let whole = end();
+    let intact = end();
     journal.write_all_at(&[0], 0).unwrap();
     let shorter = end();
     journal.write_all_at(&first, 0).unwrap();
-    shorter.zip(whole).is_some_and(|(shorter, whole)| shorter.index < whole.index)
+    shorter.zip(intact).is_some_and(|(shorter, intact)| shorter.index < intact.index)
 }
 
 #[test]
-fn a_store_that_is_refused_is_left_as_it_is() {
-    let writer = at_rest();
+fn recovery_leaves_corrupt_files_unchanged() {
+    let writer = stopped_writer();
     let store = writer.store();
-    let whole = Recovery::read(&store).unwrap().load(u64::MAX).unwrap();
-    let (mut refused, mut shorter) = (0, 0);
+    let intact = Recovery::read(&store).unwrap().load(u64::MAX).unwrap();
+    let (mut rejected, mut shorter) = (0, 0);
     for (path, bytes) in files(&store) {
         let used = written(&bytes);
         for at in
@@ -167,25 +172,27 @@ fn a_store_that_is_refused_is_left_as_it_is() {
         {
             let file = File::options().write(true).open(&path).unwrap();
             file.write_all_at(&[bytes[at] ^ 0x10], at as u64).unwrap();
-            let damaged = files(&store);
-            match Recovery::read(&store).and_then(|found| found.load(u64::MAX)) {
-                Err(_) => refused += 1,
+            let corrupted = files(&store);
+            match Recovery::read(&store).and_then(|recovered| recovered.load(u64::MAX)) {
+                Err(_) => rejected += 1,
                 // The WAL has the entries that a journal lost.
-                Ok(found) if found.applied() != whole.applied() => shorter += 1,
-                Ok(found) => assert_eq!(found.full_hash(), whole.full_hash(), "{path:?} at {at}"),
+                Ok(recovered) if recovered.applied() != intact.applied() => shorter += 1,
+                Ok(recovered) => {
+                    assert_eq!(recovered.full_hash(), intact.full_hash(), "{path:?} at {at}");
+                }
             }
-            assert_eq!(damaged, files(&store), "{path:?} at {at}: recovery changed a file");
+            assert_eq!(corrupted, files(&store), "{path:?} at {at}: recovery changed a file");
             file.write_all_at(&[bytes[at]], at as u64).unwrap();
         }
     }
-    assert!(refused > 5 && shorter > 0, "{refused} refused, {shorter} shorter");
+    assert!(rejected > 5 && shorter > 0, "{rejected} refused, {shorter} shorter");
     let again = Recovery::read(&store).unwrap().load(u64::MAX).unwrap();
-    assert_eq!((again.applied(), again.full_hash()), (whole.applied(), whole.full_hash()));
+    assert_eq!((again.applied(), again.full_hash()), (intact.applied(), intact.full_hash()));
 }
 
 #[test]
-fn the_newest_journal_is_written_anew() {
-    let writer = at_rest();
+fn newest_journal_is_rewritten() {
+    let writer = stopped_writer();
     let path = journal::list(&writer.store()).unwrap().pop().unwrap();
     let (before, long_ago) =
         (fs::read(&path).unwrap(), SystemTime::now() - Duration::from_hours(1));
@@ -196,7 +203,7 @@ fn the_newest_journal_is_written_anew() {
 }
 
 #[test]
-fn a_row_leaves_the_memory_once_it_is_in_a_table() {
+fn flushed_row_is_freed_from_memory() {
     let directory = scratch();
     let storage = Storage::open(directory.path()).unwrap();
     let value = Bytes::from(vec![1; 1000]);
@@ -206,7 +213,7 @@ fn a_row_leaves_the_memory_once_it_is_in_a_table() {
     // fjall's worker may still hold it for a moment.
     let is_freed = (0..1000).any(|_| {
         std::thread::sleep(Duration::from_millis(10));
-        storage.tables().release_former().unwrap();
+        storage.tables().release_old_versions().unwrap();
         value.is_unique()
     });
     assert!(is_freed);
@@ -214,7 +221,7 @@ fn a_row_leaves_the_memory_once_it_is_in_a_table() {
 }
 
 #[test]
-fn the_tables_that_a_snapshot_replaces_leave_the_disk() {
+fn clear_deletes_table_files() {
     let directory = scratch();
     let mut storage = Storage::open(directory.path()).unwrap();
     let row = Row { key: "key".into(), value: Some("value".into()) };
@@ -222,7 +229,7 @@ fn the_tables_that_a_snapshot_replaces_leave_the_disk() {
     let tables = storage.rows.path().join("tables");
     assert_eq!(fs::read_dir(&tables).unwrap().count(), 1);
     storage.step(RefillStep::Clear).unwrap();
-    storage.tables().release_former().unwrap();
+    storage.tables().release_old_versions().unwrap();
     assert_eq!(fs::read_dir(&tables).unwrap().count(), 0);
 }
 
@@ -240,22 +247,25 @@ fn tables_that_are_closed_are_not_merged() {
 /// After a kill during creation, the next process starts with an empty database. Leftover temporary
 /// files are harmless.
 #[test]
-fn a_database_that_was_never_made_whole_is_made_anew() {
-    let made = ["lock", "0.jnl", "version", "keyspaces/0/v0", "keyspaces/1/v0"];
-    for (count, litter) in (0..=made.len()).flat_map(|count| [(count, false), (count, true)]) {
+fn partially_created_database_is_recreated() {
+    let created = ["lock", "0.jnl", "version", "keyspaces/0/v0", "keyspaces/1/v0"];
+    for (count, has_leftovers) in
+        (0..=created.len()).flat_map(|count| [(count, false), (count, true)])
+    {
         let directory = scratch();
         let store = directory.path().join("store");
-        let aside = if litter { "store.check/0/v0" } else { "store/lock" };
-        let files = made[..count].iter().map(|name| store.join(name));
+        let aside = if has_leftovers { "store.check/0/v0" } else { "store/lock" };
+        let files = created[..count].iter().map(|name| store.join(name));
         for path in files.chain([directory.path().join(aside)]) {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(&path, if path.ends_with("version") { "FJL\x03" } else { "" }).unwrap();
         }
         fs::create_dir_all(&store).unwrap();
-        let what = || format!("{:?} litter={litter}", &made[..count]);
-        let found = Recovery::read(&store).unwrap_or_else(|error| panic!("{}: {error}", what()));
-        assert_eq!(found.position().unwrap(), None);
-        found.open().unwrap_or_else(|error| panic!("{}: {error}", what()));
-        assert!(!directory.path().join("store.check").exists(), "{}", what());
+        let context = || format!("{:?} litter={has_leftovers}", &created[..count]);
+        let recovered =
+            Recovery::read(&store).unwrap_or_else(|error| panic!("{}: {error}", context()));
+        assert_eq!(recovered.position().unwrap(), None);
+        recovered.open().unwrap_or_else(|error| panic!("{}: {error}", context()));
+        assert!(!directory.path().join("store.check").exists(), "{}", context());
     }
 }

@@ -40,13 +40,13 @@ pub struct Progress {
     pub written: u64,
     pub newest: u64,
     /// Whether a snapshot was being installed.
-    pub refills: bool,
+    pub is_installing: bool,
 }
 
 impl Progress {
     /// Returns the lowest index that recovery may return.
-    pub fn oldest(&self, power: bool) -> u64 {
-        if power { self.synced } else { self.written }
+    pub fn oldest(&self, power_loss: bool) -> u64 {
+        if power_loss { self.synced } else { self.written }
     }
 }
 
@@ -69,30 +69,30 @@ impl Writer {
     }
 
     /// Runs the process once, until it crashes.
-    pub fn live(&self, life: u64) -> Progress {
+    pub fn run_once(&self, run: u64) -> Progress {
         let mut process = Process::new(env::current_exe().unwrap());
         process.args(["backend::tests::writer::live", "--exact", "--ignored", "--nocapture"]);
         process.env(ROOT, self.root.path()).env(SEED, self.seed.to_string());
-        let output = process.env(LIFE, life.to_string()).output().unwrap();
+        let output = process.env(LIFE, run.to_string()).output().unwrap();
         let errors = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(KILLED), "{self:?} life {life}: {errors}");
+        assert_eq!(output.status.code(), Some(KILLED), "{self:?} life {run}: {errors}");
         self.progress()
     }
 
     fn progress(&self) -> Progress {
         let mut progress = Progress::default();
         let notes = fs::read_to_string(self.root.path().join("notes")).unwrap_or_default();
-        for (what, at) in notes.lines().filter_map(|line| line.split_once(' ')) {
+        for (event, at) in notes.lines().filter_map(|line| line.split_once(' ')) {
             let at = at.parse().unwrap();
-            match what {
+            match event {
                 "back" => {
                     progress =
                         Progress { synced: progress.synced, written: at, newest: at, ..progress }
                 }
                 "begin" => progress.newest = at,
                 "written" => progress.written = at,
-                "synced" => (progress.synced, progress.refills) = (at, false),
-                "refill" => (progress.newest, progress.refills) = (at, true),
+                "synced" => (progress.synced, progress.is_installing) = (at, false),
+                "refill" => (progress.newest, progress.is_installing) = (at, true),
                 other => panic!("{other}"),
             }
         }
@@ -141,25 +141,25 @@ const KILLED: i32 = 137;
 fn live() {
     let Some(root) = env::var_os(ROOT) else { return };
     let number = |name| env::var(name).unwrap().parse().unwrap();
-    let life = Life::begin(Path::new(&root), number(SEED), number(LIFE));
-    life.run();
+    let run = WriterProcess::begin(Path::new(&root), number(SEED), number(LIFE));
+    run.run();
     std::process::exit(KILLED);
 }
 
-struct Life {
+struct WriterProcess {
     root: PathBuf,
     seed: u64,
     random: Random,
-    notes: File,
+    progress_log: File,
     storage: Storage,
     store: Store,
     image: Image,
 }
 
-impl Life {
-    fn begin(root: &Path, seed: u64, life: u64) -> Self {
-        let mut random = Random::new(seed << 8 | life);
-        let mut notes =
+impl WriterProcess {
+    fn begin(root: &Path, seed: u64, run: u64) -> Self {
+        let mut random = Random::new(seed << 8 | run);
+        let mut progress_log =
             OpenOptions::new().create(true).append(true).open(root.join("notes")).unwrap();
         let found = Recovery::read(&root.join("store")).unwrap();
         let store = found.position().unwrap().map(|_| found.load(u64::MAX).unwrap());
@@ -170,7 +170,7 @@ impl Life {
             store.full_hash(),
             "fjall recovered a different store"
         );
-        writeln!(notes, "back {}", store.applied().index.0).unwrap();
+        writeln!(progress_log, "back {}", store.applied().index.0).unwrap();
         fs::read_dir(root.join("snap"))
             .unwrap()
             .for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
@@ -183,10 +183,11 @@ impl Life {
             });
         }
         let image = Image::new(None);
-        let mut life = Self { root: root.to_owned(), seed, random, notes, storage, store, image };
-        journal::rewrite_newest(&life.storage.path).unwrap();
-        life.sync();
-        life
+        let mut run =
+            Self { root: root.to_owned(), seed, random, progress_log, storage, store, image };
+        journal::rewrite_newest(&run.storage.path).unwrap();
+        run.sync();
+        run
     }
 
     fn run(mut self) {
@@ -203,10 +204,10 @@ impl Life {
         }
     }
 
-    fn note(&mut self, what: &str) {
+    fn record(&mut self, event: &str) {
         let at = self.store.applied().index.0;
         // Use a single write, so that a kill cannot leave a partial line.
-        self.notes.write_all(format!("{what} {at}\n").as_bytes()).unwrap();
+        self.progress_log.write_all(format!("{event} {at}\n").as_bytes()).unwrap();
     }
 
     fn apply(&mut self, entries: u64) {
@@ -219,27 +220,27 @@ impl Life {
     fn write(&mut self) {
         let rows = self.next_rows();
         self.storage.write(rows).unwrap();
-        self.note("written");
+        self.record("written");
     }
 
     fn write_table(&mut self) {
         let rows = self.next_rows();
         self.storage.write_table(rows).unwrap();
-        self.note("written");
+        self.record("written");
     }
 
     fn next_rows(&mut self) -> Vec<Row> {
         let entries = 1 + self.random.below(5);
         self.apply(entries);
         self.image.push(self.store.sweep(5).rows);
-        self.note("begin");
+        self.record("begin");
         self.image.take(&self.store).into_iter().flat_map(|batch| batch.rows).collect()
     }
 
     fn sync(&mut self) {
         self.storage.sync().unwrap();
         record_sync(&self.root, &self.storage);
-        self.note("synced");
+        self.record("synced");
     }
 
     /// Installs a snapshot of a later state.
@@ -256,10 +257,10 @@ impl Life {
         } {}
         fs::write(self.root.join("draft"), bytes).unwrap();
         fs::rename(self.root.join("draft"), &file).unwrap();
-        self.note("refill");
+        self.record("refill");
         install(&self.root, &mut self.storage, &file);
         self.store = read_snapshot(CLUSTER, &file, self.store.applied()).unwrap();
-        self.note("written");
+        self.record("written");
         self.sync();
         fs::remove_file(file).unwrap();
     }

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use clap::ValueEnum;
-use http::{Method as Verb, Request, Response};
+use http::{Method as HttpMethod, Request, Response};
 use parking_lot::Mutex;
 use quorate_common::grpc::protocol::is_grpc;
 use quorate_common::logging::REQUESTS;
@@ -124,7 +124,7 @@ pub fn begin_grpc(member: &Arc<Member>, path: &str, remote: &Remote) -> Option<L
 
 /// Starts the line of a request to the v2 API.
 pub fn begin_v2<B>(member: &Arc<Member>, request: &Request<B>, remote: &Remote) -> Option<Logged> {
-    let is_read = [Verb::GET, Verb::HEAD].contains(request.method());
+    let is_read = [HttpMethod::GET, HttpMethod::HEAD].contains(request.method());
     let (verb, resource) = (request.method().as_str(), request.uri().path().split('/').nth(2));
     let resource = resource.unwrap_or_default();
     let method = format_args!("{verb:.MAX_METHOD$} /v2/{resource:.MAX_METHOD$}");
@@ -265,7 +265,9 @@ impl Line {
     /// when the request arrived.
     fn user(&self, credentials: &Credentials) -> Option<Arc<str>> {
         match credentials {
-            Credentials::Token(token) => self.member.auth.find(token).map(|login| login.user),
+            Credentials::Token(token) => {
+                self.member.auth.lookup_token(token).map(|login| login.user)
+            }
             Credentials::Signed(login) | Credentials::Proven(login) => {
                 Some(Arc::clone(&login.user))
             }

@@ -7,7 +7,7 @@ use quorate_core::api::etcdserverpb::{ResponseHeader, TxnResponse, WatchCreateRe
 use quorate_core::api::{Refusal, Response as Applied, Subject, V2Answer, V2Reason};
 use quorate_core::router::Response;
 use quorate_core::store::{InParts, Store};
-use quorate_core::watch::{CreateRequest, Refused};
+use quorate_core::watch::{CreateRequest, WatchRejection};
 use tonic::{Code, Status};
 
 use super::describe::truncated;
@@ -71,16 +71,19 @@ impl Outcome {
 
 /// Predicts the hub's response to a create request, from the store's current state.
 pub fn of_watch(store: &Store, client: &Subject, create: &WatchCreateRequest) -> (Outcome, Effect) {
-    let permitted = CreateRequest::read(create)
-        .and_then(|it| store.auth().permit_watch(client, it.keys.range()).map_err(Refused::Denied));
+    let permitted = CreateRequest::read(create).and_then(|it| {
+        store.auth().permit_watch(client, it.keys.range()).map_err(WatchRejection::Denied)
+    });
     let is_compacted = (1..store.compact_revision()).contains(&create.start_revision);
     let outcome = match permitted {
         Ok(()) if is_compacted => Outcome::of_status(&status(Refusal::Compacted)),
         Ok(()) => Outcome::of_code(Code::Ok),
-        Err(Refused::Denied(refusal)) => Outcome::of_status(&status(refusal)),
-        Err(invalid @ (Refused::EmptyRange | Refused::NegativeStart | Refused::DuplicateId)) => {
-            Outcome::of_status(&Status::invalid_argument(invalid.reason()))
-        }
+        Err(WatchRejection::Denied(rejection)) => Outcome::of_status(&status(rejection)),
+        Err(
+            invalid @ (WatchRejection::EmptyRange
+            | WatchRejection::NegativeStart
+            | WatchRejection::DuplicateId),
+        ) => Outcome::of_status(&Status::invalid_argument(invalid.reason())),
     };
     (outcome, Effect { revision: Some(store.revision()), ..Effect::default() })
 }
@@ -100,7 +103,7 @@ impl Effect {
             Response::Status(status) => Self::at(status.header),
             Response::Hash(hash) => Self::at(hash.header),
             Response::HashKv(hash) => Self::at(hash.header),
-            Response::V2(answer) => Self::of_v2(answer),
+            Response::V2(reply) => Self::of_v2(reply),
             Response::KeepAlive(_)
             | Response::Members(_)
             | Response::Alarms(_)
@@ -135,14 +138,14 @@ impl Effect {
             Applied::Auth(header)
             | Applied::LoggedIn { header, .. }
             | Applied::Members { header, .. } => Self::at(*header),
-            Applied::V2(answer) => Self::of_v2(answer),
+            Applied::V2(response) => Self::of_v2(response),
             Applied::Done => Self::default(),
         }
     }
 
-    fn of_v2(answer: &V2Answer) -> Self {
-        let v2_error = answer.outcome.as_ref().err().map(|refusal| refusal.reason);
-        Self { revision: i64::try_from(answer.index).ok(), v2_error, ..Self::default() }
+    fn of_v2(response: &V2Answer) -> Self {
+        let v2_error = response.outcome.as_ref().err().map(|rejection| rejection.reason);
+        Self { revision: i64::try_from(response.index).ok(), v2_error, ..Self::default() }
     }
 
     /// Responses of the cluster service have the revision 0.

@@ -19,7 +19,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use prost::Message;
-use quorate_common::logging::clock;
+use quorate_common::logging::format_timestamp;
 use quorate_common::metrics::values::Counter;
 use quorate_core::api::etcdserverpb::ResponseHeader;
 use quorate_core::api::wire::Command;
@@ -34,7 +34,7 @@ pub use self::summary::Summary;
 /// The threshold for a slow fsync.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
 /// The rate limit for each kind of warning.
-const LINES: u64 = 10;
+const MAX_LINES_PER_SECOND: u64 = 10;
 const SECOND: Duration = Duration::from_secs(1);
 
 thread_local! {
@@ -44,7 +44,7 @@ thread_local! {
 
 /// Runs `work` on behalf of a client, so that a slow request can be logged with its address without
 /// passing that through every layer.
-pub fn serving<T>(remote: Option<SocketAddr>, work: impl FnOnce() -> T) -> T {
+pub fn with_remote<T>(remote: Option<SocketAddr>, work: impl FnOnce() -> T) -> T {
     let before = REMOTE.replace(remote);
     let done = work();
     REMOTE.set(before);
@@ -65,18 +65,18 @@ pub struct SlowLog {
     thresholds: Thresholds,
     /// The number of slow applies and reads.
     pub applies: Counter,
-    apply_lines: Lines,
-    request_lines: Lines,
+    apply_limiter: RateLimiter,
+    request_limiter: RateLimiter,
 }
 
 /// Limits the number of log lines per second.
 #[derive(Default)]
-struct Lines(Mutex<Option<Second>>);
+struct RateLimiter(Mutex<Option<Window>>);
 
-struct Second {
+struct Window {
     begin: Instant,
     shown: u64,
-    missing: u64,
+    suppressed: u64,
 }
 
 /// Measures the time spent in each phase of a request.
@@ -84,12 +84,12 @@ struct Second {
 pub struct Stopwatch {
     begin: Instant,
     last: Instant,
-    parts: [Duration; 4],
+    phases: [Duration; 4],
 }
 
 /// A phase of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Part {
+pub enum RequestPhase {
     /// Waiting until a command is applied or a read may proceed.
     Consensus,
     /// Reading the store.
@@ -102,7 +102,7 @@ pub enum Part {
 
 /// The details of a finished request.
 pub struct Report {
-    watch: Stopwatch,
+    stopwatch: Stopwatch,
     summary: Summary,
     remote: Option<SocketAddr>,
     /// The number of ranges, if it is a read-only transaction.
@@ -124,7 +124,7 @@ pub struct ApplyClock {
 }
 
 /// Logs a slow WAL fsync. Fsyncs are sequential, so this needs no rate limit.
-pub fn note_sync(took: Duration) {
+pub fn log_slow_sync(took: Duration) {
     if took > SLOW_SYNC {
         tracing::warn!(?took, "expected-duration" = ?SLOW_SYNC, "slow fdatasync");
     }
@@ -135,8 +135,8 @@ impl SlowLog {
         Self {
             thresholds,
             applies: Counter::default(),
-            apply_lines: Lines::default(),
-            request_lines: Lines::default(),
+            apply_limiter: RateLimiter::default(),
+            request_limiter: RateLimiter::default(),
         }
     }
 
@@ -148,10 +148,10 @@ impl SlowLog {
     }
 
     /// Logs the slow entries of a batch. Call it after unlocking the store.
-    pub fn note_applied(&self, clock: &mut ApplyClock) {
+    pub fn log_slow_entries(&self, clock: &mut ApplyClock) {
         for (entry, took) in clock.slow.drain(..) {
             self.applies.add(1);
-            let Some(missing) = self.apply_lines.next(Instant::now()) else { continue };
+            let Some(suppressed) = self.apply_limiter.admit(Instant::now()) else { continue };
             let command = Command::decode(entry.command).unwrap_or_default();
             let summary = command.action.as_ref().map(Summary::of_command);
             tracing::warn!(
@@ -161,20 +161,20 @@ impl SlowLog {
                 request = summary.map(|it| format!("{} {it}", name(it.method))).unwrap_or_default(),
                 index = %entry.index,
                 "waited-for-readers" = ?clock.waited,
-                "lines-left-out" = missing,
+                "lines-left-out" = suppressed,
                 "apply request took too long"
             );
         }
     }
 
-    /// Whether [`Self::note_call`] might log a call.
-    pub fn may_be_slow(&self, watch: &Stopwatch) -> bool {
-        watch.total() > self.thresholds.apply.min(self.thresholds.request)
+    /// Whether [`Self::log_if_slow`] might log a call.
+    pub fn may_be_slow(&self, stopwatch: &Stopwatch) -> bool {
+        stopwatch.total() > self.thresholds.apply.min(self.thresholds.request)
     }
 
     /// Logs a client's request if it was slow.
-    pub fn note_call(&self, report: &Report) {
-        let took = report.watch.total();
+    pub fn log_if_slow(&self, report: &Report) {
+        let took = report.stopwatch.total();
         let prefix = match report.summary.method {
             Some(Method::Range) => Some("read-only range "),
             _ => report.ranges.map(|_| "read-only txn "),
@@ -189,10 +189,10 @@ impl SlowLog {
     }
 
     fn warn_of_read(&self, report: &Report, prefix: &str) {
-        let Some(missing) = self.apply_lines.next(Instant::now()) else { return };
-        let [consensus, store, _, memory] = report.watch.parts;
+        let Some(suppressed) = self.apply_limiter.admit(Instant::now()) else { return };
+        let [consensus, store, _, memory] = report.stopwatch.phases;
         tracing::warn!(
-            took = ?report.watch.total(),
+            took = ?report.stopwatch.total(),
             "expected-duration" = ?self.thresholds.apply,
             prefix,
             request = %report.summary,
@@ -200,19 +200,19 @@ impl SlowLog {
             ?consensus,
             ?store,
             ?memory,
-            "lines-left-out" = missing,
+            "lines-left-out" = suppressed,
             "apply request took too long"
         );
     }
 
     fn warn_of_request(&self, report: &Report) {
-        let Some(missing) = self.request_lines.next(Instant::now()) else { return };
-        let Report { watch, summary, remote, size, failure, .. } = report;
-        let [consensus, store, password, memory] = watch.parts;
+        let Some(suppressed) = self.request_limiter.admit(Instant::now()) else { return };
+        let Report { stopwatch, summary, remote, size, failure, .. } = report;
+        let [consensus, store, password, memory] = stopwatch.phases;
         let (count, size) = size.unzip();
         tracing::warn!(
-            "start time" = format!("{}Z", clock(OffsetDateTime::now_utc() - watch.begin.elapsed(), ':')),
-            "time spent" = ?watch.total(),
+            "start time" = format!("{}Z", format_timestamp(OffsetDateTime::now_utc() - stopwatch.begin.elapsed(), ':')),
+            "time spent" = ?stopwatch.total(),
             remote = remote.map(tracing::field::display),
             "response type" = name(summary.method),
             "request size" = summary.size,
@@ -224,7 +224,7 @@ impl SlowLog {
             ?store,
             ?password,
             ?memory,
-            "lines-left-out" = missing,
+            "lines-left-out" = suppressed,
             "request stats"
         );
     }
@@ -233,7 +233,7 @@ impl SlowLog {
 impl Report {
     /// Describes a call of the client that this thread is serving.
     pub fn new(
-        watch: Stopwatch,
+        stopwatch: Stopwatch,
         summary: Summary,
         outcome: &Result<Response, Failure>,
         omitted: Option<&OmittedPairs>,
@@ -243,36 +243,40 @@ impl Report {
         let ranges =
             if let Ok(Response::Txn(found)) = outcome { Some(found.ranges()) } else { None };
         let failure = outcome.as_ref().err().copied();
-        Self { watch, summary, remote: REMOTE.get(), ranges, size, failure }
+        Self { stopwatch, summary, remote: REMOTE.get(), ranges, size, failure }
     }
 
     /// Starts the report of a RangeStream.
     pub fn of_stream(summary: Summary) -> Self {
-        let (watch, remote) = (Stopwatch::new(), REMOTE.get());
-        Self { watch, summary, remote, ranges: None, size: None, failure: None }
+        let (stopwatch, remote) = (Stopwatch::new(), REMOTE.get());
+        Self { stopwatch, summary, remote, ranges: None, size: None, failure: None }
     }
 
     /// Adds the time that reading a page took, and its error.
-    pub fn add_step(&mut self, watch: &Stopwatch, failure: Option<Failure>) {
-        self.watch.parts.iter_mut().zip(watch.parts).for_each(|(part, more)| *part += more);
+    pub fn add_step(&mut self, stopwatch: &Stopwatch, failure: Option<Failure>) {
+        self.stopwatch
+            .phases
+            .iter_mut()
+            .zip(stopwatch.phases)
+            .for_each(|(phase, more)| *phase += more);
         self.failure = failure;
     }
 
     /// Adds a page's key-value count and size.
-    pub fn add_page(&mut self, pairs: usize, bytes: usize) {
+    pub fn add_page(&mut self, kvs: usize, bytes: usize) {
         let (count, size) = self.size.unwrap_or_default();
-        self.size = Some((count + pairs, size + bytes));
+        self.size = Some((count + kvs, size + bytes));
     }
 
     /// Adds the time that loading its values took while the response was sent.
     pub fn add_load_time(&mut self, time: Duration) {
-        self.watch.parts[Part::Store as usize] += time;
+        self.stopwatch.phases[RequestPhase::Store as usize] += time;
     }
 
     /// Returns the times of a range, and whether it succeeded.
     pub fn of_range(&self) -> Option<(&Stopwatch, bool)> {
         (self.summary.method == Some(Method::Range))
-            .then_some((&self.watch, self.failure.is_none()))
+            .then_some((&self.stopwatch, self.failure.is_none()))
     }
 
     /// Describes the response by count and size, without its contents.
@@ -288,20 +292,20 @@ impl Report {
     }
 }
 
-impl Lines {
+impl RateLimiter {
     /// Returns the number of suppressed lines if another may be logged now, or `None`.
-    fn next(&self, now: Instant) -> Option<u64> {
+    fn admit(&self, now: Instant) -> Option<u64> {
         let mut second = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let present = second.get_or_insert(Second { begin: now, shown: 0, missing: 0 });
-        if now.saturating_duration_since(present.begin) >= SECOND {
-            (present.begin, present.shown) = (now, 0);
+        let window = second.get_or_insert(Window { begin: now, shown: 0, suppressed: 0 });
+        if now.saturating_duration_since(window.begin) >= SECOND {
+            (window.begin, window.shown) = (now, 0);
         }
-        if present.shown == LINES {
-            present.missing += 1;
+        if window.shown == MAX_LINES_PER_SECOND {
+            window.suppressed += 1;
             return None;
         }
-        present.shown += 1;
-        Some(std::mem::take(&mut present.missing))
+        window.shown += 1;
+        Some(std::mem::take(&mut window.suppressed))
     }
 }
 
@@ -309,25 +313,25 @@ impl Stopwatch {
     /// Starts timing.
     pub fn new() -> Self {
         let now = Instant::now();
-        Self { begin: now, last: now, parts: [Duration::ZERO; 4] }
+        Self { begin: now, last: now, phases: [Duration::ZERO; 4] }
     }
 
     /// Attributes the time since the last lap to a phase, and returns it.
-    pub fn lap(&mut self, part: Part) -> Duration {
+    pub fn lap(&mut self, phase: RequestPhase) -> Duration {
         let now = Instant::now();
         let took = now - self.last;
-        self.parts[part as usize] += took;
+        self.phases[phase as usize] += took;
         self.last = now;
         took
     }
 
     fn total(&self) -> Duration {
-        self.parts.iter().sum()
+        self.phases.iter().sum()
     }
 
     /// Returns the time spent in a phase.
-    pub fn part(&self, part: Part) -> Duration {
-        self.parts[part as usize]
+    pub fn time_in(&self, time_in: RequestPhase) -> Duration {
+        self.phases[time_in as usize]
     }
 }
 
@@ -382,21 +386,21 @@ mod tests {
     }
 
     #[test]
-    fn only_a_slow_sync_has_a_line() {
+    fn only_slow_syncs_are_logged() {
         let text = logged(|| {
-            note_sync(SLOW_SYNC);
-            note_sync(Duration::from_millis(1001));
+            log_slow_sync(SLOW_SYNC);
+            log_slow_sync(Duration::from_millis(1001));
         });
         let expected = r#""msg":"slow fdatasync","took":"1.001s","expected-duration":"1s"}"#;
         assert!(text.lines().count() == 1 && text.trim_end().ends_with(expected), "{text}");
     }
 
     #[test]
-    fn a_second_has_few_lines_and_the_next_one_says_how_many_are_missing() {
-        let (lines, begin) = (Lines::default(), Instant::now());
-        let shown = (0..25).filter(|_| lines.next(begin) == Some(0)).count();
-        assert_eq!(shown as u64, LINES);
-        assert_eq!(lines.next(begin + SECOND), Some(15));
-        assert_eq!(lines.next(begin + SECOND), Some(0));
+    fn rate_limiter_counts_suppressed_lines() {
+        let (lines, begin) = (RateLimiter::default(), Instant::now());
+        let shown = (0..25).filter(|_| lines.admit(begin) == Some(0)).count();
+        assert_eq!(shown as u64, MAX_LINES_PER_SECOND);
+        assert_eq!(lines.admit(begin + SECOND), Some(15));
+        assert_eq!(lines.admit(begin + SECOND), Some(0));
     }
 }

@@ -14,7 +14,7 @@ use quorate_core::router::Request;
 use quorate_core::store::command_target;
 
 /// The maximum number of key bytes logged.
-const SHOWN: usize = 64;
+const MAX_PREFIX: usize = 64;
 
 /// The loggable parts of a request.
 #[derive(Clone, Copy, Debug)]
@@ -23,8 +23,8 @@ pub struct Summary {
     pub method: Option<Method>,
     /// The encoded size of the request, if it has keys.
     pub size: Option<usize>,
-    key: Cut,
-    end: Cut,
+    key: KeyPrefix,
+    end: KeyPrefix,
     detail: Detail,
 }
 
@@ -39,8 +39,8 @@ enum Detail {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Cut {
-    bytes: [u8; SHOWN],
+struct KeyPrefix {
+    bytes: [u8; MAX_PREFIX],
     /// The length of the full key.
     len: usize,
 }
@@ -124,7 +124,7 @@ impl Summary {
     }
 
     fn without_keys(method: Option<Method>) -> Self {
-        let (key, end) = (Cut::of(&[]), Cut::of(&[]));
+        let (key, end) = (KeyPrefix::of(&[]), KeyPrefix::of(&[]));
         Self { method, size: None, key, end, detail: Detail::None }
     }
 
@@ -135,14 +135,20 @@ impl Summary {
         detail: Detail,
     ) -> Self {
         let size = Some(request.encoded_len());
-        Self { method: Some(method), size, key: Cut::of(key), end: Cut::of(end), detail }
+        Self {
+            method: Some(method),
+            size,
+            key: KeyPrefix::of(key),
+            end: KeyPrefix::of(end),
+            detail,
+        }
     }
 }
 
-impl Cut {
+impl KeyPrefix {
     fn of(key: &[u8]) -> Self {
-        let mut bytes = [0; SHOWN];
-        let shown = key.len().min(SHOWN);
+        let mut bytes = [0; MAX_PREFIX];
+        let shown = key.len().min(MAX_PREFIX);
         bytes[..shown].copy_from_slice(&key[..shown]);
         Self { bytes, len: key.len() }
     }
@@ -166,10 +172,10 @@ impl fmt::Display for Summary {
     }
 }
 
-impl fmt::Display for Cut {
+impl fmt::Display for KeyPrefix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = self.bytes[..self.len.min(SHOWN)].escape_ascii();
-        if self.len > SHOWN {
+        let shown = self.bytes[..self.len.min(MAX_PREFIX)].escape_ascii();
+        if self.len > MAX_PREFIX {
             return write!(f, "\"{shown}..\" ({} bytes)", self.len);
         }
         write!(f, "\"{shown}\"")

@@ -90,8 +90,8 @@ impl Roles {
 impl Role {
     /// Returns the type of access that the role then has to the range.
     fn grant(&mut self, new: &Permission) -> Result<i32, Cause> {
-        let rivals = self.permissions.iter().filter(|it| it.key == new.key).count();
-        if self.is_shuffled && rivals > 1 && self.union_with(new) != new.perm_type {
+        let same_key = self.permissions.iter().filter(|it| it.key == new.key).count();
+        if self.is_shuffled && same_key > 1 && self.union_with(new) != new.perm_type {
             return Err(Cause::AuthChange);
         }
         let first = self.permissions.iter_mut().find(|it| it.key == new.key);

@@ -24,7 +24,7 @@ pub struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    pub fn may(&self, action: &Action) -> Verdict {
+    pub fn is_authorized(&self, action: &Action) -> Verdict {
         if !self.store.auth().is_enabled() {
             return Verdict::Yes;
         }

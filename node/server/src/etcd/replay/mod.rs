@@ -188,7 +188,7 @@ impl Replay {
         let (store, release) = (&self.store, &self.release);
         let sender =
             Sender { store, release, user: &header.user, is_current: self.is_current(header) };
-        let may = sender.may(&action);
+        let may = sender.is_authorized(&action);
         let [restarted, uninterrupted] = self.checks.each_ref().map(|checks| {
             let (by_alarms, by_auth) =
                 (checks.admit(&action, release), may.max(checks.skips_auth.into()));

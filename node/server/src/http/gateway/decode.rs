@@ -45,7 +45,7 @@ struct Object<'a> {
 }
 
 /// Resolves a field name to its index in the message.
-struct Name(&'static Message);
+struct FieldName(&'static Message);
 
 /// Transcodes a field's value or one list element, and returns whether it was present.
 struct Value<'a> {
@@ -71,34 +71,33 @@ impl<'de> Visitor<'de> for Object<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         let Self { message, out } = self;
-        let (mut seen, mut chosen) = (0_u64, Vec::new());
-        while let Some(place) = map.next_key_seed(Name(message))? {
-            let Some(place) = place else {
+        let (mut seen, mut set_oneofs) = (0_u64, Vec::new());
+        while let Some(index) = map.next_key_seed(FieldName(message))? {
+            let Some(index) = index else {
                 map.next_value::<IgnoredAny>()?;
                 continue;
             };
-            let field = &message.fields[place];
-            if seen & (1 << place) != 0 {
+            let field = &message.fields[index];
+            if seen & (1 << index) != 0 {
                 return Err(Error::custom(format_args!("duplicate field \"{}\"", field.name)));
             }
-            seen |= 1 << place;
+            seen |= 1 << index;
             let is_given = map.next_value_seed(Value { field, in_list: false, out })?;
-            if let Some(choice) = field.choice.filter(|_| is_given) {
-                if chosen.contains(&choice) {
+            if let Some(oneof) = field.choice.filter(|_| is_given) {
+                if set_oneofs.contains(&oneof) {
                     let name = field.name;
-                    let text = format_args!(
-                        "field {name}: another field of oneof {choice} is already set"
-                    );
+                    let text =
+                        format_args!("field {name}: another field of oneof {oneof} is already set");
                     return Err(Error::custom(text));
                 }
-                chosen.push(choice);
+                set_oneofs.push(oneof);
             }
         }
         Ok(())
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Name {
+impl<'de> DeserializeSeed<'de> for FieldName {
     type Value = Option<usize>;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Option<usize>, D::Error> {
@@ -106,7 +105,7 @@ impl<'de> DeserializeSeed<'de> for Name {
     }
 }
 
-impl Visitor<'_> for Name {
+impl Visitor<'_> for FieldName {
     type Value = Option<usize>;
 
     fn expecting(&self, text: &mut Formatter<'_>) -> fmt::Result {
@@ -135,7 +134,7 @@ impl<'de> DeserializeSeed<'de> for Value<'_> {
 }
 
 impl Value<'_> {
-    fn wrong<E: Error>(&self, value: impl Display) -> E {
+    fn invalid<E: Error>(&self, value: impl Display) -> E {
         let Field { name, kind, is_list, .. } = self.field;
         let list = if *is_list && !self.in_list { "a list of " } else { "" };
         E::custom(format_args!("invalid value for field {name}, which is {list}{kind}: {value}"))
@@ -150,15 +149,15 @@ impl Value<'_> {
     fn raw_integer<E: Error>(self, json: &str) -> Result<bool, E> {
         match json.as_bytes() {
             b"null" => self.visit_unit(),
-            [b'[', ..] => Err(self.wrong("a list")),
-            [b'{', ..] => Err(self.wrong("an object")),
+            [b'[', ..] => Err(self.invalid("a list")),
+            [b'{', ..] => Err(self.invalid("an object")),
             [b'"', ..] => match serde_json::from_str::<String>(json) {
                 Ok(text) => self.visit_str(&text),
-                Err(_) => Err(self.wrong("invalid Unicode")),
+                Err(_) => Err(self.invalid("invalid Unicode")),
             },
             _ => {
                 let shown = format!("{json:.SHOWN$}{}", if json.len() > SHOWN { ".." } else { "" });
-                let number = integer::parse(json).ok_or_else(|| self.wrong(&shown))?;
+                let number = integer::parse(json).ok_or_else(|| self.invalid(&shown))?;
                 self.number(number, shown)
             }
         }
@@ -175,7 +174,7 @@ impl Value<'_> {
             Some(Kind::Uint64) => u64::try_from(number).ok(),
             Some(Kind::Bool | Kind::String | Kind::Bytes | Kind::Message(_)) | None => None,
         };
-        let encoded = encoded.ok_or_else(|| self.wrong(shown))?;
+        let encoded = encoded.ok_or_else(|| self.invalid(shown))?;
         self.varint(encoded);
         Ok(true)
     }
@@ -200,35 +199,35 @@ impl<'de> Visitor<'de> for Value<'_> {
     }
 
     fn visit_unit<E: Error>(self) -> Result<bool, E> {
-        if self.in_list { Err(self.wrong("null")) } else { Ok(false) }
+        if self.in_list { Err(self.invalid("null")) } else { Ok(false) }
     }
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<bool, E> {
         if self.kind() != Some(Kind::Bool) {
-            return Err(self.wrong(value));
+            return Err(self.invalid(value));
         }
         self.varint(value.into());
         Ok(true)
     }
 
     fn visit_i64<E: Error>(self, number: i64) -> Result<bool, E> {
-        Err(self.wrong(number))
+        Err(self.invalid(number))
     }
 
     fn visit_u64<E: Error>(self, number: u64) -> Result<bool, E> {
-        Err(self.wrong(number))
+        Err(self.invalid(number))
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<bool, E> {
-        Err(self.wrong(number))
+        Err(self.invalid(number))
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<bool, E> {
         match self.kind() {
             Some(Kind::String) => self.delimited(text.as_bytes()),
-            Some(Kind::Bytes) => match bytes_of(text) {
+            Some(Kind::Bytes) => match decode_base64(text) {
                 Some(bytes) => self.delimited(&bytes),
-                None => return Err(self.wrong(Quoted(text))),
+                None => return Err(self.invalid(Quoted(text))),
             },
             Some(Kind::Enum(values)) => {
                 let Some((_, number)) = values.iter().find(|(name, _)| *name == text) else {
@@ -239,10 +238,10 @@ impl<'de> Visitor<'de> for Value<'_> {
             Some(Kind::Int32 | Kind::Int64 | Kind::Uint32 | Kind::Uint64) => {
                 return match integer::parse(text) {
                     Some(number) => self.number(number, Quoted(text)),
-                    None => Err(self.wrong(Quoted(text))),
+                    None => Err(self.invalid(Quoted(text))),
                 };
             }
-            Some(Kind::Bool | Kind::Message(_)) | None => return Err(self.wrong(Quoted(text))),
+            Some(Kind::Bool | Kind::Message(_)) | None => return Err(self.invalid(Quoted(text))),
         }
         Ok(true)
     }
@@ -250,17 +249,17 @@ impl<'de> Visitor<'de> for Value<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<bool, A::Error> {
         let Self { field, in_list, out } = self;
         if in_list || !field.is_list {
-            return Err(Value { field, in_list, out }.wrong("a list"));
+            return Err(Value { field, in_list, out }.invalid("a list"));
         }
         while list.next_element_seed(Value { field, in_list: true, out: &mut *out })?.is_some() {}
         Ok(true)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<bool, A::Error> {
-        let Some(Kind::Message(place)) = self.kind() else { return Err(self.wrong("an object")) };
+        let Some(Kind::Message(index)) = self.kind() else { return Err(self.invalid("an object")) };
         encode_key(self.field.number, WireType::LengthDelimited, self.out);
         let begin = self.out.len();
-        Object { message: Message::at(place), out: &mut *self.out }.visit_map(map)?;
+        Object { message: Message::at(index), out: &mut *self.out }.visit_map(map)?;
         let length = (self.out.len() - begin) as u64;
         let mut prefix = Vec::with_capacity(encoded_len_varint(length));
         encode_varint(length, &mut prefix);
@@ -281,9 +280,9 @@ impl Display for Quoted<'_> {
 
 /// Decodes base64 in either alphabet. Line breaks are allowed, and padding must be complete or
 /// absent.
-fn bytes_of(text: &str) -> Option<Vec<u8>> {
+fn decode_base64(text: &str) -> Option<Vec<u8>> {
     if text.contains(['\n', '\r']) {
-        return bytes_of(&text.replace(['\n', '\r'], ""));
+        return decode_base64(&text.replace(['\n', '\r'], ""));
     }
     if !text.len().is_multiple_of(4) && text.ends_with('=') {
         return None;

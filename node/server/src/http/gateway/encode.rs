@@ -5,7 +5,7 @@
 //!                  {"header":{..},"kvs":[{"key":"Zm9v",..},{..}
 //! ```
 //! A range response can be as large as the keyspace, so no message is materialized. Each field is
-//! written as it arrives, and `bytes` fields are written in parts.
+//! written as it arrives, and `continue_bytes` fields are written in parts.
 //!
 //! The format matches etcd's gateway: `.proto` field names, quoted 64-bit integers, base64 bytes,
 //! enums by name, and no default values.
@@ -26,7 +26,7 @@ use quorate_common::grpc::schema::{Field, Kind, Message, Method};
 const DELIMITED: u64 = 2;
 
 /// The bytes converted to base64 at once. A multiple of three avoids padding inside a value.
-const GROUPS: usize = 3 << 13;
+const BASE64_CHUNK: usize = 3 << 13;
 
 /// Writes the responses of one call.
 pub struct Encoder {
@@ -36,13 +36,13 @@ pub struct Encoder {
     /// The offset in the current top-level message.
     at: usize,
     /// The stack of unfinished messages, outermost first.
-    open: Vec<Open>,
-    /// The remaining length of a partly written `bytes` field.
-    missing: Option<usize>,
+    open: Vec<OpenMessage>,
+    /// The remaining length of a partly written `continue_bytes` field.
+    pending_bytes: Option<usize>,
 }
 
 /// A partly written message.
-struct Open {
+struct OpenMessage {
     message: &'static Message,
     /// Its end offset in the top-level message.
     end: usize,
@@ -52,7 +52,7 @@ struct Open {
 
 impl Encoder {
     pub fn new(method: &'static Method) -> Self {
-        Self { method, input: Bytes::new(), at: 0, open: Vec::new(), missing: None }
+        Self { method, input: Bytes::new(), at: 0, open: Vec::new(), pending_bytes: None }
     }
 
     /// Whether all input is written and no message is unfinished.
@@ -74,8 +74,8 @@ impl Encoder {
 
     /// Transcodes input until `out` reaches the limit or a stream message ends. Some clients treat
     /// each body chunk as one message.
-    pub fn write(&mut self, enough: usize, out: &mut Vec<u8>) {
-        while out.len() < enough && self.step(out).is_some() {
+    pub fn write(&mut self, limit: usize, out: &mut Vec<u8>) {
+        while out.len() < limit && self.step(out).is_some() {
             if self.method.is_stream && self.open.is_empty() {
                 return;
             }
@@ -85,8 +85,8 @@ impl Encoder {
     /// Writes the next field, or the start or end of a message. Returns `None` if more input is
     /// needed.
     fn step(&mut self, out: &mut Vec<u8>) -> Option<()> {
-        if let Some(missing) = self.missing {
-            return self.bytes(missing, out);
+        if let Some(remaining) = self.pending_bytes {
+            return self.continue_bytes(remaining, out);
         }
         let Some(open) = self.open.last_mut() else { return self.begin(out) };
         if self.at == open.end {
@@ -102,53 +102,53 @@ impl Encoder {
         // Either an integer value or a length.
         let number = decode_varint(&mut rest).ok()?;
         let length = usize::try_from(number).unwrap_or(usize::MAX);
-        let inner = if let Kind::Message(place) = field.kind {
-            open.name(field, out);
+        let inner = if let Kind::Message(index) = field.kind {
+            open.write_key(field, out);
             out.push(b'{');
-            Some(Message::at(place))
+            Some(Message::at(index))
         } else if field.kind == Kind::Bytes {
-            open.name(field, out).push(b'"');
-            self.missing = Some(length);
+            open.write_key(field, out).push(b'"');
+            self.pending_bytes = Some(length);
             None
         } else if key & 7 == DELIMITED {
             let mut value = rest.get(..length)?;
             match field.kind {
-                Kind::String => write_text(open.name(field, out), value),
+                Kind::String => write_text(open.write_key(field, out), value),
                 // A packed repeated field.
                 kind => {
                     while !value.is_empty() {
                         let number =
                             decode_varint(&mut value).expect("packed varints are complete");
-                        write_number(open.name(field, out), kind, number);
+                        write_number(open.write_key(field, out), kind, number);
                     }
                 }
             }
             rest = &rest[length..];
             None
         } else {
-            write_number(open.name(field, out), field.kind, number);
+            write_number(open.write_key(field, out), field.kind, number);
             None
         };
         let used = self.input.len() - rest.len();
         self.input.advance(used);
         self.at += used;
         if let Some(message) = inner {
-            self.open.push(Open { message, end: self.at + length, last: None });
+            self.open.push(OpenMessage { message, end: self.at + length, last: None });
         }
         Some(())
     }
 
     /// Continues a base64 value.
-    fn bytes(&mut self, missing: usize, out: &mut Vec<u8>) -> Option<()> {
-        let count = missing.min(GROUPS).min(self.input.len());
-        let count = if count < missing { count - count % 3 } else { count };
-        if count == 0 && missing > 0 {
+    fn continue_bytes(&mut self, remaining: usize, out: &mut Vec<u8>) -> Option<()> {
+        let count = remaining.min(BASE64_CHUNK).min(self.input.len());
+        let count = if count < remaining { count - count % 3 } else { count };
+        if count == 0 && remaining > 0 {
             return None;
         }
         write_bytes(out, &self.input.split_to(count));
         self.at += count;
-        self.missing = (count < missing).then(|| missing - count);
-        if self.missing.is_none() {
+        self.pending_bytes = (count < remaining).then(|| remaining - count);
+        if self.pending_bytes.is_none() {
             out.push(b'"');
         }
         Some(())
@@ -160,7 +160,7 @@ impl Encoder {
         self.at = 0;
         let end = u32::from_be_bytes(length) as usize;
         out.extend_from_slice(if self.method.is_stream { b"{\"result\":{" } else { b"{" });
-        self.open.push(Open { message: self.method.response, end, last: None });
+        self.open.push(OpenMessage { message: self.method.response, end, last: None });
         Some(())
     }
 
@@ -176,9 +176,9 @@ impl Encoder {
     }
 }
 
-impl Open {
+impl OpenMessage {
     /// Writes the separator and field name that precede the next value.
-    fn name<'a>(&mut self, field: &'static Field, out: &'a mut Vec<u8>) -> &'a mut Vec<u8> {
+    fn write_key<'a>(&mut self, field: &'static Field, out: &'a mut Vec<u8>) -> &'a mut Vec<u8> {
         match self.last.replace(field) {
             Some(last) if last.number == field.number && field.is_list => {
                 out.push(b',');

@@ -27,9 +27,9 @@ use http::Response;
 use tonic::Status;
 use tonic::body::Body;
 
-pub use self::paths::is_of_gateway;
+pub use self::paths::is_gateway_path;
 
 /// Builds the error response of a member that cannot serve requests.
-pub fn refusal(why: &Status) -> Response<Body> {
-    responses::failure(why, false)
+pub fn rejection(status: &Status) -> Response<Body> {
+    responses::failure(status, false)
 }

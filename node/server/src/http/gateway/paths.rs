@@ -61,18 +61,18 @@ const PATHS: [(&str, &str); 51] = [
 ];
 
 /// Whether `path` has a gateway prefix, even if it names no method.
-pub fn is_of_gateway(path: &str) -> bool {
-    call_of(path).is_some()
+pub fn is_gateway_path(path: &str) -> bool {
+    strip_version(path).is_some()
 }
 
 /// Returns the gRPC method for a path.
 pub fn method(path: &str) -> Option<&'static Method> {
-    let call = call_of(path)?;
+    let call = strip_version(path)?;
     let (_, method) = PATHS.iter().find(|(path, _)| *path == call)?;
     Method::at(method)
 }
 
-fn call_of(path: &str) -> Option<&str> {
+fn strip_version(path: &str) -> Option<&str> {
     VERSIONS.iter().find_map(|version| path.strip_prefix(version))
 }
 
@@ -93,6 +93,6 @@ mod tests {
         for path in ["/v3/kv/put", "/v3beta/kv/put", "/v3alpha/kv/put"] {
             assert_eq!(method(path).unwrap().path, "/etcdserverpb.KV/Put");
         }
-        assert!(method("/v3/kv/put/").is_none() && !is_of_gateway("/v3lockpb.Lock/Lock"));
+        assert!(method("/v3/kv/put/").is_none() && !is_gateway_path("/v3lockpb.Lock/Lock"));
     }
 }

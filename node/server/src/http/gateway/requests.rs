@@ -22,7 +22,7 @@ use quorate_common::grpc::protocol::status;
 use quorate_common::grpc::request_body::{Share, Transcoded};
 use quorate_common::grpc::schema::Method;
 use quorate_core::api::Unavailable;
-use quorate_core::limits::{RECEIVING_TIME, Receiving};
+use quorate_core::limits::{LargeRequests, RECEIVING_TIME};
 use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
 use tonic::{Code, Status};
@@ -30,11 +30,11 @@ use tonic::{Code, Status};
 use super::decode::decode;
 
 /// The JSON bytes allowed per byte of the encoded message.
-const LETTERS: usize = 4;
+const JSON_EXPANSION: usize = 4;
 
 /// Returns the JSON size limit for messages of up to `limit` bytes.
-pub const fn letters(limit: usize) -> usize {
-    limit.saturating_mul(LETTERS)
+pub const fn max_json_bytes(limit: usize) -> usize {
+    limit.saturating_mul(JSON_EXPANSION)
 }
 
 type Message = Option<Result<Bytes, Status>>;
@@ -60,7 +60,7 @@ struct Reader {
     /// The memory reservation for large requests.
     share: Option<Share>,
     /// The deadline for receiving the current object, if it is large.
-    due: Option<Instant>,
+    deadline: Option<Instant>,
     has_read: bool,
 }
 
@@ -81,10 +81,10 @@ impl JsonRequests {
             method,
             text: BytesMut::new(),
             scan: Scan::default(),
-            limit: letters(limit),
+            limit: max_json_bytes(limit),
             length,
             share: None,
-            due: None,
+            deadline: None,
             has_read: false,
         })))
     }
@@ -132,27 +132,29 @@ impl Reader {
             if let Some(end) = self.scan.end(&self.text) {
                 return Some(self.message(end));
             }
-            let piece = match self.piece().await {
-                Ok(Some(piece)) => piece,
-                Ok(None) => return self.rest(),
+            let chunk = match self.next_chunk().await {
+                Ok(Some(chunk)) => chunk,
+                Ok(None) => return self.finish(),
                 Err(status) => return Some(Err(status)),
             };
-            if let Err(status) = self.make_room(piece.len()).await {
+            if let Err(status) = self.reserve(chunk.len()).await {
                 return Some(Err(status));
             }
-            self.text.extend_from_slice(&piece);
+            self.text.extend_from_slice(&chunk);
         }
     }
 
-    async fn piece(&mut self) -> Result<Option<Bytes>, Status> {
+    async fn next_chunk(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             let frame = self.body.frame();
-            let frame = match self.due {
-                Some(due) => timeout_at(due, frame).await.map_err(|_| status(Unavailable::Timeout)),
+            let frame = match self.deadline {
+                Some(deadline) => {
+                    timeout_at(deadline, frame).await.map_err(|_| status(Unavailable::Timeout))
+                }
                 None => Ok(frame.await),
             };
             match frame?.transpose()?.map(|frame| frame.into_data()) {
-                Some(Ok(piece)) => return Ok(Some(piece)),
+                Some(Ok(chunk)) => return Ok(Some(chunk)),
                 Some(Err(_trailers)) => {}
                 None => return Ok(None),
             }
@@ -160,19 +162,19 @@ impl Reader {
     }
 
     /// Enforces the size limit, and waits for memory if `more` bytes make the request large.
-    async fn make_room(&mut self, more: usize) -> Result<(), Status> {
+    async fn reserve(&mut self, more: usize) -> Result<(), Status> {
         let length = self.text.len() + more;
         if length > self.limit {
             let text = format!("received text larger than max ({length} vs. {})", self.limit);
             return Err(Status::new(Code::ResourceExhausted, text));
         }
-        if self.due.is_none() && Receiving::counts(length) {
-            let whole = self.length.unwrap_or(self.limit).clamp(length, self.limit);
+        if self.deadline.is_none() && LargeRequests::is_large(length) {
+            let expected = self.length.unwrap_or(self.limit).clamp(length, self.limit);
             if let Some(share) = &self.share {
-                share.enter(whole).await?;
+                share.enter(expected).await?;
             }
             let time = TICK * u32::try_from(RECEIVING_TIME.0).unwrap_or(u32::MAX);
-            self.due = Some(Instant::now() + time);
+            self.deadline = Some(Instant::now() + time);
         }
         Ok(())
     }
@@ -187,12 +189,12 @@ impl Reader {
             length.map_err(|_| Status::resource_exhausted("the message is 4 GiB or larger"))?;
         out[1..PREFIX].copy_from_slice(&length.to_be_bytes());
         self.text.advance(end);
-        (self.scan, self.due, self.has_read) = (Scan::default(), None, true);
+        (self.scan, self.deadline, self.has_read) = (Scan::default(), None, true);
         Ok(out.into())
     }
 
     /// Handles the end of the body when no complete object is buffered.
-    fn rest(&mut self) -> Message {
+    fn finish(&mut self) -> Message {
         if !self.text.iter().all(u8::is_ascii_whitespace) {
             return Some(self.message(self.text.len()));
         }
@@ -233,7 +235,7 @@ mod tests {
 
     /// Moving it would take quadratic time for a body of many small objects.
     #[tokio::test]
-    async fn the_text_behind_an_object_stays_where_it_is() {
+    async fn consuming_an_object_does_not_move_the_rest() {
         let body = Body::new(Full::new(Bytes::from("{}".repeat(100))));
         let method = Method::at("/etcdserverpb.Watch/Watch").unwrap();
         let State::Idle(mut reader) = JsonRequests::new(body, method, 1000, None).0 else {

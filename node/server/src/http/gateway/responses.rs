@@ -29,15 +29,15 @@ use tonic::{Code, Status};
 use super::encode::Encoder;
 
 /// The approximate size of a JSON chunk.
-const PIECE: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// A gRPC response body, transcoded to JSON.
-struct Text {
+struct JsonBody {
     body: Body,
     encoder: Encoder,
     is_stream: bool,
     /// The deadline of a stream.
-    due: Option<Pin<Box<Sleep>>>,
+    deadline: Option<Pin<Box<Sleep>>>,
     /// The first chunk, which was read before the response headers were sent.
     first: Option<Bytes>,
     has_begun: bool,
@@ -45,11 +45,11 @@ struct Text {
 }
 
 /// Waits for the start of a response, and transcodes it to JSON. A stream fails at the deadline
-/// `due`.
-pub async fn answer(
+/// `deadline`.
+pub async fn transcode(
     response: Response<Body>,
     method: &'static Method,
-    due: Option<Instant>,
+    deadline: Option<Instant>,
 ) -> Response<Body> {
     let failure = |status: &Status| failure(status, method.is_stream);
     let (head, body) = response.into_parts();
@@ -58,9 +58,16 @@ pub async fn answer(
     }
     let encoder = Encoder::new(method);
     let is_stream = method.is_stream;
-    let due = due.filter(|_| is_stream).map(|due| Box::pin(sleep_until(due)));
-    let mut text =
-        Text { body, encoder, is_stream, due, first: None, has_begun: false, has_ended: false };
+    let deadline = deadline.filter(|_| is_stream).map(|deadline| Box::pin(sleep_until(deadline)));
+    let mut text = JsonBody {
+        body,
+        encoder,
+        is_stream,
+        deadline,
+        first: None,
+        has_begun: false,
+        has_ended: false,
+    };
     match text.frame().await.transpose() {
         Ok(Some(frame)) => text.first = frame.into_data().ok(),
         Ok(None) => {}
@@ -78,9 +85,9 @@ pub async fn answer(
 
 /// Builds an error response.
 pub fn failure(status: &Status, is_stream: bool) -> Response<Body> {
-    let what = describe(status);
-    let what = if is_stream { json!({ "error": what }) } else { what };
-    page(http_status(status.code()), Body::new(Full::new(Bytes::from(what.to_string()))))
+    let error = describe(status);
+    let error = if is_stream { json!({ "error": error }) } else { error };
+    page(http_status(status.code()), Body::new(Full::new(Bytes::from(error.to_string()))))
 }
 
 fn describe(status: &Status) -> Value {
@@ -112,7 +119,7 @@ const fn http_status(code: Code) -> StatusCode {
     }
 }
 
-impl Text {
+impl JsonBody {
     /// Returns the error line that closes a started stream, or else the error itself.
     fn fail(&mut self, status: Status) -> Result<Frame<Bytes>, Status> {
         self.has_ended = true;
@@ -123,7 +130,7 @@ impl Text {
     }
 }
 
-impl HttpBody for Text {
+impl HttpBody for JsonBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -136,7 +143,7 @@ impl HttpBody for Text {
         }
         loop {
             let mut text = Vec::new();
-            self.encoder.write(PIECE, &mut text);
+            self.encoder.write(CHUNK_BYTES, &mut text);
             if !text.is_empty() {
                 self.has_begun = true;
                 return Poll::Ready(Some(Ok(Frame::data(text.into()))));
@@ -144,7 +151,7 @@ impl HttpBody for Text {
             if self.has_ended {
                 return Poll::Ready(None);
             }
-            if self.due.as_mut().is_some_and(|due| due.as_mut().poll(context).is_ready()) {
+            if self.deadline.as_mut().is_some_and(|due| due.as_mut().poll(context).is_ready()) {
                 return Poll::Ready(Some(self.fail(deadline::exceeded())));
             }
             match ready!(Pin::new(&mut self.body).poll_frame(context)) {

@@ -22,7 +22,7 @@ const TXN: &str = "/etcdserverpb.KV/Txn";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
 /// Transcodes response messages that arrive in chunks of `size` bytes.
-fn written(path: &str, messages: &[Vec<u8>], size: usize) -> String {
+fn to_json(path: &str, messages: &[Vec<u8>], size: usize) -> String {
     let frame = |message: &Vec<u8>| {
         let length = u32::try_from(message.len()).unwrap().to_be_bytes();
         [&[0], &length[..], message].concat()
@@ -49,12 +49,12 @@ fn read<M: prost::Message + Default>(path: &str, text: &str) -> Result<M, String
 }
 
 #[test]
-fn answers_are_written_as_etcd_writes_them_in_whatever_pieces_they_come() {
+fn responses_match_etcd_for_any_chunk_size() {
     let header = Some(ResponseHeader { cluster_id: u64::MAX, revision: 7, ..Default::default() });
-    let pair = |key: &'static [u8]| KeyValue { key: key.into(), version: 1, ..Default::default() };
+    let kv = |key: &'static [u8]| KeyValue { key: key.into(), version: 1, ..Default::default() };
     let range = RangeResponse {
         header: Some(ResponseHeader { revision: 7, ..Default::default() }),
-        kvs: vec![pair(b"foo"), pair(b"\xff")],
+        kvs: vec![kv(b"foo"), kv(b"\xff")],
         more: true,
         count: 300,
     };
@@ -65,15 +65,15 @@ fn answers_are_written_as_etcd_writes_them_in_whatever_pieces_they_come() {
          \"succeeded\":true,\"responses\":[{\"response_range\":{\"header\":{\"revision\":\"7\"},\
          \"kvs\":[{\"key\":\"Zm9v\",\"version\":\"1\"},{\"key\":\"/w==\",\"version\":\"1\"}],\
          \"more\":true,\"count\":\"300\"}},{}]}";
-    let deleted = Event { r#type: 1, kv: Some(pair(b"a")), prev_kv: None };
+    let deleted = Event { r#type: 1, kv: Some(kv(b"a")), prev_kv: None };
     let reason = "\"é\n".to_owned();
     let events =
         WatchResponse { events: vec![deleted], cancel_reason: reason, ..Default::default() };
     let lines = "{\"result\":{}}\n{\"result\":{\"cancel_reason\":\"\\\"é\\n\",\
          \"events\":[{\"type\":\"DELETE\",\"kv\":{\"key\":\"YQ==\",\"version\":\"1\"}}]}}\n";
     for size in 1..txn.len() + PREFIX {
-        assert_eq!(written(TXN, std::slice::from_ref(&txn), size), expected);
-        assert_eq!(written(WATCH, &[Vec::new(), events.encode_to_vec()], size), lines);
+        assert_eq!(to_json(TXN, std::slice::from_ref(&txn), size), expected);
+        assert_eq!(to_json(WATCH, &[Vec::new(), events.encode_to_vec()], size), lines);
     }
 }
 
@@ -90,7 +90,7 @@ fn requests_are_read_as_etcd_reads_them() {
         assert_eq!(read(RANGE, text).as_ref(), Ok(&expected), "{text}");
     }
     assert_eq!(read(RANGE, r#"{"key":"YQ","sort_order":"FOO","limit":0}"#), Ok(range(b"a")));
-    for (text, why) in [
+    for (text, expected_error) in [
         (
             r#"{"key":5}"#,
             "invalid value for field key, which is bytes in base64: 5 at line 1 column 8",
@@ -105,7 +105,7 @@ fn requests_are_read_as_etcd_reads_them() {
         (r#"[]"#, "expected an object"),
     ] {
         let error = read::<RangeRequest>(RANGE, text).unwrap_err();
-        assert!(error.contains(why), "{text}: {error}");
+        assert!(error.contains(expected_error), "{text}: {error}");
     }
     let two = r#"{"success":[{"request_put":{},"request_range":{}}]}"#;
     let error = read::<TxnRequest>(TXN, two).unwrap_err();
@@ -162,8 +162,8 @@ const TEXT: &str = r#"{"compare":[{"target":"VERSION","key":"Zm9v","version":"4"
     [{"request_delete_range":{"key":"AA==","range_end":"AA==","prev_kv":true}}]}}],"x":[1.5e3,"\u00e9"]}"#;
 
 #[test]
-fn broken_text_is_a_small_message_or_an_error() {
-    let (mut random, mut good) = (Random::new(16), 0);
+fn malformed_json_yields_bounded_message_or_error() {
+    let (mut random, mut valid) = (Random::new(16), 0);
     let words =
         ["{", "}", "[", "]", ":", ",", "\"", "null", "-1", "1e999", "\\", "\"key\":", "\u{7f}"];
     for _ in 0..20_000 {
@@ -185,15 +185,15 @@ fn broken_text_is_a_small_message_or_an_error() {
         let result = decode(&text, Method::at(TXN).unwrap().request, &mut bytes);
         assert!(bytes.len() <= 4 * text.len(), "the message exceeds four times its JSON");
         if result.is_ok() {
-            good += 1;
+            valid += 1;
             TxnRequest::decode(&bytes[..]).unwrap();
         }
     }
-    assert!((100..19_000).contains(&good), "{good} of them were good");
+    assert!((100..19_000).contains(&valid), "{valid} of them were good");
 }
 
 #[test]
-fn a_deep_text_is_refused_and_one_as_deep_as_messages_may_be_is_not() {
+fn only_excessive_nesting_is_rejected() {
     let nested = |depth| {
         let (begin, end) = (r#"{"success":[{"request_txn":"#, "}]}");
         format!("{}{{}}{}", begin.repeat(depth), end.repeat(depth))
@@ -211,11 +211,11 @@ fn a_deep_text_is_refused_and_one_as_deep_as_messages_may_be_is_not() {
 #[test]
 fn fuzz_json() {
     let all: Vec<&Method> = methods().collect();
-    let place = |path: &str| all.iter().position(|method| method.path == path).unwrap() as u8;
+    let index_of = |path: &str| all.iter().position(|method| method.path == path).unwrap() as u8;
     let range = r#"{"key":"+/8=","limit":"100","sort_order":"DESCEND","serializable":true}"#;
     let watch = r#" {"create_request":{"key":"Zm9v","filters":["NOPUT",1]}} {"cancel_request":{}}"#;
     let seeds = [(TXN, TEXT), (RANGE, range), (WATCH, watch)]
-        .map(|(path, text)| [&[place(path)], text.as_bytes()].concat());
+        .map(|(path, text)| [&[index_of(path)], text.as_bytes()].concat());
     let names = all.iter().flat_map(|method| method.request.fields).map(|field| field.name);
     let words = ["null", "1e999", "-1", "\\u00e9", "\":", "[", "]", "{", "}"];
     Fuzz::new("json").seeds(seeds).words(names.chain(words)).run(|input| {

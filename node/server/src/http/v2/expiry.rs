@@ -13,17 +13,18 @@ use tokio::time::timeout;
 use crate::member::Member;
 
 /// Proposes expirations until the member stops.
-pub async fn end_keys(member: Arc<Member>) {
+pub async fn expire_keys(member: Arc<Member>) {
     let mut changes = member.v2_changes.subscribe();
-    let mut lost = false;
+    let mut has_failed = false;
     loop {
-        let leads = member.status.view().role == RoleKind::Leader;
-        let end = member.store().v2_next_end();
-        let changed = match V2Expiry::at(now(), end, leads, lost) {
+        let is_leader = member.status.view().role == RoleKind::Leader;
+        let next_expiry = member.store().v2_next_end();
+        let changed = match V2Expiry::at(now(), next_expiry, is_leader, has_failed) {
             V2Expiry::Propose(until) => {
                 let change = V2Change { path: "/".to_owned(), change: Some(Change::Expire(until)) };
                 let request = Request::V2Change(change);
-                lost = member.calls().call(Call { caller: Caller::System, request }).await.is_err();
+                has_failed =
+                    member.calls().call(Call { caller: Caller::System, request }).await.is_err();
                 continue;
             }
             V2Expiry::Wait(time) => {
@@ -32,7 +33,7 @@ pub async fn end_keys(member: Arc<Member>) {
             }
             V2Expiry::Sleep => changes.changed().await,
         };
-        lost = false;
+        has_failed = false;
         if changed.is_err() || *changes.borrow_and_update() {
             return;
         }

@@ -12,8 +12,8 @@ use percent_encoding::percent_decode_str;
 use quorate_common::grpc::request_body::{Share, after};
 use quorate_core::limits::RECEIVING_TIME;
 
-use super::Asked;
-use crate::config::bool_of;
+use super::V2Request;
+use crate::config::parse_bool;
 
 /// The known parameters. Others are not stored.
 const NAMES: [&str; 14] = [
@@ -46,8 +46,8 @@ pub async fn read(
     let length = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
     let length = length.and_then(|length| length.parse().ok()).unwrap_or(limit);
     let too_large = || {
-        let why = format!("the request body exceeds {limit} bytes\n");
-        (StatusCode::PAYLOAD_TOO_LARGE, why)
+        let error = format!("the request body exceeds {limit} bytes\n");
+        (StatusCode::PAYLOAD_TOO_LARGE, error)
     };
     if length > limit {
         return Err(too_large());
@@ -55,7 +55,8 @@ pub async fn read(
     let has_body = !hyper::body::Body::is_end_stream(&body);
     if has_body {
         let entered = share.enter(length).await;
-        entered.map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", why.message())))?;
+        entered
+            .map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", error.message())))?;
     }
     let collected = tokio::select! {
         collected = Limited::new(body, limit).collect() => collected,
@@ -65,8 +66,8 @@ pub async fn read(
     };
     match collected {
         Ok(body) => Ok(body.to_bytes().to_vec()),
-        Err(why) if why.is::<http_body_util::LengthLimitError>() => Err(too_large()),
-        Err(why) => Err((StatusCode::BAD_REQUEST, format!("incomplete request body: {why}\n"))),
+        Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(too_large()),
+        Err(error) => Err((StatusCode::BAD_REQUEST, format!("incomplete request body: {error}\n"))),
     }
 }
 
@@ -77,22 +78,22 @@ pub fn is_json(headers: &HeaderMap) -> bool {
 }
 
 /// Decodes percent-encoding.
-pub fn decoded(text: &str) -> String {
+pub fn percent_decode(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 impl Form {
     /// Parses the parameters of a request.
-    pub fn of(asked: &Asked) -> Self {
-        let has_form = matches!(asked.method, Method::PUT | Method::POST) && !asked.is_json;
-        let body = String::from_utf8_lossy(if has_form { &asked.body } else { &[] });
-        let pairs = body.trim_end_matches(['\r', '\n']).split('&').chain(asked.query.split('&'));
-        let decoded = |text: &str| decoded(&text.replace('+', " "));
+    pub fn parse(request: &V2Request) -> Self {
+        let has_form = matches!(request.method, Method::PUT | Method::POST) && !request.is_json;
+        let body = String::from_utf8_lossy(if has_form { &request.body } else { &[] });
+        let pairs = body.trim_end_matches(['\r', '\n']).split('&').chain(request.query.split('&'));
+        let decoded = |text: &str| percent_decode(&text.replace('+', " "));
         let mut values = BTreeMap::new();
         for pair in pairs {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let is_meant = |known: &&str| percent_decode_str(name).eq(known.bytes());
-            if let Some(name) = NAMES.into_iter().find(is_meant) {
+            let has_name = |known: &&str| percent_decode_str(name).eq(known.bytes());
+            if let Some(name) = NAMES.into_iter().find(has_name) {
                 values.entry(name).or_insert_with(|| decoded(value));
             }
         }
@@ -111,8 +112,8 @@ impl Form {
     }
 
     /// Parses an optional boolean parameter.
-    pub fn truth(&self, name: &str) -> Result<Option<bool>, ()> {
-        self.text(name).map(|text| bool_of(text).map_err(drop)).transpose()
+    pub fn boolean(&self, name: &str) -> Result<Option<bool>, ()> {
+        self.text(name).map(|text| parse_bool(text).map_err(drop)).transpose()
     }
 }
 
@@ -122,17 +123,17 @@ mod tests {
 
     fn form(method: Method, query: &str, body: &str) -> Form {
         let (path, query, body) = (String::new(), query.to_owned(), body.as_bytes().to_vec());
-        Form::of(&Asked { method, path, query, body, is_json: false })
+        Form::parse(&V2Request { method, path, query, body, is_json: false })
     }
 
     #[test]
-    fn the_form_comes_before_the_query() {
+    fn form_takes_precedence_over_query() {
         let put =
             form(Method::PUT, "value=query&dir=true&x&wa%69t", "value=a+b%26c%3D&value=2&ttl=5\n");
         assert_eq!(put.text("value"), Some("a b&c="));
-        assert_eq!((put.number("ttl"), put.truth("dir")), (Ok(Some(5)), Ok(Some(true))));
+        assert_eq!((put.number("ttl"), put.boolean("dir")), (Ok(Some(5)), Ok(Some(true))));
         assert_eq!((put.text("wait"), put.text("quorum"), put.0.len()), (Some(""), None, 4));
-        assert_eq!((put.number("dir"), put.truth("ttl")), (Err(()), Err(())));
+        assert_eq!((put.number("dir"), put.boolean("ttl")), (Err(()), Err(())));
         assert_eq!(form(Method::DELETE, "", "value=1").text("value"), None);
     }
 }

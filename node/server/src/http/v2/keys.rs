@@ -15,7 +15,7 @@ use time::OffsetDateTime;
 use tonic::body::Body;
 
 use super::form::Form;
-use super::{Asked, Session, not_allowed, wait};
+use super::{Session, V2Request, not_allowed, wait};
 use crate::member::Member;
 
 /// The error codes and messages for malformed requests.
@@ -85,52 +85,52 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 /// Serves a request for `key`.
-pub async fn answer(session: Session, asked: &Asked, key: &str) -> Response<Body> {
+pub async fn serve(session: Session, v2_request: &V2Request, key: &str) -> Response<Body> {
     let methods = [Method::HEAD, Method::GET, Method::PUT, Method::POST, Method::DELETE];
-    if !methods.contains(&asked.method) {
+    if !methods.contains(&v2_request.method) {
         return not_allowed("HEAD, GET, PUT, POST, DELETE");
     }
-    let form = Form::of(asked);
-    let (request, quiet) = match read(&asked.method, v2_path(key), &form, now()) {
+    let form = Form::parse(v2_request);
+    let (request, omit_nodes) = match parse(&v2_request.method, v2_path(key), &form, now()) {
         Ok(read) => read,
-        Err((error, cause)) => return error_of(StatusCode::BAD_REQUEST, error, &cause, 0),
+        Err((error, cause)) => return error_response(StatusCode::BAD_REQUEST, error, &cause, 0),
     };
     let call = match request {
-        Request::Wait(wait, stream) => return wait::answer(session, wait, stream).await,
+        Request::Wait(wait, stream) => return wait::serve(session, wait, stream).await,
         Request::Call(call) => call,
     };
-    let counts = matches!(call, RouterRequest::V2Get(_));
-    let answer = match session.call(call).await {
-        Ok(RouterResponse::V2(answer) | RouterResponse::Applied(Applied::V2(answer))) => answer,
+    let is_get = matches!(call, RouterRequest::V2Get(_));
+    let result = match session.call(call).await {
+        Ok(RouterResponse::V2(result) | RouterResponse::Applied(Applied::V2(result))) => result,
         Ok(other) => crate::grpc::unexpected("v2 request", &other),
-        Err(why) => return failure(&why, session.member.store().v2_index()),
+        Err(reason) => return failure(&reason, session.member.store().v2_index()),
     };
-    if counts {
-        session.member.v2_counts.note_get(answer.outcome.is_ok());
+    if is_get {
+        session.member.v2_counts.count_get(result.outcome.is_ok());
     }
-    let mut response = shown(&session.member, &answer, quiet);
-    if asked.method == Method::HEAD {
+    let mut response = to_response(&session.member, &result, omit_nodes);
+    if v2_request.method == Method::HEAD {
         *response.body_mut() = Body::empty();
     }
     response
 }
 
 /// Parses a request. Also returns whether its response omits the nodes (`noValueOnSuccess`).
-fn read(
+fn parse(
     method: &Method,
     path: String,
     form: &Form,
     now: i64,
 ) -> Result<(Request, bool), Malformed> {
-    let wrong = |name: &str| format!("invalid value for \"{name}\"");
+    let invalid = |name: &str| format!("invalid value for \"{name}\"");
     let index = |name: &str| {
-        form.number(name).map(Option::unwrap_or_default).map_err(|()| (INDEX, wrong(name)))
+        form.number(name).map(Option::unwrap_or_default).map_err(|()| (INDEX, invalid(name)))
     };
-    let given = |name: &str| form.truth(name).map_err(|()| (FIELD, wrong(name)));
-    let truth = |name: &str| given(name).map(Option::unwrap_or_default);
+    let optional_flag = |name: &str| form.boolean(name).map_err(|()| (FIELD, invalid(name)));
+    let flag = |name: &str| optional_flag(name).map(Option::unwrap_or_default);
     let (previous_index, since) = (index("prevIndex")?, index("waitIndex")?);
-    let (recursive, _, waits) = (truth("recursive")?, truth("sorted")?, truth("wait")?);
-    let (dir, quorum, stream) = (truth("dir")?, truth("quorum")?, truth("stream")?);
+    let (recursive, _, waits) = (flag("recursive")?, flag("sorted")?, flag("wait")?);
+    let (dir, quorum, stream) = (flag("dir")?, flag("quorum")?, flag("stream")?);
     if waits && method != Method::GET {
         return Err((FIELD, "\"wait\" can only be used with GET requests".to_owned()));
     }
@@ -138,10 +138,10 @@ fn read(
     if previous_value.is_empty() && form.text("prevValue").is_some() {
         return Err((PREVIOUS_VALUE, "\"prevValue\" cannot be empty".to_owned()));
     }
-    let quiet = truth("noValueOnSuccess")?;
+    let omit_nodes = flag("noValueOnSuccess")?;
     let ttl = form.text("ttl").filter(|ttl| !ttl.is_empty()).map(str::parse::<u64>).transpose();
-    let ttl = ttl.map_err(|_| (TTL, wrong("ttl")))?;
-    let (exists, refresh) = (given("prevExist")?, truth("refresh")?);
+    let ttl = ttl.map_err(|_| (TTL, invalid("ttl")))?;
+    let (exists, refresh) = (optional_flag("prevExist")?, flag("refresh")?);
     let value = form.text("value").unwrap_or_default().to_owned();
     if refresh && !value.is_empty() {
         return Err((REFRESH_VALUE, "A value was provided on a refresh".to_owned()));
@@ -161,7 +161,9 @@ fn read(
             let V2Put { previous_value, previous_index, .. } = put;
             Change::Delete(V2Delete { dir, recursive, previous_value, previous_index })
         }
-        _ if waits => return Ok((Request::Wait(V2Wait { path, recursive, since }, stream), quiet)),
+        _ if waits => {
+            return Ok((Request::Wait(V2Wait { path, recursive, since }, stream), omit_nodes));
+        }
         _ => {
             let get = V2Get { path, recursive, serializable: !quorum };
             return Ok((Request::Call(RouterRequest::V2Get(get)), false));
@@ -169,26 +171,29 @@ fn read(
     };
     let change = V2Change { path, change: Some(change) };
     // A deletion always returns its node.
-    let quiet = quiet && method != Method::DELETE;
-    Ok((Request::Call(RouterRequest::V2Change(change)), quiet))
+    let omit_nodes = omit_nodes && method != Method::DELETE;
+    Ok((Request::Call(RouterRequest::V2Change(change)), omit_nodes))
 }
 
 /// Builds the HTTP response for a result.
-fn shown(member: &Member, answer: &V2Answer, quiet: bool) -> Response<Body> {
-    let event = match &answer.outcome {
+fn to_response(member: &Member, result: &V2Answer, omit_nodes: bool) -> Response<Body> {
+    let event = match &result.outcome {
         Ok(Some(event)) => event,
         Ok(None) => unreachable!("only a wait can return no event"),
-        Err(refusal) => return refused(refusal, answer.index),
+        Err(rejection) => return rejected(rejection, result.index),
     };
     let is_new = matches!(
         (event.action(), &event.previous),
         (V2Action::V2Create, _) | (V2Action::V2Set, None)
     );
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-    let text =
-        if quiet { format!("{{\"action\":\"{}\"}}\n", name(event.action())) } else { json(event) };
+    let text = if omit_nodes {
+        format!("{{\"action\":\"{}\"}}\n", name(event.action()))
+    } else {
+        json(event)
+    };
     let mut response = with_type(status, JSON, text);
-    add_headers(&mut response, member, answer.index);
+    add_headers(&mut response, member, result.index);
     response
 }
 
@@ -207,8 +212,8 @@ pub fn add_headers(response: &mut Response<Body>, member: &Member, index: u64) {
 }
 
 /// Builds the response to a request that the v2 store rejected.
-pub fn refused(refusal: &V2Refusal, index: u64) -> Response<Body> {
-    let status = match refusal.reason {
+pub fn rejected(rejection: &V2Refusal, index: u64) -> Response<Body> {
+    let status = match rejection.reason {
         V2Reason::KeyNotFound => StatusCode::NOT_FOUND,
         V2Reason::NotFile | V2Reason::DirectoryNotEmpty => StatusCode::FORBIDDEN,
         V2Reason::CompareFailed | V2Reason::KeyExists => StatusCode::PRECONDITION_FAILED,
@@ -216,26 +221,26 @@ pub fn refused(refusal: &V2Refusal, index: u64) -> Response<Body> {
             StatusCode::BAD_REQUEST
         }
     };
-    let message = refusal.reason.to_string();
-    error_of(status, (refusal.reason.code(), &message), &refusal.cause, index)
+    let message = rejection.reason.to_string();
+    error_response(status, (rejection.reason.code(), &message), &rejection.cause, index)
 }
 
 /// Builds the response to a request that could not be executed.
-pub fn failure(why: &Failure, index: u64) -> Response<Body> {
-    let (code, text) = why.status();
-    if *why == Failure::Refused(Refusal::TooLarge) {
-        return error_of(StatusCode::PAYLOAD_TOO_LARGE, FIELD, text, index);
+pub fn failure(error: &Failure, index: u64) -> Response<Body> {
+    let (code, text) = error.status();
+    if *error == Failure::Refused(Refusal::TooLarge) {
+        return error_response(StatusCode::PAYLOAD_TOO_LARGE, FIELD, text, index);
     }
     match code {
         // `InvalidArgument` covers a missing user name and a wrong password.
         Code::PermissionDenied | Code::Unauthenticated | Code::InvalidArgument => {
-            error_of(StatusCode::UNAUTHORIZED, UNAUTHORIZED, text, index)
+            error_response(StatusCode::UNAUTHORIZED, UNAUTHORIZED, text, index)
         }
-        _ => error_of(StatusCode::INTERNAL_SERVER_ERROR, INTERNAL, text, index),
+        _ => error_response(StatusCode::INTERNAL_SERVER_ERROR, INTERNAL, text, index),
     }
 }
 
-fn error_of(
+fn error_response(
     status: StatusCode,
     (error_code, message): (u16, &str),
     cause: &str,
@@ -267,7 +272,7 @@ fn node_json(node: &V2Node, now: i64) -> NodeJson {
         key: if node.path == "/" { String::new() } else { node.path.clone() },
         value: node.value.clone(),
         dir: node.dir,
-        expiration: node.expiration.map(moment),
+        expiration: node.expiration.map(format_time),
         // Seconds, rounded up.
         ttl: node.expiration.map_or(0, |end| {
             left(end).div_euclid(1000) + i64::from(left(end).rem_euclid(1000) > 0)
@@ -279,7 +284,7 @@ fn node_json(node: &V2Node, now: i64) -> NodeJson {
 }
 
 /// Formats a Unix time as `2026-12-21T05:08:00.123Z`.
-pub fn moment(millis: i64) -> String {
+pub fn format_time(millis: i64) -> String {
     let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(millis) * 1_000_000);
     // The year has more than four digits.
     let Ok(time) = time else { return "9999-12-31T23:59:59Z".to_owned() };
@@ -306,7 +311,7 @@ mod tests {
     use quorate_reached::fuzz::Fuzz;
 
     use super::*;
-    use crate::http::v2::basic;
+    use crate::http::v2::parse_basic_auth;
 
     /// The input has one line each for the method, path, query and `Authorization`, and then the
     /// body.
@@ -326,12 +331,13 @@ mod tests {
             let mut line = || lines.next().unwrap_or_default();
             let method = Method::from_bytes(line()).unwrap_or(Method::GET);
             let text = |line: &[u8]| String::from_utf8_lossy(line).into_owned();
-            let (path, query) = (super::super::form::decoded(&text(line())), text(line()));
-            let _ = HeaderValue::from_bytes(line()).map(|login| basic(&login));
-            let asked = Asked { method, path, query, body: line().to_vec(), is_json: false };
-            let form = Form::of(&asked);
+            let (path, query) = (super::super::form::percent_decode(&text(line())), text(line()));
+            let _ = HeaderValue::from_bytes(line()).map(|login| parse_basic_auth(&login));
+            let v2_request =
+                V2Request { method, path, query, body: line().to_vec(), is_json: false };
+            let form = Form::parse(&v2_request);
             if let Ok((Request::Call(RouterRequest::V2Change(change)), _)) =
-                read(&asked.method, v2_path(&asked.path), &form, now())
+                parse(&v2_request.method, v2_path(&v2_request.path), &form, now())
                 && let Some(Change::Put(V2Put { expiration, value, .. })) = change.change
             {
                 let node = V2Node {

@@ -2,7 +2,7 @@
 
 use http::{Method, Response, StatusCode};
 use quorate_common::http::response::{JSON, TEXT, with_type};
-use quorate_core::api::etcdserverpb::Member as Listed;
+use quorate_core::api::etcdserverpb::Member as MemberInfo;
 use quorate_core::api::wire::member_change::Change;
 use quorate_core::api::{Failure, Refusal, Response as Applied};
 use quorate_core::router::{Request as RouterRequest, Response as RouterResponse};
@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use tonic::body::Body;
 
 use super::keys::add_headers;
-use super::{Asked, Session, not_allowed};
-use crate::grpc::cluster::{addition, change_of, check_urls};
+use super::{Session, V2Request, not_allowed};
+use crate::grpc::cluster::{addition, check_urls, member_change};
 
 /// The body of a request to add or update a member.
 #[derive(Deserialize)]
@@ -22,28 +22,28 @@ struct Urls {
 }
 
 /// Serves `/v2/members` and `/v2/members/ID`.
-pub async fn answer(session: &Session, asked: &Asked, id: &str) -> Response<Body> {
-    let answered = match (&asked.method, id) {
+pub async fn serve(session: &Session, request: &V2Request, id: &str) -> Response<Body> {
+    let result = match (&request.method, id) {
         (&Method::GET, "") => session.members().await.map(|members| {
-            let members: Vec<Value> = members.iter().map(shown).collect();
-            page(StatusCode::OK, &json!({ "members": members }))
+            let members: Vec<Value> = members.iter().map(member_json).collect();
+            json_response(StatusCode::OK, &json!({ "members": members }))
         }),
         (&Method::GET, "leader") => leader(session).await,
         (&Method::GET, _) => Err((StatusCode::NOT_FOUND, "Not found".to_owned())),
-        (&Method::POST, _) => add(session, asked).await,
+        (&Method::POST, _) => add(session, request).await,
         (&Method::PUT | &Method::DELETE, "") => return not_allowed("GET, POST"),
-        (&Method::PUT | &Method::DELETE, id) => change(session, asked, id).await,
+        (&Method::PUT | &Method::DELETE, id) => change(session, request, id).await,
         _ => return not_allowed("GET, POST, PUT, DELETE"),
     };
-    let mut response =
-        answered.unwrap_or_else(|(status, message)| page(status, &json!({ "message": message })));
+    let mut response = result
+        .unwrap_or_else(|(status, message)| json_response(status, &json!({ "message": message })));
     add_headers(&mut response, &session.member, session.member.store().v2_index());
     response
 }
 
 /// Lists the client URLs of all members.
-pub async fn machines(session: &Session, asked: &Asked) -> Response<Body> {
-    if !matches!(asked.method, Method::GET | Method::HEAD) {
+pub async fn machines(session: &Session, request: &V2Request) -> Response<Body> {
+    if !matches!(request.method, Method::GET | Method::HEAD) {
         return not_allowed("GET, HEAD");
     }
     match session.members().await {
@@ -52,84 +52,93 @@ pub async fn machines(session: &Session, asked: &Asked) -> Response<Body> {
                 members.into_iter().flat_map(|member| member.client_ur_ls).collect();
             with_type(StatusCode::OK, TEXT, urls.join(", "))
         }
-        Err((status, why)) => with_type(status, TEXT, why + "\n"),
+        Err((status, error)) => with_type(status, TEXT, error + "\n"),
     }
 }
 
 /// An HTTP error status and its message.
-type Refused = (StatusCode, String);
+type HttpError = (StatusCode, String);
 
 impl Session {
     /// Returns this member's view of the membership.
-    async fn members(&self) -> Result<Vec<Listed>, Refused> {
+    async fn members(&self) -> Result<Vec<MemberInfo>, HttpError> {
         // With authentication enabled, even listing requires root.
         self.permit().await?;
         match self.call(RouterRequest::Members { linearizable: false }).await {
             Ok(RouterResponse::Members(members)) => Ok(members.members),
             Ok(other) => crate::grpc::unexpected("list of members", &other),
-            Err(why) => Err(refused(&why)),
+            Err(error) => Err(http_error(&error)),
         }
     }
 
     /// Checks that the client may use the v2 API.
-    pub(super) async fn permit(&self) -> Result<(), Refused> {
+    pub(super) async fn permit(&self) -> Result<(), HttpError> {
         let request = RouterRequest::Permit(quorate_core::api::Method::V2Keys);
-        self.call(request).await.map(drop).map_err(|why| refused(&why))
+        self.call(request).await.map(drop).map_err(|error| http_error(&error))
     }
 
-    async fn change(&self, change: Change) -> Result<Option<Listed>, Refused> {
-        let change = change_of(change, self.member.member_changes);
+    async fn change(&self, change: Change) -> Result<Option<MemberInfo>, HttpError> {
+        let change = member_change(change, self.member.member_changes);
         match self.call(RouterRequest::ChangeMembers(change)).await {
             Ok(RouterResponse::Applied(Applied::Members { member, .. })) => Ok(member),
             Ok(other) => crate::grpc::unexpected("membership change", &other),
-            Err(why) => Err(refused(&why)),
+            Err(error) => Err(http_error(&error)),
         }
     }
 }
 
-async fn leader(session: &Session) -> Result<Response<Body>, Refused> {
+async fn leader(session: &Session) -> Result<Response<Body>, HttpError> {
     let members = session.members().await?;
     let leader = session.member.status.view().leader;
     let found = members.iter().find(|member| Some(member.id) == leader.map(|leader| leader.0));
-    let during = || (StatusCode::SERVICE_UNAVAILABLE, "During election".to_owned());
-    Ok(page(StatusCode::OK, &shown(found.ok_or_else(during)?)))
+    let no_leader = || (StatusCode::SERVICE_UNAVAILABLE, "During election".to_owned());
+    Ok(json_response(StatusCode::OK, &member_json(found.ok_or_else(no_leader)?)))
 }
 
-async fn add(session: &Session, asked: &Asked) -> Result<Response<Body>, Refused> {
-    let added = session.change(addition(urls(asked)?, false)).await?;
-    Ok(page(StatusCode::CREATED, &added.as_ref().map_or(Value::Null, shown)))
+async fn add(session: &Session, request: &V2Request) -> Result<Response<Body>, HttpError> {
+    let added = session.change(addition(urls(request)?, false)).await?;
+    Ok(json_response(StatusCode::CREATED, &added.as_ref().map_or(Value::Null, member_json)))
 }
 
-async fn change(session: &Session, asked: &Asked, id: &str) -> Result<Response<Body>, Refused> {
+async fn change(
+    session: &Session,
+    request: &V2Request,
+    id: &str,
+) -> Result<Response<Body>, HttpError> {
     let unknown = || (StatusCode::NOT_FOUND, format!("No such member: {id}"));
     let number = u64::from_str_radix(id, 16).map_err(|_| unknown())?;
     let is_removed = session.member.store().has_removed(quorate_core::types::NodeId(number));
-    let change = if asked.method == Method::DELETE {
+    let change = if request.method == Method::DELETE {
         if is_removed {
             return Err((StatusCode::GONE, format!("Member permanently removed: {id}")));
         }
         Change::Remove(number)
     } else {
-        Change::Update(Listed { id: number, peer_ur_ls: urls(asked)?, ..Listed::default() })
+        Change::Update(MemberInfo {
+            id: number,
+            peer_ur_ls: urls(request)?,
+            ..MemberInfo::default()
+        })
     };
     session.change(change).await?;
-    Ok(page(StatusCode::NO_CONTENT, &Value::Null))
+    Ok(json_response(StatusCode::NO_CONTENT, &Value::Null))
 }
 
-fn urls(asked: &Asked) -> Result<Vec<String>, Refused> {
-    if !asked.is_json {
-        let why = "the body must be JSON, with Content-Type: application/json".to_owned();
-        return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
+fn urls(request: &V2Request) -> Result<Vec<String>, HttpError> {
+    if !request.is_json {
+        let error = "the body must be JSON, with Content-Type: application/json".to_owned();
+        return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, error));
     }
-    let bad = |why: String| (StatusCode::BAD_REQUEST, why);
-    let Urls { peer_urls } = serde_json::from_slice(&asked.body)
-        .map_err(|why| bad(format!("expected {{\"peerURLs\":[\"http://host:2380\"]}}: {why}")))?;
-    check_urls(&peer_urls).map_err(|why| bad(why.message().to_owned()))?;
+    let bad = |error: String| (StatusCode::BAD_REQUEST, error);
+    let Urls { peer_urls } = serde_json::from_slice(&request.body).map_err(|error| {
+        bad(format!("expected {{\"peerURLs\":[\"http://host:2380\"]}}: {error}"))
+    })?;
+    check_urls(&peer_urls).map_err(|error| bad(error.message().to_owned()))?;
     Ok(peer_urls)
 }
 
-fn refused(why: &Failure) -> Refused {
-    let status = match why {
+fn http_error(error: &Failure) -> HttpError {
+    let status = match error {
         Failure::Refused(Refusal::PeerUrlsExist | Refusal::MemberExists) => StatusCode::CONFLICT,
         Failure::Refused(Refusal::MemberNotFound) => StatusCode::NOT_FOUND,
         Failure::Refused(
@@ -142,10 +151,10 @@ fn refused(why: &Failure) -> Refused {
         ) => StatusCode::UNAUTHORIZED,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
-    (status, why.status().1.to_owned())
+    (status, error.status().1.to_owned())
 }
 
-fn shown(member: &Listed) -> Value {
+fn member_json(member: &MemberInfo) -> Value {
     json!({
         "id": format!("{:x}", member.id),
         "name": member.name,
@@ -154,7 +163,7 @@ fn shown(member: &Listed) -> Value {
     })
 }
 
-fn page(status: StatusCode, value: &Value) -> Response<Body> {
+fn json_response(status: StatusCode, value: &Value) -> Response<Body> {
     let text = if value.is_null() { String::new() } else { format!("{value}\n") };
     with_type(status, JSON, text)
 }

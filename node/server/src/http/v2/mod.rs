@@ -37,7 +37,7 @@ use crate::auth::PasswordCheck;
 use crate::link::Peers;
 use crate::member::Member;
 
-pub use self::expiry::end_keys;
+pub use self::expiry::expire_keys;
 
 /// The member and client credentials of one request.
 struct Session {
@@ -46,7 +46,7 @@ struct Session {
 }
 
 /// A fully received HTTP request.
-struct Asked {
+struct V2Request {
     method: Method,
     path: String,
     query: String,
@@ -55,12 +55,12 @@ struct Asked {
 }
 
 /// Whether a path belongs to this API.
-pub fn is_of_v2(path: &str) -> bool {
+pub fn is_v2_path(path: &str) -> bool {
     path == "/v2" || path.starts_with("/v2/")
 }
 
 /// Serves a request. Its body may have up to `limit` bytes, and is read once memory is available.
-pub async fn answer(
+pub async fn serve(
     (member, peers): (Arc<Member>, Arc<Peers>),
     request: Request<Incoming>,
     remote: Arc<Remote>,
@@ -69,26 +69,26 @@ pub async fn answer(
     let (head, body) = request.into_parts();
     let body = match form::read(&head.headers, body, &share, limit).await {
         Ok(body) => body,
-        Err((status, why)) => return with_type(status, TEXT, why),
+        Err((status, error)) => return with_type(status, TEXT, error),
     };
     let credentials = match credentials(&member, &head.headers, remote).await {
         Ok(credentials) => credentials,
-        Err(why) => return keys::failure(&why, 0),
+        Err(error) => return keys::failure(&error, 0),
     };
-    let asked = Asked {
-        path: form::decoded(head.uri.path()),
+    let v2_request = V2Request {
+        path: form::percent_decode(head.uri.path()),
         query: head.uri.query().unwrap_or_default().to_owned(),
         is_json: form::is_json(&head.headers),
         method: head.method,
         body,
     };
     let session = Session { member, credentials };
-    let path = asked.path.trim_start_matches("/v2/").to_owned();
+    let path = v2_request.path.trim_start_matches("/v2/").to_owned();
     match path.split_once('/').unwrap_or((&path, "")) {
-        ("keys", key) => keys::answer(session, &asked, key).await,
-        ("members", id) => members::answer(&session, &asked, id).await,
-        ("machines", "") => members::machines(&session, &asked).await,
-        ("stats", which) => stats::answer(&session, &peers, &asked, which).await,
+        ("keys", key) => keys::serve(session, &v2_request, key).await,
+        ("members", id) => members::serve(&session, &v2_request, id).await,
+        ("machines", "") => members::machines(&session, &v2_request).await,
+        ("stats", which) => stats::serve(&session, &peers, &v2_request, which).await,
         _ => text(StatusCode::NOT_FOUND, NOT_FOUND),
     }
 }
@@ -109,7 +109,7 @@ async fn credentials(
     headers: &HeaderMap,
     remote: Arc<Remote>,
 ) -> Result<Credentials, Failure> {
-    if let Some((user, password)) = headers.get(AUTHORIZATION).and_then(basic) {
+    if let Some((user, password)) = headers.get(AUTHORIZATION).and_then(parse_basic_auth) {
         if !member.auth.is_enabled() {
             return Ok(Credentials::None);
         }
@@ -117,21 +117,21 @@ async fn credentials(
         let request = RouterRequest::LogIn { user: user.clone(), token: None };
         let caller = Caller::Client { needs_leader: false, credentials: Credentials::None };
         let check = PasswordCheck { from, user, password };
-        return match member.calls().log_in(Call { caller, request }, check).await? {
+        return match member.calls().authenticate(Call { caller, request }, check).await? {
             RouterResponse::LoggedIn(_, login) => Ok(Credentials::Signed(login)),
             other => crate::grpc::unexpected("log-in", &other),
         };
     }
     // A browser attaches its user's certificate to any site's request.
-    let is_from_site = headers.contains_key(ORIGIN);
-    let remote = if is_from_site { remote.without_certificate() } else { remote };
+    let is_from_browser = headers.contains_key(ORIGIN);
+    let remote = if is_from_browser { remote.without_certificate() } else { remote };
     let mut extensions = Extensions::new();
     extensions.insert(remote);
     Ok(member.auth.credentials(headers, &extensions))
 }
 
 /// Parses the user and password from a basic `Authorization` header.
-fn basic(value: &HeaderValue) -> Option<(String, String)> {
+fn parse_basic_auth(value: &HeaderValue) -> Option<(String, String)> {
     let (kind, login) = value.to_str().ok()?.split_once(' ')?;
     let login =
         BASE64_STANDARD.decode(login.trim()).ok().filter(|_| kind.eq_ignore_ascii_case("basic"));

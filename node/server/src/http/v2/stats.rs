@@ -11,37 +11,37 @@ use quorate_core::raft::RoleKind;
 use serde_json::{Map, Value, json};
 use tonic::body::Body;
 
-use super::keys::moment;
-use super::{Asked, Session, not_allowed};
+use super::keys::format_time;
+use super::{Session, V2Request, not_allowed};
 use crate::link::Peers;
 
 /// Serves the `self`, `leader` or `store` statistics.
-pub async fn answer(
+pub async fn serve(
     session: &Session,
     peers: &Peers,
-    asked: &Asked,
+    request: &V2Request,
     which: &str,
 ) -> Response<Body> {
     if !["self", "leader", "store"].contains(&which) {
         return text(StatusCode::NOT_FOUND, NOT_FOUND);
     }
-    if asked.method != Method::GET {
+    if request.method != Method::GET {
         return not_allowed("GET");
     }
-    if let Err((status, why)) = session.permit().await {
-        return with_type(status, JSON, format!("{}\n", json!({ "message": why })));
+    if let Err((status, reason)) = session.permit().await {
+        return with_type(status, JSON, format!("{}\n", json!({ "message": reason })));
     }
     let is_leader = session.member.status.view().role == RoleKind::Leader;
-    let (status, page) = match which {
+    let (status, stats) = match which {
         "store" => (StatusCode::OK, session.member.v2_counts.json()),
-        "self" => (StatusCode::OK, own(session)),
-        _ if is_leader => (StatusCode::OK, followers(session, peers)),
+        "self" => (StatusCode::OK, self_stats(session)),
+        _ if is_leader => (StatusCode::OK, leader_stats(session, peers)),
         _ => (StatusCode::FORBIDDEN, json!({ "message": "not current leader" })),
     };
-    with_type(status, JSON, format!("{page}\n"))
+    with_type(status, JSON, format!("{stats}\n"))
 }
 
-fn own(session: &Session) -> Value {
+fn self_stats(session: &Session) -> Value {
     let member = &session.member;
     let (view, id) = (member.status.view(), member.identity.member);
     let state = match view.role {
@@ -51,22 +51,22 @@ fn own(session: &Session) -> Value {
         RoleKind::Candidate => "StateCandidate",
     };
     let name = member.store().members().iter().find(|it| it.id == id.0).map(|it| it.name.clone());
-    let led = member.status.led_for();
-    let since = now().saturating_sub(i64::try_from(led.as_millis()).unwrap_or(i64::MAX));
+    let leader_age = member.status.leader_age();
+    let since = now().saturating_sub(i64::try_from(leader_age.as_millis()).unwrap_or(i64::MAX));
     json!({
         "name": name,
         "id": id.to_string(),
         "state": state,
-        "startTime": moment(member.v2_counts.start.1),
+        "startTime": format_time(member.v2_counts.start.1),
         "leaderInfo": {
             "leader": view.leader.map(|leader| leader.to_string()).unwrap_or_default(),
-            "uptime": go(led),
-            "startTime": moment(since),
+            "uptime": format_duration(leader_age),
+            "startTime": format_time(since),
         },
     })
 }
 
-fn followers(session: &Session, peers: &Peers) -> Value {
+fn leader_stats(session: &Session, peers: &Peers) -> Value {
     let links = peers.links();
     let followers: Map<String, Value> = links
         .values()
@@ -82,7 +82,7 @@ fn followers(session: &Session, peers: &Peers) -> Value {
 }
 
 /// Formats a duration in Go's style, in whole seconds.
-fn go(time: Duration) -> String {
+fn format_duration(time: Duration) -> String {
     let seconds = time.as_secs();
     format!("{}h{}m{}s", seconds / 3600, seconds / 60 % 60, seconds % 60)
 }

@@ -20,11 +20,11 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::Session;
-use super::keys::{add_headers, failure, json, refused};
+use super::keys::{add_headers, failure, json, rejected};
 use crate::metrics::v2;
 
 /// Matches etcd's limit.
-const LONGEST: Duration = Duration::from_secs(300);
+const MAX_WAIT: Duration = Duration::from_secs(300);
 
 struct Waiter {
     session: Session,
@@ -32,32 +32,32 @@ struct Waiter {
     /// Signaled whenever a key may have changed. `true` means that no further changes will come.
     changes: Receiver<bool>,
     /// The result of the last check, if it has not been sent yet.
-    found: Option<V2Answer>,
-    until: Instant,
+    pending: Option<V2Answer>,
+    deadline: Instant,
     /// Whether to continue after the first event.
     is_stream: bool,
     has_ended: bool,
-    _counted: v2::Waiting,
+    _counted: v2::WaitGuard,
 }
 
 /// Serves a request with `wait=true`.
-pub async fn answer(session: Session, wait: V2Wait, is_stream: bool) -> Response<Body> {
+pub async fn serve(session: Session, wait: V2Wait, is_stream: bool) -> Response<Body> {
     // Subscribe before the first check, so that no change is missed.
     let changes = session.member.v2_changes.subscribe();
     let _counted = session.member.v2_counts.begin_wait();
-    let until = Instant::now() + LONGEST;
-    let (found, has_ended) = (None, false);
+    let deadline = Instant::now() + MAX_WAIT;
+    let (pending, has_ended) = (None, false);
     let mut waiter =
-        Waiter { session, wait, changes, found, until, is_stream, has_ended, _counted };
-    let first = match waiter.look().await {
+        Waiter { session, wait, changes, pending, deadline, is_stream, has_ended, _counted };
+    let first = match waiter.check().await {
         Ok(first) => first,
-        Err(why) => return failure(&why, waiter.session.member.store().v2_index()),
+        Err(error) => return failure(&error, waiter.session.member.store().v2_index()),
     };
-    if let Err(refusal) = &first.outcome {
-        return refused(refusal, first.index);
+    if let Err(rejection) = &first.outcome {
+        return rejected(rejection, first.index);
     }
     let (index, member) = (first.index, std::sync::Arc::clone(&waiter.session.member));
-    waiter.found = Some(first);
+    waiter.pending = Some(first);
     let events = stream::unfold(waiter, |mut waiter| async move {
         let event = waiter.next().await?;
         Some((Ok::<_, Status>(Frame::data(event)), waiter))
@@ -69,11 +69,11 @@ pub async fn answer(session: Session, wait: V2Wait, is_stream: bool) -> Response
 
 impl Waiter {
     /// Checks for the next event. Permissions are verified each time.
-    async fn look(&mut self) -> Result<V2Answer, Failure> {
+    async fn check(&mut self) -> Result<V2Answer, Failure> {
         match self.session.call(RouterRequest::V2Wait(self.wait.clone())).await? {
-            RouterResponse::V2(answer) => {
-                self.wait.since = answer.go_on(self.wait.since);
-                Ok(*answer)
+            RouterResponse::V2(result) => {
+                self.wait.since = result.next_watch_index(self.wait.since);
+                Ok(*result)
             }
             other => crate::grpc::unexpected("v2 request", &other),
         }
@@ -82,22 +82,22 @@ impl Waiter {
     /// Returns the next event as JSON, or `None` to end the response.
     async fn next(&mut self) -> Option<Bytes> {
         while !self.has_ended {
-            let answer = match self.found.take() {
-                Some(answer) => answer,
+            let result = match self.pending.take() {
+                Some(result) => result,
                 None => {
-                    let changed = timeout_at(self.until, self.changes.changed()).await;
+                    let changed = timeout_at(self.deadline, self.changes.changed()).await;
                     if !matches!(changed, Ok(Ok(()))) || *self.changes.borrow_and_update() {
                         return None;
                     }
-                    self.look().await.ok()?
+                    self.check().await.ok()?
                 }
             };
             // An error means that the client lagged beyond the retained history, and must start
             // over.
-            if let Some(event) = answer.outcome.ok()? {
+            if let Some(event) = result.outcome.ok()? {
                 self.has_ended = !self.is_stream;
                 // There may be more already.
-                self.found = if self.is_stream { Some(self.look().await.ok()?) } else { None };
+                self.pending = if self.is_stream { Some(self.check().await.ok()?) } else { None };
                 return Some(json(&event).into());
             }
         }

@@ -12,7 +12,7 @@ use prost::Message as _;
 use quorate_core::watch::Message;
 
 /// The size from which an event is shared instead of copied. Sharing costs a separate write.
-const LONG: usize = 16 << 10;
+const MIN_SHARED_BYTES: usize = 16 << 10;
 /// The size of gRPC's message prefix: a flag and the length.
 const PREFIX: usize = 5;
 
@@ -37,12 +37,12 @@ pub enum Content {
 /// Encodes messages as gRPC frames.
 pub fn chunks<'a>(messages: impl Iterator<Item = &'a Message> + Clone) -> Vec<Chunk> {
     let size = |message: &Message| {
-        let long = |event: &&Bytes| event.len() >= LONG;
+        let long = |event: &&Bytes| event.len() >= MIN_SHARED_BYTES;
         let shared: usize = message.segments().iter().filter(long).map(Bytes::len).sum();
         PREFIX + message.encoded_len() - shared
     };
     let mut chunks =
-        Chunks::with_room(messages.clone().filter(|it| !it.omits_values()).map(size).sum());
+        Chunks::with_capacity(messages.clone().filter(|it| !it.omits_values()).map(size).sum());
     messages.for_each(|message| chunks.add(message));
     chunks.close();
     chunks.done
@@ -60,7 +60,7 @@ struct Chunks {
 }
 
 impl Chunks {
-    fn with_room(bytes: usize) -> Self {
+    fn with_capacity(bytes: usize) -> Self {
         Self { done: Vec::new(), open: Vec::with_capacity(bytes), prefixes: 0, events: 0 }
     }
 
@@ -76,7 +76,7 @@ impl Chunks {
         self.prefixes += PREFIX;
         message.head().encode_raw(&mut self.open);
         for event in message.segments() {
-            if event.len() < LONG {
+            if event.len() < MIN_SHARED_BYTES {
                 self.open.put_slice(event);
                 self.events += 1;
             } else {

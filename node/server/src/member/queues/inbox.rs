@@ -67,7 +67,7 @@ enum Receiver {
     /// It sleeps until a matching item arrives or the deadline passes.
     Asleep(WakeOn, Option<Instant>),
     /// It sleeps while a sender does its work.
-    StoodIn(Option<Instant>),
+    Inline(Option<Instant>),
 }
 
 /// Which items wake the receiver, in addition to immediate ones.
@@ -95,12 +95,12 @@ impl<T> Sleeper<'_, T> {
     pub fn leave(&self, until: Instant, wake_on: WakeOn) -> bool {
         let mut state = self.0.lock();
         // It may have timed out meanwhile.
-        let Receiver::StoodIn(present) = state.receiver else { return true };
-        if state.wakes(wake_on) {
+        let Receiver::Inline(deadline) = state.receiver else { return true };
+        if state.should_wake(wake_on) {
             return false;
         }
-        if present.is_some_and(|present| present <= until) {
-            state.receiver = Receiver::Asleep(wake_on, present);
+        if deadline.is_some_and(|deadline| deadline <= until) {
+            state.receiver = Receiver::Asleep(wake_on, deadline);
         } else {
             self.0.wake(state);
         }
@@ -126,7 +126,7 @@ impl<T> State<T> {
     }
 
     /// Whether the receiver has a reason to wake up.
-    fn wakes(&self, wake_on: WakeOn) -> bool {
+    fn should_wake(&self, wake_on: WakeOn) -> bool {
         self.closed
             || self.immediate.len() > self.deferred
             || (wake_on.deferred && self.deferred > 0)
@@ -144,7 +144,7 @@ pub enum InboxState {
 
 /// The inbox is full, or closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Refused;
+pub struct Rejected;
 
 impl<T> Inbox<T> {
     /// Creates an inbox that rejects offers while `limit` offered items are queued.
@@ -163,31 +163,31 @@ impl<T> Inbox<T> {
     }
 
     /// Queues a client's item, unless the inbox is full or closed.
-    pub fn offer(&self, item: T, urgency: Urgency) -> Result<(), Refused> {
-        if self.offer_quietly(item, urgency)? {
-            self.overdue().into_iter().for_each(Sleeper::wake);
+    pub fn offer(&self, item: T, urgency: Urgency) -> Result<(), Rejected> {
+        if self.offer_without_wake(item, urgency)? {
+            self.try_claim().into_iter().for_each(Sleeper::wake);
         }
         Ok(())
     }
 
     /// Like `offer`, but without a wakeup. If it returns true, the sender must call
-    /// [`Inbox::overdue`].
-    pub fn offer_quietly(&self, item: T, urgency: Urgency) -> Result<bool, Refused> {
+    /// [`Inbox::try_claim`].
+    pub fn offer_without_wake(&self, item: T, urgency: Urgency) -> Result<bool, Rejected> {
         let mut state = self.lock();
         if state.closed || state.offered.immediate + state.offered.batched >= self.limit {
-            return Err(Refused);
+            return Err(Rejected);
         }
         match urgency {
             Urgency::Immediate | Urgency::Deferred => state.offered.immediate += 1,
             Urgency::Batched => state.offered.batched += 1,
         }
         state.add(item, urgency);
-        Ok(matches!(state.receiver, Receiver::Asleep(wake_on, _) if state.wakes(wake_on)))
+        Ok(matches!(state.receiver, Receiver::Asleep(wake_on, _) if state.should_wake(wake_on)))
     }
 
     /// Claims the receiver's work, if it is asleep despite items that should wake it.
-    pub fn overdue(&self) -> Option<Sleeper<'_, T>> {
-        self.stand_in(self.lock())
+    pub fn try_claim(&self) -> Option<Sleeper<'_, T>> {
+        self.claim(self.lock())
     }
 
     /// Queues an immediate item regardless of the limit. Drops it if the inbox is closed.
@@ -200,7 +200,7 @@ impl<T> Inbox<T> {
     }
 
     /// Queues items, and claims the receiver's work instead of waking it.
-    pub fn push_awake(
+    pub fn push_and_claim(
         &self,
         items: impl IntoIterator<Item = (T, Urgency)>,
     ) -> Option<Sleeper<'_, T>> {
@@ -209,7 +209,7 @@ impl<T> Inbox<T> {
             return None;
         }
         items.into_iter().for_each(|(item, urgency)| state.add(item, urgency));
-        self.stand_in(state)
+        self.claim(state)
     }
 
     /// Queues several immediate items with one wakeup.
@@ -236,7 +236,7 @@ impl<T> Inbox<T> {
     /// `into` must be empty; its allocation is reused for the next batch.
     pub fn take(&self, into: &mut Vec<T>, until: Option<Instant>, wake_on: WakeOn) -> InboxState {
         let (state, timed_out) = self.sleep(until, wake_on);
-        Self::empty(state, into, wake_on.batched || timed_out)
+        Self::drain(state, into, wake_on.batched || timed_out)
     }
 
     /// Sleeps like [`Inbox::take`], and takes nothing.
@@ -245,11 +245,11 @@ impl<T> Inbox<T> {
     }
 
     /// Takes the queued items without waiting, including batched ones if `batched` is set.
-    pub fn take_present(&self, into: &mut Vec<T>, batched: bool) -> InboxState {
-        Self::empty(self.lock(), into, batched)
+    pub fn try_take(&self, into: &mut Vec<T>, batched: bool) -> InboxState {
+        Self::drain(self.lock(), into, batched)
     }
 
-    fn empty(mut state: MutexGuard<'_, State<T>>, into: &mut Vec<T>, batched: bool) -> InboxState {
+    fn drain(mut state: MutexGuard<'_, State<T>>, into: &mut Vec<T>, batched: bool) -> InboxState {
         assert!(into.is_empty(), "the previous batch was not consumed");
         std::mem::swap(into, &mut state.immediate);
         (state.deferred, state.offered.immediate) = (0, 0);
@@ -263,7 +263,7 @@ impl<T> Inbox<T> {
     /// Waits for a wakeup. Also returns whether the wait timed out.
     fn sleep(&self, until: Option<Instant>, wake_on: WakeOn) -> (MutexGuard<'_, State<T>>, bool) {
         let mut state = self.lock();
-        if state.wakes(wake_on) {
+        if state.should_wake(wake_on) {
             return (state, false);
         }
         state.receiver = Receiver::Asleep(wake_on, until);
@@ -294,10 +294,10 @@ impl<T> Inbox<T> {
         }
     }
 
-    fn stand_in(&self, mut state: MutexGuard<'_, State<T>>) -> Option<Sleeper<'_, T>> {
+    fn claim(&self, mut state: MutexGuard<'_, State<T>>) -> Option<Sleeper<'_, T>> {
         let Receiver::Asleep(wake_on, until) = state.receiver else { return None };
-        state.wakes(wake_on).then(|| {
-            state.receiver = Receiver::StoodIn(until);
+        state.should_wake(wake_on).then(|| {
+            state.receiver = Receiver::Inline(until);
             Sleeper(self)
         })
     }

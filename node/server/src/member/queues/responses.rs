@@ -29,7 +29,7 @@ use crate::supervisor::fail_with;
 type Delivery = (oneshot::Sender<Reply>, Reply);
 
 /// The results waiting for the delivery task.
-pub struct AnswerQueue {
+pub struct ReplyQueue {
     deliveries: Mutex<Vec<Delivery>>,
     wakeup: PipeWriter,
 }
@@ -37,7 +37,7 @@ pub struct AnswerQueue {
 /// The delivery task's end of the pipe.
 pub struct Wakeup(PipeReader);
 
-impl AnswerQueue {
+impl ReplyQueue {
     pub fn new() -> io::Result<(Self, Wakeup)> {
         let (reader, wakeup) = io::pipe()?;
         Ok((Self { deliveries: Mutex::default(), wakeup }, Wakeup(reader)))
@@ -45,10 +45,10 @@ impl AnswerQueue {
 
     /// Queues results. Writes a byte only if the queue was empty, because the task takes them all
     /// at once.
-    pub fn put(&self, answers: Vec<Delivery>) {
+    pub fn put(&self, replies: Vec<Delivery>) {
         let mut deliveries = self.lock();
-        let was_empty = deliveries.is_empty() && !answers.is_empty();
-        deliveries.extend(answers);
+        let was_empty = deliveries.is_empty() && !replies.is_empty();
+        deliveries.extend(replies);
         drop(deliveries);
         // No further byte is written until the task empties the queue, so the pipe never fills.
         if was_empty && let Err(error) = (&self.wakeup).write_all(&[0]) {
@@ -63,9 +63,9 @@ impl AnswerQueue {
         });
         loop {
             wait_for_byte(&mut wakeup).await;
-            for (waiter, answer) in mem::take(&mut *self.lock()) {
+            for (waiter, reply) in mem::take(&mut *self.lock()) {
                 // This fails only if the caller has given up.
-                let _ = waiter.send(answer);
+                let _ = waiter.send(reply);
             }
         }
     }
@@ -92,37 +92,38 @@ mod tests {
     use std::sync::Arc;
     use std::thread;
 
-    use quorate_core::request::Answer;
+    use quorate_core::request::RequestOutcome;
 
     use super::*;
 
-    fn asked(answers: &AnswerQueue, number: usize) -> Vec<oneshot::Receiver<Reply>> {
+    fn enqueue(replies: &ReplyQueue, number: usize) -> Vec<oneshot::Receiver<Reply>> {
         let (deliveries, waiting) = (0..number)
             .map(|_| {
                 let (waiter, waiting) = oneshot::channel();
-                ((waiter, (Answer::Readable, None)), waiting)
+                ((waiter, (RequestOutcome::Readable, None)), waiting)
             })
             .unzip();
-        answers.put(deliveries);
+        replies.put(deliveries);
         waiting
     }
 
     #[tokio::test]
-    async fn everybody_gets_an_answer_and_the_pipe_never_fills_up() {
-        let (answers, wakeup) = AnswerQueue::new().unwrap();
-        let mut waiting = asked(&answers, 0);
+    async fn delivers_all_replies_without_filling_pipe() {
+        let (replies, wakeup) = ReplyQueue::new().unwrap();
+        let mut waiting = enqueue(&replies, 0);
         // One byte per reply would overflow the pipe.
-        (0..100_000).for_each(|_| waiting.extend(asked(&answers, 1)));
-        let answers = Arc::new(answers);
-        let other = Arc::clone(&answers);
+        (0..100_000).for_each(|_| waiting.extend(enqueue(&replies, 1)));
+        let replies = Arc::new(replies);
+        let other = Arc::clone(&replies);
         tokio::spawn(async move { other.deliver(wakeup).await });
-        let late = thread::spawn(move || (0..1000).flat_map(|n| asked(&answers, n % 3)).collect());
+        let late =
+            thread::spawn(move || (0..1000).flat_map(|n| enqueue(&replies, n % 3)).collect());
         for answer in waiting {
-            assert_eq!(answer.await.map(|reply| reply.0), Ok(Answer::Readable));
+            assert_eq!(answer.await.map(|reply| reply.0), Ok(RequestOutcome::Readable));
         }
         let late: Vec<_> = late.join().unwrap();
         for answer in late {
-            assert_eq!(answer.await.map(|reply| reply.0), Ok(Answer::Readable));
+            assert_eq!(answer.await.map(|reply| reply.0), Ok(RequestOutcome::Readable));
         }
     }
 }

@@ -7,8 +7,8 @@
 //! ```
 //! The hub and the client's task never wait for each other. For flow control, the hub must know how
 //! much the client has read. It normally learns that when it queues the next chunk. It gets a
-//! separate notification only once `PRESSED` bytes are queued, because below that it withholds no
-//! events.
+//! separate notification only once `NOTIFY_BYTES` bytes are queued, because below that it withholds
+//! no events.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -30,11 +30,11 @@ use tonic::body::Body;
 
 use super::frames::{self, Chunk, Content};
 use crate::member::Member;
-use crate::member::threads::hub::{HubTask, LEAST_QUEUE};
-use crate::responses::{Failing, Pieces, Ticket, framed};
+use crate::member::threads::hub::{HubTask, MIN_QUEUE_BYTES};
+use crate::responses::{FailureMode, Pieces, Ticket, framed};
 
 /// The queue size from which the hub is notified as the client reads.
-const PRESSED: usize = LEAST_QUEUE / 2;
+const NOTIFY_BYTES: usize = MIN_QUEUE_BYTES / 2;
 
 /// The queue of one stream.
 pub struct StreamQueue {
@@ -193,13 +193,13 @@ impl WatchBody {
             if let Some(ticket) = ticket {
                 let acquired =
                     ticket.acquire(messages.iter().map(Message::lazy_memory).sum()).await;
-                acquired.map_err(|canceled| Failing::Retryable.status(canceled))?;
+                acquired.map_err(|canceled| FailureMode::Retryable.status(canceled))?;
             }
             let mut all = LazyMessage::default();
             for message in messages {
                 all.append(framed(message.to_lazy()).expect("the hub limits its length"));
             }
-            Ok::<_, Status>(Pieces::new(member, all, Failing::Retryable).into_stream())
+            Ok::<_, Status>(Pieces::new(member, all, FailureMode::Retryable).into_stream())
         };
         pieces.try_flatten_stream().boxed()
     }
@@ -222,13 +222,13 @@ impl WatchBody {
             }
         };
         let (weight, events) = sum;
-        let pressed = state.waiting >= PRESSED;
+        let was_congested = state.waiting >= NOTIFY_BYTES;
         state.waiting -= weight;
         state.taken += weight;
-        let eased = pressed && state.waiting < PRESSED;
+        let has_cleared = was_congested && state.waiting < NOTIFY_BYTES;
         // Batch the notifications, or a lagging client would wake the hub for every chunk.
-        let tell = pressed && (eased || state.taken >= PRESSED);
-        let taken = if tell { std::mem::take(&mut state.taken) } else { 0 };
+        let should_notify = was_congested && (has_cleared || state.taken >= NOTIFY_BYTES);
+        let taken = if should_notify { std::mem::take(&mut state.taken) } else { 0 };
         drop(state);
         self.queue.pending.sub(events as u64);
         if taken > 0 {

@@ -8,20 +8,20 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_core::api::Unavailable;
 use quorate_core::member::{Input, SpaceState};
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::router::{self, WaitLimits};
 use quorate_core::store::OmittedPairs;
 use quorate_core::types::{NodeId, RequestId};
 use tokio::sync::{oneshot, watch};
 
-use super::responses::{AnswerQueue, Wakeup};
+use super::responses::{ReplyQueue, Wakeup};
 
 /// With at most this many pending requests, results go through the queue in `responses.rs`.
-const FEW: usize = 4;
+const MAX_VIA_PIPE: usize = 4;
 
 /// The context in which a request is completed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum By {
+pub enum RunContext {
     /// A client's task, which can wake other tasks without a system call.
     Client,
     /// Any other thread.
@@ -29,7 +29,7 @@ pub enum By {
 }
 
 /// A result, and the key-values that it omits.
-pub type Reply = (Answer, Option<Box<OmittedPairs>>);
+pub type Reply = (RequestOutcome, Option<Box<OmittedPairs>>);
 
 type Table = router::Waiters<oneshot::Sender<Reply>>;
 
@@ -40,7 +40,7 @@ pub struct Waiters {
     process: (NodeId, u64),
     /// A lock-free copy of the table's readiness.
     ready: AtomicBool,
-    answers: AnswerQueue,
+    replies: ReplyQueue,
     /// Signals shutdown to streams that have no pending request.
     stopping: watch::Sender<bool>,
 }
@@ -48,22 +48,22 @@ pub struct Waiters {
 /// A pending request. Dropping it removes it from the table.
 pub struct PendingRequest<'a> {
     id: RequestId,
-    answered: bool,
-    answer: oneshot::Receiver<Reply>,
+    is_complete: bool,
+    receiver: oneshot::Receiver<Reply>,
     /// The key-values that the result omits, once it has arrived.
     pub omitted: Option<Box<OmittedPairs>>,
-    all: &'a Waiters,
+    waiters: &'a Waiters,
 }
 
 impl Waiters {
     /// Creates an empty table. `boot` identifies this start of the member.
-    pub fn new(member: NodeId, boot: u64, answers: AnswerQueue) -> Self {
+    pub fn new(member: NodeId, boot: u64, replies: ReplyQueue) -> Self {
         let table = Mutex::new(Table::new(member, boot, WaitLimits::REAL));
         Self {
             table,
             process: (member, boot),
             ready: AtomicBool::new(false),
-            answers,
+            replies,
             stopping: watch::Sender::new(false),
         }
     }
@@ -85,27 +85,30 @@ impl Waiters {
     }
 
     /// Returns how many more requests the table accepts.
-    pub fn room(&self) -> usize {
-        self.lock().room()
+    pub fn capacity(&self) -> usize {
+        self.lock().remaining_capacity()
     }
 
     /// Registers a request with a command of `bytes` bytes. Fails if the table is full.
     pub fn begin(&self, bytes: usize) -> Result<PendingRequest<'_>, Unavailable> {
-        let (sender, answer) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let mut table = self.lock();
         let id = table.id();
         table.wait(id, bytes, sender)?;
         drop(table);
-        Ok(PendingRequest { id, answered: false, answer, omitted: None, all: self })
+        Ok(PendingRequest { id, is_complete: false, receiver, omitted: None, waiters: self })
     }
 
     /// Waits until the member is ready. Fails if too many requests are waiting.
     pub async fn ready(&self) -> Result<(), Unavailable> {
         let Some(mut pending) = self.begin_until_ready()? else { return Ok(()) };
-        match pending.answer().await {
-            Answer::Ready => Ok(()),
-            Answer::Failed(unavailable) => Err(unavailable),
-            other @ (Answer::Readable | Answer::Applied(_) | Answer::Lease(_) | Answer::Moved) => {
+        match pending.wait().await {
+            RequestOutcome::Ready => Ok(()),
+            RequestOutcome::Failed(unavailable) => Err(unavailable),
+            other @ (RequestOutcome::Readable
+            | RequestOutcome::Applied(_)
+            | RequestOutcome::Lease(_)
+            | RequestOutcome::Moved) => {
                 unreachable!("{} waited for the member to be ready and got {other:?}", pending.id())
             }
         }
@@ -114,61 +117,61 @@ impl Waiters {
     /// Rejects the requests that wait for readiness, if `state` prevents it.
     pub fn set_space_state(&self, state: SpaceState) {
         let rejections = self.lock().set_space_state(state);
-        self.answer(rejections);
+        self.complete(rejections);
     }
 
     /// Registers a waiter for readiness, or returns `None` if the member is ready.
     fn begin_until_ready(&self) -> Result<Option<PendingRequest<'_>>, Unavailable> {
-        let (sender, answer) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let mut table = self.lock();
         if table.is_ready() {
             return Ok(None);
         }
         let id = table.wait_until_ready(sender)?;
-        Ok(Some(PendingRequest { id, answered: false, answer, omitted: None, all: self }))
+        Ok(Some(PendingRequest { id, is_complete: false, receiver, omitted: None, waiters: self }))
     }
 
     /// Completes pending requests. Unknown IDs were abandoned or belong to another member.
-    pub fn answer(&self, answers: Vec<(RequestId, Answer)>) {
-        self.answer_by(By::Thread, answers);
+    pub fn complete(&self, results: Vec<(RequestId, RequestOutcome)>) {
+        self.complete_from(RunContext::Thread, results);
     }
 
     /// Completes pending requests from the given context.
-    pub fn answer_by(&self, by: By, answers: Vec<(RequestId, Answer)>) {
-        self.answer_omitting(by, answers, Vec::new());
+    pub fn complete_from(&self, context: RunContext, results: Vec<(RequestId, RequestOutcome)>) {
+        self.complete_omitting(context, results, Vec::new());
     }
 
     /// Completes pending requests whose results may omit key-values.
-    pub fn answer_omitting(
+    pub fn complete_omitting(
         &self,
-        by: By,
-        answers: Vec<(RequestId, Answer)>,
+        context: RunContext,
+        results: Vec<(RequestId, RequestOutcome)>,
         mut omitted: Vec<(RequestId, OmittedPairs)>,
     ) {
-        if answers.is_empty() {
+        if results.is_empty() {
             return;
         }
-        let mut found = Vec::with_capacity(answers.len());
+        let mut found = Vec::with_capacity(results.len());
         let mut table = self.lock();
-        table.settle(answers, |id, waiter, answer| {
+        table.settle(results, |id, waiter, result| {
             let position = omitted.iter().position(|(other, _)| *other == id);
-            found.push((waiter, (answer, position.map(|at| Box::new(omitted.swap_remove(at).1)))));
+            found.push((waiter, (result, position.map(|at| Box::new(omitted.swap_remove(at).1)))));
         });
         self.ready.store(table.is_ready(), Ordering::Relaxed);
         let waiting = table.len() + found.len();
         drop(table);
-        if waiting <= FEW && by == By::Thread {
-            return self.answers.put(found);
+        if waiting <= MAX_VIA_PIPE && context == RunContext::Thread {
+            return self.replies.put(found);
         }
-        for (waiter, answer) in found {
+        for (waiter, result) in found {
             // This fails only if the caller has given up.
-            let _ = waiter.send(answer);
+            let _ = waiter.send(result);
         }
     }
 
     /// Delivers queued results until the runtime shuts down.
     pub async fn deliver(&self, wakeup: Wakeup) {
-        self.answers.deliver(wakeup).await;
+        self.replies.deliver(wakeup).await;
     }
 
     /// Returns the number of pending requests.
@@ -179,7 +182,7 @@ impl Waiters {
     /// Rejects new requests and fails the pending ones, at shutdown.
     pub fn stop(&self) {
         let waiting = self.lock().stop();
-        // `PendingRequest::answer` reports a dropped sender as `Stopped`.
+        // `PendingRequest::wait` reports a dropped sender as `Stopped`.
         waiting.for_each(drop);
         self.stopping.send_replace(true);
     }
@@ -201,19 +204,20 @@ impl PendingRequest<'_> {
     }
 
     /// Waits for the result, which arrives once. This is cancel-safe.
-    pub async fn answer(&mut self) -> Answer {
-        let answer = (&mut self.answer).await;
-        self.answered = true;
-        let (answer, omitted) = answer.unwrap_or((Answer::Failed(Unavailable::Stopped), None));
+    pub async fn wait(&mut self) -> RequestOutcome {
+        let result = (&mut self.receiver).await;
+        self.is_complete = true;
+        let (result, omitted) =
+            result.unwrap_or((RequestOutcome::Failed(Unavailable::Stopped), None));
         self.omitted = omitted;
-        answer
+        result
     }
 }
 
 impl Drop for PendingRequest<'_> {
     fn drop(&mut self) {
-        if !self.answered {
-            drop(self.all.lock().take(self.id));
+        if !self.is_complete {
+            drop(self.waiters.lock().take(self.id));
         }
     }
 }

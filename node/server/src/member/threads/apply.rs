@@ -11,7 +11,7 @@
 //! entry's result depends on are also loaded between steps.
 //!
 //! Waking this thread takes longer than applying a put. While it sleeps, the thread that drives
-//! consensus therefore applies small entries inline (the core's `are_brief`).
+//! consensus therefore applies small entries inline (the core's `can_apply_inline`).
 //!
 //! Changed rows accumulate for a few seconds or until the batch is full, and are then written
 //! atomically. A crash may lose them, but the WAL still has their entries.
@@ -30,9 +30,9 @@ use std::time::{Duration, Instant};
 use quorate_core::api::etcdserverpb;
 use quorate_core::member::{self, Input, Urgency};
 use quorate_core::raft::{Entry, RoleKind};
-use quorate_core::request::Answer;
+use quorate_core::request::RequestOutcome;
 use quorate_core::snap::file_name;
-use quorate_core::store::{self, AppliedStep, Image, Left, Store, are_brief};
+use quorate_core::store::{self, AppliedStep, Image, Left, Store, can_apply_inline};
 use quorate_core::types::{LogId, RequestId};
 use quorate_core::watch::WatchInput;
 
@@ -41,19 +41,19 @@ use super::hub::HubTask;
 use super::snapshots::Snapshots;
 use super::storage::Task;
 use crate::backend::attach_snapshot;
-use crate::backend::error::give_up;
+use crate::backend::error::fail_write;
 use crate::backend::space::log_alarms;
 use crate::diagnostics::slow::ApplyClock;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
-use crate::member::queues::waiters::By;
+use crate::member::queues::waiters::RunContext;
 use crate::member::{Member, StoreMut, etcd_log};
 use crate::metrics::{Op, Outcome};
 use crate::supervisor::PanicGuard;
 
 /// The maximum number of entries applied per acquisition of the store's lock.
-const CHUNK: usize = 64;
+const ENTRIES_PER_STEP: usize = 64;
 /// The number of keys, or KiB of values, processed per step.
-const STEP: usize = 1000;
+const STEP_BUDGET: usize = 1000;
 /// The bytes of cached values that the response to an entry holds, and its events. Their clients
 /// load the others, so apply never waits for them.
 const INLINE_BYTES: usize = 32 << 10;
@@ -63,9 +63,9 @@ const RESPONSE_BYTES: usize = (u32::MAX as usize).saturating_mul(4);
 const BATCH_AGE: Duration = Duration::from_secs(3);
 
 /// The number of changes visited per eviction step.
-const ARCHIVE: usize = 1000;
+const EVICT_BUDGET: usize = 1000;
 /// The pause between eviction steps while no entries are being applied.
-const ARCHIVE_PAUSE: Duration = Duration::from_millis(1);
+const EVICT_PAUSE: Duration = Duration::from_millis(1);
 
 /// The apply state, which one thread at a time uses.
 pub struct ApplyThread {
@@ -93,7 +93,7 @@ pub struct ApplyThread {
     /// The capacity of the value cache.
     pub cache_bytes: u64,
     /// When the next eviction step is due.
-    pub archiving: Option<Instant>,
+    pub evict_due: Option<Instant>,
     /// The queue to the storage thread. Apply blocks while it is full.
     pub tasks: SyncSender<Task>,
 }
@@ -105,27 +105,27 @@ pub enum Work {
     /// A received snapshot, which replaces the store.
     Install(LogId),
     /// Values have reached the backend and may be evicted.
-    Archive,
+    Evict,
 }
 
 /// The handle through which consensus submits work.
-pub struct Applier {
+pub struct ApplyHandle {
     work: Arc<Inbox<Work>>,
     /// Weak, so that the storage thread exits after the apply thread.
     thread: Weak<Mutex<ApplyThread>>,
 }
 
-impl Applier {
+impl ApplyHandle {
     /// Creates the handle for a thread that has yet to [`run`].
-    pub fn of(thread: &Arc<Mutex<ApplyThread>>) -> Self {
+    pub fn new(thread: &Arc<Mutex<ApplyThread>>) -> Self {
         let work = Arc::clone(&thread.lock().unwrap_or_else(PoisonError::into_inner).work);
         Self { work, thread: Arc::downgrade(thread) }
     }
 
     /// Submits the work of one consensus round. A snapshot is installed before the entries.
-    pub fn hand_over(&self, install: Option<LogId>, entries: Vec<Entry>, by: By) {
-        if install.is_none() && !entries.is_empty() && are_brief(&entries) {
-            return self.apply_brief(entries, by);
+    pub fn submit(&self, install: Option<LogId>, entries: Vec<Entry>, context: RunContext) {
+        if install.is_none() && !entries.is_empty() && can_apply_inline(&entries) {
+            return self.apply_brief(entries, context);
         }
         let entries = (!entries.is_empty()).then_some(Work::Apply(entries));
         self.work.push_all(install.map(Work::Install).into_iter().chain(entries).collect());
@@ -133,10 +133,11 @@ impl Applier {
 
     /// Applies small entries inline. They still pass through the inbox, so they follow earlier work
     /// and are not lost if the thread wakes.
-    fn apply_brief(&self, entries: Vec<Entry>, by: By) {
+    fn apply_brief(&self, entries: Vec<Entry>, context: RunContext) {
         let work = [(Work::Apply(entries), Urgency::Immediate)];
-        let Some(sleeper) = self.work.push_awake(work) else { return };
-        let until = self.thread.upgrade().and_then(|thread| thread.try_lock().ok()?.stand_in(by));
+        let Some(sleeper) = self.work.push_and_claim(work) else { return };
+        let until =
+            self.thread.upgrade().and_then(|thread| thread.try_lock().ok()?.run_inline(context));
         if !until.is_some_and(|until| sleeper.leave(until, WakeOn::ANY)) {
             sleeper.wake();
         }
@@ -153,21 +154,21 @@ pub fn run(thread: &Mutex<ApplyThread>) {
     let lock = || thread.lock().unwrap_or_else(PoisonError::into_inner);
     let work = Arc::clone(&lock().work);
     loop {
-        let until = lock().until();
+        let until = lock().next_deadline();
         work.wait(until, WakeOn::ANY);
         let mut thread = lock();
-        if thread.work_off() == InboxState::Closed {
+        if thread.process_queue() == InboxState::Closed {
             return thread.flush();
         }
-        thread.do_what_is_due();
+        thread.run_timers();
     }
 }
 
 impl ApplyThread {
     /// Returns when the thread must run even without new work.
-    fn until(&self) -> Option<Instant> {
+    fn next_deadline(&self) -> Option<Instant> {
         let unfinished = (!self.queue.is_empty()).then(Instant::now);
-        [unfinished, self.rows_due, self.compactor.due(), self.archiving]
+        [unfinished, self.rows_due, self.compactor.due(), self.evict_due]
             .into_iter()
             .flatten()
             .min()
@@ -175,40 +176,40 @@ impl ApplyThread {
 
     /// Runs one step in place of the sleeping thread, unless the store is locked. Returns how long
     /// the thread may keep sleeping, or `None` to wake it for work that may be slow or block.
-    fn stand_in(&mut self, by: By) -> Option<Instant> {
+    fn run_inline(&mut self, context: RunContext) -> Option<Instant> {
         let member = Arc::clone(&self.member);
         let store = member.try_store_mut()?;
         let _guard = PanicGuard;
         self.take_work();
         match self.queue.pop_front()? {
             Work::Apply(mut entries) => {
-                let applied = self.apply(&entries, Some(store), by);
+                let applied = self.apply(&entries, Some(store), context);
                 entries.drain(..applied);
                 if !entries.is_empty() {
                     self.queue.push_front(Work::Apply(entries));
                 }
             }
-            other @ (Work::Install(_) | Work::Archive) => self.queue.push_front(other),
+            other @ (Work::Install(_) | Work::Evict) => self.queue.push_front(other),
         }
         let is_idle = self.queue.is_empty() && !self.image.is_full();
-        self.until().filter(|_| self.rows_due.is_some() && is_idle)
+        self.next_deadline().filter(|_| self.rows_due.is_some() && is_idle)
     }
 
     fn take_work(&mut self) -> InboxState {
         let mut work = Vec::new();
-        let state = self.work.take_present(&mut work, true);
+        let state = self.work.try_take(&mut work, true);
         self.queue.extend(work);
         state
     }
 
     /// Processes all queued work.
-    fn work_off(&mut self) -> InboxState {
+    fn process_queue(&mut self) -> InboxState {
         let _guard = PanicGuard;
         let state = self.take_work();
         while let Some(work) = self.queue.pop_front() {
             match work {
                 Work::Apply(entries) => self.apply_all(&entries),
-                Work::Archive => self.archiving = Some(Instant::now()),
+                Work::Evict => self.evict_due = Some(Instant::now()),
                 Work::Install(snapshot) => {
                     self.install(snapshot);
                     self.compactor.schedule(Some(Instant::now()));
@@ -221,27 +222,27 @@ impl ApplyThread {
     fn apply_all(&mut self, mut entries: &[Entry]) {
         while !entries.is_empty() {
             self.applier.values().load();
-            entries = &entries[self.apply(entries, None, By::Thread)..];
+            entries = &entries[self.apply(entries, None, RunContext::Thread)..];
             // Small entries can write large values, so the backend and eviction must keep pace.
             if self.image.is_full() {
                 self.send();
                 self.rows_due = None;
             }
             if self.member.store().has_to_evict() {
-                self.archive();
+                self.evict();
             }
         }
     }
 
-    fn do_what_is_due(&mut self) {
+    fn run_timers(&mut self) {
         if self.compactor.due().is_some_and(|due| due <= Instant::now()) {
             let due = self.sweep();
             self.compactor.schedule(due);
         }
-        if self.archiving.is_some_and(|due| due <= Instant::now()) {
-            self.archive();
+        if self.evict_due.is_some_and(|due| due <= Instant::now()) {
+            self.evict();
         }
-        self.rows_due = self.hand_over(self.rows_due);
+        self.rows_due = self.send_if_due(self.rows_due);
     }
 
     /// Replaces the store, and drops the old one's unwritten rows. Closing the hub's backlog makes
@@ -251,43 +252,48 @@ impl ApplyThread {
         let mut ready = self.snapshots.take_ready(snapshot);
         let file = self.snap.join(file_name(snapshot));
         let history =
-            attach_snapshot(&mut ready, &file).unwrap_or_else(|error| give_up(&file, &error));
+            attach_snapshot(&mut ready, &file).unwrap_or_else(|error| fail_write(&file, &error));
         ready.limit_cache(self.cache_bytes);
         let mut store = self.member.store_mut();
-        let (former, told) = member::install(&mut store, ready);
+        let (old_store, installed) = member::install(&mut store, ready);
         let (revision, keys) = (store.revision(), store.keys());
         self.member.watchers.backlog().close();
-        self.member.auth.note(&store);
-        self.member.space.note(&store);
+        self.member.auth.update_enabled(&store);
+        self.member.space.refresh(&store);
         log_members(&self.member, &mut self.members, &store);
-        self.member.note_members(&store);
-        self.member.releases.follow(&store);
+        self.member.on_members_changed(&store);
+        self.member.releases.on_version_change(&store);
         drop(store);
         self.member.watchers.inbox.push(HubTask::Wake);
         self.member.v2_changes.send_replace(false);
         tracing::info!(%snapshot, revision, keys, "installed a snapshot");
-        self.member.catching_up.installed();
+        self.member.snapshot_progress.installed();
         self.image.clear();
-        self.member.inbox.push(told);
+        self.member.inbox.push(installed);
         // This fails only if the storage thread has failed and the member is stopping.
         let _ = self.tasks.send(Task::Refill { snapshot, history });
         // Freeing the old store is slow, so do it last and without the lock.
-        drop(former);
+        drop(old_store);
     }
 
     /// Runs one step, and returns the number of entries that it finished.
-    fn apply(&mut self, entries: &[Entry], locked: Option<StoreMut<'_>>, by: By) -> usize {
+    fn apply(
+        &mut self,
+        entries: &[Entry],
+        locked: Option<StoreMut<'_>>,
+        context: RunContext,
+    ) -> usize {
         let member = Arc::clone(&self.member);
         let mut clock = member.slow.apply_clock();
         let mut store = locked.unwrap_or_else(|| member.store_mut());
         clock.locked();
         let mut clock = self.clock.take().unwrap_or(clock);
-        self.applier.budget = STEP;
+        self.applier.budget = STEP_BUDGET;
         (self.applier.response_bytes, self.applier.inline_bytes) =
             (RESPONSE_BYTES, Some(INLINE_BYTES));
         self.applier.event_bytes = if member.watchers.backlog().is_open() { usize::MAX } else { 0 };
         let is_awaited = |id| member.waiters.is_own(id);
-        let chunk = &entries[..entries.len().min(CHUNK)];
+        let chunk = &entries[..entries.len().min(ENTRIES_PER_STEP)];
         let step = self.applier.step(&mut store, chunk, is_awaited, |entry, done| {
             let took = clock.applied(entry);
             if let Some((operation, done)) = done {
@@ -297,35 +303,35 @@ impl ApplyThread {
         let finished = step.entries;
         if finished > 0 {
             self.image.note(&chunk[..finished]);
-            self.publish(step, store, by);
+            self.publish(step, store, context);
         } else {
             store.yield_to_readers();
             member.apply_progress.store(true, Ordering::Relaxed);
         }
-        member.slow.note_applied(&mut clock);
+        member.slow.log_slow_entries(&mut clock);
         self.clock = self.applier.is_suspended().then_some(clock);
         finished
     }
 
     /// Releases the store, and passes on the effects of finished entries.
-    fn publish(&mut self, step: AppliedStep, mut store: StoreMut<'_>, by: By) {
+    fn publish(&mut self, step: AppliedStep, mut store: StoreMut<'_>, context: RunContext) {
         let mut effects = step.effects;
         let (applied, removed) = (store.applied(), store.removed());
         self.compactor.start_if_needed(&mut store);
         let auth = effects.auth.then(|| WatchInput::auth(&store));
         if auth.is_some() {
-            self.member.auth.note(&store);
+            self.member.auth.update_enabled(&store);
         }
         match effects.alarms {
-            true => self.member.space.note_alarms(&store),
-            false => self.member.space.note(&store),
+            true => self.member.space.refresh_after_alarm(&store),
+            false => self.member.space.refresh(&store),
         }
         if effects.members {
             log_members(&self.member, &mut self.members, &store);
-            self.member.note_members(&store);
+            self.member.on_members_changed(&store);
         }
         if effects.version {
-            self.member.releases.follow(&store);
+            self.member.releases.on_version_change(&store);
         }
         let alarms = effects.alarms.then(|| store.alarms(0));
         let mut backlog = self.member.watchers.backlog();
@@ -335,13 +341,13 @@ impl ApplyThread {
         }
         // Unwatched events are dropped later, without the lock.
         let events = backlog.is_open().then(|| std::mem::take(&mut effects.events));
-        let changes = events.and_then(|events| backlog.hand_over(events, &store));
+        let changes = events.and_then(|events| backlog.forward(events, &store));
         drop((backlog, store));
         if let Some(alarms) = &alarms {
             log_alarms(alarms);
-            self.member.metrics.alarms.note(alarms);
+            self.member.metrics.alarms.record(alarms);
         }
-        self.member.auth.learn(effects.log_ins);
+        self.member.auth.add_tokens(effects.log_ins);
         // Send this first, so that a client sees no change made after it lost a permission.
         if let Some(auth) = auth {
             self.member.watchers.inbox.push(HubTask::Input(auth));
@@ -353,10 +359,10 @@ impl ApplyThread {
             self.member.watchers.inbox.push(HubTask::Input(changes));
         }
         self.count(&effects.answers);
-        self.member.waiters.answer_omitting(by, effects.answers, step.omitted_pairs);
+        self.member.waiters.complete_omitting(context, effects.answers, step.omitted_pairs);
         self.image.push(effects.rows);
         if !effects.v2.is_empty() {
-            effects.v2.iter().for_each(|done| self.member.v2_counts.note_change(*done));
+            effects.v2.iter().for_each(|done| self.member.v2_counts.count_change(*done));
             self.member.v2_changes.send_replace(false);
         }
         let metrics = &self.member.metrics;
@@ -366,7 +372,7 @@ impl ApplyThread {
         if !effects.promotions.is_empty() && self.member.status.view().role == RoleKind::Leader {
             effects.promotions.iter().for_each(|done| metrics.server.count_promotion(*done));
         }
-        self.member.tell(Input::Applied { id: applied, facts: effects.facts });
+        self.member.push_input(Input::Applied { id: applied, facts: effects.facts });
         if !effects.held.is_empty() {
             self.member.update_held(|held| held.append(effects.held));
             self.send_if_awaited(removed);
@@ -389,11 +395,11 @@ impl ApplyThread {
     }
 
     /// Runs one eviction step and schedules the next.
-    fn archive(&mut self) {
+    fn evict(&mut self) {
         let mut store = self.member.store_mut();
-        let visited = store.archive(ARCHIVE);
+        let visited = store.archive(EVICT_BUDGET);
         store.yield_to_readers();
-        self.archiving = (visited == ARCHIVE).then(|| Instant::now() + ARCHIVE_PAUSE);
+        self.evict_due = (visited == EVICT_BUDGET).then(|| Instant::now() + EVICT_PAUSE);
     }
 
     /// Sends the rows now if a response is waiting for the removal up to `removed` to become
@@ -404,16 +410,16 @@ impl ApplyThread {
         }
     }
 
-    fn count(&self, answers: &[(RequestId, Answer)]) {
-        for (_, answer) in answers {
-            if let Answer::Applied(Ok(response)) = answer {
+    fn count(&self, results: &[(RequestId, RequestOutcome)]) {
+        for (_, result) in results {
+            if let RequestOutcome::Applied(Ok(response)) = result {
                 self.member.metrics.keys.count_applied(response);
             }
         }
     }
 
     /// Sends the batch if it is full or old enough. Otherwise returns its deadline.
-    fn hand_over(&mut self, due: Option<Instant>) -> Option<Instant> {
+    fn send_if_due(&mut self, due: Option<Instant>) -> Option<Instant> {
         if self.image.is_full() {
             self.send();
         }

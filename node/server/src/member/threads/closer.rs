@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::supervisor::spawn;
 
 /// The queue limit. Each file holds a descriptor and disk space.
-const WAITING: usize = 6;
+const MAX_QUEUED: usize = 6;
 
 /// The WAL thread's handle to the closing thread.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub struct Closer(SyncSender<File>);
 impl Closer {
     /// Starts the thread, which exits when the handle is dropped.
     pub fn start() -> Result<Self, Error> {
-        let (files, received) = sync_channel(WAITING);
+        let (files, received) = sync_channel(MAX_QUEUED);
         spawn("close", move || received.into_iter().for_each(drop))?;
         Ok(Self(files))
     }

@@ -9,7 +9,7 @@ use quorate_core::store::{Image, Left, Store};
 use crate::member::{Member, etcd_log};
 
 /// The number of changes visited per step of removing compacted history.
-const SWEEP: usize = 1000;
+const SWEEP_BUDGET: usize = 1000;
 /// The pause between removal steps.
 const SWEEP_PAUSE: Duration = Duration::from_millis(10);
 /// The pause between steps of the hash that precedes removal. It visits every key but writes
@@ -60,27 +60,27 @@ impl Compactor {
             self.sweep_due = Some(Instant::now());
             self.sweeping = self.sweep_due;
             // A small keyspace is hashed before the client gets its response.
-            store.hash_compaction(SWEEP);
+            store.hash_compaction(SWEEP_BUDGET);
         }
     }
 
     /// Runs one step, and adds its backend deletions to `image`.
     pub fn step(&mut self, member: &Member, image: &mut Image) -> Step {
         let mut store = member.store_mut();
-        if store.hash_compaction(SWEEP) {
+        if store.hash_compaction(SWEEP_BUDGET) {
             return Step::Hashed;
         }
         let begin = Instant::now();
-        let swept = store.sweep(SWEEP);
+        let swept = store.sweep(SWEEP_BUDGET);
         let removed = store.removed();
-        member.space.note(&store);
+        member.space.refresh(&store);
         drop(store);
         let (is_blocked, now) = (swept.left == Left::Pinned, self.started.elapsed());
         member.update_held(|held| held.note_blocked(is_blocked, now));
-        let is_over = matches!(swept.left, Left::Nothing);
-        let compaction = self.sweeping.take_if(|_| is_over);
+        let is_done = matches!(swept.left, Left::Nothing);
+        let compaction = self.sweeping.take_if(|_| is_done);
         member.metrics.keys.count_sweep(swept.rows.len(), begin.elapsed(), compaction);
-        if let Some(revision) = removed.filter(|_| is_over) {
+        if let Some(revision) = removed.filter(|_| is_done) {
             etcd_log::compaction_finished(revision, compaction);
         }
         image.push(swept.rows);

@@ -21,35 +21,35 @@ use std::time::{Duration, Instant};
 use quorate_common::clock::TICK;
 use quorate_common::net::executor::after_other_requests;
 use quorate_core::limits::Load;
-use quorate_core::member::{Consensus, Gathering, Input, Round, Urgency, Wait};
+use quorate_core::member::{Batcher, Consensus, Input, Round, Urgency, Wait};
 use quorate_core::raft::RoleKind;
 use quorate_core::snap::Order;
 use quorate_core::types::{NodeId, Ticks};
 use quorate_core::wal::Write;
 
-use super::apply::Applier;
+use super::apply::ApplyHandle;
 use crate::link::Peers;
 use crate::member::Member;
 use crate::member::disk_health::DiskHealth;
 use crate::member::etcd_log::RaftState;
-use crate::member::queues::inbox::{Inbox, InboxState, Refused, Sleeper, WakeOn};
-use crate::member::queues::waiters::By;
+use crate::member::queues::inbox::{Inbox, InboxState, Rejected, Sleeper, WakeOn};
+use crate::member::queues::waiters::RunContext;
 use crate::supervisor::{self, PanicGuard};
 
 /// The number of pending requests from which proposals are delayed to form larger batches.
-const GATHER_FROM: usize = 32;
+const BATCH_THRESHOLD: usize = 32;
 /// How long after the previous write they are delayed.
-const GATHER_TIME: Duration = Duration::from_millis(1);
+const BATCH_DELAY: Duration = Duration::from_millis(1);
 
 /// The number of rounds that a sender runs inline before it wakes the consensus thread.
-const ROUNDS: usize = 4;
+const MAX_INLINE_ROUNDS: usize = 4;
 
 /// The threads that execute the outputs of consensus.
-pub struct Next {
+pub struct Downstream {
     /// The WAL thread.
     pub writes: Arc<Inbox<Write>>,
     /// The apply thread.
-    pub apply: Applier,
+    pub apply: ApplyHandle,
     /// The snapshot thread.
     pub orders: Arc<Inbox<Order>>,
 }
@@ -57,13 +57,13 @@ pub struct Next {
 /// Runs the core's `Consensus` and dispatches its outputs. One thread at a time uses it.
 pub struct Driver {
     consensus: Consensus,
-    next: Next,
+    downstream: Downstream,
     /// The other members.
     peers: Arc<Peers>,
     /// The time between two heartbeats.
     heartbeat: Ticks,
     clock: Clock,
-    gathering: Gathering,
+    batching: Batcher,
     inputs: Vec<Input>,
     logged: RaftState,
     disks: DiskHealth,
@@ -73,9 +73,9 @@ pub struct Driver {
 pub fn run(member: &Member, driver: &Mutex<Driver>) {
     let _close = CloseOnDrop(driver);
     loop {
-        let (until, wake_on) = lock(driver).sleep();
+        let (until, wake_on) = lock(driver).next_wakeup();
         member.inbox.wait(Some(until), wake_on);
-        if lock(driver).round(member, By::Thread) == InboxState::Closed {
+        if lock(driver).round(member, RunContext::Thread) == InboxState::Closed {
             return;
         }
     }
@@ -83,11 +83,16 @@ pub fn run(member: &Member, driver: &Mutex<Driver>) {
 
 /// Runs rounds in place of the sleeping consensus thread. Wakes it if the driver is busy or work
 /// remains.
-pub fn stand_in(member: &Member, driver: &Mutex<Driver>, thread: Sleeper<'_, Input>, by: By) {
+pub fn run_inline(
+    member: &Member,
+    driver: &Mutex<Driver>,
+    thread: Sleeper<'_, Input>,
+    context: RunContext,
+) {
     let Ok(mut driver) = driver.try_lock() else { return thread.wake() };
-    for _ in 0..ROUNDS {
-        driver.round(member, by);
-        let (until, wake_on) = driver.sleep();
+    for _ in 0..MAX_INLINE_ROUNDS {
+        driver.round(member, context);
+        let (until, wake_on) = driver.next_wakeup();
         if thread.leave(until, wake_on) {
             return;
         }
@@ -109,9 +114,9 @@ pub struct DueRound<'a>(Option<&'a Member>);
 
 impl<'a> DueRound<'a> {
     /// Queues a client's request without waking the consensus thread.
-    pub fn offer(member: &'a Member, input: Input) -> Result<Self, Refused> {
+    pub fn offer(member: &'a Member, input: Input) -> Result<Self, Rejected> {
         let urgency = Urgency::of(&input);
-        Ok(Self(member.inbox.offer_quietly(input, urgency)?.then_some(member)))
+        Ok(Self(member.inbox.offer_without_wake(input, urgency)?.then_some(member)))
     }
 
     /// Merges another request's round into this one.
@@ -124,14 +129,14 @@ impl<'a> DueRound<'a> {
         if let Some(member) = self.0 {
             after_other_requests().await;
             self.0 = None;
-            member.stand_in(member.inbox.overdue(), By::Client);
+            member.run_inline(member.inbox.try_claim(), RunContext::Client);
         }
     }
 }
 
 impl Drop for DueRound<'_> {
     fn drop(&mut self) {
-        self.0.and_then(|member| member.inbox.overdue()).into_iter().for_each(Sleeper::wake);
+        self.0.and_then(|member| member.inbox.try_claim()).into_iter().for_each(Sleeper::wake);
     }
 }
 
@@ -160,32 +165,32 @@ impl Driver {
     pub fn new(
         id: NodeId,
         consensus: Consensus,
-        next: Next,
+        downstream: Downstream,
         peers: Arc<Peers>,
         heartbeat: Ticks,
     ) -> Self {
-        let (clock, gathering) = (Clock::new(), Gathering::new(GATHER_FROM, GATHER_TIME));
+        let (clock, batching) = (Clock::new(), Batcher::new(BATCH_THRESHOLD, BATCH_DELAY));
         let logged = RaftState::start(id, &consensus.view());
         let (inputs, disks) = (Vec::new(), DiskHealth::default());
-        Self { consensus, next, peers, heartbeat, clock, gathering, inputs, logged, disks }
+        Self { consensus, downstream, peers, heartbeat, clock, batching, inputs, logged, disks }
     }
 
     /// Returns the next deadline, and which inputs should wake the thread before then.
-    fn sleep(&self) -> (Instant, WakeOn) {
-        let wait = self.gathering.wait(self.clock.now);
+    fn next_wakeup(&self) -> (Instant, WakeOn) {
+        let wait = self.batching.wait(self.clock.now);
         let wake_on = WakeOn { batched: wait.is_none(), deferred: self.consensus.awaits_store() };
         (self.clock.until(wait), wake_on)
     }
 
     /// Processes the queued inputs and elapsed ticks.
-    fn round(&mut self, member: &Member, by: By) -> InboxState {
+    fn round(&mut self, member: &Member, context: RunContext) -> InboxState {
         supervisor::check();
         let _guard = PanicGuard;
         let elapsed = self.clock.elapsed();
-        let batched = elapsed.is_some() || self.gathering.wait(self.clock.now).is_none();
+        let batched = elapsed.is_some() || self.batching.wait(self.clock.now).is_none();
         let mut inputs = std::mem::take(&mut self.inputs);
-        let state = member.inbox.take_present(&mut inputs, batched);
-        self.count_time(member, elapsed);
+        let state = member.inbox.try_take(&mut inputs, batched);
+        self.record_time(member, elapsed);
         // Without ticks, a sole voter does not campaign.
         inputs.extend(elapsed.filter(|_| member.directory.is_admitted()).map(Input::Tick));
         if elapsed.is_some() && member.apply_progress.swap(false, Ordering::Relaxed) {
@@ -195,25 +200,25 @@ impl Driver {
             self.disks.tick(member, &mut self.consensus, &self.peers, ticks);
         }
         log_inputs(&inputs);
-        self.gathering.note_inputs(&inputs);
+        self.batching.note_inputs(&inputs);
         let received = Load::received(&inputs);
         let round = self.consensus.drain(inputs.drain(..));
         self.inputs = inputs;
         member.release_received(received);
-        self.gathering.note_writes(&round.writes, member.waiters.count(), self.clock.now);
-        self.hand_out(member, round, by);
+        self.batching.note_writes(&round.writes, member.waiters.count(), self.clock.now);
+        self.dispatch(member, round, context);
         state
     }
 
     fn close(&self) {
-        self.next.writes.close();
-        self.next.apply.close();
-        self.next.orders.close();
+        self.downstream.writes.close();
+        self.downstream.apply.close();
+        self.downstream.orders.close();
     }
 
     /// Updates the metrics clock, and counts late heartbeats if the leader was delayed for more
     /// than a heartbeat interval.
-    fn count_time(&self, member: &Member, elapsed: Option<Ticks>) {
+    fn record_time(&self, member: &Member, elapsed: Option<Ticks>) {
         let metrics = &member.metrics;
         metrics.clock.set(u64::try_from(self.clock.now.as_millis()).unwrap_or(u64::MAX));
         let is_late = elapsed.is_some_and(|ticks| ticks > self.heartbeat);
@@ -224,16 +229,16 @@ impl Driver {
 
     /// Dispatches a round's outputs. The WAL is slowest, so it goes first. The status is published
     /// before apply, so that no client sees an entry as applied but not committed.
-    fn hand_out(&mut self, member: &Member, round: Round, by: By) {
+    fn dispatch(&mut self, member: &Member, round: Round, context: RunContext) {
         log_round(&round);
-        self.next.writes.push_all(round.writes);
+        self.downstream.writes.push_all(round.writes);
         let view = self.consensus.view();
         self.logged.update(member.identity.member, &view);
         member.status.publish(view, member.space.is_paused());
-        self.next.apply.hand_over(round.install, round.apply, by);
+        self.downstream.apply.submit(round.install, round.apply, context);
         self.peers.send(&round.sends);
-        self.next.orders.push_all(round.orders);
-        member.waiters.answer_by(by, round.answers);
+        self.downstream.orders.push_all(round.orders);
+        member.waiters.complete_from(context, round.answers);
     }
 }
 

@@ -1,4 +1,4 @@
-//! The hub thread, which drives the core's `Watching` to deliver watch events.
+//! The hub thread, which drives the core's `WatchActor` to deliver watch events.
 //!
 //! ```text
 //!   watch service --requests--> inbox --> Watching --> messages --by stream--> queues --> clients
@@ -23,8 +23,8 @@ use quorate_core::store::{OmittedPrevious, Values};
 use quorate_core::types::{Term, Ticks};
 use quorate_core::wal::Identity;
 use quorate_core::watch::{
-    Audience, BACKLOG_BYTES, Backlog, Dispatch, Ending, Fetch, Fetched, Hub, Message, Settings,
-    StoreAccess, StreamId, WatchInput, Watching,
+    Audience, BACKLOG_BYTES, Backlog, CloseReason, Dispatch, Fetch, Fetched, Hub, Message,
+    Settings, StoreAccess, StreamId, WatchActor, WatchInput,
 };
 use tonic::Status;
 
@@ -34,22 +34,22 @@ use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::member::queues::stream::StreamQueue;
 
 /// The maximum number of client requests queued for the hub.
-const INBOX: usize = 65_536;
+const INBOX_LIMIT: usize = 65_536;
 /// The largest message that gRPC clients accept.
-const LONGEST: usize = i32::MAX as usize;
+const MAX_GRPC_MESSAGE: usize = i32::MAX as usize;
 /// The queue size at which the hub withholds a stream's events.
-const QUEUE: usize = 2 << 20;
+const STREAM_QUEUE_BYTES: usize = 2 << 20;
 /// The combined limit of all stream queues.
-const ALL_QUEUES: usize = 64 << 20;
+const TOTAL_QUEUE_BYTES: usize = 64 << 20;
 /// The minimum limit per stream, however many there are.
-pub const LEAST_QUEUE: usize = 32 << 10;
+pub const MIN_QUEUE_BYTES: usize = 32 << 10;
 /// The number of requests that a client may send without reading responses before its stream is
 /// closed.
-const REQUESTS: usize = 16_384;
+const MAX_UNREAD_REQUESTS: usize = 16_384;
 /// The target size of a message with several revisions. Many clients accept at most 4 MiB.
-const MESSAGE: usize = 256 << 10;
+const MESSAGE_BYTES: usize = 256 << 10;
 /// The changes, and KiB, of history read per acquisition of the store's lock.
-const FETCH: usize = 1000;
+const FETCH_BUDGET: usize = 1000;
 /// The bytes of previous values in one fetch. Each stream loads the others itself.
 const FETCH_PREVIOUS: usize = 2 << 20;
 /// The number of unsynced watchers served from one fetch.
@@ -78,24 +78,24 @@ pub struct Watchers {
     pub pending: Arc<Gauge>,
     /// The numbers of streams, watchers and slow watchers.
     pub counts: [AtomicUsize; 3],
-    last: AtomicU64,
+    last_stream_id: AtomicU64,
 }
 
 impl Watchers {
     pub fn new() -> Self {
         Self {
-            inbox: Inbox::new(INBOX),
+            inbox: Inbox::new(INBOX_LIMIT),
             backlog: Mutex::new(Backlog::new(BACKLOG_BYTES, None)),
             events: AtomicU64::new(0),
             pending: Arc::default(),
             counts: Default::default(),
-            last: AtomicU64::new(0),
+            last_stream_id: AtomicU64::new(0),
         }
     }
 
     /// Allocates a stream ID.
-    pub fn number(&self) -> StreamId {
-        StreamId(self.last.fetch_add(1, Ordering::Relaxed) + 1)
+    pub fn next_stream_id(&self) -> StreamId {
+        StreamId(self.last_stream_id.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
     /// Locks the backlog of applied changes. Lock order: the store first, then this.
@@ -120,13 +120,13 @@ pub fn settings(
     Settings {
         cluster: identity.cluster,
         member: identity.member,
-        queue: QUEUE,
-        all_queues: ALL_QUEUES,
-        least_queue: LEAST_QUEUE,
-        unread_requests: REQUESTS,
-        message: MESSAGE,
+        queue: STREAM_QUEUE_BYTES,
+        all_queues: TOTAL_QUEUE_BYTES,
+        least_queue: MIN_QUEUE_BYTES,
+        unread_requests: MAX_UNREAD_REQUESTS,
+        message: MESSAGE_BYTES,
         fragment,
-        fetch: FETCH,
+        fetch: FETCH_BUDGET,
         watchers_per_step: WATCHERS_PER_STEP,
         progress,
         leaderless: Ticks(3 * election.0),
@@ -137,7 +137,7 @@ pub fn settings(
 
 /// The state of the hub thread.
 pub struct HubThread {
-    watching: Watching,
+    actor: WatchActor,
     member: Arc<Member>,
     queues: HashMap<StreamId, Arc<StreamQueue>>,
     inputs: VecDeque<WatchInput>,
@@ -154,7 +154,7 @@ impl HubThread {
         let hub = Hub::new(settings, store.revision(), store.compact_revision());
         drop(store);
         Self {
-            watching: Watching::new(hub),
+            actor: WatchActor::new(hub),
             member,
             queues: HashMap::new(),
             inputs: VecDeque::new(),
@@ -168,45 +168,45 @@ impl HubThread {
     pub fn run(mut self) {
         let member = Arc::clone(&self.member);
         let inbox = &member.watchers.inbox;
-        let (mut tasks, mut more, mut has_rest) = (Vec::new(), false, false);
+        let (mut tasks, mut more, mut has_leftovers) = (Vec::new(), false, false);
         loop {
             // Only a drain's leftovers may delay new tasks, because watchers that catch up add
             // inputs with every chunk.
-            let until = self.until(more || !self.inputs.is_empty());
-            if !has_rest && inbox.take(&mut tasks, until, WakeOn::ANY) == InboxState::Closed {
+            let until = self.next_deadline(more || !self.inputs.is_empty());
+            if !has_leftovers && inbox.take(&mut tasks, until, WakeOn::ANY) == InboxState::Closed {
                 break;
             }
             // Update the leader first, because it decides whether a new stream may open.
-            self.note_time_and_leader();
+            self.poll_time_and_leader();
             tasks.drain(..).for_each(|task| self.accept(task));
             if let Some(values) = self.loader.take() {
-                self.watching.loaded(values);
+                self.actor.loaded(values);
             }
             let Dispatch { messages, endings, taken, more: left } =
-                self.watching.drain(&mut self.inputs, &*member);
-            (more, has_rest) = (left, !self.inputs.is_empty());
-            if let Some(values) = self.watching.take_load() {
+                self.actor.drain(&mut self.inputs, &*member);
+            (more, has_leftovers) = (left, !self.inputs.is_empty());
+            if let Some(values) = self.actor.take_load() {
                 let watchers = Arc::clone(&member.watchers);
                 self.loader.load(values, move || watchers.inbox.push(HubTask::Wake));
             }
             self.send(messages);
-            endings.into_iter().for_each(|(stream, why)| self.end(stream, why));
+            endings.into_iter().for_each(|(stream, reason)| self.end(stream, reason));
             self.publish_counts();
             self.update_backlog(taken);
         }
     }
 
     /// Returns when to stop waiting for tasks, which is now if there is `more` to do.
-    fn until(&self, more: bool) -> Option<Instant> {
+    fn next_deadline(&self, more: bool) -> Option<Instant> {
         if more {
             return Some(Instant::now());
         }
-        let rest = u32::try_from(self.watching.hub().rest()?.0).unwrap_or(u32::MAX);
-        Some(self.clock + TICK * rest.max(1))
+        let ticks = u32::try_from(self.actor.hub().next_timeout()?.0).unwrap_or(u32::MAX);
+        Some(self.clock + TICK * ticks.max(1))
     }
 
     /// Queues inputs for elapsed ticks and leader changes.
-    fn note_time_and_leader(&mut self) {
+    fn poll_time_and_leader(&mut self) {
         let ticks = passed(&mut self.clock);
         if ticks > Ticks(0) {
             self.inputs.push_back(WatchInput::Tick(ticks));
@@ -230,7 +230,7 @@ impl HubThread {
                 }
                 self.inputs.push_back(input);
             }
-            HubTask::Omitted(omitted) => self.watching.add_omitted(omitted),
+            HubTask::Omitted(omitted) => self.actor.add_omitted(omitted),
             HubTask::Wake => {}
         }
     }
@@ -240,7 +240,7 @@ impl HubThread {
         let watchers = &self.member.watchers;
         let mut backlog = watchers.backlog();
         backlog.taken(taken);
-        let opens = backlog.wants_to_open(self.watching.hub().counts().streams > 0);
+        let opens = backlog.wants_to_open(self.actor.hub().counts().streams > 0);
         drop(backlog);
         if opens {
             let store = self.member.store();
@@ -251,13 +251,14 @@ impl HubThread {
     fn send(&mut self, mut messages: Vec<(StreamId, Message)>) {
         messages.sort_by_key(|(stream, _)| *stream);
         let mut events = 0;
-        for of_stream in messages.chunk_by(|(a, _), (b, _)| a == b) {
-            events += of_stream.iter().map(|(_, message)| message.event_count()).sum::<usize>();
-            let stream = of_stream[0].0;
+        for batch in messages.chunk_by(|(a, _), (b, _)| a == b) {
+            events += batch.iter().map(|(_, message)| message.event_count()).sum::<usize>();
+            let stream = batch[0].0;
             // The client may have disconnected.
             let Some(queue) = self.queues.get(&stream) else { continue };
-            let sent = of_stream.iter().map(|(_, message)| message);
-            let too_long = sent.clone().position(|message| message.encoded_len() > LONGEST);
+            let sent = batch.iter().map(|(_, message)| message);
+            let too_long =
+                sent.clone().position(|message| message.encoded_len() > MAX_GRPC_MESSAGE);
             let bytes = queue.put(sent.take(too_long.unwrap_or(usize::MAX)));
             if too_long.is_some() {
                 queue.end(Status::resource_exhausted(
@@ -271,17 +272,17 @@ impl HubThread {
         self.member.watchers.events.fetch_add(events as u64, Ordering::Relaxed);
     }
 
-    fn end(&mut self, stream: StreamId, why: Ending) {
+    fn end(&mut self, stream: StreamId, reason: CloseReason) {
         if let Some(queue) = self.queues.remove(&stream) {
-            queue.end(Status::unavailable(why.reason()));
+            queue.end(Status::unavailable(reason.reason()));
         }
     }
 
     fn publish_counts(&self) {
-        let counts = self.watching.hub().counts();
+        let counts = self.actor.hub().counts();
         let counts = [counts.streams, counts.watchers, counts.slow];
-        for (shown, count) in self.member.watchers.counts.iter().zip(counts) {
-            shown.store(count, Ordering::Relaxed);
+        for (gauge, count) in self.member.watchers.counts.iter().zip(counts) {
+            gauge.store(count, Ordering::Relaxed);
         }
     }
 }

@@ -36,17 +36,17 @@ use quorate_core::store::{self, Image, Values};
 use quorate_core::types::{Index, Ticks};
 use quorate_core::wal::{Identity, Wal};
 
-use self::apply::{Applier, ApplyThread};
+use self::apply::{ApplyHandle, ApplyThread};
 use self::closer::Closer;
 use self::compactor::Compactor;
-use self::consensus::{Driver, Next};
+use self::consensus::{Downstream, Driver};
 use self::hub::HubThread;
 use self::preallocate::Preallocator;
-use self::snapshots::{PART_BYTES, SnapshotThread, Snapshots};
+use self::snapshots::{CHUNK_BYTES, SnapshotThread, Snapshots};
 use self::storage::StorageThread;
 use self::wal::WalThread;
 use super::queues::inbox::Inbox;
-use super::queues::responses::AnswerQueue;
+use super::queues::responses::ReplyQueue;
 use super::queues::waiters::Waiters;
 use crate::auth::Authenticator;
 use crate::backend::space::{Directories, Space};
@@ -62,7 +62,7 @@ use crate::member::{Member, MemberParts};
 use crate::supervisor::spawn;
 
 /// The number of batches that may be queued for the storage thread before apply blocks.
-const BATCHES: usize = 1;
+const MAX_QUEUED_BATCHES: usize = 1;
 
 /// How often the leader checkpoints the remaining TTL of long leases (LE-14).
 const LEASE_CHECKPOINT: Ticks = Ticks::from_millis(300_000);
@@ -85,31 +85,31 @@ impl Threads {
         state: DurableState,
         snap: PathBuf,
         peers: &Arc<Peers>,
-        answers: AnswerQueue,
+        replies: ReplyQueue,
     ) -> Result<(Arc<Member>, Self), Error> {
-        let boot = fresh();
+        let boot = random_id();
         let settings = settings(config, &state, boot);
         let hub = hub::settings(
             state.started.wal.identity,
             config.watch_progress,
             config.election,
             config.requests.message_bytes(),
-            fresh(),
+            random_id(),
         );
         let DurableState { started, storage, disk, snap: files, directory } = state;
-        let givers = started.keyspace_sources();
+        let sources = started.keyspace_sources();
         let Started { wal: mut recovered, store, lacks_store, quota, .. } = started;
         let identity = recovered.identity;
-        let snapshotter = Snapshotter::new(identity, PART_BYTES, SnapshotFiles::default(), None)
+        let snapshotter = Snapshotter::new(identity, CHUNK_BYTES, SnapshotFiles::default(), None)
             .caching(RECENT, SMALL_CACHE.min(config.space.cache_bytes));
         let loaded = store.applied().index;
-        let consensus =
-            startup::start(settings, &mut recovered, &store, givers).or_kind(ErrorKind::Startup)?;
+        let consensus = startup::start(settings, &mut recovered, &store, sources)
+            .or_kind(ErrorKind::Startup)?;
         let consensus = Consensus::new(consensus);
         let status = MemberStatus::new(consensus.view());
-        let waiters = Waiters::new(identity.member, boot, answers);
+        let waiters = Waiters::new(identity.member, boot, replies);
         let auth = Authenticator::new(&config.auth, identity.cluster)?;
-        let directories = Directories { data: snap.clone(), log: disk.directory().to_owned() };
+        let directories = Directories { data: snap.clone(), wal: disk.directory().to_owned() };
         let (stops, tables) = (config.space.stops_for_defragmentation, storage.tables());
         let space = Space::new(identity.member, quota, stops, tables, &store, directories);
         let parts = MemberParts { directory, waiters, status, auth, space, store, lacks_store };
@@ -174,7 +174,7 @@ impl Parts {
         let writes = Arc::new(Inbox::new(0));
         let work = Arc::new(Inbox::new(0));
         let orders = Arc::new(Inbox::new(0));
-        let (tasks, taken) = sync_channel(BATCHES);
+        let (tasks, taken) = sync_channel(MAX_QUEUED_BATCHES);
         let snapshots = Snapshots::new(snapshotter);
         let history = History::attach(&mut member.store_mut(), &storage.path, storage.rows.clone());
         member.store_mut().limit_cache(cache_bytes);
@@ -193,7 +193,7 @@ impl Parts {
         let snapshotter = SnapshotThread {
             snapshots: snapshots.clone(),
             disk: files,
-            orders: Arc::clone(&orders),
+            tasks: Arc::clone(&orders),
             member: share(),
             peers: Arc::clone(peers),
             outgoing: BTreeMap::new(),
@@ -211,7 +211,7 @@ impl Parts {
             clock: None,
             snap,
             cache_bytes,
-            archiving: None,
+            evict_due: None,
             snapshots,
             tasks,
         }));
@@ -219,7 +219,7 @@ impl Parts {
         let (log, member) = (Arc::clone(&writes), share());
         let closer = Closer::start()?;
         let wal = WalThread { wal, disk, preallocator, closer, writes: log, member };
-        let next = Next { writes, apply: Applier::of(&apply), orders };
+        let next = Downstream { writes, apply: ApplyHandle::new(&apply), orders };
         let driver = Driver::new(id, consensus, next, Arc::clone(peers), heartbeat);
         let member = share();
         let threads = Threads(share());
@@ -247,13 +247,13 @@ fn settings(config: &Config, state: &DurableState, boot: u64) -> MemberConfig {
         window: WINDOW_BYTES,
         retention: RETENTION_BYTES,
         forwards: FORWARDS,
-        seed: fresh(),
+        seed: random_id(),
         planted: None,
     }
 }
 
 /// Returns a random nonzero ID. With 64 bits, collisions are negligible.
-pub fn fresh() -> u64 {
+pub fn random_id() -> u64 {
     RandomState::new().build_hasher().finish().max(1)
 }
 

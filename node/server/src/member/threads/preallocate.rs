@@ -14,30 +14,30 @@ use crate::supervisor::{self, fail_with, spawn};
 /// The WAL thread's handle to the preallocator.
 #[derive(Debug)]
 pub struct Preallocator {
-    orders: Sender<Preallocation>,
+    jobs: Sender<Preallocation>,
     results: Receiver<Preallocated>,
 }
 
 impl Preallocator {
     /// Starts the thread for a WAL directory. It exits when the handle is dropped.
     pub fn start(directory: &Path) -> Result<Self, Error> {
-        let (orders, received) = channel();
+        let (jobs, received) = channel();
         let (finished, results) = channel();
         let mut disk = Disk::new(directory);
         let work = move || {
-            for order in received {
-                if finished.send(execute(&mut disk, order)).is_err() {
+            for job in received {
+                if finished.send(execute(&mut disk, job)).is_err() {
                     return;
                 }
             }
         };
         spawn("preallocate", work)?;
-        Ok(Self { orders, results })
+        Ok(Self { jobs, results })
     }
 
     /// Queues a job.
-    pub fn order(&self, order: Preallocation) {
-        let sent = self.orders.send(order);
+    pub fn submit(&self, submit: Preallocation) {
+        let sent = self.jobs.send(submit);
         supervisor::check();
         assert!(sent.is_ok(), "the preallocate thread lives as long as the WAL thread");
     }
@@ -55,19 +55,19 @@ impl Preallocator {
     }
 }
 
-fn execute(disk: &mut Disk, order: Preallocation) -> Preallocated {
-    for op in &order.ops {
+fn execute(disk: &mut Disk, job: Preallocation) -> Preallocated {
+    for op in &job.ops {
         match disk.execute(op) {
             Ok(()) => {}
-            Err(failed) if matches!(op, FileOp::Create { .. }) => {
-                tracing::warn!("{failed}; continuing with the current WAL segment");
-                return order.failed();
+            Err(error) if matches!(op, FileOp::Create { .. }) => {
+                tracing::warn!("{error}; continuing with the current WAL segment");
+                return job.failed();
             }
-            Err(failed) => {
-                fail_with(ErrorKind::Storage.with(format!("{failed}; exiting")).caused_by(failed))
+            Err(error) => {
+                fail_with(ErrorKind::Storage.with(format!("{error}; exiting")).caused_by(error))
             }
         }
     }
     disk.close_all();
-    order.done()
+    job.done()
 }

@@ -27,7 +27,7 @@ impl Reclaimer {
     }
 
     /// Reports that the removal up to this compact revision is durable.
-    pub fn note(&mut self, removed: Option<i64>) {
+    pub fn notify(&mut self, removed: Option<i64>) {
         if std::mem::replace(&mut self.removed, removed) != removed {
             // This fails if a wakeup is already pending.
             let _ = self.wakeups.try_send(());
@@ -40,6 +40,6 @@ fn run(member: &Member, woken: &Receiver<()>) {
         if let Err(error) = member.space.reclaim(|| member.store().size_in_use()) {
             tracing::warn!("cannot reclaim disk space after compaction: {error}");
         }
-        member.space.note_tables(|| member.store());
+        member.space.refresh_tables(|| member.store());
     }
 }

@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_core::snap::{Order, OutgoingId, Piece};
-use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter};
+use quorate_core::snap::{Order, OutgoingId, ReceivedChunk};
+use quorate_core::snapshotter::{SnapshotRejection, Snapshotter};
 use quorate_core::store::{Store, Values};
 use quorate_core::types::{LogId, NodeId};
 use quorate_core::wal::FileOp;
@@ -28,7 +28,7 @@ use crate::metrics::peers::{Received, Sent};
 use crate::supervisor::fail_with;
 
 /// The bytes of rows in a snapshot chunk.
-pub const PART_BYTES: usize = 256 << 10;
+pub const CHUNK_BYTES: usize = 256 << 10;
 
 /// The core's snapshotter, shared with the apply thread.
 #[derive(Clone)]
@@ -56,7 +56,7 @@ pub struct SnapshotThread {
     /// The files of incoming snapshots.
     pub disk: Disk,
     /// The tasks from consensus.
-    pub orders: Arc<Inbox<Order>>,
+    pub tasks: Arc<Inbox<Order>>,
     pub member: Arc<Member>,
     /// The peer links, for their snapshot metrics.
     pub peers: Arc<Peers>,
@@ -72,23 +72,23 @@ pub struct Incoming {
     snapshot: LogId,
     begin: Instant,
     /// The time spent persisting its chunks.
-    kept: Duration,
+    write_time: Duration,
 }
 
 impl SnapshotThread {
     /// Runs until the inbox is closed and empty.
     pub fn run(mut self) {
-        let mut orders = Vec::new();
-        while self.orders.take(&mut orders, None, WakeOn::ANY) == InboxState::Open {
-            for order in orders.drain(..) {
-                self.carry_out(&order);
+        let mut tasks = Vec::new();
+        while self.tasks.take(&mut tasks, None, WakeOn::ANY) == InboxState::Open {
+            for task in tasks.drain(..) {
+                self.handle(&task);
             }
         }
     }
 
-    fn carry_out(&mut self, order: &Order) {
+    fn handle(&mut self, task: &Order) {
         let mut ops = Vec::new();
-        match order {
+        match task {
             Order::Capture { outgoing, to, offset } => {
                 if *offset == 0 {
                     tracing::info!(%outgoing, %to, "a member needs a snapshot");
@@ -105,12 +105,12 @@ impl SnapshotThread {
                 }
                 self.snapshots.lock().release(*outgoing);
             }
-            Order::Keep(piece) => self.keep(piece),
+            Order::Keep(piece) => self.store_chunk(piece),
             Order::Forget(snapshot) => {
                 if self.incoming.as_ref().is_some_and(|open| open.snapshot == *snapshot) {
                     self.end_incoming(false);
                 }
-                self.member.catching_up.end();
+                self.member.snapshot_progress.end();
                 self.snapshots.lock().forget(*snapshot, &mut ops);
                 self.execute(&ops);
             }
@@ -130,44 +130,44 @@ impl SnapshotThread {
         }
     }
 
-    fn keep(&mut self, piece: &Piece) {
+    fn store_chunk(&mut self, piece: &ReceivedChunk) {
         let begin = Instant::now();
         let (from, snapshot) = (piece.from, piece.chunk.snapshot);
         if piece.chunk.offset == 0 {
             self.end_incoming(false);
-            self.incoming = Some(Incoming { from, snapshot, begin, kept: Duration::ZERO });
+            self.incoming = Some(Incoming { from, snapshot, begin, write_time: Duration::ZERO });
             self.count_received(from, |received| received.open_snapshots.add(1));
-            self.member.catching_up.begin(from, piece.chunk.total);
+            self.member.snapshot_progress.begin(from, piece.chunk.total);
         }
         let mut ops = Vec::new();
-        let room = self.member.space.room_for_snapshot(piece.chunk.offset);
-        let (unkept, refusal) = self.snapshots.lock().keep(piece, room, &mut ops);
+        let space = self.member.space.space_for_snapshot(piece.chunk.offset);
+        let (pending, rejection) = self.snapshots.lock().keep(piece, space, &mut ops);
         self.execute(&ops);
         if let Some(incoming) = &mut self.incoming {
-            incoming.kept += begin.elapsed();
+            incoming.write_time += begin.elapsed();
             // This skips the chunks that were in flight after a rejected one.
-            log(piece, refusal.as_ref(), &self.member);
+            log(piece, rejection.as_ref(), &self.member);
         }
-        let catching_up = &self.member.catching_up;
-        catching_up.advance(piece.chunk.end());
-        match refusal {
-            Some(_) => drop(catching_up.end()),
-            None if piece.chunk.last => catching_up.install(),
+        let progress = &self.member.snapshot_progress;
+        progress.advance(piece.chunk.end());
+        match rejection {
+            Some(_) => drop(progress.end()),
+            None if piece.chunk.last => progress.begin_install(),
             None => {}
         }
-        if piece.chunk.last || refusal.is_some() {
-            self.end_incoming(refusal.is_none());
+        if piece.chunk.last || rejection.is_some() {
+            self.end_incoming(rejection.is_none());
         }
-        self.member.inbox.push(unkept.done());
+        self.member.inbox.push(pending.done());
     }
 
     /// Records the outcome of the incoming snapshot, if any, in the metrics.
-    fn end_incoming(&mut self, is_whole: bool) {
-        let Some(Incoming { from, begin, kept, .. }) = self.incoming.take() else { return };
-        self.count_received(from, |received| received.end_snapshot(begin, is_whole));
-        if is_whole {
-            self.member.metrics.disk.snapshot_saves.observe(kept);
-            self.member.metrics.disk.snapshot_file_saves.observe(kept);
+    fn end_incoming(&mut self, is_complete: bool) {
+        let Some(Incoming { from, begin, write_time, .. }) = self.incoming.take() else { return };
+        self.count_received(from, |received| received.end_snapshot(begin, is_complete));
+        if is_complete {
+            self.member.metrics.disk.snapshot_saves.observe(write_time);
+            self.member.metrics.disk.snapshot_file_saves.observe(write_time);
         }
     }
 
@@ -186,9 +186,9 @@ impl SnapshotThread {
     fn execute(&mut self, ops: &[FileOp]) {
         for op in ops {
             let begin = Instant::now();
-            self.disk.execute(op).unwrap_or_else(|failed| {
-                let message = format!("{failed}; exiting because the snapshot cannot be persisted");
-                fail_with(ErrorKind::Storage.with(message).caused_by(failed))
+            self.disk.execute(op).unwrap_or_else(|error| {
+                let message = format!("{error}; exiting because the snapshot cannot be persisted");
+                fail_with(ErrorKind::Storage.with(message).caused_by(error))
             });
             if matches!(op, FileOp::Sync { .. }) {
                 self.member.metrics.disk.snapshot_syncs.observe(begin.elapsed());
@@ -201,14 +201,18 @@ impl SnapshotThread {
 
 /// Logs a completed or rejected snapshot. This needs no rate limit, because the sender backs off
 /// after a rejection.
-fn log(Piece { from, chunk, .. }: &Piece, refusal: Option<&SnapshotRefusal>, member: &Member) {
+fn log(
+    ReceivedChunk { from, chunk, .. }: &ReceivedChunk,
+    rejection: Option<&SnapshotRejection>,
+    member: &Member,
+) {
     let (snapshot, bytes) = (chunk.snapshot, chunk.end());
-    match refusal {
-        Some(why) => {
-            let is_for_space = chunk.offset == 0 && matches!(why, SnapshotRefusal::NoRoom(_));
+    match rejection {
+        Some(reason) => {
+            let is_for_space = chunk.offset == 0 && matches!(reason, SnapshotRejection::NoRoom(_));
             let pause = member.space.describe_pause().filter(|_| is_for_space);
-            let why = pause.unwrap_or_else(|| why.to_string());
-            tracing::error!(%from, "rejected {chunk}: {why}");
+            let reason = pause.unwrap_or_else(|| reason.to_string());
+            tracing::error!(%from, "rejected {chunk}: {reason}");
         }
         None if chunk.last => tracing::info!(%from, %snapshot, bytes, "received a snapshot"),
         None => {}

@@ -17,7 +17,7 @@ use quorate_core::types::{Index, LogId};
 
 use super::apply::Work;
 use super::reclaim::Reclaimer;
-use crate::backend::error::give_up;
+use crate::backend::error::fail_write;
 use crate::backend::{History, Storage, Tables};
 use crate::member::Member;
 use crate::member::etcd_log::Checkpoints;
@@ -28,7 +28,7 @@ use crate::supervisor::{fail_with, spawn};
 /// they reach this size.
 const REPLAYED_BYTES: u64 = 1 << 20;
 /// The free space that this flush requires, because the member may have exited on a full disk.
-const ROOM: u64 = 256 << 20;
+const MIN_FREE_BYTES: u64 = 256 << 20;
 /// How often the monitor checks fjall.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -66,19 +66,19 @@ impl StorageThread {
     pub fn run(mut self) {
         let _monitor = self.monitor();
         let mut reclaimer = Reclaimer::start(&self.member).unwrap_or_else(|error| fail_with(error));
-        self.renew();
+        self.sync_recovered();
         if self.storage.replayed_bytes() >= REPLAYED_BYTES
-            && self.member.space.free_on_disk() >= ROOM
+            && self.member.space.free_on_disk() >= MIN_FREE_BYTES
         {
             self.flush();
         }
-        self.let_go();
+        self.request_eviction();
         while let Ok(task) = self.tasks.recv() {
             match task {
                 Task::Write(batch) => {
                     let removed = batch.removed;
                     self.write(batch);
-                    reclaimer.note(removed);
+                    reclaimer.notify(removed);
                 }
                 Task::Refill { snapshot, history } => self.refill(snapshot, history),
             }
@@ -86,9 +86,9 @@ impl StorageThread {
     }
 
     /// Makes an earlier process's writes durable before allowing the WAL to be truncated.
-    fn renew(&self) {
-        let renewed = self.storage.renew();
-        renewed.unwrap_or_else(|error| give_up(&self.storage.path, &error));
+    fn sync_recovered(&self) {
+        let renewed = self.storage.rewrite_journal();
+        renewed.unwrap_or_else(|error| fail_write(&self.storage.path, &error));
         self.member.inbox.push(Input::Stored(self.loaded));
     }
 
@@ -98,33 +98,33 @@ impl StorageThread {
         let begin = Instant::now();
         let storage = &self.storage;
         let written = storage.write_batch(rows, large);
-        written.unwrap_or_else(|error| give_up(&storage.path, &error));
+        written.unwrap_or_else(|error| fail_write(&storage.path, &error));
         self.member.metrics.disk.store_writes.observe(begin.elapsed());
-        self.note(revision);
+        self.mark_written(revision);
         self.sync(applied, removed);
         // A memtable row has 200 bytes of overhead, and keeps alive a value that the store has
         // evicted.
-        let most = self.member.store().batch_rows();
-        if self.unflushed >= most {
+        let max_rows = self.member.store().batch_rows();
+        if self.unflushed >= max_rows {
             self.flush();
         }
     }
 
     fn flush(&mut self) {
         self.unflushed = 0;
-        self.storage.flush().unwrap_or_else(|error| give_up(&self.storage.path, &error));
+        self.storage.flush().unwrap_or_else(|error| fail_write(&self.storage.path, &error));
     }
 
     /// Records that the backend has all rows up to `revision`.
-    fn note(&self, revision: i64) {
-        self.history.note(revision);
-        self.let_go();
+    fn mark_written(&self, revision: i64) {
+        self.history.set_written(revision);
+        self.request_eviction();
     }
 
     /// Wakes the apply thread if it has values to evict.
-    fn let_go(&self) {
+    fn request_eviction(&self) {
         if self.member.store().has_to_archive() {
-            self.work.push(Work::Archive);
+            self.work.push(Work::Evict);
         }
     }
 
@@ -132,10 +132,10 @@ impl StorageThread {
         let begin = Instant::now();
         let file = self.snap.join(file_name(snapshot));
         let refilled = self.storage.refill(self.member.identity.cluster, &file);
-        refilled.unwrap_or_else(|error| give_up(&self.storage.path, &error));
+        refilled.unwrap_or_else(|error| fail_write(&self.storage.path, &error));
         history.move_to(&self.storage.path, self.storage.rows.clone());
         self.history = history;
-        self.let_go();
+        self.request_eviction();
         self.member.metrics.server.installing.set(0);
         tracing::info!(%snapshot, seconds = begin.elapsed().as_secs_f32(), "stored a snapshot");
         self.member.inbox.push(Input::Installed(snapshot));
@@ -144,12 +144,12 @@ impl StorageThread {
     fn sync(&mut self, applied: LogId, removed: Option<i64>) {
         let begin = Instant::now();
         self.checkpoints.save(self.member.identity.member, applied.index, || {
-            self.storage.sync().unwrap_or_else(|error| give_up(&self.storage.path, &error));
+            self.storage.sync().unwrap_or_else(|error| fail_write(&self.storage.path, &error));
         });
         self.member.metrics.disk.store_syncs.observe(begin.elapsed());
         self.member.inbox.push(Input::Stored(applied.index));
         self.member.update_held(|held| held.synced(removed));
-        self.member.space.note_tables(|| self.member.store());
+        self.member.space.refresh_tables(|| self.member.store());
     }
 
     /// Starts the monitor thread, which runs until the returned sender is dropped.
@@ -161,7 +161,7 @@ impl StorageThread {
             while ended.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 check_engine(&path, &database, &tables);
                 // Another process may have used or freed disk space.
-                member.space.note_tables(|| member.store());
+                member.space.refresh_tables(|| member.store());
             }
         });
         thread.unwrap_or_else(|error| fail_with(error));
@@ -171,7 +171,7 @@ impl StorageThread {
 
 fn check_engine(path: &Path, database: &Database, tables: &Tables) {
     if let Err(error) = database.persist(PersistMode::Buffer) {
-        give_up(path, &error.into());
+        fail_write(path, &error.into());
     }
-    tables.release_former().unwrap_or_else(|error| give_up(path, &error));
+    tables.release_old_versions().unwrap_or_else(|error| fail_write(path, &error));
 }

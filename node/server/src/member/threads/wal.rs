@@ -11,7 +11,7 @@ use quorate_core::wal::{FileOp, Wal, Write};
 
 use super::closer::Closer;
 use super::preallocate::Preallocator;
-use crate::diagnostics::slow::note_sync;
+use crate::diagnostics::slow::log_slow_sync;
 use crate::disk::Disk;
 use crate::error::ErrorKind;
 use crate::member::Member;
@@ -40,7 +40,7 @@ impl WalThread {
         let mut batch = Vec::new();
         let mut plan = Vec::new();
         while self.writes.take(&mut batch, None, WakeOn::ANY) == InboxState::Open {
-            self.note_preallocated(&batch);
+            self.collect_preallocated(&batch);
             let unsynced = self.wal.plan(&batch, &mut plan);
             let discarded = batch.drain(..).rev().find_map(|write| write.discard);
             let removals = plan.split_off(unsynced.operations());
@@ -48,10 +48,10 @@ impl WalThread {
                 self.execute(&op);
             }
             let receipt = unsynced.synced();
-            if let Some(order) = self.wal.preallocate(&receipt) {
-                self.preallocator.order(order);
+            if let Some(job) = self.wal.preallocate(&receipt) {
+                self.preallocator.submit(job);
             }
-            self.member.tell(Input::Persisted(receipt));
+            self.member.push_input(Input::Persisted(receipt));
             // Remove old segments after the receipt, so that they do not delay it.
             for op in removals {
                 let removed = self.disk.open_removed_by(&op);
@@ -66,7 +66,7 @@ impl WalThread {
     }
 
     /// Passes preallocation results to the planner. Waits for the segment if `batch` needs it.
-    fn note_preallocated(&mut self, batch: &[Write]) {
+    fn collect_preallocated(&mut self, batch: &[Write]) {
         while let Some(result) = self.preallocator.try_result() {
             self.wal.preallocated(&result);
         }
@@ -80,16 +80,16 @@ impl WalThread {
     fn execute(&mut self, op: &FileOp) {
         supervisor::check();
         let begin = Instant::now();
-        if let Err(failed) = self.disk.execute(op) {
-            let message = format!("{failed}; exiting because the WAL cannot be persisted");
-            fail_with(ErrorKind::Storage.with(message).caused_by(failed));
+        if let Err(error) = self.disk.execute(op) {
+            let message = format!("{error}; exiting because the WAL cannot be persisted");
+            fail_with(ErrorKind::Storage.with(message).caused_by(error));
         }
         let metrics = &self.member.metrics.disk;
         match op {
             FileOp::Sync { .. } => {
                 let took = begin.elapsed();
                 metrics.log_syncs.observe(took);
-                note_sync(took);
+                log_slow_sync(took);
             }
             FileOp::Write { bytes, .. } => {
                 metrics.log_writes.observe(begin.elapsed());

@@ -98,15 +98,17 @@ fn read_intact(data: &DataDir) -> Result<Option<Salvage>, String> {
                 is_torn: wal.torn > 0,
             }))
         }
-        Err(damage) if !is_salvageable(&damage) => Err(text(damage.within(&files.path(Area::Wal)))),
+        Err(corruption) if !is_salvageable(&corruption) => {
+            Err(text(corruption.within(&files.path(Area::Wal))))
+        }
         Ok(_) | Err(_) => Ok(None),
     }
 }
 
 /// Whether a failing disk explains the error. Intact files that do not belong together could be
 /// from different histories.
-pub(super) fn is_salvageable(damage: &Damage) -> bool {
-    damage.is_of_the_disk() || matches!(damage, Damage::Unreadable { .. })
+pub(super) fn is_salvageable(corruption: &Damage) -> bool {
+    corruption.may_be_disk_fault() || matches!(corruption, Damage::Unreadable { .. })
 }
 
 fn text(value: impl std::fmt::Display) -> String {

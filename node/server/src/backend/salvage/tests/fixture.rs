@@ -33,7 +33,7 @@ const LAYOUT: Layout = Layout { segment_size: 8 << 10, planted: None };
 
 /// Where a checkpoint goes.
 #[derive(Clone, Copy)]
-pub enum Place {
+pub enum CheckpointTarget {
     Journal,
     /// To the journal, and then to a table.
     Flushed,
@@ -89,17 +89,28 @@ impl Fixture {
         if has_auth {
             member.enable_auth();
         }
-        let places = [Place::Flushed, Place::Table, Place::Table, Place::Merged, Place::Journal];
-        let places: Vec<_> = (0..5).map(|_| places[random.below(5) as usize]).collect();
-        let last = [Place::Journal, Place::Table, Place::Snapshot, Place::Journal];
-        for place in places.into_iter().chain([last[seed as usize % 4]]).map(Some).chain([None]) {
+        let targets = [
+            CheckpointTarget::Flushed,
+            CheckpointTarget::Table,
+            CheckpointTarget::Table,
+            CheckpointTarget::Merged,
+            CheckpointTarget::Journal,
+        ];
+        let targets: Vec<_> = (0..5).map(|_| targets[random.below(5) as usize]).collect();
+        let last = [
+            CheckpointTarget::Journal,
+            CheckpointTarget::Table,
+            CheckpointTarget::Snapshot,
+            CheckpointTarget::Journal,
+        ];
+        for target in targets.into_iter().chain([last[seed as usize % 4]]).map(Some).chain([None]) {
             for _ in 0..40 {
                 member.step(&mut random, has_auth);
                 if random.below(3) == 0 {
                     member.sync();
                 }
             }
-            place.into_iter().for_each(|place| member.checkpoint(place));
+            target.into_iter().for_each(|target| member.checkpoint(target));
         }
         member.stop();
         member
@@ -204,19 +215,21 @@ impl Fixture {
     }
 
     /// Persists the store, and discards the log. Pending entries never reach the WAL.
-    pub fn checkpoint(&mut self, place: Place) {
+    pub fn checkpoint(&mut self, target: CheckpointTarget) {
         self.image.push(self.store.sweep(30).rows);
         let rows = self.image.take(&self.store).remove(0).rows;
         let storage = self.storage.as_ref().unwrap();
-        match place {
-            Place::Journal => storage.write(rows).unwrap(),
-            Place::Flushed => {
+        match target {
+            CheckpointTarget::Journal => storage.write(rows).unwrap(),
+            CheckpointTarget::Flushed => {
                 storage.write(rows).unwrap();
                 storage.rows.rotate_memtable_and_wait().unwrap();
             }
-            Place::Table => storage.write_table(rows).unwrap(),
-            Place::Merged => storage.write_table(rows).and_then(|()| storage.defragment()).unwrap(),
-            Place::Snapshot => {
+            CheckpointTarget::Table => storage.write_table(rows).unwrap(),
+            CheckpointTarget::Merged => {
+                storage.write_table(rows).and_then(|()| storage.defragment()).unwrap();
+            }
+            CheckpointTarget::Snapshot => {
                 let (mut capture, mut bytes) = (self.store.capture(IDENTITY.cluster), Vec::new());
                 while {
                     let chunk = capture.next(&self.store, 4096);
@@ -274,8 +287,8 @@ pub fn round_trip(store: &Store, path: &Path) -> Store {
     Store::restore(&database, Restoration::default()).unwrap()
 }
 
-pub fn pairs(store: &Store) -> BTreeMap<Bytes, KeyValue> {
+pub fn key_values(store: &Store) -> BTreeMap<Bytes, KeyValue> {
     let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
     let Ok(Step::Done(found)) = store.range(&all, None, usize::MAX) else { panic!("unfinished") };
-    found.kvs.into_iter().map(|pair| (pair.key.clone(), pair)).collect()
+    found.kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect()
 }

@@ -9,7 +9,7 @@ use std::{env, fs, io};
 use quorate_core::random::Random;
 use quorate_core::types::{LeaseId, Term};
 
-use self::fixture::{Fixture, Place, pairs, round_trip};
+use self::fixture::{CheckpointTarget, Fixture, key_values, round_trip};
 use crate::backend::tests::{files, scratch, written};
 use crate::startup::offline::Salvage;
 
@@ -30,7 +30,7 @@ enum Outcome {
 }
 
 /// Checks what holds for every salvage. Returns the number of keys that lack their current value.
-fn check(member: &Fixture, what: &str) -> (Outcome, usize) {
+fn check(member: &Fixture, context: &str) -> (Outcome, usize) {
     let before = files(&member.path(""));
     let (Salvage { store, losses, .. }, outcome) = match member.salvage(false) {
         Ok(found) if found.losses.is_empty() => (found, Outcome::Complete),
@@ -38,37 +38,34 @@ fn check(member: &Fixture, what: &str) -> (Outcome, usize) {
         Err(error) => {
             assert!(
                 error.contains("--without-auth") && !error.contains("secret"),
-                "{what}: {error}"
+                "{context}: {error}"
             );
             (member.salvage(true).unwrap(), Outcome::WithoutAuth)
         }
     };
-    let (intact, what) = (&member.store, format!("{what}: {losses:?}"));
+    let (intact, context) = (&member.store, format!("{context}: {losses:?}"));
     let restored = round_trip(&store, &scratch().path().join("backup"));
     if outcome == Outcome::Complete {
-        assert_eq!(store.full_hash(), intact.full_hash(), "{what}");
+        assert_eq!(store.full_hash(), intact.full_hash(), "{context}");
     } else {
-        assert!(restored.compact_revision() > intact.revision() + 1, "{what}");
+        assert!(restored.compact_revision() > intact.revision() + 1, "{context}");
     }
     if outcome == Outcome::WithoutAuth {
-        assert!(!restored.auth().is_enabled() && restored.users().users.is_empty(), "{what}");
+        assert!(!restored.auth().is_enabled() && restored.users().users.is_empty(), "{context}");
     } else {
-        assert_eq!(store.auth().revision(), intact.auth().revision(), "{what}");
-        assert_eq!(restored.auth().is_enabled(), intact.auth().is_enabled(), "{what}");
-        assert_eq!(restored.users().users, intact.users().users, "{what}");
+        assert_eq!(store.auth().revision(), intact.auth().revision(), "{context}");
+        assert_eq!(restored.auth().is_enabled(), intact.auth().is_enabled(), "{context}");
+        assert_eq!(restored.users().users, intact.users().users, "{context}");
         let [ours, theirs] = [&restored, intact].map(|it| it.role("dev").map(|role| role.perm));
-        assert_eq!(ours, theirs, "{what}");
+        assert_eq!(ours, theirs, "{context}");
     }
-    let found = pairs(&restored);
-    for pair in found.values() {
-        assert!(member.proposed.contains(&(pair.key.clone(), pair.value.clone())), "{what}");
+    let found = key_values(&restored);
+    for kv in found.values() {
+        assert!(member.proposed.contains(&(kv.key.clone(), kv.value.clone())), "{context}");
     }
-    assert!(!what.contains("secret") && before == files(&member.path("")), "{what}");
-    let lost = pairs(intact).into_values();
-    (
-        outcome,
-        lost.filter(|pair| found.get(&pair.key).is_none_or(|it| it.value != pair.value)).count(),
-    )
+    assert!(!context.contains("secret") && before == files(&member.path("")), "{context}");
+    let lost = key_values(intact).into_values();
+    (outcome, lost.filter(|kv| found.get(&kv.key).is_none_or(|it| it.value != kv.value)).count())
 }
 
 /// `SALVAGE_SEEDS` sets the number of data directories.
@@ -101,13 +98,16 @@ fn random_corruption_of_every_file_is_harmless_or_reported() {
                     && (fault == Missing || fault == Zeros && end - at >= 512)
                     && member.salvage(false).is_ok_and(|found| !found.is_corrupt);
                 if !is_undetectable {
-                    let what = format!("seed {seed}: {fault:?} in {path:?} at {at}..{end}");
-                    let (outcome, lost) = check(&member, &what);
+                    let context = format!("seed {seed}: {fault:?} in {path:?} at {at}..{end}");
+                    let (outcome, lost) = check(&member, &context);
                     let name = path.to_str().unwrap();
                     let has_data =
                         ["1/tables/", ".jnl", ".wal", ".snap"].map(|it| name.contains(it));
-                    assert!(has_data.contains(&true) || outcome == Outcome::Complete, "{what}");
-                    assert!(fault != Byte || lost < member.store.keys() / 2, "{what}: lost {lost}");
+                    assert!(has_data.contains(&true) || outcome == Outcome::Complete, "{context}");
+                    assert!(
+                        fault != Byte || lost < member.store.keys() / 2,
+                        "{context}: lost {lost}"
+                    );
                     *outcomes.entry(outcome).or_default() += 1;
                 }
                 fs::write(&path, &intact).unwrap();
@@ -119,27 +119,27 @@ fn random_corruption_of_every_file_is_harmless_or_reported() {
 }
 
 /// A member with auth and ten values of one block each, which only the backend has.
-fn with_values(place: Place) -> Fixture {
+fn with_values(target: CheckpointTarget) -> Fixture {
     let mut member = Fixture::new();
     member.enable_auth();
     member.permit(true);
     for n in 0..10 {
         member.put(&format!("k{n}"), &format!("value{n}{}", ".".repeat(5000)), 0);
     }
-    member.checkpoint(place);
+    member.checkpoint(target);
     member
 }
 
 #[test]
 fn a_bad_byte_in_a_value_costs_at_most_that_value() {
-    for (place, expected) in [
-        (Place::Table, (Outcome::Incomplete, 1)),
-        (Place::Flushed, (Outcome::Complete, 0)),
-        (Place::Journal, (Outcome::Complete, 0)),
+    for (target, expected) in [
+        (CheckpointTarget::Table, (Outcome::Incomplete, 1)),
+        (CheckpointTarget::Flushed, (Outcome::Complete, 0)),
+        (CheckpointTarget::Journal, (Outcome::Complete, 0)),
     ] {
         // The first shares its block with the position, and the last precedes the auth rows.
         for value in ["value0", "value5", "value9"] {
-            let mut member = with_values(place);
+            let mut member = with_values(target);
             member.put("later", "in the WAL", 0);
             member.stop();
             member.corrupt("store", value);
@@ -150,7 +150,7 @@ fn a_bad_byte_in_a_value_costs_at_most_that_value() {
 
 #[test]
 fn a_snapshot_loses_only_its_corrupt_block() {
-    let mut member = with_values(Place::Snapshot);
+    let mut member = with_values(CheckpointTarget::Snapshot);
     member.put("later", "in the WAL", 0);
     member.stop();
     // The first batch of the segment records the snapshot.
@@ -164,7 +164,7 @@ fn a_snapshot_loses_only_its_corrupt_block() {
 
 #[test]
 fn headers_indexes_filters_and_trailers_are_dispensable() {
-    let mut member = with_values(Place::Table);
+    let mut member = with_values(CheckpointTarget::Table);
     member.put("later", &"in the WAL".repeat(100), 0);
     member.stop();
     let (table, intact) = files(&member.path("store/keyspaces/1/tables")).pop_first().unwrap();
@@ -185,11 +185,11 @@ fn headers_indexes_filters_and_trailers_are_dispensable() {
 
 #[test]
 fn a_lost_revocation_requires_omitting_auth() {
-    for place in [Some(Place::Table), None] {
-        let mut member = with_values(Place::Table);
+    for target in [Some(CheckpointTarget::Table), None] {
+        let mut member = with_values(CheckpointTarget::Table);
         member.permit(false);
         member.put("with the revocation", "v", 0);
-        place.into_iter().for_each(|place| member.checkpoint(place));
+        target.into_iter().for_each(|target| member.checkpoint(target));
         member.stop();
         member.corrupt("", "with the revocation");
         assert_eq!(check(&member, "revocation"), (Outcome::WithoutAuth, 1));
@@ -198,7 +198,7 @@ fn a_lost_revocation_requires_omitting_auth() {
 
 #[test]
 fn entries_after_a_corrupt_one_are_applied_and_conditional_ones_reported() {
-    let mut member = with_values(Place::Table);
+    let mut member = with_values(CheckpointTarget::Table);
     member.put("before", "v", 0);
     member.put("large", &format!("{0}marked{0}", ".".repeat(1000)), 0);
     member.create("large", "only if absent");
@@ -227,7 +227,7 @@ fn one_lost_entry_cannot_have_enabled_auth() {
 
 #[test]
 fn entries_that_a_lost_batch_replaced_are_not_trusted() {
-    let mut member = with_values(Place::Table);
+    let mut member = with_values(CheckpointTarget::Table);
     let committed = member.store.clone();
     member.put("uncommitted", "v", 0);
     member.sync();
@@ -245,7 +245,7 @@ fn a_lost_lease_is_granted_again() {
     let (mut member, id) = (Fixture::new(), i64::from_be_bytes(*b"thelease"));
     member.grant(id);
     member.put("stored", &".".repeat(5000), id);
-    member.checkpoint(Place::Table);
+    member.checkpoint(CheckpointTarget::Table);
     member.put("logged", "v", id);
     member.stop();
     let (table, mut bytes) = files(&member.path("store/keyspaces/1/tables")).pop_first().unwrap();

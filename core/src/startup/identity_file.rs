@@ -1,0 +1,136 @@
+//! The identity file, which stores the `Roster` as checksummed text.
+//!
+//! ```text
+//!   quorate identity 1
+//!   own 5f3a.. 7 91c0.. joined             directory, number and token of the start
+//!   earlier 4d02.. 77b1..                  tokens of the starts before, the newest first
+//!   member 8e9e.. 77b1.. 3 4d02.. founder joined
+//!   rejected 8e9e.. copy                   by which peer and why, if this directory is stale
+//!   checksum 1b2c3d4e
+//! ```
+//! It is replaced atomically, by syncing and renaming a temporary file. Lines that begin with an
+//! unknown word come from a later release, and are ignored.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec;
+use alloc::vec::Vec;
+use core::fmt::Write;
+
+use bytes::Bytes;
+
+use super::{Earlier, Incarnation, Known, Refusal, Rejection, Roster, Start};
+use crate::types::NodeId;
+use crate::wal::{FileOp, ReadDisk};
+
+/// The name of the identity file.
+pub const FILE: &str = "identity";
+const TEMP_FILE: &str = "identity.draft";
+const HEADER: &str = "quorate identity 1";
+const JOINED: &str = "joined";
+const FOUNDER: &str = "founder";
+
+/// The reason why an existing identity file cannot be read.
+pub type Unreadable = String;
+
+/// Reads the identity file, if it exists.
+pub fn read<D: ReadDisk>(disk: &D) -> Result<Option<Roster>, Unreadable> {
+    let names = disk.list().map_err(|error| error.to_string())?;
+    if !names.iter().any(|name| name == FILE) {
+        return Ok(None);
+    }
+    let bytes = disk.read(FILE).map_err(|error| error.to_string())?;
+    parse(&bytes).map(Some).ok_or_else(|| "it does not match its checksum".to_string())
+}
+
+impl Roster {
+    /// Returns the file operations that persist this roster.
+    #[must_use]
+    pub fn save(&self) -> Vec<FileOp> {
+        let (temp, bytes) = (TEMP_FILE.to_string(), Bytes::from(self.encode()));
+        vec![
+            FileOp::Create { name: temp.clone(), size: bytes.len() as u64, filled: true },
+            FileOp::Write { name: temp.clone(), offset: 0, bytes },
+            FileOp::Sync { name: temp.clone() },
+            FileOp::SyncDir,
+            FileOp::Rename { from: temp, to: FILE.to_string() },
+            FileOp::SyncDir,
+        ]
+    }
+
+    fn encode(&self) -> String {
+        let mut text = format!("{HEADER}\nown {}", format_start(self.own));
+        text.push_str(&format_flag(self.joined, JOINED));
+        text.push_str("\nearlier");
+        for token in self.earlier.known() {
+            let _ = write!(text, " {token:x}"); // Writing to a string cannot fail.
+        }
+        for (id, known) in &self.others {
+            let (founder, joined) =
+                (format_flag(known.founder, FOUNDER), format_flag(known.joined, JOINED));
+            let _ = write!(text, "\nmember {id} {}{founder}{joined}", format_start(known.start));
+        }
+        if let Some(Rejection { by, reason }) = self.rejection {
+            let _ = write!(text, "\nrejected {by} {}", reason.name());
+        }
+        let checksum = crc32c::crc32c(text.as_bytes());
+        text + &format!("\nchecksum {checksum:x}\n")
+    }
+}
+
+fn format_start(start: Start) -> String {
+    format!("{} {:x} {:x}", start.directory, start.number, start.token)
+}
+
+fn format_flag(on: bool, word: &str) -> String {
+    if on { format!(" {word}") } else { String::new() }
+}
+
+fn parse(bytes: &[u8]) -> Option<Roster> {
+    let (text, checksum) = core::str::from_utf8(bytes).ok()?.rsplit_once("\nchecksum ")?;
+    let checksum = checksum.strip_suffix('\n')?;
+    if u32::from_str_radix(checksum, 16).ok()? != crc32c::crc32c(text.as_bytes()) {
+        return None;
+    }
+    let mut lines = text.lines();
+    if lines.next()? != HEADER {
+        return None;
+    }
+    let (mut own, mut others) = (None, BTreeMap::new());
+    let (mut earlier, mut rejection) = (Earlier::default(), None);
+    for line in lines {
+        let mut words = line.split(' ');
+        match words.next()? {
+            "own" => own = Some((parse_start(&mut words)?, words.any(|word| word == JOINED))),
+            "earlier" => {
+                for (token, word) in earlier.0.iter_mut().zip(words) {
+                    *token = parse_hex(word)?;
+                }
+            }
+            "member" => {
+                let id = NodeId(parse_hex(words.next()?)?);
+                let start = parse_start(&mut words)?;
+                let flags: Vec<&str> = words.collect();
+                let (founder, joined) = (flags.contains(&FOUNDER), flags.contains(&JOINED));
+                others.insert(id, Known { start, founder, joined });
+            }
+            "rejected" => {
+                let by = NodeId(parse_hex(words.next()?)?);
+                rejection = Some(Rejection { by, reason: Refusal::from_name(words.next()?)? });
+            }
+            _ => {}
+        }
+    }
+    let (own, joined) = own?;
+    Some(Roster { own, earlier, joined, others, rejection })
+}
+
+fn parse_start<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<Start> {
+    let mut next = || parse_hex(words.next()?);
+    Some(Start { directory: Incarnation(next()?), number: next()?, token: next()? })
+}
+
+fn parse_hex(word: &str) -> Option<u64> {
+    u64::from_str_radix(word, 16).ok()
+}

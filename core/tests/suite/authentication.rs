@@ -1,0 +1,99 @@
+//! The queue of authentication requests.
+
+use quorate_core::limits::{Attempt, AuthQueue, AuthQueueFull, Source};
+use quorate_core::types::Ticks;
+use quorate_testkit::authentication::{A, arrive, world};
+
+const B: Source = Source(2);
+
+#[test]
+fn sources_take_turns_and_have_one_check_each() {
+    let mut queue = AuthQueue::new(2);
+    arrive(&mut queue, &[(1, A, "ann"), (2, A, "bob"), (3, A, "eve"), (4, B, "ann")]);
+    assert_eq!(queue.begin(), Some(Attempt(1)));
+    assert_eq!(queue.begin(), Some(Attempt(4)), "B, though A came first three times");
+    assert_eq!(queue.begin(), None);
+    queue.finish(Attempt(4), true);
+    assert_eq!(queue.begin(), None, "A has one already");
+    queue.finish(Attempt(1), true);
+    assert_eq!(queue.begin(), Some(Attempt(2)));
+}
+
+#[test]
+fn backoff_grows_and_affects_only_the_failing_source_and_user() {
+    let mut queue = AuthQueue::new(2);
+    for (attempt, pause) in [(1, 10), (2, 20), (3, 40), (4, 80), (5, 100), (6, 100)] {
+        arrive(&mut queue, &[(attempt, A, "root")]);
+        assert_eq!(queue.begin(), Some(Attempt(attempt)));
+        queue.finish(Attempt(attempt), false);
+        let others = [(200 + attempt, B, "root"), (100 + attempt, A, "ann")];
+        arrive(&mut queue, &[(50 + attempt, A, "root"), others[0], others[1]]);
+        for (other, ..) in others {
+            assert_eq!(queue.begin(), Some(Attempt(other)), "it does not wait for the guesser");
+            queue.finish(Attempt(other), true);
+        }
+        assert_eq!((queue.begin(), queue.next_wakeup()), (None, Some(Ticks(pause))));
+        queue.tick(Ticks(pause));
+        assert_eq!(queue.begin(), Some(Attempt(50 + attempt)));
+        queue.skip(Attempt(50 + attempt));
+    }
+    arrive(&mut queue, &[(9, A, "root")]);
+    assert_eq!(queue.begin(), Some(Attempt(9)));
+    queue.finish(Attempt(9), true);
+    arrive(&mut queue, &[(10, A, "root")]);
+    assert_eq!(queue.begin(), Some(Attempt(10)), "the right password ends the pauses");
+}
+
+#[test]
+fn the_queue_is_bounded_and_cancellation_frees_a_slot() {
+    let mut queue = AuthQueue::new(1);
+    let attempts: Vec<_> = (1..=1024).map(|attempt| (attempt, A, "root")).collect();
+    arrive(&mut queue, &attempts);
+    assert_eq!(queue.arrive(Attempt(1025), A, "ann"), Err(AuthQueueFull));
+    queue.leave(Attempt(1));
+    assert_eq!(queue.arrive(Attempt(1026), A, "ann"), Ok(()));
+    let accepted = (2000..2100).filter(|attempt| queue.arrive(Attempt(*attempt), B, "ann").is_ok());
+    assert_eq!(accepted.count(), 64, "a burst leaves the other sources their slots");
+    assert_eq!(queue.begin(), Some(Attempt(2)));
+    queue.leave(Attempt(2));
+    assert_eq!(queue.begin(), None, "its check goes on");
+}
+
+/// For example, a fleet behind one proxy after its password was changed.
+#[test]
+fn a_failing_user_leaves_slots_for_others() {
+    let mut queue = AuthQueue::new(1);
+    arrive(&mut queue, &[(0, A, "ann")]);
+    assert_eq!(queue.begin(), Some(Attempt(0)));
+    queue.finish(Attempt(0), false);
+    let accepted = (1..100).filter(|attempt| queue.arrive(Attempt(*attempt), A, "ann").is_ok());
+    assert_eq!(accepted.count(), 32);
+    arrive(&mut queue, &[(100, A, "root")]);
+    assert_eq!(queue.begin(), Some(Attempt(100)));
+    queue.finish(Attempt(100), false);
+    assert_eq!(queue.arrive(Attempt(101), A, "root"), Ok(()), "after a typo");
+}
+
+/// Exceeding the limit evicts only the oldest failure.
+#[test]
+fn the_failure_table_is_bounded() {
+    const MAX_FAILURES: u64 = 8192;
+    let mut queue = AuthQueue::new(1);
+    for attempt in 0..=MAX_FAILURES {
+        arrive(&mut queue, &[(attempt, Source(attempt), "root")]);
+        assert_eq!(queue.begin(), Some(Attempt(attempt)));
+        queue.finish(Attempt(attempt), false);
+    }
+    arrive(
+        &mut queue,
+        &[(MAX_FAILURES + 1, Source(0), "root"), (MAX_FAILURES + 2, Source(1), "root")],
+    );
+    assert_eq!(queue.begin(), Some(Attempt(MAX_FAILURES + 1)), "its failure is forgotten");
+    queue.finish(Attempt(MAX_FAILURES + 1), true);
+    assert_eq!(queue.begin(), None);
+}
+
+#[test]
+fn scheduling_is_fair_for_random_arrivals() {
+    (0..200).for_each(world);
+}

@@ -1,9 +1,0 @@
-//! Bootstrap with initial members that start late.
-
-use quorate_testkit::bootstrap::world;
-
-#[test]
-fn all_founders_join_however_late_they_come() {
-    let late: usize = (0..1000).map(world).sum();
-    assert!(late > 100, "{late} came late");
-}

@@ -1,0 +1,123 @@
+//! Tracks an incoming snapshot for log output, `Status` and metrics.
+//!
+//! ```text
+//!   a follower receives a snapshot   member/threads/snapshots.rs --+
+//!   a member has lost its backend    startup/load.rs --------------+--> SnapshotProgress
+//! ```
+
+use std::fmt::Display;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use quorate_common::clock::TICK;
+use quorate_common::metrics::exposition::{Page, label};
+use quorate_core::startup::Download;
+use quorate_core::types::Ticks;
+
+/// The progress of the incoming snapshot, if there is one.
+#[derive(Default)]
+pub struct SnapshotProgress {
+    incoming: Mutex<Option<Incoming>>,
+    /// Whether the member has lost its own keyspace.
+    lacks_store: AtomicBool,
+}
+
+struct Incoming {
+    from: String,
+    started: Instant,
+    download: Download,
+    /// Whether the snapshot is complete and being installed.
+    is_installing: bool,
+}
+
+impl SnapshotProgress {
+    pub fn new(lacks_store: bool) -> Self {
+        Self { lacks_store: AtomicBool::new(lacks_store), ..Self::default() }
+    }
+
+    /// Whether the member has no keyspace, and so cannot serve.
+    pub fn lacks_store(&self) -> bool {
+        self.lacks_store.load(Ordering::Relaxed)
+    }
+
+    /// Records that a snapshot was installed.
+    pub fn installed(&self) {
+        if self.lacks_store.swap(false, Ordering::Relaxed) {
+            tracing::info!("recovered the keyspace from a peer");
+        }
+    }
+
+    /// Starts tracking a snapshot of about `total` bytes, or 0 if the size is unknown.
+    pub fn begin(&self, from: impl Display, total: u64) {
+        let from = from.to_string();
+        tracing::info!(from, "about-bytes" = total, "receiving a snapshot from a peer");
+        let download = Download::new(Ticks(0), total);
+        *self.lock() =
+            Some(Incoming { from, started: Instant::now(), download, is_installing: false });
+    }
+
+    /// Records the number of bytes received, and logs progress when it is due.
+    pub fn advance(&self, bytes: u64) {
+        let mut incoming = self.lock();
+        let Some(incoming) = &mut *incoming else { return };
+        let now = incoming.age();
+        if incoming.download.advance(now, bytes) {
+            tracing::info!("{}", incoming.describe());
+        }
+    }
+
+    /// Records that the download is complete.
+    pub fn begin_install(&self) {
+        if let Some(incoming) = &mut *self.lock() {
+            incoming.is_installing = true;
+        }
+    }
+
+    /// Stops tracking an installed or abandoned snapshot, and returns how long it took.
+    pub fn end(&self) -> Option<Duration> {
+        self.lock().take().map(|incoming| incoming.started.elapsed())
+    }
+
+    /// Describes the snapshot in progress for `Status`.
+    pub fn describe(&self) -> Option<String> {
+        self.lock().as_ref().map(Incoming::describe)
+    }
+
+    /// Exports the metrics of the snapshot in progress.
+    pub fn export(&self, page: &mut Page) {
+        let incoming = self.lock();
+        let sample = |value: &dyn Fn(&Download) -> Option<u64>| {
+            let incoming = incoming.as_ref()?;
+            Some((vec![label("From", &incoming.from)], value(&incoming.download)?))
+        };
+        let help = "Bytes received so far of the incoming snapshot.";
+        let bytes = sample(&|download| Some(download.bytes()));
+        page.gauges("quorate_network_snapshot_receive_bytes", help, bytes);
+        let help = "Estimated total size in bytes of the incoming snapshot.";
+        page.gauges(
+            "quorate_network_snapshot_receive_expected_bytes",
+            help,
+            sample(&Download::total),
+        );
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Incoming>> {
+        self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Incoming {
+    fn age(&self) -> Ticks {
+        let ticks = self.started.elapsed().as_millis() / TICK.as_millis();
+        Ticks(u64::try_from(ticks).unwrap_or(u64::MAX))
+    }
+
+    fn describe(&self) -> String {
+        let (from, progress) = (&self.from, self.download.describe(self.age()));
+        if self.is_installing {
+            return format!("installing a snapshot from member {from}: {progress}");
+        }
+        format!("receiving a snapshot from member {from}: {progress}")
+    }
+}

@@ -1,0 +1,138 @@
+//! A member's state as the playground displays it.
+
+use quorate_core::types::{Index, Term};
+use serde::Serialize;
+
+use crate::base::time::{Micros, TICK};
+use crate::cluster::Cluster;
+use crate::plan::types::Actor;
+
+/// The maximum length of [`Look::log`].
+const SUMMARY_ENTRIES: u64 = 8;
+/// The maximum length of [`RaftState::entries`].
+const RAFT_STATE_ENTRIES: u64 = 16;
+
+/// A summary of a member's state.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct Look {
+    /// `reserve`, `gone`, `down`, `starting`, `paused` or `running`.
+    pub state: &'static str,
+    /// The role, such as `leader`.
+    pub role: String,
+    /// The term.
+    pub term: u64,
+    /// The leader of that term, if known.
+    pub leader: Option<u64>,
+    /// The commit index.
+    pub commit: u64,
+    /// The last applied index.
+    pub applied: u64,
+    /// The last persisted index.
+    pub durable: u64,
+    /// The end of its log: index and term of each entry.
+    pub log: Vec<(u64, u64)>,
+    /// The voters according to the applied configuration.
+    pub voters: Vec<u64>,
+}
+
+impl Look {
+    /// Whether the member considers itself the leader.
+    #[must_use]
+    pub fn leads(&self) -> bool {
+        self.role == "leader"
+    }
+}
+
+pub fn summary(cluster: &Cluster, member: usize) -> Look {
+    let host = &cluster.hosts[member];
+    let log = cluster.raft_model.log(member);
+    let shown = tail(log.last(), SUMMARY_ENTRIES, |index| log.term_at(index));
+    let state = match (host.is_spare, host.retired, host.process.is_some()) {
+        (true, ..) => "reserve",
+        (_, true, _) => "gone",
+        (.., false) => "down",
+        (.., true) if host.is_stalled(Actor::Consensus) => "paused",
+        (.., true) if host.view().is_none() => "starting",
+        (.., true) => "running",
+    };
+    let known = Look { state, term: log.hard.term.0, log: shown, ..Look::default() };
+    let Some((view, store)) = host.view().zip(host.store()) else { return known };
+    Look {
+        role: view.role.to_string(),
+        term: view.term.0,
+        leader: view.leader.map(|leader| leader.0),
+        commit: view.commit.0,
+        applied: view.applied.0,
+        durable: view.durable.0,
+        voters: store.configuration().voters.iter().map(|voter| voter.0).collect(),
+        ..known
+    }
+}
+
+/// The state of Figure 2 that [`Look`] lacks. For a member that is down, the vote and the log are
+/// those that it last passed to its WAL.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct RaftState {
+    /// The candidate that received this member's vote in the current term.
+    pub voted_for: Option<u64>,
+    /// A candidate's votes or a pre-candidate's pre-votes.
+    pub votes: Vec<u64>,
+    /// The voters according to the log, including both sets of a joint configuration.
+    pub voters: Vec<u64>,
+    /// The index of the last compacted entry.
+    pub compacted: u64,
+    /// The index and term of the most recent entries.
+    pub entries: Vec<(u64, u64)>,
+    /// On a leader, the ID, `nextIndex` and `matchIndex` of each follower.
+    pub followers: Vec<(u64, u64, u64)>,
+}
+
+/// An election timer, measured by the member's own clock.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct ElectionTimer {
+    /// The time since the last reset.
+    pub elapsed: Micros,
+    /// The randomized election timeout.
+    pub timeout: Micros,
+}
+
+pub fn raft_state(cluster: &Cluster, member: usize) -> RaftState {
+    let Some(running) = cluster.hosts[member].as_running() else {
+        let log = cluster.raft_model.log(member);
+        return RaftState {
+            voted_for: log.hard.vote.map(|id| id.0),
+            compacted: log.base.index.0,
+            entries: tail(log.last(), RAFT_STATE_ENTRIES, |index| log.term_at(index)),
+            ..RaftState::default()
+        };
+    };
+    let node = running.consensus.raft_node();
+    let (log, followers) = (node.log(), node.followers());
+    RaftState {
+        voted_for: node.voted_for().map(|id| id.0),
+        votes: node.votes_received().map(|id| id.0).collect(),
+        voters: node.membership().all().map(|id| id.0).collect(),
+        compacted: log.base().index.0,
+        entries: tail(log.last().index, RAFT_STATE_ENTRIES, |index| log.term(index)),
+        followers: followers
+            .map(|(id, it)| (id.0, it.next_index().0, it.match_index().0))
+            .collect(),
+    }
+}
+
+pub fn election_timer(cluster: &Cluster, member: usize) -> Option<ElectionTimer> {
+    let node = cluster.hosts[member].as_running()?.consensus.raft_node();
+    (!node.is_leader()).then(|| ElectionTimer {
+        elapsed: node.election_elapsed().0 * TICK,
+        timeout: node.randomized_election_timeout().0 * TICK,
+    })
+}
+
+/// Returns the index and term of up to `count` entries that end at `last`.
+fn tail(last: Index, count: u64, term: impl Fn(Index) -> Option<Term>) -> Vec<(u64, u64)> {
+    let indexes = last.0.saturating_sub(count) + 1..=last.0;
+    indexes.filter_map(|index| Some((index, term(Index(index))?.0))).collect()
+}
