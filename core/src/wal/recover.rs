@@ -235,17 +235,17 @@ impl Replay {
     /// Replays a segment, up to the end offset in its successor's header if it has one.
     fn replay_segment(
         &mut self,
-        replay_segment: &Segment,
+        segment: &Segment,
         successor: Option<&Header>,
     ) -> Result<(), Damage> {
-        self.enter(replay_segment)?;
+        self.enter(segment)?;
         let end = successor.map(|next| next.log_end.offset);
         let mut at = 1;
         while end != Some((at * SECTOR) as u64) {
             let first = at == 1;
-            match replay_segment.next(at, self.log_end.number + 1)? {
+            match segment.next(at, self.log_end.number + 1)? {
                 Next::Batch(count) => {
-                    self.replay_batch(replay_segment, at, count)?;
+                    self.replay_batch(segment, at, count)?;
                     at += count;
                 }
                 Next::Torn(count) if end.is_none() && !first => {
@@ -253,11 +253,11 @@ impl Replay {
                     break;
                 }
                 Next::End if end.is_none() && !first => break,
-                Next::Torn(_) | Next::End => return Err(replay_segment.lost_batch_error(at)),
+                Next::Torn(_) | Next::End => return Err(segment.lost_batch_error(at)),
             }
         }
         self.closed.push_back(ClosedSegment {
-            sequence: replay_segment.header.sequence,
+            sequence: segment.header.sequence,
             last: self.outline.last().index,
         });
         Ok(())

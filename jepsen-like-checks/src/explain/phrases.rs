@@ -137,27 +137,27 @@ pub(super) fn format_watch(watch: &Watch) -> String {
 }
 
 /// Formats a watch response, with each event's revision: `2: put "a" = "x", 4: delete "a"`.
-pub(super) fn format_message(format_message: &WatchMessage) -> String {
-    let header = format_message.revision.0;
-    if format_message.canceled {
-        return match format_message.compact_revision {
+pub(super) fn format_message(message: &WatchMessage) -> String {
+    let header = message.revision.0;
+    if message.canceled {
+        return match message.compact_revision {
             Some(compacted) => format!("canceled: compacted at {}", compacted.0),
             None => "canceled".to_owned(),
         };
     }
-    if format_message.created {
+    if message.created {
         return format!("created, at revision {header}");
     }
-    if format_message.events.is_empty() {
+    if message.events.is_empty() {
         return format!("progress: revision {header}");
     }
-    let part = if format_message.fragment { " (fragment)" } else { "" };
-    let events = format_message.events.iter().map(format_event).collect::<Vec<_>>().join(", ");
+    let part = if message.fragment { " (fragment)" } else { "" };
+    let events = message.events.iter().map(format_event).collect::<Vec<_>>().join(", ");
     format!("{events}{part}")
 }
 
-fn format_event(format_event: &WatchEvent) -> String {
-    let WatchEvent { kind, kv, .. } = format_event;
+fn format_event(event: &WatchEvent) -> String {
+    let WatchEvent { kind, kv, .. } = event;
     match kind {
         EventKind::Put => format!("{}: put {} = {}", kv.mod_revision.0, kv.key, kv.value),
         EventKind::Delete => format!("{}: delete {}", kv.mod_revision.0, kv.key),

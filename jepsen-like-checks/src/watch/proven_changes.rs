@@ -150,20 +150,20 @@ impl<'h> ProvenChanges<'h> {
         }
     }
 
-    fn add_kv(&mut self, add_kv: &'h KeyValue, evidence: Evidence) {
-        let proven = self.revisions.entry(add_kv.mod_revision.0).or_default();
-        let known = proven.changes.iter_mut().rfind(|change| *change.key == add_kv.key);
+    fn add_kv(&mut self, kv: &'h KeyValue, evidence: Evidence) {
+        let proven = self.revisions.entry(kv.mod_revision.0).or_default();
+        let known = proven.changes.iter_mut().rfind(|change| *change.key == kv.key);
         match known {
             Some(change) if matches!(change.put, PutDetail::Complete(_)) => {}
             Some(change) if change.kind == EventKind::Put => {
-                change.put = PutDetail::Complete(add_kv);
+                change.put = PutDetail::Complete(kv);
             }
             Some(_) => {} // A contradiction, which the linearizability checker reports.
             None if proven.proof_of_completeness.is_some() => {}
             None => proven.changes.push(Change {
-                key: &add_kv.key,
+                key: &kv.key,
                 kind: EventKind::Put,
-                put: PutDetail::Complete(add_kv),
+                put: PutDetail::Complete(kv),
                 evidence,
             }),
         }

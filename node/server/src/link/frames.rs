@@ -55,8 +55,8 @@ pub fn put(envelope: &Envelope, out: &mut Vec<u8>) -> usize {
 }
 
 /// Encodes a keepalive frame.
-pub fn keepalive(keepalive: &Beat) -> Vec<u8> {
-    let numbers = std::iter::once(&keepalive.name).chain(&keepalive.heard);
+pub fn keepalive(beat: &Beat) -> Vec<u8> {
+    let numbers = std::iter::once(&beat.name).chain(&beat.heard);
     control_frame(IS_CONTROL, &numbers.flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>())
 }
 

@@ -145,9 +145,9 @@ impl Users {
     }
 
     /// Applies a change that the store has accepted. `revision` is the auth revision after it.
-    pub fn apply(&mut self, apply: &Change, revision: u64) {
+    pub fn apply(&mut self, change: &Change, revision: u64) {
         self.revision = revision;
-        match apply {
+        match change {
             Change::Enable(_) => self.auth_enabled = true,
             Change::Disable(_) if self.auth_enabled => {
                 (self.auth_enabled, self.since) = (false, revision);
@@ -158,9 +158,9 @@ impl Users {
                 self.users.insert(add.name.clone(), user);
             }
             Change::UserDelete(delete) => drop(self.users.remove(&delete.name)),
-            Change::UserChangePassword(apply) => {
-                if let Some(user) = self.users.get_mut(&apply.name) {
-                    (user.password, user.since) = (apply.hashed_password.clone(), revision);
+            Change::UserChangePassword(change) => {
+                if let Some(user) = self.users.get_mut(&change.name) {
+                    (user.password, user.since) = (change.hashed_password.clone(), revision);
                 }
             }
             Change::UserGrantRole(grant) => {

@@ -330,8 +330,8 @@ impl Stopwatch {
     }
 
     /// Returns the time spent in a phase.
-    pub fn time_in(&self, time_in: RequestPhase) -> Duration {
-        self.phases[time_in as usize]
+    pub fn time_in(&self, phase: RequestPhase) -> Duration {
+        self.phases[phase as usize]
     }
 }
 

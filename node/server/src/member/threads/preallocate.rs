@@ -36,8 +36,8 @@ impl Preallocator {
     }
 
     /// Queues a job.
-    pub fn submit(&self, submit: Preallocation) {
-        let sent = self.jobs.send(submit);
+    pub fn submit(&self, order: Preallocation) {
+        let sent = self.jobs.send(order);
         supervisor::check();
         assert!(sent.is_ok(), "the preallocate thread lives as long as the WAL thread");
     }
