@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_delay_is_a_second_until_it_is_switched() {
+    fn keep_freed_memory_sets_the_purge_delay() {
         // SAFETY: no other test sets an option.
         let delay = || unsafe { mi_option_get(mi_option_purge_delay) };
         assert!(delay() == PURGE_DELAY_MS || env::var_os("MIMALLOC_PURGE_DELAY").is_some());

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn the_minority_is_named() {
+    fn members_with_a_minority_hash_are_reported() {
         let differs = |members: &[usize]| -> Vec<HashCheckOutput> {
             members.iter().map(|member| HashCheckOutput::Differs(MEMBERS[*member])).collect()
         };

@@ -74,7 +74,7 @@ mod tests {
     const SECOND: u64 = 100;
 
     #[test]
-    fn an_hour_takes_ten_lines() {
+    fn progress_is_logged_at_doubling_intervals() {
         let mut download = Download::new(Ticks(7), 0);
         let second = |second: &u64| download.advance(Ticks(7 + second * SECOND), *second);
         let lines: Vec<u64> = (1..3600).filter(second).collect();

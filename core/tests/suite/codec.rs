@@ -178,7 +178,7 @@ fn messages_round_trip() {
 }
 
 #[test]
-fn every_kind_is_drawn() {
+fn generators_cover_every_message_kind() {
     let mut sender = Sender::new(2);
     let kinds: BTreeSet<_> = (0..KINDS).map(|kind| sender.message(kind).kind()).collect();
     assert_eq!(kinds.len() as u64, KINDS);

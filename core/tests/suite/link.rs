@@ -140,7 +140,7 @@ fn a_member_redials_each_address_within_200_ms() {
 
 /// A detour is not reported while the dial may still succeed.
 #[test]
-fn a_connection_that_came_first_is_not_reported() {
+fn using_an_inbound_connection_is_reported_only_after_the_dial_fails() {
     let mut rig = Rig::new();
     rig.step(Input::Tick(Ticks(1)));
     rig.step(Input::Accepted(1, TWO_WAY));

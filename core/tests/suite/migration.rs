@@ -30,7 +30,7 @@ fn no_committed_entry_is_lost_under_crashes_and_partitions() {
 }
 
 #[test]
-fn the_world_finds_mistakes_with_copies_and_outdated_logs() {
+fn simulation_detects_injected_bugs() {
     for (mistake, verdict) in [
         (Mistake::CountsRequests, "a committed entry is lost"),
         (Mistake::AssumesDialed, "a copy joins the cluster"),
@@ -126,7 +126,7 @@ fn restored_and_old_logs_do_not_form_a_quorum() {
 }
 
 #[test]
-fn a_later_log_of_the_same_cluster_introduces_its_owner() {
+fn an_unknown_peer_with_a_newer_log_is_dialed() {
     let status = |owner, index, members: &[(u64, &str)]| {
         let mut status = fenced(owner, index, &[&[1, 2, 4]]);
         let member = |&(id, url): &(u64, &str)| Member {

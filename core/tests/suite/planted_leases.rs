@@ -113,7 +113,7 @@ fn final_output(trace: &str, last: &str, planted: Option<Bug>, tail: &str) -> St
 type Case<'a> = (Bug, &'a str, &'a str, &'a str, &'a str, &'a str);
 
 #[test]
-fn each_bug_of_consensus_breaks_a_promise() {
+fn each_planted_consensus_bug_is_detected() {
     let cases: [Case<'_>; 8] = [
         (
             Bug::EndByDeposedLeader,

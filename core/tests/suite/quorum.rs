@@ -26,7 +26,7 @@ fn any_two_majorities_share_a_voter_and_smaller_sets_need_not() {
 }
 
 #[test]
-fn agreed_is_what_a_majority_reaches() {
+fn agreed_returns_the_highest_value_on_a_majority() {
     let table: [(&[u64], u64); 9] = [
         (&[5], 5),
         (&[5, 3], 3),

@@ -312,7 +312,7 @@ fn a_transaction_that_fails_on_a_later_page_does_not_restart() {
 }
 
 #[test]
-fn a_renewal_shows_the_revision_from_before_the_leader_was_asked() {
+fn a_renewal_reports_the_revision_from_before_it_was_forwarded() {
     let mut store = store(&["a"]);
     let mut route = route(Request::KeepAlive(LeaseId(7))).unwrap();
     route

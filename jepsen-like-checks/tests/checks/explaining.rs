@@ -61,7 +61,7 @@ fn a_lost_update() {
 }
 
 #[test]
-fn a_write_without_an_answer_that_fits_nowhere() {
+fn an_indeterminate_write_with_no_valid_position() {
     insta::assert_snapshot!(page(
         vec![
             put(1, 0..1, "a", "x").by(1).wrote(2),

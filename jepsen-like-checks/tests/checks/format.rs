@@ -15,7 +15,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(100) })]
 
     #[test]
-    fn what_is_written_is_read(history in any_history()) {
+    fn histories_round_trip(history in any_history()) {
         let text = history.write(Vec::new()).unwrap();
         let lines = text.iter().filter(|byte| **byte == b'\n').count();
         prop_assert_eq!(lines, 1 + history.clone().into_records().len());
@@ -26,7 +26,7 @@ proptest! {
     }
 
     #[test]
-    fn any_history_is_judged_without_a_panic(history in any_history()) {
+    fn any_history_is_checked_without_a_panic(history in any_history()) {
         let one = guided::judge(&history, Budget::default());
         let two = wgl::judge(&history, Budget::default());
         prop_assert_eq!(
@@ -44,7 +44,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_histories_are_read_without_a_panic(
+    fn corrupted_histories_are_read_without_a_panic(
         history in any_history(),
         at in any::<prop::sample::Index>(),
         byte in any::<u8>(),

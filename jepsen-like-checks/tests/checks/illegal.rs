@@ -361,7 +361,7 @@ fn a_wrong_prev_kv() {
 }
 
 #[test]
-fn a_prev_kv_that_was_not_asked_for() {
+fn an_unrequested_prev_kv() {
     let stored = kv("a", "x", 2, 2, 1);
     let flaw = flaw(
         vec![

@@ -116,7 +116,7 @@ fn acquisitions_are_checked_against_known_changes_to_their_keys() {
 }
 
 #[test]
-fn locks_are_written_as_they_are_read() {
+fn locks_round_trip() {
     let read = history(&[lock(1, 2, 2, "7"), put(7, 1, 4)]);
     let text = read.write(Vec::new()).expect("a vector takes everything");
     assert_eq!(History::read(&text[..]).expect("a history"), read);

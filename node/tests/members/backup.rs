@@ -80,15 +80,15 @@ pub fn restored(release: &Release, file: &Path) -> Server {
 }
 
 #[test]
-fn etcd_3_4_goes_on_from_a_backup() {
-    Release::installed("etcd_3_4_goes_on_from_a_backup")
+fn etcd_3_4_restores_a_quorate_backup() {
+    Release::installed("etcd_3_4_restores_a_quorate_backup")
         .iter()
         .for_each(assert_etcd_restores_backup);
 }
 
 #[test]
-fn etcd_3_5_goes_on_from_a_backup() {
-    Release::three_five("etcd_3_5_goes_on_from_a_backup")
+fn etcd_3_5_restores_a_quorate_backup() {
+    Release::three_five("etcd_3_5_restores_a_quorate_backup")
         .iter()
         .for_each(assert_etcd_restores_backup);
 }

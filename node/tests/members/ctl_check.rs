@@ -11,8 +11,8 @@ use crate::common::wait;
 
 /// A check rejects an unknown workload, and a prefix that already has keys.
 #[test]
-fn checks_refuse_what_is_not_theirs() {
-    compare("checks_refuse_what_is_not_theirs", |run| {
+fn check_rejects_unknown_workloads_and_nonempty_prefixes() {
+    compare("check_rejects_unknown_workloads_and_nonempty_prefixes", |run| {
         run.ctl("put mine 1");
         for check in ["perf", "datascale"] {
             run.ctl(&format!("check {check} --load zz"));
@@ -79,8 +79,8 @@ fn memory_is_measured_and_the_keys_are_removed() {
 
 /// Runs the check as root over mTLS, which also applies to fetching the metrics.
 #[test]
-fn a_check_that_is_stopped_says_so() {
-    for secured in Secured::each("a_check_that_is_stopped_says_so") {
+fn an_interrupted_check_reports_the_interruption() {
+    for secured in Secured::each("an_interrupted_check_reports_the_interruption") {
         let line = "--user root:root's --dial-timeout 20s --command-timeout 20s check datascale";
         let program = Some("program");
         let mut command = secured.ca.command(&QUORATE, &secured.url(0), program, line);

@@ -48,11 +48,11 @@ fn members(servers: &[Server]) -> Vec<(usize, String, bool)> {
 }
 
 #[test]
-fn the_leadership_goes_where_it_is_sent() {
+fn move_leader_transfers_leadership_to_its_target() {
     let servers = started(&[]);
     let all: Vec<_> = servers.iter().collect();
     let mut programs = vec![QUORATE.to_vec()];
-    if etcd::is_installed("the_leadership_goes_where_it_is_sent, for etcdctl") {
+    if etcd::is_installed("move_leader_transfers_leadership_to_its_target, for etcdctl") {
         programs.push(vec!["etcdctl"]);
     }
     for program in programs {

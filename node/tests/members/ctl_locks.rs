@@ -76,8 +76,8 @@ fn locks_that_are_lost() {
 
 /// etcdctl 3.4 exits with 1 for any failure of the command.
 #[test]
-fn the_exit_code_is_that_of_the_program() {
-    compare_servers("the_exit_code_is_that_of_the_program", |run| {
+fn lock_exits_with_the_code_of_its_command() {
+    compare_servers("lock_exits_with_the_code_of_its_command", |run| {
         run.ctl("lock a -- sh -c exit\t7");
         assert_eq!(run.last(), "Error: exit status 7\nSome(7)");
         run.ctl("lock a -- sh -c kill\t-KILL\t$$");
@@ -127,8 +127,8 @@ fn elections() {
 
 /// Each client in turn holds the lock or leadership while the other waits.
 #[test]
-fn both_programs_wait_for_each_other() {
-    compare_servers("both_programs_wait_for_each_other", |run| {
+fn ctl_and_etcdctl_exclude_each_other() {
+    compare_servers("ctl_and_etcdctl_exclude_each_other", |run| {
         let starts: [fn(&mut Session, &str) -> Stream; 2] =
             [Session::start, Session::start_etcdctl];
         for line in ["lock a", "elect a p"] {
@@ -152,8 +152,8 @@ const COUNT: &str = "#!/bin/sh\nread n < \"$1\"\nsleep 0.01\necho $((n + 1)) > \
 
 /// The lock provides mutual exclusion between concurrent `quorate ctl` and `etcdctl` processes.
 #[test]
-fn nobody_counts_while_another_does() {
-    let Some(etcd) = Etcd::start("nobody_counts_while_another_does") else { return };
+fn lock_provides_mutual_exclusion() {
+    let Some(etcd) = Etcd::start("lock_provides_mutual_exclusion") else { return };
     let mut server = Server::single();
     server.run();
     for endpoint in [etcd.endpoint.as_str(), server.client_url.strip_prefix("http://").unwrap()] {
@@ -182,7 +182,7 @@ fn nobody_counts_while_another_does() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn the_program_of_a_lock_inherits_whether_huge_pages_are_forbidden() {
+fn lock_command_inherits_the_huge_page_setting() {
     use std::os::unix::process::CommandExt;
 
     use rustix::thread::disable_transparent_huge_pages;
@@ -206,8 +206,8 @@ fn the_program_of_a_lock_inherits_whether_huge_pages_are_forbidden() {
 
 /// A lock needs only read and write permission for the keys under its name.
 #[test]
-fn users_have_their_locks() {
-    for secured in Secured::each("users_have_their_locks") {
+fn lock_requires_permission_on_its_prefix() {
+    for secured in Secured::each("lock_requires_permission_on_its_prefix") {
         let ann = |line: &str| {
             let line = format!("--user ann:ann's --dial-timeout 20s --command-timeout 20s {line}");
             secured.ca.ctl(&QUORATE, &secured.url(0), Some("program"), &line)

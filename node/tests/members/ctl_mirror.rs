@@ -70,8 +70,8 @@ fn wait_same(what: &str, source: (&str, &str), copy: (&str, &str)) {
 }
 
 #[test]
-fn both_programs_copy_the_same() {
-    let Some(etcd) = Etcd::start("both_programs_copy_the_same") else { return };
+fn ctl_and_etcdctl_mirror_the_same_keys() {
+    let Some(etcd) = Etcd::start("ctl_and_etcdctl_mirror_the_same_keys") else { return };
     let ((_source, source), (_ours, ours), (_theirs, theirs)) = (quorate(), quorate(), quorate());
     // More than one page.
     fill(&source, "k/", 1050);

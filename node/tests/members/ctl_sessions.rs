@@ -208,8 +208,8 @@ fn leases() {
 }
 
 #[test]
-fn leases_in_time() {
-    compare("leases_in_time", |run| {
+fn lease_expiry_and_keep_alive() {
+    compare("lease_expiry_and_keep_alive", |run| {
         let grant = |run: &mut Session| {
             let granted = run.ctl("lease grant 3");
             let lease = granted.split_whitespace().nth(1).unwrap().to_owned();

@@ -129,8 +129,8 @@ fn roles() {
 
 /// Uses a single server, because IDs in protobuf output cannot be masked.
 #[test]
-fn binary_answers_about_users() {
-    let Some(etcd) = Etcd::start("binary_answers_about_users") else { return };
+fn auth_responses_in_protobuf_format() {
+    let Some(etcd) = Etcd::start("auth_responses_in_protobuf_format") else { return };
     let observed = |mut command: Command, line: &str| {
         let words = line.split(' ').chain(["-w", "protobuf"]);
         command.args(words).env("ETCDCTL_API", "3").env("ETCDCTL_ENDPOINTS", &etcd.endpoint);
@@ -238,8 +238,8 @@ fn watches_of_users() {
 
 /// Setting a password invalidates the user's tokens, even if it is unchanged.
 #[test]
-fn a_refused_token_leads_to_a_new_login() {
-    compare("a_refused_token_leads_to_a_new_login", |run| {
+fn ctl_reauthenticates_after_a_rejected_token() {
+    compare("ctl_reauthenticates_after_a_rejected_token", |run| {
         enable(run);
         let mut stream = run.start("txn -i --user bob:b");
         stream.wait_lines(1);
@@ -253,8 +253,8 @@ fn a_refused_token_leads_to_a_new_login() {
 
 /// Not compared, because the installed etcdctl duplicates an event after authenticating again.
 #[test]
-fn a_watch_logs_in_again() {
-    let Some(etcd) = Etcd::start("a_watch_logs_in_again") else { return };
+fn a_watch_reauthenticates() {
+    let Some(etcd) = Etcd::start("a_watch_reauthenticates") else { return };
     let mut run = Session::on(etcd);
     enable(&mut run);
     let mut stream = run.start("watch -i --user bob:b");

@@ -72,8 +72,8 @@ fn live_changes() {
 }
 
 #[test]
-fn typed_commands() {
-    compare("typed_commands", |run| {
+fn interactive_watch_commands() {
+    compare("interactive_watch_commands", |run| {
         history(run);
         for line in [
             "",
@@ -119,8 +119,8 @@ fn typed_commands() {
 }
 
 #[test]
-fn programs() {
-    compare("programs", |run| {
+fn watch_runs_a_command_per_event() {
+    compare("watch_runs_a_command_per_event", |run| {
         history(run);
         let show = "env|grep${IFS}^ETCD_WATCH|sort";
         let stream = run.start(&format!("watch a --rev 2 -- sh -c {show}"));
@@ -138,8 +138,8 @@ fn programs() {
 
 /// Invalid arguments, and watches that the server cancels.
 #[test]
-fn refusals_and_ends() {
-    compare("refusals_and_ends", |run| {
+fn invalid_and_canceled_watches() {
+    compare("invalid_and_canceled_watches", |run| {
         history(run);
         for line in [
             "watch",
@@ -178,8 +178,8 @@ fn refusals_and_ends() {
 
 /// Periodic progress notifications, which the installed etcdctl cannot request.
 #[test]
-fn progress_that_comes_by_itself() {
-    compare_servers("progress_that_comes_by_itself", |run| {
+fn periodic_progress_notifications() {
+    compare_servers("periodic_progress_notifications", |run| {
         let mut watch = run.start("watch quiet --progress-notify");
         assert_eq!(watch.next_lines(2), ["progress notify: 1\n", "progress notify: 1\n"]);
         run.ctl("put other 1");

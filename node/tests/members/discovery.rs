@@ -240,8 +240,8 @@ async fn find_over_v2(registry: &str) {
 }
 
 #[test]
-fn a_proxy_leads_to_the_v2_api_with_tls_and_without() {
-    if !is_installed("a_proxy_leads_to_the_v2_api_with_tls_and_without") {
+fn v2_discovery_works_through_a_proxy_with_and_without_tls() {
+    if !is_installed("v2_discovery_works_through_a_proxy_with_and_without_tls") {
         return;
     }
     let ca = TestCa::new("ca");

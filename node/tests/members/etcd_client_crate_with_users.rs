@@ -23,8 +23,8 @@ fn options(secured: &Secured, certificate: Option<&str>) -> ConnectOptions {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_does_what_its_user_may_and_no_more() {
-    for secured in Secured::each("a_program_does_what_its_user_may_and_no_more") {
+async fn permissions_are_enforced_for_the_client_crate() {
+    for secured in Secured::each("permissions_are_enforced_for_the_client_crate") {
         check_permissions(&secured).await;
     }
 }

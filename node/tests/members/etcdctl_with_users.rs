@@ -32,11 +32,11 @@ impl Secured {
 }
 
 #[test]
-fn etcdctl_does_what_a_user_may_and_no_more() {
-    if !etcd::is_installed("etcdctl_does_what_a_user_may_and_no_more") {
+fn permissions_are_enforced_for_etcdctl() {
+    if !etcd::is_installed("permissions_are_enforced_for_etcdctl") {
         return;
     }
-    Secured::each("etcdctl_does_what_a_user_may_and_no_more").for_each(check_permissions);
+    Secured::each("permissions_are_enforced_for_etcdctl").for_each(check_permissions);
 }
 
 /// Checks that the last of several common names is the user, and that certificates identify no user

@@ -72,8 +72,8 @@ fn has_curl(test: &str) -> bool {
 }
 
 #[test]
-fn lines_of_manuals_work_verbatim() {
-    if !has_curl("lines_of_manuals") {
+fn documented_curl_commands_work() {
+    if !has_curl("documented_curl_commands_work") {
         return;
     }
     let mut server = Server::single().with("--bcrypt-cost=4");
@@ -185,11 +185,11 @@ async fn a_script_watches_over_a_websocket() {
 }
 
 #[test]
-fn a_certificate_counts_as_with_grpc_but_not_for_scripts_of_web_sites() {
-    if !has_curl("a_certificate_counts") {
+fn client_certificates_authenticate_except_from_web_pages() {
+    if !has_curl("client_certificates_authenticate") {
         return;
     }
-    let secured = Secured::each("a_certificate_counts").next().unwrap();
+    let secured = Secured::each("client_certificates_authenticate").next().unwrap();
     let [ca, certificate, key] = ["ca.crt", "ann.crt", "ann.key"].map(|it| secured.ca.path(it));
     let read = |key_in_base64: &str, more: &str| {
         let files = format!("--cacert {ca} --cert {certificate} --key {key}");
@@ -234,7 +234,7 @@ async fn websocket(server: &Server, path: &str) -> WebSocketStream<TcpSocket> {
 }
 
 #[tokio::test]
-async fn a_websocket_that_reads_no_pongs_cannot_ping_for_ever() {
+async fn unread_websocket_pongs_are_bounded() {
     let mut server = Server::single();
     server.run();
     let mut socket = websocket(&server, "kv/range").await;

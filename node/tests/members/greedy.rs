@@ -221,7 +221,7 @@ async fn grpc_requires_post_and_its_content_type() {
 
 /// Leaked client connections must leave descriptors for the WAL and the backend.
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_connections_take_no_files_from_the_member() {
+async fn idle_connections_cannot_exhaust_file_descriptors() {
     let mut member = Server::single().with_file_limit(160);
     member.run();
     let client = member.client().await;

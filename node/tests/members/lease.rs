@@ -156,7 +156,7 @@ async fn a_stream_through_a_follower_keeps_many_leases_alive() {
 }
 
 #[tokio::test]
-async fn a_lease_outlives_its_leader_by_its_ttl_and_not_for_ever() {
+async fn a_lease_survives_a_failover_and_then_expires() {
     let mut members = started(&[]);
     let leader_index = leader(&members).await;
     let survivor = members[(leader_index + 1) % 3].client().await;

@@ -27,7 +27,7 @@ fn put() -> PutRequest {
 /// Only the follower that receives the requests has the raised limits. They must still reach the
 /// leader, every WAL, and a lagging member's snapshot, and be readable after a restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_largest_requests_go_everywhere_though_one_member_alone_allows_them() {
+async fn large_requests_replicate_to_members_with_a_lower_limit() {
     const OPS: usize = 4000;
     // Use long timeouts, since this tests sizes and not speed.
     let flags = [
@@ -108,7 +108,7 @@ async fn the_ranges_of_a_transaction_take_little_memory_on_any_member() {
 }
 
 #[tokio::test]
-async fn a_member_may_allow_less_than_etcd_does() {
+async fn request_limits_can_be_lower_than_etcds_defaults() {
     let mut member = Server::single().with("--max-request-bytes=100").with("--max-txn-ops=1");
     member.run();
     let client = member.client().await;

@@ -202,12 +202,12 @@ async fn transcript(url: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn both_servers_answer_alike() {
+async fn lock_and_election_responses_match_etcd() {
     let mut server = Server::single();
     server.run();
     let ours = transcript(&server.client_url).await;
     assert!(ours.len() > 20);
-    if let Some(etcd) = Etcd::start("both_servers_answer_alike") {
+    if let Some(etcd) = Etcd::start("lock_and_election_responses_match_etcd") {
         assert_eq!(ours, transcript(&format!("http://{}", etcd.endpoint)).await);
     }
 }

@@ -81,13 +81,13 @@ fn transcript(url: &str) -> Vec<(u16, Value)> {
 }
 
 #[test]
-fn both_gateways_answer_alike() {
+fn gateway_lock_responses_match_etcd() {
     let mut server = Server::single();
     server.run();
     let ours = transcript(&server.client_url);
     assert_eq!(ours[1], (200, json!({ "header": { "revision": "2" }, "key": LOCK_KEY })));
     assert_eq!(ours[2], (504, json!([4, "context deadline exceeded"])));
-    if let Some(etcd) = Etcd::start("both_gateways_answer_alike") {
+    if let Some(etcd) = Etcd::start("gateway_lock_responses_match_etcd") {
         let mut theirs = transcript(&format!("http://{}", etcd.endpoint));
         // etcd uses a different code if its lock notices the deadline before its gateway does.
         if theirs[2] == (500, json!([2, "context deadline exceeded"])) {

@@ -262,7 +262,7 @@ async fn calls_are_counted_by_method_and_code_as_etcd_does() {
 
 /// Timing each call requires reading the clock, so it is opt-in.
 #[tokio::test]
-async fn extensive_metrics_have_the_times_of_calls() {
+async fn extensive_metrics_include_rpc_latencies() {
     let mut server = Server::single().with("--metrics=extensive");
     server.run();
     server.client().await.put("key", "value").await.unwrap();

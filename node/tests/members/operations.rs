@@ -53,8 +53,8 @@ fn commands(page: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_command_of_the_page_about_operations_works() {
-    if !is_installed("every_command_of_the_page_about_operations_works") {
+fn every_command_in_the_operations_guide_works() {
+    if !is_installed("every_command_in_the_operations_guide_works") {
         return;
     }
     let pages = PAGES.map(|page| fs::read_to_string(format!("{DOCS}/{page}")).unwrap());

@@ -25,7 +25,7 @@ fn protected_member() -> (TestCa, Server) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proxy_lends_its_user_only_if_a_flag_allows_it() {
+async fn clients_act_as_the_proxys_user_only_if_a_flag_allows_it() {
     let (ca, server) = protected_member();
     let mut utf16 = params("", &LOCAL);
     utf16

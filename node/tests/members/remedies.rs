@@ -176,7 +176,7 @@ fn add_command(error: &str) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_a_survivor_is_forced() {
+async fn without_a_quorum_a_survivor_forces_a_new_cluster() {
     let mut members = vec![single_with_key(Server::single()).await];
     grow(&mut members, "b", "");
     for fault in FAULTS {

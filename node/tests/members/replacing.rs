@@ -206,8 +206,8 @@ fn ctl_accepts_positional_peer_urls_from_old_guides() {
 }
 
 #[test]
-fn a_genuine_etcdctl_does_it_with_the_flag_that_it_asks_for() {
-    if !is_installed("a_genuine_etcdctl_does_it_with_the_flag_that_it_asks_for") {
+fn etcdctl_adds_a_member_with_the_suggested_peer_urls_flag() {
+    if !is_installed("etcdctl_adds_a_member_with_the_suggested_peer_urls_flag") {
         return;
     }
     let line = "etcdctl member add machine-4 http://${THIS_IP}:32380";

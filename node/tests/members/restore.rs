@@ -43,14 +43,14 @@ fn restored(file: &Path, extra_flags: &[&str]) -> Vec<Server> {
 }
 
 #[test]
-fn a_cluster_goes_on_from_a_backup_of_etcd_3_4() {
-    let etcd = Release::installed("a_cluster_goes_on_from_a_backup_of_etcd_3_4");
+fn a_cluster_restores_a_backup_of_etcd_3_4() {
+    let etcd = Release::installed("a_cluster_restores_a_backup_of_etcd_3_4");
     etcd.iter().for_each(check_restore_from_etcd_backup);
 }
 
 #[test]
-fn a_cluster_goes_on_from_a_backup_of_etcd_3_5() {
-    let etcd = Release::three_five("a_cluster_goes_on_from_a_backup_of_etcd_3_5");
+fn a_cluster_restores_a_backup_of_etcd_3_5() {
+    let etcd = Release::three_five("a_cluster_restores_a_backup_of_etcd_3_5");
     etcd.iter().for_each(check_restore_from_etcd_backup);
 }
 
@@ -279,8 +279,8 @@ fn a_cluster_can_be_restored_from_one_stopped_member() {
 }
 
 #[test]
-fn an_etcd_moves_over_with_the_commands_that_the_refusal_names() {
-    if !is_installed("an_etcd_moves_over_with_the_commands_that_the_refusal_names") {
+fn etcd_data_migrates_with_the_commands_in_the_startup_error() {
+    if !is_installed("etcd_data_migrates_with_the_commands_in_the_startup_error") {
         return;
     }
     let mut etcd = Server::single().into_etcd();
@@ -324,8 +324,8 @@ fn an_etcd_moves_over_with_the_commands_that_the_refusal_names() {
 /// etcd does not commit its backend during the test, so the last writes are only in its WAL,
 /// including those that it denied.
 #[test]
-fn the_last_writes_of_a_killed_etcd_with_users_come_along() {
-    if !is_installed("the_last_writes_of_a_killed_etcd_with_users_come_along") {
+fn the_last_writes_of_a_killed_etcd_with_auth_are_migrated() {
+    if !is_installed("the_last_writes_of_a_killed_etcd_with_auth_are_migrated") {
         return;
     }
     let mut etcd = Server::single().into_etcd().with("--bcrypt-cost=4");

@@ -51,7 +51,7 @@ fn a_cluster_runs_on_unix_sockets_with_and_without_tls() {
 /// Linux connects to every loopback address from 127.0.0.1, for which these certificates are invalid.
 #[test]
 #[cfg(target_os = "linux")]
-fn members_connect_from_their_advertised_address_if_asked() {
+fn members_can_dial_from_their_advertised_address() {
     let ca = TestCa::new("authority");
     let hosts = ["127.0.0.2", "127.0.0.3"];
     let cluster = |gate: &str| -> Vec<Server> {

@@ -58,7 +58,7 @@ async fn stalled_responses_are_canceled_when_another_waits_for_their_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unread_gets_count_and_leave_other_connections_served() {
+async fn unread_gets_use_response_memory_but_block_no_other_connection() {
     let (member, client) = evicted(4 << 20).await;
     client.put("medium", &"m".repeat(100_000)).await.unwrap();
     let (mut connection, mut unread) = (Connection::open(&member.client_url).await, Vec::new());
@@ -97,7 +97,7 @@ async fn compaction_and_defragmentation_neither_wait_for_readers_nor_fail_them()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_report_of_a_list_includes_its_loads() {
+async fn a_slow_range_report_includes_its_value_loads() {
     let mut member = Server::single()
         .with("--value-cache-bytes=0")
         .with("--warning-unary-request-duration=1ns")

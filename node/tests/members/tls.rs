@@ -20,7 +20,7 @@ use crate::common::tls::{LOCAL, QUORATE, TestCa, members, params, secure};
 use crate::common::{Server, etcd, quorate, run_to_exit, wait};
 
 #[test]
-fn members_and_clients_check_each_other() {
+fn members_and_clients_use_mtls() {
     let ca = TestCa::new("authority");
     ca.issue("member", &LOCAL);
     ca.issue("client", &[]);
@@ -32,7 +32,7 @@ fn members_and_clients_check_each_other() {
     start_all(&mut servers);
     let urls: Vec<String> = servers.iter().map(|server| secure(&server.client_url)).collect();
     let mut programs = vec![&QUORATE[..]];
-    if etcd::is_installed("members_and_clients_check_each_other, for etcdctl") {
+    if etcd::is_installed("members_and_clients_use_mtls, for etcdctl") {
         programs.push(&["etcdctl"]);
     }
     for program in &programs {

@@ -275,8 +275,8 @@ fn summarize(response: impl std::fmt::Debug) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_changes_get_the_same_answers() {
-    let Some(etcd) = Etcd::start("the_same_changes_get_the_same_answers") else { return };
+async fn auth_responses_match_etcd() {
+    let Some(etcd) = Etcd::start("auth_responses_match_etcd") else { return };
     let mut server = Server::single().with("--bcrypt-cost=4");
     server.run();
     let mut sides =

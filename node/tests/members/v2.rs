@@ -210,8 +210,8 @@ async fn watchers_see_changes_from_any_member_and_keys_expire() {
 }
 
 #[test]
-fn the_old_client_of_etcd_works() {
-    if !is_installed("v2::the_old_client_of_etcd_works") {
+fn etcds_v2_client_works() {
+    if !is_installed("v2::etcds_v2_client_works") {
         return;
     }
     let server = start_v2_server(&[]);

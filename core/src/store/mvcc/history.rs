@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_changes_that_stay_are_seldom_moved_while_older_ones_go() {
+    fn removing_old_changes_rarely_moves_the_rest() {
         let put = |main| Change::put(Revision { main, sub: 0 });
         let mut history = History::One(put(1));
         (2..=4096).for_each(|main| history.push(put(main)));

@@ -252,7 +252,7 @@ fn waiters_fail_when_their_member_stops() {
 
 /// A call without a lease grants its own, and revokes it when canceled.
 #[test]
-fn a_call_without_a_lease_makes_one() {
+fn a_call_without_a_lease_grants_one() {
     let mut harness = LockHarness::new();
     harness.lock("a", 10);
     harness.run();

@@ -52,7 +52,7 @@ fn a_lease_expires_within_half_a_second_after_its_ttl() {
 /// After a process pause, the driver delivers queued inputs before the elapsed ticks. Renewals and
 /// grants from the pause must still use the time after it.
 #[test]
-fn a_pause_counts_for_renewals_and_grants_alike() {
+fn renewals_and_grants_use_the_time_after_a_process_pause() {
     let mut node = started(1);
     let granted = grant(&mut node, 7, 2);
     node.run([granted]);

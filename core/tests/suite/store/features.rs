@@ -33,7 +33,7 @@ fn replace_all() -> TxnRequest {
 }
 
 #[test]
-fn level_1_has_the_exceptions_of_etcd() {
+fn level_1_accepts_the_put_delete_overlaps_that_etcd_accepts() {
     let nested = |it| RequestOp { request: Some(Op::RequestTxn(then(vec![it]))) };
     let (b, open, one) = (|| puts(put("b", "v")), || deletes("a", "\0"), || deletes("b", ""));
     let keeps = || puts(PutRequest { ignore_value: true, ..put("b", "") });

@@ -266,7 +266,7 @@ fn every_flipped_bit_of_a_long_log_is_noticed_except_in_unused_bytes() {
 }
 
 #[test]
-fn every_byte_of_ones_and_every_overwritten_range_is_noticed() {
+fn random_overwrites_are_detected() {
     let mut random = Random::new(7);
     for (title, log) in all() {
         for name in log.disk.names() {

@@ -53,7 +53,7 @@ fn data_left_in_the_cache_by_a_failed_fsync_is_persisted_before_use() {
 
 #[test]
 #[ignore = "for a night"]
-fn no_crash_of_many_loses_or_invents_anything() {
+fn many_crashes_neither_lose_nor_invent_entries() {
     sweep(1_000_000..1_100_000, false);
     sweep(1_100_000..1_150_000, true);
 }

@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
-    fn this_process_is_resident() {
+    fn reads_the_memory_usage_of_this_process() {
         let usage = Usage::of(&[std::process::id()]).unwrap();
         assert!(usage.rss > 0 && usage.peak >= usage.rss, "{usage:?}");
     }

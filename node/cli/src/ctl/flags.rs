@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_grows_and_a_switch_needs_the_equals_sign() {
+    fn list_flags_accumulate_and_boolean_values_need_an_equals_sign() {
         let (flags, positional) =
             parse(&["--endpoints", "b,c", "--endpoints=d", "--prefix=false", "true"]).unwrap();
         assert_eq!(flags.list("endpoints"), ["b", "c", "d"]);

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_counted_and_must_be_text() {
+    fn string_args_checks_count_and_utf8() {
         let args = [b"a".to_vec(), b"b".to_vec()];
         assert_eq!(string_args(&args, "two"), Ok(["a".to_owned(), "b".to_owned()]));
         assert_eq!(string_args::<1>(&args, "one"), Err(invalid_argument("one")));

@@ -302,7 +302,7 @@ mod tests {
     type Case<'a> = (&'a [&'a str], &'a str, &'a str, &'a str, &'a [&'a str]);
 
     #[test]
-    fn keys_ends_and_programs() {
+    fn parses_key_range_end_and_command() {
         let good: [Case<'_>; 8] = [
             (&["k"], "", "", "b\"k\" b\"\"", &[]),
             (&["a", "c", "--", "p", "--rev"], "", "", "b\"a\" b\"c\"", &["p", "--rev"]),

@@ -149,8 +149,8 @@ fn drops_ranges(etcd: &Server) -> bool {
 }
 
 #[test]
-fn the_remedy_works_with_authentication_and_alarms() {
-    for program in programs("the_remedy_works_with_authentication_and_alarms") {
+fn the_suggested_fix_works_with_authentication_and_alarms() {
+    for program in programs("the_suggested_fix_works_with_authentication_and_alarms") {
         let mut member = etcd(&program);
         member.run();
         if !drops_ranges(&member) {
@@ -176,8 +176,8 @@ fn the_remedy_works_with_authentication_and_alarms() {
 }
 
 #[test]
-fn the_remedy_for_a_backup_works_without_a_quorum() {
-    for program in programs("the_remedy_for_a_backup_works_without_a_quorum") {
+fn the_suggested_fix_for_a_backup_works_without_a_quorum() {
+    for program in programs("the_suggested_fix_for_a_backup_works_without_a_quorum") {
         let mut member = etcd(&program).with("--strict-reconfig-check=false");
         member.run();
         if !drops_ranges(&member) {

@@ -146,7 +146,7 @@ fn failed_sync_drops_the_cache() {
 }
 
 #[test]
-fn rot_flips_one_bit_of_written_data() {
+fn corruption_flips_one_bit_of_written_data() {
     for seed in 0..100 {
         let mut disk =
             disk(&[create("a", 3), write("a", 0, vec![1; 600]), sync("a"), create("b", 1)]);

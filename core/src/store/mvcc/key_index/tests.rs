@@ -57,7 +57,7 @@ fn a_tree_shrinks_with_its_keys() {
 }
 
 #[test]
-fn a_walk_over_the_present_keys_passes_by_most_deleted_ones() {
+fn a_scan_of_live_keys_skips_most_deleted_ones() {
     let mut index = KeyIndex::new();
     let at = |main| Revision { main, sub: 0 };
     let keys = || (0..50_000u32).map(|key| (key, key.to_be_bytes()));

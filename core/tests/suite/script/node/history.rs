@@ -219,7 +219,7 @@ pub fn format_txn(txn: &TxnResponse) -> String {
 }
 
 #[test]
-fn a_span_is_written_with_two_dots() {
+fn two_dots_parse_as_a_key_range() {
     let mut words = Words::of("then del(a..c)");
     let txn = txn(&mut words).expect("a transaction");
     let Some(Op::RequestDeleteRange(delete)) = &txn.success[0].request else { panic!("a delete") };
