@@ -18,9 +18,9 @@
 //! reads load the rest from the backend, which the driver provides (`values.rs`).
 //!
 //! Invariants:
-//! - X1. A record is archived only after the backend has its row, and keeps its metadata until it
+//! - A record is archived only after the backend has its row, and keeps its metadata until it
 //!   is superseded.
-//! - X2. Archiving is not observable. Members may archive different amounts.
+//! - Archiving is not observable. Members may archive different amounts.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -43,7 +43,7 @@ pub trait Archive: fmt::Debug + Send + Sync {
 
     /// Stops the member, because the record at `at` is missing or corrupted.
     fn lost(&self, at: Revision) -> ! {
-        panic!("X1: the archive lacks {at}, or has another record there")
+        panic!("the archive lacks {at}, or has another record there")
     }
 }
 
@@ -82,7 +82,7 @@ impl Archive for Loading {
     }
 
     fn read(&self, from: Revision, _: usize) -> Vec<(Revision, Bytes)> {
-        panic!("X1: {from} is read before the store that was loaded has its archive")
+        panic!("{from} is read before the store that was loaded has its archive")
     }
 }
 
@@ -170,14 +170,14 @@ impl KeySpace {
     /// values until the cache fits. Returns the part of `budget` that it used.
     pub fn archive(&mut self, budget: usize) -> usize {
         let Some(archiving) = &mut self.archiving else { return 0 };
-        let written = archiving.archive.written(); // X1
+        let written = archiving.archive.written(); // Only rows in the backend may be archived.
         let (mut replaced, mut visited) = (Vec::new(), 0);
         let changes = self.records.since(archiving.next).take_while(|(at, _)| at.main <= written);
         for (at, stored) in changes.take(budget) {
             if !archiving.exceeds(2) {
                 break;
             }
-            let history = self.index.get(stored.key()).expect("M3: a record has a history");
+            let history = self.index.get(stored.key()).expect("a record has a history");
             let pair = history.replaced_by(at);
             replaced.extend(pair.map(|pair| (pair, history.at(pair.main - 1))));
             visited += 1;

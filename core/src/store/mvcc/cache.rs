@@ -5,7 +5,7 @@
 //! record keeps every field but its value, so most writes and compares need no backend read.
 //!
 //! Invariants:
-//! - E1. A value is evicted only after the backend has it, so the cache exceeds its capacity by
+//! - A value is evicted only after the backend has it, so the cache exceeds its capacity by
 //!   the batches that are not written yet.
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -106,6 +106,6 @@ impl Cache {
 
     fn oldest_written(&self, records: &Records, written: i64) -> Option<Revision> {
         let (at, _) = records.since(self.next).next()?;
-        (at.main <= written).then_some(at) // E1
+        (at.main <= written).then_some(at) // Only values in the backend may be evicted.
     }
 }

@@ -15,9 +15,9 @@
 //! since the last finished compaction and removes their predecessors. Unchanged keys cost nothing.
 //!
 //! Invariants:
-//! - Z1. Reads at or above the compact revision do not depend on the progress of removal.
-//! - Z2. A key's changes are removed oldest first.
-//! - Z3. Pinned history is never removed (`pins.rs`).
+//! - Reads at or above the compact revision do not depend on the progress of removal.
+//! - A key's changes are removed oldest first.
+//! - Pinned history is never removed (`pins.rs`).
 //!
 //! `store/compact.rs` deletes the backend rows and handles requests that wait for removal.
 
@@ -58,10 +58,7 @@ pub enum Left {
 impl Removal {
     /// Restores the state after a restart. An unfinished removal starts over (KV-28).
     pub fn at(compacted: Option<i64>, finished: Option<i64>) -> Self {
-        assert!(
-            finished <= compacted,
-            "Z1: removed up to {finished:?}, compacted at {compacted:?}"
-        );
+        assert!(finished <= compacted, "removed up to {finished:?}, compacted at {compacted:?}");
         let mut removal = Self { compacted, finished, loaded: compacted, ..Self::default() };
         if let Some(compacted) = compacted.filter(|compacted| finished < Some(*compacted)) {
             removal.pins.seal(compacted);
@@ -142,12 +139,12 @@ impl KeySpace {
         (removed, self.removal.left())
     }
 
-    /// Removes the predecessors of the change at `at` (Z2), and the change itself if it is a
+    /// Removes the predecessors of the change at `at`, and the change itself if it is a
     /// tombstone below `target`.
     fn drop_before(&mut self, at: Revision, target: i64, removed: &mut Vec<(Revision, Stored)>) {
         let stored = self.records.get(at);
         let stays = stored.kind() == Kind::Put || at.main == target;
-        let history = self.index.get(stored.key()).expect("M3: a record has a history");
+        let history = self.index.get(stored.key()).expect("a record has a history");
         let revisions: Vec<Revision> = history.until(at, !stays).collect();
         if revisions.is_empty() {
             return; // The common case: the key has no other change.
@@ -180,7 +177,7 @@ impl KeySpace {
         if at.main >= compacted {
             return true;
         }
-        let history = self.index.get(key).expect("M3: a record has a history");
+        let history = self.index.get(key).expect("a record has a history");
         history.at(compacted) == Some(at)
     }
 }

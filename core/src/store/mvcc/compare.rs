@@ -11,7 +11,7 @@
 //! compares as equal, and an unknown operator always succeeds.
 //!
 //! Invariants:
-//! - Q1. All compares see the revision just before the transaction (TX-2).
+//! - All compares see the revision just before the transaction (TX-2).
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;

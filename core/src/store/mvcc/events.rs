@@ -10,9 +10,9 @@
 //! if the same transaction deleted the key.
 //!
 //! Invariants:
-//! - V1. Every change from `from` on is visited once, in order, and returned if the caller needs
+//! - Every change from `from` on is visited once, in order, and returned if the caller needs
 //!   it.
-//! - V2. The result depends on the compact revision, never on the progress of removal.
+//! - The result depends on the compact revision, never on the progress of removal.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -146,11 +146,11 @@ impl KeySpace {
 
     fn previous(&self, at: Revision, stored: &Stored) -> Option<Version> {
         let before = at.main - 1;
-        let history = self.index.get(stored.key()).expect("M3: a record has a history");
+        let history = self.index.get(stored.key()).expect("a record has a history");
         let has_replaced = history.replaced_by(at).is_some();
         assert!(
             stored.kind() == Kind::Put || has_replaced || before < self.compacted(),
-            "M2: {at} deletes nothing",
+            "the tombstone {at} deletes nothing",
         );
         let previous = history.at(before).filter(|_| has_replaced && before >= self.compacted());
         previous.map(|at| (at, self.records.get(at).clone()))

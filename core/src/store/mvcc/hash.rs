@@ -13,7 +13,7 @@
 //! removed. Quorate hashes the records that survive compaction, so that members always agree.
 //!
 //! Invariants:
-//! - F1. Members with the same revision and compact revision have equal hashes, regardless of the
+//! - Members with the same revision and compact revision have equal hashes, regardless of the
 //!   progress of removal.
 //!
 //! The internal hash of the whole state is in `digest.rs`.

@@ -11,9 +11,9 @@
 //! needs only revisions. Most keys have a single change, which needs no allocation.
 //!
 //! Invariants:
-//! - H1. Revisions strictly increase. Several changes may share a main revision (KV-6).
-//! - H2. A tombstone follows a put (KV-5), unless compaction has removed that put.
-//! - H3. Compaction removes the oldest changes first, and drops empty histories from the index.
+//! - Revisions strictly increase. Several changes may share a main revision (KV-6).
+//! - A tombstone follows a put (KV-5), unless compaction has removed that put.
+//! - Compaction removes the oldest changes first, and drops empty histories from the index.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -68,8 +68,17 @@ impl Change {
 impl History {
     pub fn push(&mut self, change: Change) {
         let last = self.last();
-        assert!(change.at() > last.at(), "H1: {} after {}", change.at(), last.at());
-        assert!(!(change.tombstone && last.tombstone), "H2: {} deletes nothing", change.at());
+        assert!(
+            change.at() > last.at(),
+            "revisions must increase: {} after {}",
+            change.at(),
+            last.at()
+        );
+        assert!(
+            !(change.tombstone && last.tombstone),
+            "the tombstone {} deletes nothing",
+            change.at()
+        );
         match self {
             Self::One(first) => *self = Self::Many(Box::new([*first, change].into())),
             Self::Many(changes) => changes.push_back(change),

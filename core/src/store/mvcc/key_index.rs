@@ -18,11 +18,11 @@
 //! every page at the revision of the first.
 //!
 //! Invariants:
-//! - K1. An inner node's first separator equals its separator in the parent, and the root's is
+//! - An inner node's first separator equals its separator in the parent, and the root's is
 //!   empty. Every key therefore belongs to exactly one leaf.
-//! - K2. `live` is the number of live keys in the subtree.
-//! - K3. All leaves have the same depth.
-//! - K4. No change in the subtree is newer than `changed`.
+//! - `live` is the number of live keys in the subtree.
+//! - All leaves have the same depth.
+//! - No change in the subtree is newer than `changed`.
 
 mod prune;
 
@@ -207,7 +207,7 @@ impl Node {
             }
         };
         let upper = Self::new(upper);
-        assert!(upper.live <= self.live, "K2: {} of {} keys", upper.live, self.live);
+        assert!(upper.live <= self.live, "wrong live count: {} of {} keys", upper.live, self.live);
         self.live -= upper.live;
         self.changed = self.content.changed();
         (separator, upper)
@@ -258,7 +258,7 @@ fn change_in(page: &mut Page<History>, key: &[u8], change: Change) -> Option<Rev
 fn child(page: &Page<Node>, key: &[u8]) -> usize {
     match page.find(key) {
         Ok(position) => position,
-        Err(above) => above.checked_sub(1).expect("K1: no key is below the first separator"),
+        Err(above) => above.checked_sub(1).expect("no key is below the first separator"),
     }
 }
 

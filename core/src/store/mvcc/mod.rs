@@ -25,11 +25,11 @@
 //! it commits. Values may be stored only on disk (`archive.rs`, `cache.rs`).
 //!
 //! Invariants:
-//! - M1. The revision starts at 1 and increases by exactly 1 for each transaction that changes
+//! - The revision starts at 1 and increases by exactly 1 for each transaction that changes
 //!   something (KV-1 to KV-3).
-//! - M2. A put either starts a generation, with create = mod and version 1, or keeps the create
+//! - A put either starts a generation, with create = mod and version 1, or keeps the create
 //!   revision and increments the version (KV-4, KV-5).
-//! - M3. The histories and the records contain the same revisions.
+//! - The histories and the records contain the same revisions.
 //!
 //! See `range.rs` for reads and `store/rows.rs` for the backend format.
 
@@ -174,7 +174,7 @@ impl KeySpace {
         }
     }
 
-    /// Adds a record from the backend. The caller validates records (M2) and passes them in order.
+    /// Adds a record from the backend. The caller validates records and passes them in order.
     /// `view` is the decoded `bytes`, and `hash` that of the row.
     pub fn restore(&mut self, at: Revision, view: &View<'_>, bytes: &[u8], hash: u64) {
         let change = if view.is_tombstone() { Change::delete(at) } else { Change::put(at) };
@@ -319,7 +319,7 @@ impl KeySpace {
         let at = self.next();
         let (previous, replaced) = self.replaced(live, values);
         let before = self.index.change(previous.key(), Change::delete(at));
-        assert_eq!(before, Some(live), "M3: {at} deletes a key that exists");
+        assert_eq!(before, Some(live), "{at} deletes a key that exists");
         let record = Record::new(&View::tombstone(previous.key()), &mut self.scratch);
         self.push(at, Stored::Held(record.clone()), Some(replaced));
         (Written { at, record, previous: Some(previous) }, Some(Reference::new(live, replaced)))
@@ -344,7 +344,7 @@ impl KeySpace {
     }
 }
 
-/// Builds the version that `put` creates from `previous` (M2).
+/// Builds the version that `put` creates from `previous`.
 fn next_version<'a>(at: Revision, put: Put<'a>, previous: Option<View<'a>>) -> View<'a> {
     let kept = previous.unwrap_or_default();
     assert!(previous.is_some() || (put.value.is_some() && put.lease.is_some()), "nothing to keep");

@@ -13,8 +13,8 @@
 //! A search here touches only a few adjacent cache lines.
 //!
 //! Invariants:
-//! - P1. Keys strictly increase.
-//! - P2. Every key starts with the shared prefix. The suffix of key `i` is
+//! - Keys strictly increase.
+//! - Every key starts with the shared prefix. The suffix of key `i` is
 //!   `key_bytes[ends[i - 1]..ends[i]]`.
 
 use alloc::vec::Vec;
@@ -160,7 +160,7 @@ impl<T> Page<T> {
         Err(low)
     }
 
-    /// Shortens the shared prefix until `key` begins with it too (P2).
+    /// Shortens the shared prefix until `key` begins with it too.
     fn shorten_prefix(&mut self, key: &[u8]) {
         if self.ends.is_empty() {
             self.key_bytes = Vec::from(key);
@@ -202,7 +202,7 @@ impl<T> Page<T> {
         let below = position == 0 || self.suffix(position - 1) < self.suffix(position);
         let above =
             position + 1 == self.ends.len() || self.suffix(position) < self.suffix(position + 1);
-        assert!(below && above, "P1: a key is at the wrong place");
+        assert!(below && above, "keys must increase");
     }
 
     fn key(&self, position: usize) -> Vec<u8> {

@@ -18,7 +18,7 @@
 //! holds a *freeze*, which suspends all removal, even for earlier compactions.
 //!
 //! Invariants:
-//! - N1. Everything that was readable when a ticket was taken stays stored until it is dropped.
+//! - Everything that was readable when a ticket was taken stays stored until it is dropped.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;

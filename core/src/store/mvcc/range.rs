@@ -16,10 +16,10 @@
 //! concurrent writes. A long read therefore locks the store only briefly each time.
 //!
 //! Invariants:
-//! - G1. All steps see one revision. The header reports the revision that was current at the start
+//! - All steps see one revision. The header reports the revision that was current at the start
 //!   (KV-11), so a watch from the next revision misses nothing.
-//! - G2. `count` is the number of keys at the read revision, ignoring limit and filters (KV-12).
-//! - G3. A compaction between steps does not fail the read, because the cursor holds a pin.
+//! - `count` is the number of keys at the read revision, ignoring limit and filters (KV-12).
+//! - A compaction between steps does not fail the read, because the cursor holds a pin.
 //!
 //! For a linearizable read, the caller first waits for ReadIndex (`member/reads.rs`).
 

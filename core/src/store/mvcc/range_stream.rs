@@ -10,7 +10,7 @@
 //! fails only if a snapshot replaces the store (KV-37). `router.rs` handles flow control.
 //!
 //! Invariants:
-//! - G4. All pages are read at the revision fixed by the first step. Each key appears once, and
+//! - All pages are read at the revision fixed by the first step. Each key appears once, and
 //!   together the pages equal the unary response (`range.rs`).
 
 use alloc::vec::Vec;

@@ -12,9 +12,9 @@
 //! A tombstone contains only the key.
 //!
 //! Invariants:
-//! - C1. The encoding is canonical: fields are ordered, unique and nonzero. Equal records have
+//! - The encoding is canonical: fields are ordered, unique and nonzero. Equal records have
 //!   equal bytes on every member, and match the standard protobuf encoding.
-//! - C2. A `Record` always parses, because it was encoded here or validated by `View::parse`.
+//! - A `Record` always parses, because it was encoded here or validated by `View::parse`.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -73,7 +73,7 @@ impl<'a> View<'a> {
         Self { key: &[], ..*self } == Self::default()
     }
 
-    /// Appends the canonical encoding (C1).
+    /// Appends the canonical encoding.
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_bytes(KEY, self.key, out);
         put_number(CREATE, self.create, out);
@@ -83,7 +83,7 @@ impl<'a> View<'a> {
         put_number(LEASE, self.lease, out);
     }
 
-    /// Decodes a record. Returns `None` unless it is canonical and has a key (C1).
+    /// Decodes a record. Returns `None` unless it is canonical and has a key.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let mut rest = bytes;
         let view = Self {
@@ -101,13 +101,13 @@ impl<'a> View<'a> {
 impl Record {
     /// Encodes `view` into `scratch`, then copies it to an exactly sized allocation.
     pub fn new(view: &View<'_>, scratch: &mut Vec<u8>) -> Self {
-        assert!(!view.key.is_empty(), "C2: a record has a key");
+        assert!(!view.key.is_empty(), "a record has a key");
         scratch.clear();
         view.encode(scratch);
         Self(Arc::from(scratch.as_slice()))
     }
 
-    /// Validates and copies an encoded record (C2).
+    /// Validates and copies an encoded record.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         Self::parse_with_view(bytes).map(|(record, _)| record)
     }
@@ -119,7 +119,7 @@ impl Record {
 
     /// Decodes all fields.
     pub fn view(&self) -> View<'_> {
-        View::parse(&self.0).expect("C2: a record parses")
+        View::parse(&self.0).expect("a record parses")
     }
 
     /// Returns the key without decoding the other fields.
@@ -134,7 +134,7 @@ impl Record {
 
     fn split_key(&self) -> (&[u8], &[u8]) {
         let mut rest = &*self.0;
-        let key = take_bytes(KEY, &mut rest).expect("C2: a record begins with its key");
+        let key = take_bytes(KEY, &mut rest).expect("a record begins with its key");
         (key, rest)
     }
 

@@ -10,7 +10,7 @@
 //! compared with 60 in an ordered map.
 //!
 //! Invariants:
-//! - R1. Revisions strictly increase. No page is empty, and `first` is at most the revision of its
+//! - Revisions strictly increase. No page is empty, and `first` is at most the revision of its
 //!   first record.
 
 use alloc::boxed::Box;
@@ -62,8 +62,8 @@ impl Records {
         self.has_evicted |= stored.is_archived();
         self.cached_bytes += self.cached_len(&stored);
         if let Some(page) = self.pages.last_mut() {
-            let newest = page.slots.last().expect("R1: no page is empty").at(page.first);
-            assert!(at > newest, "R1: {at} after {newest}");
+            let newest = page.slots.last().expect("no page is empty").at(page.first);
+            assert!(at > newest, "revisions must increase: {at} after {newest}");
             if let Some(main) = offset(page.first, at).filter(|_| page.slots.len() < PAGE) {
                 page.slots.push(Slot { main, sub: at.sub, stored });
                 return;
@@ -76,7 +76,7 @@ impl Records {
 
     /// Looks up a revision, which must come from a key's history.
     pub fn get(&self, at: Revision) -> &Stored {
-        self.find(at).unwrap_or_else(|| panic!("R1: there is no record {at}"))
+        self.find(at).unwrap_or_else(|| panic!("there is no record {at}"))
     }
 
     /// Looks up a revision that compaction may have removed.
@@ -149,9 +149,9 @@ impl Records {
 
     fn replace(&mut self, at: Revision, stored: Stored) {
         self.cached_bytes += self.cached_len(&stored);
-        let page = self.page(at).expect("R1: every record has a page");
+        let page = self.page(at).expect("every record has a page");
         let page = &mut self.pages[page];
-        let position = page.position(at).unwrap_or_else(|| panic!("R1: there is no record {at}"));
+        let position = page.position(at).unwrap_or_else(|| panic!("there is no record {at}"));
         let before = core::mem::replace(&mut page.slots[position].stored, stored);
         self.cached_bytes -= self.cached_len(&before);
     }
@@ -163,8 +163,8 @@ impl Records {
 
     /// Removes a record. Merges at most two pages, so the work is bounded.
     pub fn remove(&mut self, at: Revision) -> Stored {
-        let page = self.page(at).expect("R1: every record has a page");
-        let stored = self.pages[page].remove(at).unwrap_or_else(|| panic!("R1: no record {at}"));
+        let page = self.page(at).expect("every record has a page");
+        let stored = self.pages[page].remove(at).unwrap_or_else(|| panic!("no record {at}"));
         self.cached_bytes -= self.cached_len(&stored);
         if self.pages[page].slots.is_empty() {
             self.pages.remove(page);
@@ -183,7 +183,7 @@ impl Records {
     fn merge(&mut self, page: usize) {
         for lower in [page.checked_sub(1), Some(page)].into_iter().flatten() {
             let Some([first, second]) = self.pages.get(lower..lower + 2) else { continue };
-            let newest = second.slots.last().expect("R1: no page is empty").at(second.first);
+            let newest = second.slots.last().expect("no page is empty").at(second.first);
             let fits = first.slots.len() + second.slots.len() <= PAGE / 2;
             if fits && offset(first.first, newest).is_some() {
                 let second = self.pages.remove(lower + 1);

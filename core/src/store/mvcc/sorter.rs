@@ -13,7 +13,7 @@
 //! read once, however long they are.
 //!
 //! Invariants:
-//! - G5. Ties stay in key order in both directions, so every member returns the same result.
+//! - Ties stay in key order in both directions, so every member returns the same result.
 
 use alloc::collections::BinaryHeap;
 use alloc::vec::Vec;

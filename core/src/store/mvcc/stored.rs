@@ -98,7 +98,7 @@ impl Stored {
 
     /// Like [`Self::metadata`], for a key's latest record.
     pub fn latest(&self) -> &Record {
-        self.metadata().expect("X1: a key's latest record keeps its metadata")
+        self.metadata().expect("a key's latest record keeps its metadata")
     }
 
     /// Returns the length of the value of a key's latest record.
@@ -110,7 +110,7 @@ impl Stored {
             Some(field) => (0..field)
                 .rev()
                 .find(|len| len + length_delimiter_len(*len) == field)
-                .expect("C1: the encoding is canonical"),
+                .expect("the encoding is canonical"),
         }
     }
 

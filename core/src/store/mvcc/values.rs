@@ -8,8 +8,8 @@
 //! returns without advancing. Records never change, so a loaded one cannot be stale.
 //!
 //! Invariants:
-//! - D1. A loaded record has the CRC that it had when it was evicted.
-//! - D2. A load may miss a record, because compaction or a snapshot can remove it meanwhile. If the
+//! - A loaded record has the CRC that it had when it was evicted.
+//! - A load may miss a record, because compaction or a snapshot can remove it meanwhile. If the
 //!   repeated step still needs it, the backend has lost data and the member stops.
 
 use alloc::boxed::Box;
@@ -188,7 +188,7 @@ impl Values {
                 loaded.insert(at, record.clone());
             } else if let Stored::Archived(stub) = stored {
                 if previous.as_ref().is_some_and(|load| load.missing == Some(at)) {
-                    archive.lost(at); // D2
+                    archive.lost(at);
                 }
                 wanted.push(Wanted { at, len: stub.len(), crc: stub.crc, ends_run: false });
             }
@@ -220,7 +220,7 @@ impl Load {
             hits = 0;
             for (at, bytes) in self.archive.read(first.at, max) {
                 let Some(next) = rest.get(hits).filter(|next| next.at == at) else { continue };
-                let is_intact = crc32c::crc32c(&bytes) == next.crc; // D1
+                let is_intact = crc32c::crc32c(&bytes) == next.crc;
                 let Some(record) = Record::parse(&bytes).filter(|_| is_intact) else { break };
                 self.loaded.insert(at, record);
                 hits += 1;

@@ -53,7 +53,7 @@ impl Node {
             (Content::Leaf(lower), Content::Leaf(upper)) => lower.fits_with(upper),
             (Content::Inner(lower), Content::Inner(upper)) => lower.fits_with(upper),
             (Content::Leaf(_), Content::Inner(_)) | (Content::Inner(_), Content::Leaf(_)) => {
-                unreachable!("K3: neighbours are on one level")
+                unreachable!("neighbours are on one level")
             }
         }
     }
@@ -65,14 +65,14 @@ impl Node {
             (Content::Leaf(lower), Content::Leaf(upper)) => lower.append(upper),
             (Content::Inner(lower), Content::Inner(upper)) => lower.append(upper),
             (Content::Leaf(_), Content::Inner(_)) | (Content::Inner(_), Content::Leaf(_)) => {
-                unreachable!("K3: neighbours are on one level")
+                unreachable!("neighbours are on one level")
             }
         }
     }
 }
 
 fn forget_in(page: &mut Page<History>, key: &[u8], oldest: usize) -> bool {
-    let position = page.find(key).expect("M3: what is removed is in the index");
+    let position = page.find(key).expect("what is removed is in the index");
     let history = page.item_mut(position);
     let existed = history.live().is_some();
     if history.forget(oldest) {

@@ -7,19 +7,22 @@ use alloc::vec::Vec;
 use super::*;
 use crate::random::Random;
 
-/// Checks a subtree (K1 to K4), and returns its depth and leaf count.
+/// Checks a subtree against the invariants, and returns its depth and leaf count.
 fn check(node: &Node) -> (usize, usize) {
-    assert!(node.changed >= node.content.changed(), "K4");
+    assert!(node.changed >= node.content.changed(), "a change is newer than `changed`");
     match &node.content {
         Content::Leaf(page) => {
-            assert_eq!(node.live, live_among(page.items()), "K2");
+            assert_eq!(node.live, live_among(page.items()), "wrong count of live keys");
             (1, 1)
         }
         Content::Inner(page) => {
             let live: usize = page.items().iter().map(|child| child.live).sum();
-            assert_eq!(node.live, live, "K2");
+            assert_eq!(node.live, live, "wrong count of live keys");
             let below: Vec<_> = page.items().iter().map(check).collect();
-            assert!(below.windows(2).all(|pair| pair[0].0 == pair[1].0), "K3: {below:?}");
+            assert!(
+                below.windows(2).all(|pair| pair[0].0 == pair[1].0),
+                "leaf depths differ: {below:?}"
+            );
             (below[0].0 + 1, below.iter().map(|(_, leaves)| leaves).sum())
         }
     }
