@@ -138,7 +138,7 @@ fn main() {
     let compact = Action::Compact(CompactionRequest { revision, physical });
     store.apply(&[entry(KEYS + SAMPLE + 1, Some(compact))]);
     let mut steps = Vec::new();
-    while store.has_to_sweep() {
+    while store.has_pending_compaction() {
         let start = Instant::now();
         black_box(store.sweep(1000));
         steps.push(start.elapsed());

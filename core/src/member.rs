@@ -317,7 +317,7 @@ impl Member {
             ("calls about leases that the leader is to answer", leader_calls),
             ("renewals that wait for an entry", parked),
         ];
-        own.into_iter().chain(self.raft.under_way()).filter(|(_, count)| *count > 0)
+        own.into_iter().chain(self.raft.in_flight()).filter(|(_, count)| *count > 0)
     }
 
     /// Whether anything waits for the store to apply more entries. If not, an [`Input::Applied`]

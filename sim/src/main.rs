@@ -131,7 +131,7 @@ fn check_build(engine: Engine, planted: Option<Bug>) -> Result<(), CliError> {
     if !engine.is_built() {
         return Err(CliError(engine::NO_MADSIM.to_owned()));
     }
-    if planted.is_some() && !bugs::is_planted() {
+    if planted.is_some() && !bugs::has_planted_bugs() {
         return Err(CliError(bugs::NOT_PLANTED.to_owned()));
     }
     Ok(())

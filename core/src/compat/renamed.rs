@@ -16,7 +16,7 @@ use crate::lock::{LockTask, QueuePosition};
 use crate::maintenance::HashCheck;
 use crate::member::{Consensus, Member};
 use crate::proxy::{Cache, Endpoints, Renewals, Renewed};
-use crate::raft::View;
+use crate::raft::{Raft, View};
 use crate::request::{Request, RequestOutcome};
 use crate::router::{KeepAlives, KeptAlive, Limits, Response, Route, Waiters, WriteCapacity};
 use crate::store::{Cursor, Found, Step, Store, Written};
@@ -336,6 +336,12 @@ impl<T> Waiters<T> {
 }
 
 impl Store {
+    #[deprecated(since = "0.4.0", note = "renamed to `has_pending_compaction`")]
+    #[must_use]
+    pub fn has_to_sweep(&self) -> bool {
+        self.has_pending_compaction()
+    }
+
     #[deprecated(since = "0.4.0", note = "renamed to `range_records`")]
     pub fn find(
         &self,
@@ -405,5 +411,12 @@ impl Hub {
     #[deprecated(since = "0.4.0", note = "renamed to `next_timeout`")]
     pub fn rest(&self) -> Option<Ticks> {
         self.next_timeout()
+    }
+}
+
+impl Raft {
+    #[deprecated(since = "0.4.0", note = "renamed to `in_flight`")]
+    pub fn under_way(&self) -> impl Iterator<Item = (&'static str, usize)> {
+        self.in_flight()
     }
 }

@@ -163,8 +163,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the times and revisions of a leader's first three compactions. The revision grows by
-    /// one per tick.
+    /// Returns a leader's first three compaction attempts, including failed ones: the tick of each,
+    /// and the tick at which its target revision was current. The revision at tick `t` is `t + 1`.
     fn compactions(retention: Retention, succeeds: impl Fn(u64) -> bool) -> Vec<(u64, i64)> {
         let mut machine = AutoCompaction::new(retention, None);
         let (mut now, mut done) = (0_u64, Vec::new());

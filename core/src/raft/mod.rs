@@ -255,7 +255,7 @@ impl Raft {
     }
 
     /// Returns labeled counts of unfinished work. All are zero in an idle cluster.
-    pub fn under_way(&self) -> impl Iterator<Item = (&'static str, usize)> {
+    pub fn in_flight(&self) -> impl Iterator<Item = (&'static str, usize)> {
         let pending = self.0.pending();
         [
             ("messages that wait for a write", pending.held_messages),

@@ -29,7 +29,7 @@ pub const FILE: &str = "identity";
 const TEMP_FILE: &str = "identity.draft";
 const HEADER: &str = "quorate identity 1";
 const JOINED: &str = "joined";
-const FOUNDER: &str = "founder";
+const INITIAL_MEMBER: &str = "founder";
 
 /// The reason why an existing identity file cannot be read.
 pub type Unreadable = String;
@@ -68,7 +68,7 @@ impl Roster {
         }
         for (id, known) in &self.others {
             let (founder, joined) =
-                (format_flag(known.founder, FOUNDER), format_flag(known.joined, JOINED));
+                (format_flag(known.founder, INITIAL_MEMBER), format_flag(known.joined, JOINED));
             let _ = write!(text, "\nmember {id} {}{founder}{joined}", format_start(known.start));
         }
         if let Some(Rejection { by, reason }) = self.rejection {
@@ -112,7 +112,7 @@ fn parse(bytes: &[u8]) -> Option<Roster> {
                 let id = NodeId(parse_hex(words.next()?)?);
                 let start = parse_start(&mut words)?;
                 let flags: Vec<&str> = words.collect();
-                let (founder, joined) = (flags.contains(&FOUNDER), flags.contains(&JOINED));
+                let (founder, joined) = (flags.contains(&INITIAL_MEMBER), flags.contains(&JOINED));
                 others.insert(id, Known { start, founder, joined });
             }
             "rejected" => {

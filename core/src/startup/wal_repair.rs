@@ -3,7 +3,8 @@
 //! ```text
 //!   the backend has the unreadable entries      repaired, nothing is lost
 //!   entries are lost, and there are peers       repaired, the leader sends them again
-//!   no peers, or the hard state is unreadable   rejected
+//!   entries are lost, and there are no peers    rejected
+//!   the hard state is unreadable                rejected in any case
 //! ```
 //! `wal/repair.rs` builds the new WAL, and `extensions/log_repair.rs` restricts the member meanwhile.
 

@@ -89,7 +89,7 @@ impl Store {
 
     /// Whether there is anything left to remove, pinned or not.
     #[must_use]
-    pub fn has_to_sweep(&self) -> bool {
+    pub fn has_pending_compaction(&self) -> bool {
         self.keyspace.removal().finished() != self.keyspace.removal().compacted()
     }
 }

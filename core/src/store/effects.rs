@@ -19,11 +19,11 @@ use crate::version::ClusterVersion;
 pub struct Effects {
     /// Results for waiting calls. Those for other members' clients are dropped.
     pub answers: Vec<(RequestId, RequestOutcome)>,
-    /// Results of physical compactions, held until the removal is durable.
+    /// Responses to physical compactions, deferred until the deletion of history is durable.
     pub held: Held,
     /// Rows to write to the backend.
     pub rows: Vec<Row>,
-    /// Events for watchers, always of whole transactions.
+    /// Key changes for watchers, always of whole transactions.
     pub events: Vec<Written>,
     /// Changes to report to consensus.
     pub facts: Vec<Fact>,
@@ -53,7 +53,7 @@ pub enum Fact {
     /// The store was replaced. Earlier facts are void, and the following ones describe the new
     /// state.
     Restored,
-    /// A lease was granted.
+    /// A lease was granted, with this TTL.
     LeaseGranted(LeaseId, Span),
     /// A client revoked a lease.
     LeaseRevoked(LeaseId),
@@ -65,7 +65,7 @@ pub enum Fact {
     MemberListed(NodeId, MemberRole),
     /// A member was permanently removed.
     MemberRemoved(NodeId),
-    /// Returns the cluster version.
+    /// The cluster version is now this one.
     Version(ClusterVersion),
 }
 
@@ -73,7 +73,8 @@ pub enum Fact {
 pub(super) type Outcome = Result<Response, Refusal>;
 
 impl Effects {
-    /// Adds a result. If it awaits a revision, it is held until history is removed up to there.
+    /// Adds a response. That of a physical compaction is deferred until the history up to
+    /// `awaited_revision` is deleted.
     pub(super) fn respond(
         &mut self,
         id: RequestId,

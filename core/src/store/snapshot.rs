@@ -14,7 +14,7 @@
 //!
 //! ```text
 //!   capture         copies the position, and every row but the records    (small)
-//!   next, next ..   read the records up to the captured revision from the present store
+//!   next, next ..   read the records up to the captured revision from the current store
 //! ```
 //! The cost of starting a capture is thus independent of the number of keys, and entries can be
 //! applied between chunks. All chunks still reflect one applied index, because records are

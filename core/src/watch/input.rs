@@ -1,4 +1,4 @@
-//! The hub's inputs and outputs, and their format in traces and log output.
+//! The watch hub's inputs and outputs, and their format in traces and log output.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

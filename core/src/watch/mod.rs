@@ -124,7 +124,7 @@ const FIRST_REVISION: i64 = 2;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct WatcherId(u64);
 
-/// All watchers of a member.
+/// The watch dispatcher: holds all watchers of a member, and routes each change to their streams.
 #[derive(Debug)]
 pub struct Hub {
     settings: Settings,

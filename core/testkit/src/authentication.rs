@@ -1,4 +1,4 @@
-//! A model world for the scheduling and rate limiting of password checks.
+//! Randomized test of the scheduling and rate limiting of password checks.
 
 use std::collections::BTreeMap;
 

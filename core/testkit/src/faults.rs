@@ -1,4 +1,4 @@
-//! Fault injection for the `raft/` and `requests/` worlds: stalled threads, and lost, delayed or
+//! Fault injection for the `raft/` and `requests/` tests: stalled threads, and lost, delayed or
 //! duplicated messages.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -12,8 +12,11 @@ use quorate_core::types::NodeId;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Part {
     Clock,
+    /// The WAL writer.
     Log,
+    /// The thread that applies committed entries.
     Store,
+    /// The thread that writes to the backend.
     Storage,
     Snapshots,
 }

@@ -1,4 +1,4 @@
-//! A model world for the link to a peer: dialing, choosing a connection, and closing the others.
+//! Randomized test of the link to a peer: dialing, choosing a connection, and closing the others.
 
 use std::mem::discriminant;
 

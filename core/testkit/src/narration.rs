@@ -1,4 +1,4 @@
-//! Reports the steps of a model world during a replay.
+//! Reports the steps of a randomized component test (a model world) during a replay.
 //!
 //! A world calls `narrate!` before each step, so the last line is the step that failed. Without a
 //! reader, the macro only tests a thread-local flag and does not evaluate its arguments. The

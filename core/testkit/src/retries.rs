@@ -35,7 +35,7 @@ fn search(random: &mut Random) {
         let mut has_response = false;
         for peer in 0..peers {
             narrate!("query peer {peer}");
-            expect_eq!(search.step(), SearchStep::Ask(peer), "each one is asked in each round");
+            expect_eq!(search.step(), SearchStep::Ask(peer), "each peer is queried in each round");
             if one_in(random, odds) {
                 has_response = true;
                 narrate!("  the peer does not list the member");

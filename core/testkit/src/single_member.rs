@@ -50,10 +50,10 @@ impl SingleMember {
                     Output::Raft(raft::Output::Persist(write)) => writes.push(write),
                     Output::Raft(raft::Output::Apply(group)) => self.committed.push(group),
                     Output::Raft(raft::Output::Send(envelope)) => {
-                        assert!(self.voters > 1, "there is nobody to send to: {envelope}");
+                        assert!(self.voters > 1, "there is no peer to send to: {envelope}");
                     }
                     Output::Raft(raft::Output::Install(_) | raft::Output::Snapshot(_)) => {
-                        panic!("there is nobody to send a snapshot to")
+                        panic!("there is no peer to send a snapshot to")
                     }
                     response @ (Output::Readable(_)
                     | Output::Lease(..)

@@ -1,4 +1,5 @@
-//! The model worlds that the simulator runs in addition to the cluster of a seed.
+//! The model worlds: randomized tests of single components, which the simulator runs in addition to
+//! the cluster of a seed.
 
 use crate::narration::NEW_RUN;
 use crate::{

@@ -56,7 +56,7 @@ fn the_queue_is_bounded_and_cancellation_frees_a_slot() {
     assert_eq!(accepted.count(), 64, "a burst leaves the other sources their slots");
     assert_eq!(queue.begin(), Some(Attempt(2)));
     queue.leave(Attempt(2));
-    assert_eq!(queue.begin(), None, "its check goes on");
+    assert_eq!(queue.begin(), None, "its check is still running");
 }
 
 /// For example, a fleet behind one proxy after its password was changed.

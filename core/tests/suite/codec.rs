@@ -1,5 +1,7 @@
 //! The peer message codec: messages round-trip, and arbitrary bytes decode to a value or an error,
 //! without panicking.
+//!
+//! `CodecError::Absurd` is a number out of range, and `Altered` is a checksum mismatch.
 
 use std::collections::BTreeSet;
 
@@ -35,9 +37,11 @@ generators! { s;
     Append => s.append(),
     AppendAccepted => Message::AppendAccepted { matched: s.index() },
     AppendRejected => Message::AppendRejected { prev: s.index(), hint: s.log_id() },
+    // `settled` is the index up to which every voter has the log.
     Heartbeat => Message::Heartbeat { commit: s.index(), round: s.number(), settled: s.index() },
     HeartbeatEcho => Message::HeartbeatEcho { round: s.number() },
     Forward => Message::Forward { command: s.bytes(100) },
+    // Rejects a forwarded proposal.
     Returned => Message::Returned { term: Term(s.number()), command: s.bytes(100) },
     AskReadIndex => Message::AskReadIndex { boot: s.number(), round: s.number() },
     ReadIndex => Message::ReadIndex { boot: s.number(), round: s.number(), index: s.index() },
@@ -45,11 +49,13 @@ generators! { s;
         let questions = (0..s.0.below(4)).map(|_| s.lease_question()).collect();
         Message::AskLeases { boot: s.number(), questions }
     },
+    // Responds to lease requests.
     TellLeases => {
         let answers = (0..s.0.below(4)).map(|_| s.lease_answer()).collect();
         Message::TellLeases { boot: s.number(), index: s.index(), answers }
     },
     Snapshot => Message::Snapshot { outgoing: OutgoingId(s.number()), chunk: s.chunk() },
+    // Acknowledges snapshot chunks.
     SnapshotKept => Message::SnapshotKept { outgoing: OutgoingId(s.number()), end: s.number() },
     SnapshotRefused => Message::SnapshotRefused { outgoing: OutgoingId(s.number()) },
     AskState => Message::AskState { from: s.index() },
@@ -145,6 +151,7 @@ impl Sender {
             Entry { index: before.index, term, command: self.bytes(20) }
         });
         let entries: Vec<Entry> = entries.collect();
+        // A quiet append only updates the commit index, and needs no response.
         let quiet = entries.is_empty() && self.0.below(2) == 0;
         Message::Append { prev, entries, commit: self.index(), quiet }
     }
@@ -244,7 +251,7 @@ fn out_of_order_entries_are_rejected() {
         let decoded = Envelope::decode(&encoded(&append((5, 3), entries)));
         assert_eq!(decoded, Err(CodecError::Disordered(Index(at))), "{case}");
     };
-    rejected("a gap behind prev", &[(7, 3)]);
+    rejected("a gap after prev", &[(7, 3)]);
     rejected("prev itself", &[(5, 3)]);
     rejected("older than prev", &[(6, 2)]);
     rejected("a gap between entries", &[(6, 3), (8, 3)]);
@@ -283,35 +290,45 @@ fn invalid_snapshot_chunks_are_rejected() {
 
 #[test]
 fn an_oversized_index_or_term_is_rejected() {
-    let (far, late) = (Index(LARGEST + 1), Term(LARGEST + 1));
-    let log_id = LogId { index: far, term: Term(1) };
-    let late_id = LogId { index: Index(1), term: late };
-    let near = LogId { index: Index(1), term: Term(1) };
+    let (oversized_index, oversized_term) = (Index(LARGEST + 1), Term(LARGEST + 1));
+    let log_id = LogId { index: oversized_index, term: Term(1) };
+    let id_with_oversized_term = LogId { index: Index(1), term: oversized_term };
+    let valid_id = LogId { index: Index(1), term: Term(1) };
     let messages = [
         Message::RequestPreVote { last: log_id },
         Message::RequestVote { last: log_id },
         Message::Append { prev: log_id, entries: Vec::new(), commit: Index(1), quiet: false },
-        Message::Append { prev: near, entries: Vec::new(), commit: far, quiet: false },
-        Message::AppendAccepted { matched: far },
-        Message::AppendRejected { prev: far, hint: near },
+        Message::Append {
+            prev: valid_id,
+            entries: Vec::new(),
+            commit: oversized_index,
+            quiet: false,
+        },
+        Message::AppendAccepted { matched: oversized_index },
+        Message::AppendRejected { prev: oversized_index, hint: valid_id },
         Message::AppendRejected { prev: Index(1), hint: log_id },
-        Message::Heartbeat { commit: far, round: 1, settled: Index(1) },
-        Message::Heartbeat { commit: Index(1), round: 1, settled: far },
-        Message::ReadIndex { boot: 1, round: 1, index: far },
-        Message::PreVote { granted: true, term: late },
-        Message::RequestPreVote { last: late_id },
-        Message::RequestVote { last: late_id },
-        Message::Append { prev: late_id, entries: Vec::new(), commit: Index(1), quiet: false },
-        Message::AppendRejected { prev: Index(1), hint: late_id },
+        Message::Heartbeat { commit: oversized_index, round: 1, settled: Index(1) },
+        Message::Heartbeat { commit: Index(1), round: 1, settled: oversized_index },
+        Message::ReadIndex { boot: 1, round: 1, index: oversized_index },
+        Message::PreVote { granted: true, term: oversized_term },
+        Message::RequestPreVote { last: id_with_oversized_term },
+        Message::RequestVote { last: id_with_oversized_term },
+        Message::Append {
+            prev: id_with_oversized_term,
+            entries: Vec::new(),
+            commit: Index(1),
+            quiet: false,
+        },
+        Message::AppendRejected { prev: Index(1), hint: id_with_oversized_term },
     ];
     for message in messages {
         let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: Term(7), message };
-        let rejected = Err(CodecError::Absurd(far.0));
+        let rejected = Err(CodecError::Absurd(oversized_index.0));
         assert_eq!(Envelope::decode(&encoded(&envelope)), rejected, "{envelope}");
     }
     let message = Message::Vote { granted: true };
-    let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: late, message };
-    assert_eq!(Envelope::decode(&encoded(&envelope)), Err(CodecError::Absurd(late.0)));
+    let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: oversized_term, message };
+    assert_eq!(Envelope::decode(&encoded(&envelope)), Err(CodecError::Absurd(oversized_term.0)));
 }
 
 #[test]

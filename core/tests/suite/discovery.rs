@@ -52,7 +52,7 @@ fn permanent_errors_fail_discovery() {
 fn members_wait_for_the_last_one_and_find_themselves_after_a_restart() {
     let mut registry = Registry::of(" 2\n");
     assert_eq!(run(&mut registry, "a"), Output::Waiting(1, 2));
-    assert_eq!(run(&mut registry, "a"), Output::Waiting(1, 2), "it has started anew");
+    assert_eq!(run(&mut registry, "a"), Output::Waiting(1, 2), "it has restarted");
     let both = Output::Found(["a=http://a:2380", "b=http://b:2380"].map(str::to_owned).into());
     assert_eq!(run(&mut registry, "b"), both);
     assert_eq!(run(&mut registry, "a"), both);

@@ -1,4 +1,9 @@
-//! The agreement of a migration from etcd: simulated, and model-checked for three members.
+//! The Paxos protocol that chooses which member's etcd log to migrate: simulated, and model-checked
+//! for three members.
+//!
+//! - A *fenced* member has marked its directory so that etcd cannot start on it. It can roll back.
+//! - Once a quorum is fenced, a member *offers* its log as a candidate, which rules out a rollback.
+//! - A *blocked* member has failed to convert its etcd data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -108,9 +113,11 @@ fn a_blocked_member_gives_up_when_its_peers_come_to_need_it() {
     assert_eq!(after(1, &[&first, &third]), Action::Wait);
     assert_eq!(after(9, &[&first, &third, &learner]), Action::Wait);
     assert_eq!(after(1, &[&first, &third, &learner]), Action::GiveUp);
+    // A regression seed of the randomized test.
     world(923_245_666);
 }
 
+/// A log in term 1 was restored from a backup: no leader has appended to it.
 #[test]
 fn restored_and_old_logs_do_not_form_a_quorum() {
     let step = |terms: [u64; 2]| {
@@ -140,7 +147,7 @@ fn an_unknown_peer_with_a_newer_log_is_dialed() {
     let dials = |theirs: Status| {
         let mut own = Participant::resume(status(1, 10, &[(1, "a")]), LogId::default());
         own.on_request(&theirs);
-        assert_eq!(own.step(), Action::Wait, "a request never counts");
+        assert_eq!(own.step(), Action::Wait, "inbound requests do not count toward the quorum");
         own.contacts().any(|member| member.peer_ur_ls == ["d"])
     };
     assert!(dials(status(4, 11, &[(1, "a"), (4, "d")])));

@@ -160,12 +160,17 @@ fn the_pages_of_a_read_show_one_revision() {
     let mut pages = 0;
     while route.next() == Next::Look {
         route
-            .read_store(&store, |_| None, || unreachable!("a range asks nobody else"), &LIMITS)
+            .read_store(
+                &store,
+                |_| None,
+                || unreachable!("a range does not read the Raft status"),
+                &LIMITS,
+            )
             .unwrap();
         put(&mut store, "c");
         pages += 1;
     }
-    let Response::Range(found) = route.finish() else { panic!("a range was asked for") };
+    let Response::Range(found) = route.finish() else { panic!("expected a range response") };
     let newest = found.response().kvs.iter().map(|kv| kv.mod_revision).collect::<Vec<_>>();
     assert_eq!((pages, found.revision(), newest), (3, 4, vec![2, 3, 4]));
 }
@@ -181,7 +186,12 @@ fn send_pages(
     loop {
         match route.next() {
             Next::Look => {
-                route.read_store(store, |_| None, || unreachable!("nobody else"), &LIMITS)?;
+                route.read_store(
+                    store,
+                    |_| None,
+                    || unreachable!("the Raft status is not read"),
+                    &LIMITS,
+                )?;
             }
             Next::Send => {
                 meanwhile(store);
@@ -191,7 +201,7 @@ fn send_pages(
             other => panic!("a serializable read needs no {other:?}"),
         }
     }
-    let Response::Range(last) = route.finish() else { panic!("a range was asked for") };
+    let Response::Range(last) = route.finish() else { panic!("expected a range response") };
     Ok((pages, last.response()))
 }
 
@@ -281,11 +291,11 @@ fn a_read_at_the_current_revision_restarts_after_a_snapshot_install() {
             route.read_store(
                 stores.next().unwrap(),
                 |_| None,
-                || unreachable!("nobody else"),
+                || unreachable!("the Raft status is not read"),
                 &LIMITS,
             )?;
         }
-        let Response::Range(found) = route.finish() else { panic!("a range was asked for") };
+        let Response::Range(found) = route.finish() else { panic!("expected a range response") };
         Ok(found.response().count)
     };
     assert_eq!([read(0), read(4)], [Ok(4), Err(Refusal::Compacted)]);
@@ -305,8 +315,14 @@ fn a_transaction_that_fails_on_a_later_page_does_not_restart() {
         node.put(key, "");
     }
     node.compact(4).unwrap();
-    let mut look =
-        || route.read_store(&node.store, |_| None, || unreachable!("nobody else"), &LIMITS);
+    let mut look = || {
+        route.read_store(
+            &node.store,
+            |_| None,
+            || unreachable!("the Raft status is not read"),
+            &LIMITS,
+        )
+    };
     assert_eq!(look(), Ok(()), "its compare takes several pages");
     assert_eq!((0..9).find_map(|_| look().err()), Some(Refusal::Compacted));
 }
@@ -316,7 +332,12 @@ fn a_renewal_reports_the_revision_from_before_it_was_forwarded() {
     let mut store = store(&["a"]);
     let mut route = route(Request::KeepAlive(LeaseId(7))).unwrap();
     route
-        .read_store(&store, |_| None, || unreachable!("a renewal asks nobody else"), &LIMITS)
+        .read_store(
+            &store,
+            |_| None,
+            || unreachable!("a renewal does not read the Raft status"),
+            &LIMITS,
+        )
         .unwrap();
     assert_eq!(
         route.consensus_request(id(1), WriteCapacity::ENDLESS, &LIMITS),
@@ -325,7 +346,9 @@ fn a_renewal_reports_the_revision_from_before_it_was_forwarded() {
     put(&mut store, "a"); // This revision could also be the lease's expiry.
     let life = LeaseLife { granted: Seconds(5), left: Seconds(5) };
     route.on_outcome(RequestOutcome::Lease(Some(life))).unwrap();
-    let Response::KeepAlive(renewed) = route.finish() else { panic!("a renewal was asked for") };
+    let Response::KeepAlive(renewed) = route.finish() else {
+        panic!("expected a keep-alive response")
+    };
     assert_eq!((renewed.header.unwrap().revision, renewed.ttl), (2, 5));
 }
 

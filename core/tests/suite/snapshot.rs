@@ -242,7 +242,7 @@ impl ReadDisk for Names {
     }
 
     fn read(&self, name: &str) -> Result<Bytes, String> {
-        Err(format!("nobody reads {name}"))
+        Err(format!("unexpected read of {name}"))
     }
 }
 

@@ -189,7 +189,7 @@ fn checkers_agree_when_transactions_put_and_delete_a_key() {
 /// Run with `SEEDS=100000 cargo test -p quorate-checks --release -- --ignored --nocapture
 /// soak`. `FROM=50000` sets the first seed.
 #[test]
-#[ignore = "takes as long as it is told to"]
+#[ignore = "a soak test of configurable length"]
 fn soak() {
     let number = |name| std::env::var(name).ok().and_then(|number| number.parse().ok());
     let all = shapes().into_iter().chain(hard_gaps()).collect();

@@ -312,7 +312,7 @@ fn with_revision(mut operation: Operation, revision: i64) -> Operation {
         match response {
             Response::LeaseGrant(reported) => reported.revision = Revision(revision),
             Response::LeaseKeepAlive(reported) => reported.revision = Revision(revision),
-            other => panic!("not here: {other:?}"),
+            other => panic!("unexpected: {other:?}"),
         }
     }
     operation

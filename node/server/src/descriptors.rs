@@ -56,7 +56,7 @@ pub fn retry<T, E: MaybeIo>(mut operation: impl FnMut() -> Result<T, E>) -> Resu
 
 /// Waits until there are descriptors for writing a table in `directory`. fjall cannot repeat a
 /// flush or merge that has failed, so none is started during a shortage.
-pub fn wait_for_spare(directory: &Path) {
+pub fn wait_for_free_descriptors(directory: &Path) {
     let open = || (0..FILES_PER_TABLE).map(|_| File::open(directory));
     // The write itself reports any other error.
     let _ = retry(|| open().collect::<io::Result<Vec<File>>>());

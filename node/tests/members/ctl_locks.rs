@@ -42,7 +42,7 @@ fn locks() {
             wait_keys(run, "a/", 2);
             let waiting = run.start("lock a");
             wait_keys(run, "a/", 3);
-            assert!(next.is_silent(), "two have the lock");
+            assert!(next.is_silent(), "both clients hold the lock");
             // An interrupted waiter deletes its key.
             waiting.signal("TERM");
             run.record_exit(waiting);
@@ -106,7 +106,7 @@ fn elections() {
             listener.wait_lines(lines);
             let mut second = run.start("elect e two");
             wait_keys(run, "e/", 2);
-            assert!(second.is_silent(), "two lead");
+            assert!(second.is_silent(), "two leaders were elected");
             let third = run.start("elect e three");
             wait_keys(run, "e/", 3);
             third.signal("INT");
@@ -137,7 +137,7 @@ fn ctl_and_etcdctl_exclude_each_other() {
                 holder.wait_lines(2);
                 let mut waiter = waiter(run, line);
                 wait_keys(run, "a/", 2);
-                assert!(waiter.is_silent(), "{line}: two have it");
+                assert!(waiter.is_silent(), "{line}: both clients acquired it");
                 holder.signal("INT");
                 waiter.wait_lines(2);
                 waiter.signal("INT");
@@ -162,18 +162,18 @@ fn lock_provides_mutual_exclusion() {
         fs::write(&script, COUNT).unwrap();
         fs::set_permissions(&script, fs::Permissions::from_mode(0o700)).unwrap();
         fs::write(&file, "0\n").unwrap();
-        let count = |program: &[&str]| {
+        let count = |client: &[&str]| {
             for _ in 0..5 {
-                let mut command = Command::new(program[0]);
-                command.args(&program[1..]).args(["lock", "count", "--"]).args([&script, &file]);
+                let mut command = Command::new(client[0]);
+                command.args(&client[1..]).args(["lock", "count", "--"]).args([&script, &file]);
                 command.env("ETCDCTL_API", "3").env("ETCDCTL_ENDPOINTS", endpoint);
                 let output = command.stdin(Stdio::null()).output().unwrap();
                 assert!(output.status.success(), "{output:?}");
             }
         };
         std::thread::scope(|scope| {
-            for program in [&QUORATE[..], &["etcdctl"]].repeat(3) {
-                scope.spawn(move || count(program));
+            for client in [&QUORATE[..], &["etcdctl"]].repeat(3) {
+                scope.spawn(move || count(client));
             }
         });
         assert_eq!(fs::read_to_string(&file).unwrap(), "30\n");

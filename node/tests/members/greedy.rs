@@ -236,7 +236,7 @@ async fn idle_connections_cannot_exhaust_file_descriptors() {
     assert_eq!(member.log().matches(warning).count(), 1, "the warning is logged once");
     drop(idle);
     let metrics = || try_http_get(&member.client_url, "/metrics").ok();
-    let (_, body) = wait("room for a connection", metrics);
+    let (_, body) = wait("a free connection slot", metrics);
     let count = body.lines().find_map(|line| {
         line.strip_prefix("quorate_network_client_connections_refused_total ")?.parse::<u64>().ok()
     });

@@ -177,7 +177,7 @@ async fn transcript(url: &str) -> Vec<String> {
     record("observe", Ok(next(&mut leaders).await));
     record("leader", client.leader("e").await);
     record(
-        "campaign anew",
+        "campaign once more",
         client.campaign("e", 0x1f, "y").await.map(|it| format!("{:x}", it.lease)),
     );
     record("observe", Ok(next(&mut leaders).await));
@@ -186,8 +186,11 @@ async fn transcript(url: &str) -> Vec<String> {
     let stale = LeaderKey { rev: leader.rev + 1, ..leader.clone() };
     record("stale leader", client.proclaim(Some(stale.clone()), "w").await.map(|()| String::new()));
     record("stale leader resigns", client.resign(Some(stale)).await.map(|()| String::new()));
-    record("nobody proclaims", client.proclaim(None, "w").await.map(|()| String::new()));
-    record("nobody resigns", client.resign(None).await.map(|()| String::new()));
+    record(
+        "proclaim without a leader key",
+        client.proclaim(None, "w").await.map(|()| String::new()),
+    );
+    record("resign without a leader key", client.resign(None).await.map(|()| String::new()));
     let other = client.clone();
     let waiter = tokio::spawn(async move { other.campaign("e", 0x2f, "second").await });
     client.wait_keys("e", &["e/1f", "e/2f"]).await;

@@ -31,15 +31,15 @@ fn a_rejected_connection_is_logged_on_both_sides() {
     ca.issue("member", &LOCAL);
     ca.issue("stranger", &LOCAL);
     let mut servers = members(2, &["--peer-cert-allowed-cn=member"]).into_iter();
-    let [mut member, mut stranger] = ["member", "stranger"].map(|name| {
+    let [mut member, mut rejected] = ["member", "stranger"].map(|name| {
         let flags = ca.mtls_flags(name);
         flags.iter().fold(servers.next().unwrap(), |server, flag| server.with(flag))
     });
     member.start();
-    stranger.start();
+    rejected.start();
     wait_for(&member, "rejected connection on peer endpoint");
     wait_for(&member, "client certificate authentication failed");
-    wait_for(&stranger, "remote error: tls: bad certificate");
+    wait_for(&rejected, "remote error: tls: bad certificate");
     wait("a rejected client", || {
         ca.ctl(&QUORATE, &secure(&member.client_url), None, "get k --command-timeout=300ms");
         member.log().contains("rejected connection on client endpoint").then_some(())

@@ -300,13 +300,13 @@ async fn member_removed_while_running_exits_on_every_later_start() {
 async fn member_that_was_not_added_cannot_join() {
     let mut first = Server::single();
     first.run();
-    let stranger =
+    let non_member =
         Server::joining("stranger", |peer| format!("m0={},stranger={peer}", first.peer_url));
-    let (code, error) = stranger.run_expecting_failure();
+    let (code, error) = non_member.run_expecting_failure();
     assert_eq!(code, Some(1), "{error}");
-    let advice = format!("member add stranger --peer-urls={}", stranger.peer_url);
+    let advice = format!("member add stranger --peer-urls={}", non_member.peer_url);
     assert!(error.contains(&advice), "{error}");
-    assert!(!stranger.data.exists(), "nothing is left behind");
+    assert!(!non_member.data.exists(), "nothing is left behind");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -170,7 +170,7 @@ async fn invalid_message_closes_the_stream_with_a_reason() {
     newer.write_all(&framed(handshake.from)).unwrap();
     stream.set_read_timeout(Some(SOON)).unwrap();
     let end = stream.read(&mut [0]);
-    assert!(end.as_ref().is_ok_and(|bytes| *bytes == 0), "the older stream goes on: {end:?}");
+    assert!(end.as_ref().is_ok_and(|bytes| *bytes == 0), "the older stream is open: {end:?}");
     put_with_retry(&client, "still", "there").await;
 }
 

@@ -153,7 +153,7 @@ async fn auto_compaction_and_defragmentation_reclaim_disk_space() {
         (in_use() < 2 << 20).then_some(())
     });
     // The latest deletions may not have reached the tables yet.
-    let total = wait("its room to come back", || {
+    let total = wait("disk space to be reclaimed", || {
         let mut command = quorate();
         command.args(["ctl", "--endpoints", &member.client_url, "defrag"]);
         let (code, text) = run_to_exit(command);
@@ -190,7 +190,7 @@ async fn compaction_alone_frees_quota_and_disk_space() {
         crate::membership::ctl(&members, &line);
     }
     let [mut member] = members;
-    wait("its room to come back", || {
+    wait("disk space to be reclaimed", || {
         let metrics = member.get("/metrics").1;
         let parse =
             |line: &str| line.strip_prefix("etcd_mvcc_db_total_size_in_bytes ")?.parse().ok();

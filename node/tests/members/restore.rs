@@ -140,7 +140,7 @@ fn members_from_different_backups_do_not_form_a_cluster() {
     members.iter_mut().for_each(Server::start);
     members[0].wait_ready();
     members[1].wait_ready();
-    crate::common::wait("the third to be told apart", || {
+    crate::common::wait("the third member to be rejected", || {
         members[2].log().contains("cluster").then_some(())
     });
     assert!(!members[2].log().contains("ready to serve"), "it serves other data");

@@ -122,7 +122,7 @@ fn data_directory_of_another_member_is_rejected() {
     let result = run_to_exit(command);
     let (mine, theirs) = (&members[1].peer_url, &members[0].peer_url);
     assert_fails_with(&result, 1, &[mine, theirs, "(m0", "(m1)", "its own --data-dir"]);
-    assert_eq!(before, data(&members[0]), "somebody else's data changed");
+    assert_eq!(before, data(&members[0]), "another member's data changed");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Grades an exercise by running a simulator that contains the learner's code.
 //!
 //! Short plans that expose typical mistakes run first, because they shrink quickly even without
-//! optimization. Random plans follow, for the mistakes that nobody anticipated.
+//! optimization. Random plans follow, for unanticipated mistakes.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

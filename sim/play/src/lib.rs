@@ -20,7 +20,7 @@ use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::Micros;
 use quorate_sim::plan::generator::Generator;
 use quorate_sim::plan::text::{Format, Parsed};
-use quorate_sim::search::bugs::is_planted;
+use quorate_sim::search::bugs::has_planted_bugs;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -61,7 +61,7 @@ impl Playground {
         let not_open = || "no plan is open".to_owned();
         match request {
             PageRequest::About => {
-                let bugs = Bug::all().filter(|_| is_planted());
+                let bugs = Bug::all().filter(|_| has_planted_bugs());
                 let bugs: Vec<_> = bugs.map(|bug| (bug.name(), bug.about())).collect();
                 Ok(json!({ "cluster": CLUSTER, "lessons": LESSONS, "bugs": bugs }))
             }
@@ -91,7 +91,7 @@ impl Playground {
 }
 
 fn find_bug(name: &str) -> Result<Bug, String> {
-    if !is_planted() {
+    if !has_planted_bugs() {
         return Err("this build has no planted bugs".to_owned());
     }
     name.parse()

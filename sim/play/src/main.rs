@@ -42,7 +42,7 @@ const SCRIPTS: [&str; 12] = [
     include_str!("../web/lessons.js"),
     include_str!("../web/start.js"),
 ];
-const PATIENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Build the playground as a single HTML file.
 #[derive(Parser)]
@@ -127,7 +127,7 @@ fn serve(port: u16, page: &str) -> Result<(), Box<dyn Error>> {
 }
 
 fn respond(mut browser: TcpStream, page: &str) -> std::io::Result<()> {
-    browser.set_read_timeout(Some(PATIENCE))?;
+    browser.set_read_timeout(Some(READ_TIMEOUT))?;
     let mut request = String::new();
     let mut lines = BufReader::new(browser.try_clone()?);
     lines.read_line(&mut request)?;

@@ -18,7 +18,7 @@ use quorate_sim::plan::types::Plan;
 use quorate_sim::run::{Engine, simulate};
 use serde_json::Value;
 
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A browser process that is killed on drop.
 struct Browser(Child);
@@ -94,7 +94,7 @@ fn results_of(page: &str) -> Value {
     let _browser = Browser(start(&address, profile.path()));
     listener.set_nonblocking(true).expect("it is a socket");
     let start = Instant::now();
-    while start.elapsed() < PATIENCE {
+    while start.elapsed() < TIMEOUT {
         let Ok((mut browser, _)) = listener.accept() else {
             thread::sleep(Duration::from_millis(20));
             continue;
@@ -123,7 +123,7 @@ fn results_of(page: &str) -> Value {
             return serde_json::from_slice(&body).expect("the page sends JSON");
         }
     }
-    panic!("no results within {PATIENCE:?}");
+    panic!("no results within {TIMEOUT:?}");
 }
 
 fn start(address: &str, profile: &Path) -> Child {

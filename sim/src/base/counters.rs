@@ -1,4 +1,7 @@
 //! Counts the events of a run. A counter that stays at zero in a sweep reveals untested behavior.
+//!
+//! The quoted labels are part of the plan format, so their wording is fixed. Each variant's comment
+//! defines what it counts.
 
 use std::fmt;
 
@@ -27,7 +30,7 @@ macro_rules! counters {
 
             /// New counters follow those of format 2.
             pub(crate) const fn is_in_format2(self) -> bool {
-                self as usize <= Self::SecondOpinions as usize
+                self as usize <= Self::CrossChecks as usize
             }
         }
     };
@@ -103,7 +106,7 @@ counters! {
     /// Unsynced sectors that survived a power loss.
     SectorsKept = "sectors kept",
     /// File creations, renames and removals that a power loss undid.
-    NamesLost = "directory changes lost",
+    DirectoryChangesLost = "directory changes lost",
     /// Restarts that found a torn batch at the end of the WAL.
     TornTails = "torn tails",
     /// WAL segments that were started.
@@ -117,7 +120,7 @@ counters! {
     /// WAL segments that were removed.
     SegmentsRemoved = "segments removed",
     /// Crashes that rolled a backend back to an earlier batch.
-    Fallbacks = "image fallbacks",
+    BackendRollbacks = "image fallbacks",
     /// Members that were suspended for a while.
     Pauses = "pauses",
     /// Single actors that were suspended for a while.
@@ -205,7 +208,7 @@ counters! {
     /// Snapshot chunks that were captured.
     SnapshotChunks = "snapshot parts",
     /// Followers that had to catch up while others wrote, after the faults.
-    Races = "races to catch up",
+    CatchUpsUnderLoad = "races to catch up",
     /// Snapshot chunks that were corrupted before they were sent.
     ChunksCorrupted = "snapshot parts spoilt",
     /// Snapshot chunks that were rejected because the disk was full.
@@ -341,9 +344,9 @@ counters! {
     /// Processes that exited because their release was too old for the cluster.
     ReleasesRejected = "releases refused",
     /// Undecided histories that were rechecked with the outcomes from the Raft log.
-    Revealed = "histories told more",
+    HistoriesRechecked = "histories told more",
     /// Histories that the WGL checker also accepted.
-    SecondOpinions = "second opinions",
+    CrossChecks = "second opinions",
     /// Values that left memory, in plans with a value cache.
     ValuesEvicted = "values evicted",
     /// Loads of evicted values.
@@ -366,17 +369,17 @@ counters! {
     ResponsesCompacted = "responses compacted",
     /// Responses whose client disconnected.
     ResponsesAbandoned = "responses abandoned",
-    /// Outgoing snapshots that started while an entry was suspended.
+    /// Outgoing snapshots that started while an entry was partly applied.
     SnapshotsMidEntry = "snapshots begun mid-entry",
-    /// Steps of suspended entries that a received snapshot waited for.
+    /// Steps of partly applied entries that a received snapshot waited for.
     InstallsMidEntry = "steps before an install",
-    /// Backups that started while an entry was suspended.
+    /// Backups that started while an entry was partly applied.
     BackupsMidEntry = "backups begun mid-entry",
     /// Reads that waited for response memory.
     ResponsesDelayed = "responses delayed",
     /// Responses that were canceled because their client had stalled.
     ResponsesCanceled = "responses canceled",
-    /// Responses and watch messages whose values apply had left in the store.
+    /// Responses and watch messages whose values were loaded after apply.
     ValuesOmitted = "values omitted",
     /// Members that paused appends because they were below their disk space reserve.
     AppendsPaused = "appends paused",

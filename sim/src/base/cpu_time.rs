@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// Returns the CPU time of this process, with a resolution of 10 ms. Linux only.
 #[must_use]
-pub fn processor_time() -> Option<Duration> {
+pub fn cpu_time() -> Option<Duration> {
     let status = fs::read_to_string("/proc/self/stat").ok()?;
     // Skip the command name, which is in parentheses and may contain spaces.
     let fields = status.rsplit_once(')')?.1.split_whitespace();

@@ -12,7 +12,8 @@
 //!
 //! The result depends only on the seed and the key, and is the same on every platform.
 
-/// A pseudorandom value that is determined by a seed and a key of names and numbers.
+/// A keyed, stateless random number generator: a hash of a seed and a key. [`Self::of`] appends a
+/// number to the key, and [`Self::named`] a string, so rewording one changes the run of every seed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fate(u64);
 
@@ -91,11 +92,11 @@ mod tests {
 
     #[test]
     fn the_seed_and_key_determine_the_value() {
-        let fate = Fate::new(1, "link").of(2).of(3);
-        assert_eq!(fate, Fate::new(1, "link").of(2).of(3));
-        assert_ne!(fate, Fate::new(1, "link").of(3).of(2));
-        assert_ne!(fate, Fate::new(1, "disk").of(2).of(3));
-        assert_ne!(fate, Fate::new(2, "link").of(2).of(3));
+        let rng = Fate::new(1, "link").of(2).of(3);
+        assert_eq!(rng, Fate::new(1, "link").of(2).of(3));
+        assert_ne!(rng, Fate::new(1, "link").of(3).of(2));
+        assert_ne!(rng, Fate::new(1, "disk").of(2).of(3));
+        assert_ne!(rng, Fate::new(2, "link").of(2).of(3));
         assert_eq!(mix(0), 0xe220_a839_7b1d_cdaf, "splitmix64 of 0 is a published value");
     }
 

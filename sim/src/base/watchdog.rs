@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, Once, PoisonError, Weak};
 use std::time::Duration;
 use std::{process, thread};
 
-use crate::base::cpu_time::processor_time;
+use crate::base::cpu_time::cpu_time;
 use crate::base::violation::{Invariant, Violation};
 
 /// The longest steps are the history checkers, whose budgets run out far sooner.
@@ -83,7 +83,7 @@ fn run_watchdog() {
     loop {
         thread::sleep(Duration::from_secs(1));
         let mut runs = RUNS.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(report) = poll(&mut runs, &mut last_poll, processor_time()) {
+        if let Some(report) = poll(&mut runs, &mut last_poll, cpu_time()) {
             // Bypass the test harness's output capture, which would be lost on exit.
             let _ = writeln!(io::stdout(), "{report}");
             process::exit(1);

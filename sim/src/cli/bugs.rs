@@ -49,14 +49,14 @@ pub struct BugsArgs {
 pub fn hunt_all(args: &BugsArgs) -> CliResult {
     check_build(args.engine, Bug::all().next())?;
     let selected: Vec<Bug> = args.bug.map_or_else(|| Bug::all().collect(), |only| vec![only]);
-    say!("{}", bugs::HEAD);
+    say!("{}", bugs::TABLE_HEADER);
     let hunts = hunt_each(&selected, args)?;
     if let Some((faults, ops, seconds)) = bugs::medians(&hunts) {
         say!("median shrunk plan: {faults} faults, {ops} operations, {seconds:.1} s");
     }
-    let caught = hunts.iter().filter(|hunt| hunt.is_good()).count();
+    let caught = hunts.iter().filter(|hunt| hunt.found_by_expected_invariant()).count();
     say!("{caught} of {} caught by an expected invariant", hunts.len());
-    let outdated = hunts.iter().filter(|hunt| args.quick && !hunt.is_repeated()).count();
+    let outdated = hunts.iter().filter(|hunt| args.quick && !hunt.found_by_recorded_seed()).count();
     if outdated > 0 && !args.record {
         say!("recorded seeds that are missing or out of date: {outdated}; RECORD=1 updates them");
     }

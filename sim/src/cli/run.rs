@@ -55,7 +55,7 @@ pub fn run_one(args: &RunArgs) -> CliResult {
         .filter(|(_, cluster)| cluster.verdict.is_ok());
     let (outcome, summary) = match world_failure {
         Some((failure, cluster)) => {
-            let summary = Summary::of_world(&failure, plan.settings.seed, args.planted);
+            let summary = Summary::of_small_world(&failure, plan.settings.seed, args.planted);
             (show_world(args, failure, cluster)?, Some(summary))
         }
         None => {
@@ -82,7 +82,7 @@ fn run_world(args: &RunArgs, world: SmallWorld, seed: u64) -> bool {
     };
     say!("verdict: VIOLATION of {violation}");
     if let Some(failure) = WorldFailure::find([world], seed) {
-        say!("\n{}", Summary::of_world(&failure, seed, args.planted));
+        say!("\n{}", Summary::of_small_world(&failure, seed, args.planted));
     }
     false
 }

@@ -9,7 +9,7 @@
 use std::fmt::Write as _;
 
 use clap::Args;
-use quorate_sim::base::cpu_time::processor_time;
+use quorate_sim::base::cpu_time::cpu_time;
 use quorate_sim::base::time::SECOND;
 use quorate_sim::plan::types::Plan;
 use quorate_sim::run::{Engine, simulate};
@@ -70,7 +70,7 @@ pub fn speed(args: &SpeedArgs) -> CliResult {
     check_build(args.engine, None)?;
     let unknown = || CliError("cannot measure CPU time on this platform".to_owned());
     let mut plan = benchmark_plan();
-    let start = processor_time().ok_or_else(unknown)?;
+    let start = cpu_time().ok_or_else(unknown)?;
     let (mut simulated, mut seed) = (0, 0);
     let used = loop {
         seed += 1;
@@ -82,7 +82,7 @@ pub fn speed(args: &SpeedArgs) -> CliResult {
             )));
         }
         simulated += outcome.simulated;
-        let used = processor_time().ok_or_else(unknown)?.saturating_sub(start);
+        let used = cpu_time().ok_or_else(unknown)?.saturating_sub(start);
         if used.as_secs() >= args.seconds {
             break used.as_secs_f64();
         }

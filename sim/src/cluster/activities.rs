@@ -15,7 +15,7 @@ pub fn observe(cluster: &mut Cluster, member: usize) {
         Activity::Response => running.readers.responses() + running.open_pages.len() > 0,
         Activity::Watch => running.hub.has_unsynced(),
         Activity::Evict => store.has_to_archive(),
-        Activity::Compact => store.has_to_sweep(),
+        Activity::Compact => store.has_pending_compaction(),
         Activity::Backup => running.backup.is_some(),
         Activity::Send => running.snapshots.captures() > 0,
         Activity::Install => {

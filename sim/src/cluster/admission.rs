@@ -58,7 +58,7 @@ fn first_start(cluster: &Cluster, member: usize) -> Micros {
     if !cluster.plan.settings.bootstrap {
         return 0;
     }
-    cluster.fate("first start").of(member as u64).below(FIRST_START_WINDOW)
+    cluster.keyed_rng("first start").of(member as u64).below(FIRST_START_WINDOW)
 }
 
 /// If the cluster was bootstrapped before the run, records each member in every other member's
@@ -85,7 +85,7 @@ fn introduce_all(cluster: &mut Cluster, checker: &mut dyn Checker) {
 /// Returns the unique ID of the data directory that this start would create.
 pub fn incarnation(cluster: &Cluster, member: usize) -> Incarnation {
     Incarnation(
-        cluster.fate("directory").of(member as u64).of(cluster.hosts[member].boots).number(),
+        cluster.keyed_rng("directory").of(member as u64).of(cluster.hosts[member].boots).number(),
     )
 }
 
@@ -380,7 +380,7 @@ fn with_admission<T>(
 
 fn message_delay(cluster: &Cluster, request: JoinRequest, kind: &str) -> Micros {
     let JoinRequest { from, boot, to } = request;
-    let fate = cluster.fate(kind).of(from as u64).of(boot).of(to as u64);
+    let rng = cluster.keyed_rng(kind).of(from as u64).of(boot).of(to as u64);
     let settings = &cluster.plan.settings;
-    settings.latency + fate.below(settings.jitter + 1)
+    settings.latency + rng.below(settings.jitter + 1)
 }

@@ -92,13 +92,13 @@ fn draw_error(
     {
         return Ok(None);
     }
-    let fate = cluster.fate("read error").of(member as u64).of(cluster.now);
-    let fails = fate.below(settings.read_error_every) == 0;
+    let rng = cluster.keyed_rng("read error").of(member as u64).of(cluster.now);
+    let fails = rng.below(settings.read_error_every) == 0;
     let Some(running) = cluster.hosts[member].running() else { return Ok(None) };
     if fails {
-        let at = requested[fate.named("record").below(requested.len() as u64) as usize];
+        let at = requested[rng.named("record").below(requested.len() as u64) as usize];
         // `step` cannot work without unwinding, which WebAssembly lacks.
-        match fate.named("kind").below(if cfg!(panic = "unwind") { 3 } else { 1 }) {
+        match rng.named("kind").below(if cfg!(panic = "unwind") { 3 } else { 1 }) {
             0 => return Err(ReadError::Io),
             1 => return Ok(Some((at, 1))),
             _ => running.corrupted = Some((at, 0)),

@@ -150,7 +150,7 @@ fn check_log(
         return Ok(());
     }
     if repaired {
-        return cluster.raft_model.on_mended(member, read, promised);
+        return cluster.raft_model.on_wal_repaired(member, read, promised);
     }
     cluster.raft_model.on_start(member, read, promised)
 }
@@ -257,7 +257,7 @@ fn config(cluster: &Cluster, member: usize) -> Config {
         window: settings.max_inflight_bytes as usize,
         retention: settings.catchup_bytes as usize,
         forwards: settings.forward_dedup_window as usize,
-        seed: cluster.fate("member").of(member as u64).of(boot).number(),
+        seed: cluster.keyed_rng("member").of(member as u64).of(boot).number(),
         planted: None,
     }
 }

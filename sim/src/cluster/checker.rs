@@ -184,7 +184,7 @@ observations! {
     /// The router is about to admit, defer or reject a call of any origin.
     fn before_admit(member: usize, origin: CallOrigin, request: &Request);
     /// The router passes a request of `weight` bytes to consensus, or rejects it.
-    fn on_routed(member: usize, weight: usize, asked: &Result<ConsensusRequest, Refusal>);
+    fn on_routed(member: usize, weight: usize, requested: &Result<ConsensusRequest, Refusal>);
     /// The router proposes a client's command.
     fn on_client_proposal(member: usize, call: ClientCall, command: &Bytes);
     /// The router requests a read index.

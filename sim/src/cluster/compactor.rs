@@ -37,7 +37,7 @@ pub fn new(cluster: &Cluster) -> Option<AutoCompaction> {
 
 /// Whether compaction runs in revision mode rather than periodic mode.
 pub fn is_revision_mode(cluster: &Cluster) -> bool {
-    cluster.plan.settings.revision_retention && cluster.fate("retention").below(3) == 0
+    cluster.plan.settings.revision_retention && cluster.keyed_rng("retention").below(3) == 0
 }
 
 /// Passes an input to a member's compactor, and executes the resulting step.

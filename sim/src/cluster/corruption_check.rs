@@ -101,10 +101,10 @@ pub fn on_hash_response(cluster: &mut Cluster, sent: SentHashRequest, hash: Opti
 
 fn message_delay(cluster: &Cluster, sent: SentHashRequest, kind: &str) -> Micros {
     let (from, to, revision) = (sent.from, sent.to(), sent.request.revision);
-    let fate = cluster.fate(kind).of(from as u64).of(to as u64).of(revision.cast_unsigned());
+    let rng = cluster.keyed_rng(kind).of(from as u64).of(to as u64).of(revision.cast_unsigned());
     let settings = &cluster.plan.settings;
-    let late = if fate.named("late").happens(LATE.0) { fate.below(LATE.1) } else { 0 };
-    settings.latency + fate.below(settings.jitter + 1) + late
+    let late = if rng.named("late").happens(LATE.0) { rng.below(LATE.1) } else { 0 };
+    settings.latency + rng.below(settings.jitter + 1) + late
 }
 
 /// Creates the corruption check of a new process, or `None` if the plan disables it.

@@ -49,7 +49,7 @@ pub fn quota(cluster: &Cluster) -> Option<u64> {
 
 /// The data disk and the WAL disk of a member, at this moment.
 pub fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
-    let run = cluster.fate("disk space");
+    let run = cluster.keyed_rng("disk space");
     let fills = cluster.plan.settings.nearly_full_disks && run.happens(FILLING_RUNS_PPM);
     ["data", "wal"].map(|name| {
         let disk = run.named(name).of(member as u64);

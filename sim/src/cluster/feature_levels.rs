@@ -45,7 +45,7 @@ pub fn start(cluster: &mut Cluster, member: usize) {
     } else {
         settings.feature_rollbacks
             && !cluster.levels[member].needs_upgrade
-            && cluster.fate("rollback").of(member as u64).of(boot).happens(ROLLBACK_PPM)
+            && cluster.keyed_rng("rollback").of(member as u64).of(boot).happens(ROLLBACK_PPM)
     };
     let is_base_level = is_chosen && cluster.timeline.phase == Phase::Safety;
     let met = vec![None; cluster.hosts.len()];

@@ -180,7 +180,7 @@ pub fn finish(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u
 }
 
 fn offer(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, values: &Values) {
-    let is_free = cluster.fate("store lock").of(member as u64).of(cluster.now).below(8) > 0;
+    let is_free = cluster.keyed_rng("store lock").of(member as u64).of(cluster.now).below(8) > 0;
     let Some(bypass) = loader(cluster, member).map(|it| mem::take(&mut it.bypass)) else { return };
     let mut decision = LoadDecision::Bypassed;
     bypass.offer_values(values, || {
@@ -198,12 +198,13 @@ fn offer(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, values: &Value
 /// Returns the time of half a load. Slow loads are most frequent and longest before a snapshot, so
 /// that they span its install.
 fn latency(cluster: &Cluster, member: usize) -> Micros {
-    let (settings, fate) = (&cluster.plan.settings, cluster.fate("load latency").of(cluster.now));
+    let (settings, rng) =
+        (&cluster.plan.settings, cluster.keyed_rng("load latency").of(cluster.now));
     let may_be_long = settings.slow_loads && cluster.now + 2 * SECOND < settings.duration;
-    if may_be_long && fate.named("long").below(3) == 0 && values::needs_snapshot(cluster, member) {
-        1 + fate.below(3 * SECOND / 2)
+    if may_be_long && rng.named("long").below(3) == 0 && values::needs_snapshot(cluster, member) {
+        1 + rng.below(3 * SECOND / 2)
     } else if values::is_slow(cluster, member) {
-        values::within_faults(cluster, 100 << fate.below(12))
+        values::within_faults(cluster, 100 << rng.below(12))
     } else {
         1
     }

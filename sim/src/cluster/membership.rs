@@ -32,7 +32,7 @@ pub fn members_changed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) 
         if std::mem::take(&mut cluster.hosts[added].is_spare) {
             cluster.hosts[added].retired = false;
             cluster.out.count(Counter::MembersAdded);
-            let after = cluster.fate("added").of(added as u64).below(MAX_START_DELAY);
+            let after = cluster.keyed_rng("added").of(added as u64).below(MAX_START_DELAY);
             cluster.schedule_after(after, Event::Start { host: added });
         }
     }
@@ -58,8 +58,8 @@ pub fn exit_if_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) 
     }
     let now = cluster.now;
     let since = *cluster.hosts[member].removal_visible_at.get_or_insert(now);
-    let fate = cluster.fate("farewell").of(member as u64).of(cluster.hosts[member].boots);
-    if now >= since + fate.below(MAX_EXIT_DELAY) {
+    let rng = cluster.keyed_rng("farewell").of(member as u64).of(cluster.hosts[member].boots);
+    if now >= since + rng.below(MAX_EXIT_DELAY) {
         retire_removed(cluster, hooks, member);
     }
 }

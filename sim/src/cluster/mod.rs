@@ -192,7 +192,9 @@ impl Cluster {
         Ok(())
     }
 
-    pub fn fate(&self, area: &str) -> Fate {
+    /// Returns the randomness for one kind of decision. Equal keys give equal values. `area` is
+    /// hashed, so rewording it changes the run of every seed.
+    pub fn keyed_rng(&self, area: &str) -> Fate {
         Fate::new(self.plan.settings.seed, area)
     }
 
@@ -227,8 +229,8 @@ impl Cluster {
         if rate == 0 || self.timeline.phase != Phase::Safety {
             return 0;
         }
-        let fate = self.fate("hiccup").of(member as u64).of(actor as u64).of(self.now);
-        if fate.happens(rate) { 100 << fate.named("long").below(13) } else { 0 }
+        let rng = self.keyed_rng("hiccup").of(member as u64).of(actor as u64).of(self.now);
+        if rng.happens(rate) { 100 << rng.named("long").below(13) } else { 0 }
     }
 }
 

@@ -80,7 +80,7 @@ pub fn check_passwords(cluster: &mut Cluster, member: usize) {
 /// Completes a verification, and resumes or rejects its call.
 pub fn password_checked(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, attempt: Attempt) {
     let is_correct =
-        !cluster.fate("mistyped").of(member as u64).of(cluster.now).happens(MISTYPED_PPM);
+        !cluster.keyed_rng("mistyped").of(member as u64).of(cluster.now).happens(MISTYPED_PPM);
     cluster.out.add(Counter::WrongPasswords, u64::from(!is_correct));
     let Some(running) = cluster.hosts[member].running() else { return };
     running.log_ins.order.finish(attempt, is_correct);

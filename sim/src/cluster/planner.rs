@@ -1,7 +1,7 @@
 //! Drives the core's startup planner, and checks its decisions against the injected faults.
 //!
 //! WAL operations take time, so a fault can come between any two. The other operations take effect
-//! at once; startup plans (`crate::run::startup`) interrupt those too.
+//! at once; only the startup fault scenarios in `crate::run::startup` interrupt those.
 
 use std::collections::VecDeque;
 
@@ -38,9 +38,13 @@ pub fn new_startup(cluster: &Cluster, member: usize) -> Startup {
     let initial = cluster.plan.settings.members as usize;
     let mut options = Options::new(cluster.layout(), releases::release_of(cluster, member));
     options.joins_existing = member >= initial;
+    // Whether `--initial-cluster` would list other members.
     options.names_peers = options.joins_existing || initial > 1;
-    let token = cluster.fate("start").of(member as u64).of(cluster.hosts[member].boots).number();
-    let planner = Planner::new(options, admission::incarnation(cluster, member), token);
+    // Peers use these two IDs to detect a copied or replaced data directory.
+    let start_id =
+        cluster.keyed_rng("start").of(member as u64).of(cluster.hosts[member].boots).number();
+    let directory_id = admission::incarnation(cluster, member);
+    let planner = Planner::new(options, directory_id, start_id);
     Startup { planner, pending: VecDeque::new(), is_searching: false }
 }
 
@@ -161,5 +165,6 @@ fn finish_startup(
     started: Box<Started>,
 ) -> Check {
     hooks.checker.on_wal_recovered(cluster, member, &started.wal)?;
+    // A member with a new data directory must wait until its peers accept it.
     admission::begin_admission(cluster, hooks, member, started)
 }

@@ -10,6 +10,11 @@ use super::{Cluster, Name, consensus, links};
 use crate::base::counters::Counter;
 use crate::plan::types::Actor;
 
+// Keys of random decisions. They are hashed, so recorded seeds depend on their spelling.
+const SNAPSHOT_WRITE_KEY: &str = "interrupt shelf";
+const SNAPSHOTS_KEY: &str = "shelf";
+const BACKEND_KEY: &str = "vault";
+
 /// Fails a file operation and kills the process, if a disk fault applies. Returns whether it did.
 pub fn fail_on_disk_error(
     cluster: &mut Cluster,
@@ -17,12 +22,12 @@ pub fn fail_on_disk_error(
     member: usize,
     op: &FileOp,
 ) -> bool {
-    let fate = cluster.fate("eio").of(member as u64).of(cluster.hosts[member].boots);
+    let rng = cluster.keyed_rng("eio").of(member as u64).of(cluster.hosts[member].boots);
     let host = &mut cluster.hosts[member];
     let (failing, full) = (!host.failing.is_empty(), !host.full.is_empty());
     let (counter, reason) = match op {
         FileOp::Sync { name } if failing => {
-            let outage = host.data.log.fail_sync(name, fate.named(name));
+            let outage = host.data.log.fail_sync(name, rng.named(name));
             cluster.out.add(Counter::SectorsLost, outage.lost);
             (Counter::DiskErrors, "input/output error at a sync")
         }
@@ -59,7 +64,7 @@ pub fn reject_startup(
 
 /// Kills a process and discards its volatile state. A power loss also drops unsynced writes.
 pub fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, power_loss: bool) {
-    let fate = cluster.fate("crash").of(member as u64).of(cluster.hosts[member].boots);
+    let rng = cluster.keyed_rng("crash").of(member as u64).of(cluster.hosts[member].boots);
     let host = &mut cluster.hosts[member];
     let Some(process) = host.process.take() else { return };
     cluster.out.changes.push(ProcessChange::Killed(member));
@@ -69,23 +74,23 @@ pub fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, power_loss
     cluster.out.count(if power_loss { Counter::PowerLosses } else { Counter::Crashes });
     let host = &mut cluster.hosts[member];
     if let Some(op) = process.ops.front() {
-        host.data.log.interrupt(op, fate.named("interrupt"));
+        host.data.log.interrupt(op, rng.named("interrupt"));
     }
     if let Some(op) = process.snapshot_op() {
-        host.data.snapshots.interrupt(op, fate.named("interrupt shelf"));
+        host.data.snapshots.interrupt(op, rng.named(SNAPSHOT_WRITE_KEY));
     }
     if power_loss {
-        let outage = host.data.log.lose_power(fate.named("disk"));
+        let outage = host.data.log.lose_power(rng.named("disk"));
         cluster.out.add(Counter::SectorsLost, outage.lost);
         cluster.out.add(Counter::SectorsKept, outage.kept);
-        cluster.out.add(Counter::NamesLost, outage.names);
-        host.data.snapshots.lose_power(fate.named("shelf"));
-        host.data.identity.lose_power(fate.named("identity"));
+        cluster.out.add(Counter::DirectoryChangesLost, outage.names);
+        host.data.snapshots.lose_power(rng.named(SNAPSHOTS_KEY));
+        host.data.identity.lose_power(rng.named("identity"));
     }
-    let lost_batches = host.data.store.crash(fate.named("vault"), power_loss);
-    cluster.out.add(Counter::Fallbacks, u64::from(lost_batches > 0));
+    let lost_batches = host.data.store.crash(rng.named(BACKEND_KEY), power_loss);
+    cluster.out.add(Counter::BackendRollbacks, u64::from(lost_batches > 0));
     if let Stage::Running(running) = &process.stage {
-        let was_compacting = running.store.has_to_sweep();
+        let was_compacting = running.store.has_pending_compaction();
         cluster.out.add(Counter::SweepsInterrupted, u64::from(was_compacting));
     }
     cluster.report(hooks.checker.on_wal_progress(cluster, member));

@@ -40,7 +40,7 @@ pub trait RaftModel: Send {
     fn on_start(&mut self, member: usize, recovered: LogModel, promised: Option<LogId>) -> Check;
 
     /// Checks the log that a member would recover if it started now. The flag is set if the WAL
-    /// was corrupted, so that the rules of [`Self::on_mended`] apply.
+    /// was corrupted, so that the rules of [`Self::on_wal_repaired`] apply.
     fn check_disk(
         &self,
         member: usize,
@@ -53,7 +53,12 @@ pub trait RaftModel: Send {
     fn on_loss(&mut self, member: usize, recovered: LogModel);
 
     /// Like [`Self::on_start`], after the repair of a corrupted WAL, which may have lost entries.
-    fn on_mended(&mut self, member: usize, recovered: LogModel, promised: Option<LogId>) -> Check;
+    fn on_wal_repaired(
+        &mut self,
+        member: usize,
+        recovered: LogModel,
+        promised: Option<LogId>,
+    ) -> Check;
 
     /// Whether a member has persisted a term after the bootstrap, so it has voted or followed a leader.
     fn has_promised(&self, member: usize) -> bool;

@@ -36,8 +36,8 @@ pub fn choose_release(cluster: &mut Cluster, member: usize) {
     if !cluster.has_versions() {
         return;
     }
-    let fate = cluster.fate("release").of(member as u64).of(cluster.hosts[member].boots);
-    let minor = MINORS[fate.below(MINORS.len() as u64) as usize];
+    let rng = cluster.keyed_rng("release").of(member as u64).of(cluster.hosts[member].boots);
+    let minor = MINORS[rng.below(MINORS.len() as u64) as usize];
     let wanted = cluster.releases.wanted.remove(&member);
     let release = wanted.unwrap_or(Release { major: 3, minor });
     let times = (0..cluster.hosts.len()).map(|it| cluster.time_of(it)).collect();

@@ -115,8 +115,8 @@ impl PendingCall {
 
 /// Returns the limits on the calls that may wait at a member.
 pub fn wait_limits(cluster: &Cluster, member: usize) -> WaitLimits {
-    let fate = cluster.fate("room").of(member as u64).of(cluster.hosts[member].boots);
-    let small = fate.below(100) < SMALL_QUEUE_PERCENT && cluster.plan.settings.small_request_queues;
+    let rng = cluster.keyed_rng("room").of(member as u64).of(cluster.hosts[member].boots);
+    let small = rng.below(100) < SMALL_QUEUE_PERCENT && cluster.plan.settings.small_request_queues;
     WaitLimits {
         calls: if small { SMALL_QUEUE } else { usize::MAX },
         bytes: cluster.plan.settings.pending_request_bytes as usize,
@@ -145,7 +145,7 @@ fn is_wanted(cluster: &mut Cluster, hooks: &mut Hooks, origin: CallOrigin) -> bo
 fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOrigin, call: Call) {
     let (outdated, learner) = (cluster.has_old_release(cluster), cluster.is_learner(member));
     // The server reads this separately from the store, and the cluster may grow in between.
-    let seems_alone = cluster.fate("seems alone").of(cluster.now).below(8) == 0;
+    let seems_alone = cluster.keyed_rng("seems alone").of(cluster.now).below(8) == 0;
     cluster.report(hooks.checker.before_admit(cluster, member, origin, &call.request));
     let levels = feature_levels::reported(cluster, member);
     let values = values::of_call(cluster, member);

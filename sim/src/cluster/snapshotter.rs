@@ -163,11 +163,11 @@ fn finish_persisting(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) ->
 /// see occasional shortages.
 fn space_for_snapshot(cluster: &Cluster, member: usize, offset: u64) -> SnapshotSpace {
     let host = &cluster.hosts[member];
-    let fate = || cluster.fate("room for snapshot").of(member as u64).of(host.boots);
+    let rng = || cluster.keyed_rng("room for snapshot").of(member as u64).of(host.boots);
     let is_tight = cluster.plan.settings.corrupt_chunk_every > 0
         && cluster.timeline.phase == Phase::Safety
-        && fate().of(cluster.now).below(8) == 0;
-    if (is_tight || !host.full.is_empty()) && fate().below(2) == 0 {
+        && rng().of(cluster.now).below(8) == 0;
+    if (is_tight || !host.full.is_empty()) && rng().below(2) == 0 {
         return SnapshotSpace { free: 0, store: 0 };
     }
     let [data, wal] = disk_space::file_systems(cluster, member).map(|disk| disk.measured);
@@ -293,10 +293,10 @@ fn persist_chunk(
 /// Whether to corrupt this outgoing chunk.
 fn should_corrupt(cluster: &Cluster, member: usize, outgoing: OutgoingId, offset: u64) -> bool {
     let one_in = cluster.plan.settings.corrupt_chunk_every;
-    let fate = cluster.fate("spoils").of(member as u64).of(cluster.hosts[member].boots);
+    let rng = cluster.keyed_rng("spoils").of(member as u64).of(cluster.hosts[member].boots);
     one_in > 0
         && cluster.timeline.phase == Phase::Safety
-        && fate.of(outgoing.0).of(offset).below(one_in) == 0
+        && rng.of(outgoing.0).of(offset).below(one_in) == 0
 }
 
 /// Schedules the completion of the next file operation, or a turn for the next order.

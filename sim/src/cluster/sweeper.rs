@@ -15,7 +15,7 @@ use crate::plan::types::{Actor, Moment};
 /// Wakes the sweeper if there is anything to remove or evict.
 pub fn wake_sweeper(cluster: &mut Cluster, member: usize) {
     let pause = cluster.plan.settings.compaction_sleep_interval;
-    let has_work = |store: &Store| store.has_to_sweep() || store.has_to_archive();
+    let has_work = |store: &Store| store.has_pending_compaction() || store.has_to_archive();
     if cluster.hosts[member].store().is_some_and(has_work) {
         cluster.wake_after(member, Actor::Sweeper, pause.max(1));
     }
@@ -32,7 +32,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     }
     let Some(running) = cluster.hosts[member].running() else { return };
     cluster.out.add(Counter::HistoryReads, running.history.take_reads());
-    if !running.store.has_to_sweep() {
+    if !running.store.has_pending_compaction() {
         return;
     }
     if cluster.plan.settings.compaction_hashes && running.store.hash_compaction(budget) {

@@ -41,8 +41,8 @@ fn limit(cluster: &Cluster, member: usize, limit: Limit, name: &str, all: &[u64]
     cluster.plan.settings.value_cache.then(|| match limit {
         Limit::Fixed(value) => value,
         Limit::Random => {
-            let fate = cluster.fate(name).of(member as u64).of(cluster.hosts[member].boots);
-            all[fate.below(all.len() as u64) as usize]
+            let rng = cluster.keyed_rng(name).of(member as u64).of(cluster.hosts[member].boots);
+            all[rng.below(all.len() as u64) as usize]
         }
     })
 }
@@ -112,15 +112,15 @@ pub fn complete_responses(store: &Store, step: &mut AppliedStep) {
 pub fn is_slow(cluster: &Cluster, member: usize) -> bool {
     cluster.timeline.phase == Phase::Safety
         && cluster.plan.settings.slow_loads
-        && cluster.fate("slow load").of(member as u64).of(cluster.now).below(8) == 0
+        && cluster.keyed_rng("slow load").of(member as u64).of(cluster.now).below(8) == 0
 }
 
 /// Returns the time until the next step of an unfinished entry.
 pub fn step_pause(cluster: &Cluster, member: usize) -> Micros {
-    let span = || 100 << cluster.fate("step pause").of(cluster.now).below(9);
+    let span = || 100 << cluster.keyed_rng("step pause").of(cluster.now).below(9);
     let delay = match cluster.plan.settings.apply_step_delay {
         0 => 1,
-        max => within_faults(cluster, cluster.fate("step delay").of(cluster.now).below(max)),
+        max => within_faults(cluster, cluster.keyed_rng("step delay").of(cluster.now).below(max)),
     };
     if is_slow(cluster, member) { span().max(delay) } else { delay }
 }
@@ -142,11 +142,11 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if cluster.hosts[member].as_running().is_none_or(|running| running.loads.len() == 0) {
         return;
     }
-    let mut fate = cluster.fate("load ends").of(member as u64).of(cluster.now);
+    let mut rng = cluster.keyed_rng("load ends").of(member as u64).of(cluster.now);
     let has_faults = cluster.timeline.phase == Phase::Safety;
     let mut finishes = || {
-        fate = fate.named("next");
-        !has_faults || fate.below(4) == 0
+        rng = rng.named("next");
+        !has_faults || rng.below(4) == 0
     };
     // Where loads have threads, that of the hub stalls with it.
     let hub_runs =

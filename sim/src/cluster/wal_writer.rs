@@ -182,26 +182,26 @@ fn begin_plan(cluster: &mut Cluster, member: usize) {
 /// Returns the random duration of an operation, scaled by any slow-disk fault.
 pub fn latency(cluster: &Cluster, member: usize, disk: &Disk, op: &FileOp) -> Micros {
     let (host, settings) = (&cluster.hosts[member], &cluster.plan.settings);
-    let fate = cluster.fate("latency").of(member as u64).of(host.boots);
+    let rng = cluster.keyed_rng("latency").of(member as u64).of(host.boots);
     let last_offset = host.process.as_ref().map_or(0, |process| process.last_write_offset);
     let slow = host.slow.iter().map(|(_, times)| *times).max().unwrap_or(1);
     let span = match op {
         FileOp::Create { name, .. } | FileOp::Remove { name } => {
-            spread(settings.disk_write_latency, fate.named(name))
+            spread(settings.disk_write_latency, rng.named(name))
         }
-        FileOp::Rename { to, .. } => spread(settings.disk_write_latency, fate.named(to)),
+        FileOp::Rename { to, .. } => spread(settings.disk_write_latency, rng.named(to)),
         FileOp::Write { name, offset, .. } => {
-            spread(settings.disk_write_latency, fate.named(name).of(*offset))
+            spread(settings.disk_write_latency, rng.named(name).of(*offset))
         }
         FileOp::Sync { name } => {
-            let fate = fate.named("sync").named(name).of(last_offset);
-            sync_latency(settings.fsync_latency, fate, fate)
+            let rng = rng.named("sync").named(name).of(last_offset);
+            sync_latency(settings.fsync_latency, rng, rng)
         }
         FileOp::SyncDir => {
             // Many directory syncs follow a write at the same offset, and they must not all be
             // slow.
-            let fate = fate.named("sync-dir").of(last_offset);
-            sync_latency(settings.fsync_latency, fate, fate.named(disk.changed()))
+            let rng = rng.named("sync-dir").of(last_offset);
+            sync_latency(settings.fsync_latency, rng, rng.named(disk.changed()))
         }
     };
     (span * slow).max(1)
@@ -234,12 +234,12 @@ fn operation_moments(
 }
 
 /// Returns a random duration between the minimum and twice the minimum.
-fn spread(min: Micros, fate: Fate) -> Micros {
-    min + fate.below(min + 1)
+fn spread(min: Micros, rng: Fate) -> Micros {
+    min + rng.below(min + 1)
 }
 
 /// Like `spread`, but occasionally much longer.
-fn sync_latency(min: Micros, fate: Fate, slow: Fate) -> Micros {
-    let span = spread(min, fate);
+fn sync_latency(min: Micros, rng: Fate, slow: Fate) -> Micros {
+    let span = spread(min, rng);
     if slow.named("slow").happens(SLOW_SYNC_PPM) { span * SLOW_FACTOR } else { span }
 }

@@ -169,7 +169,7 @@ pub fn hub_settings(cluster: &Cluster, member: usize) -> Settings {
         watchers_per_step: settings.watchers_per_step as usize,
         progress: Ticks((settings.watch_progress_interval / TICK).max(1)),
         leaderless: Ticks((3 * settings.election_timeout / TICK).max(1)),
-        seed: cluster.fate("hub").of(member as u64).of(cluster.hosts[member].boots).number(),
+        seed: cluster.keyed_rng("hub").of(member as u64).of(cluster.hosts[member].boots).number(),
         planted: None,
     }
 }
@@ -243,7 +243,8 @@ fn wake_hub(cluster: &mut Cluster, member: usize) {
     let slow = if cluster.timeline.healthy_since.is_none() { settings.watch_hub_delay } else { 0 };
     let time = cluster.now;
     cluster.wake_after(member, Actor::Hub, slow.max(settings.scheduling_delay));
-    let early = slow > 0 && cluster.fate("hub begins").of(member as u64).of(time).happens(500_000);
+    let early =
+        slow > 0 && cluster.keyed_rng("hub begins").of(member as u64).of(time).happens(500_000);
     if early && let Some(running) = cluster.hosts[member].running() {
         running.hub.begin();
     }

@@ -12,7 +12,7 @@ use super::{Invariant, Plan};
 use crate::base::bug;
 use crate::plan::text::PlanError;
 use crate::search::bugs;
-pub use crate::search::bugs::{HEAD, NOT_PLANTED, is_planted};
+pub use crate::search::bugs::{NOT_PLANTED, TABLE_HEADER as HEAD, has_planted_bugs as is_planted};
 
 impl Mirror for Bug {
     type Current = bug::Bug;
@@ -75,11 +75,11 @@ pub fn medians(hunts: &[Hunt]) -> Option<(usize, usize, f64)> {
 
 impl Hunt {
     pub fn is_good(&self) -> bool {
-        current(self).is_good()
+        current(self).found_by_expected_invariant()
     }
 
     pub fn is_repeated(&self) -> bool {
-        current(self).is_repeated()
+        current(self).found_by_recorded_seed()
     }
 
     pub fn shrink(&mut self, budget: Budget, each: &mut dyn FnMut(u64, Size)) {

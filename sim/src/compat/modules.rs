@@ -35,7 +35,7 @@ pub mod log_model {
 }
 
 pub mod processor {
-    pub use crate::base::cpu_time::processor_time;
+    pub use crate::base::cpu_time::cpu_time as processor_time;
 }
 
 pub mod record {

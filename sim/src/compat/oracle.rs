@@ -38,7 +38,6 @@ impl Oracle {
         on_write(&mut Self, member: usize, write: &Write, turn: &Turn) -> Result<usize, Violation>;
         on_start(&mut Self, member: usize, back: LogModel, promised: Option<LogId>) -> Check;
         check_disk(&Self, member: usize, back: &LogModel, promised: Option<LogId>, mended: bool) -> Check;
-        on_mended(&mut Self, member: usize, back: LogModel, promised: Option<LogId>) -> Check;
         on_receipt(&mut Self, member: usize, number: u64, disk: bool) -> Check;
         on_send(&mut Self, member: usize, envelope: &Envelope) -> Check;
         on_turn(&mut Self, member: usize, turn: &Turn) -> Check;
@@ -47,6 +46,10 @@ impl Oracle {
         on_state(&mut Self, member: usize, index: Index, state: State) -> Check;
         on_load(&mut Self, member: usize, index: Index, state: State) -> Check;
         check_load(&Self, member: usize, index: Index, state: State) -> Check;
+    }
+
+    pub fn on_mended(&mut self, member: usize, back: LogModel, promised: Option<LogId>) -> Check {
+        released(self.0.on_wal_repaired(member, back, promised))
     }
 
     pub fn new(sizes: (usize, usize), hard: HardState, founding: &Entry) -> Self {

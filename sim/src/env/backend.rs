@@ -62,15 +62,15 @@ impl DurableStore {
     }
 
     /// Simulates a process kill or a power loss. Returns the number of lost batches.
-    pub fn crash(&mut self, fate: Fate, power_loss: bool) -> usize {
+    pub fn crash(&mut self, rng: Fate, power_loss: bool) -> usize {
         let max_lost = if power_loss { self.unsynced.len() as u64 } else { MAX_BUFFERED_BATCHES };
         let lost_count =
-            fate.named("batches").below(max_lost + 1).min(self.unsynced.len() as u64) as usize;
+            rng.named("batches").below(max_lost + 1).min(self.unsynced.len() as u64) as usize;
         let lost = self.unsynced.split_off(self.unsynced.len() - lost_count);
         if lost.iter().any(|change| matches!(change, Change::Clear)) {
-            let fate = fate.named("cleared");
+            let rng = rng.named("cleared");
             Arc::make_mut(&mut self.base)
-                .retain(|key, _| fate.of(fold(key)).happens(IN_JOURNAL_PPM));
+                .retain(|key, _| rng.of(fold(key)).happens(IN_JOURNAL_PPM));
         }
         lost_count
     }

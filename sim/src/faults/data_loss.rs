@@ -27,7 +27,7 @@ pub fn corrupt(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, files: F
         return cluster.log(format_args!("{} is spared", Name(member)));
     }
     process::crash(cluster, hooks, member, false);
-    let fate = cluster.fate("rot").of(u64::from(fault));
+    let rng = cluster.keyed_rng("rot").of(u64::from(fault));
     let base = cluster.raft_model.log(member).base.index;
     let host = &mut cluster.hosts[member];
     if files == Files::WholeLog {
@@ -37,7 +37,7 @@ pub fn corrupt(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, files: F
     }
     let disk = if files == Files::Snapshot { &mut host.data.snapshots } else { &mut host.data.log };
     let among = |name: &str| files != Files::Entries || name != PROMISED_FILE;
-    let Some((name, offset)) = disk.rot(among, fate) else { return };
+    let Some((name, offset)) = disk.rot(among, rng) else { return };
     if files != Files::Snapshot {
         (host.corrupted, host.needs_repair) = (true, true);
     }

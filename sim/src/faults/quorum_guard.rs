@@ -1,7 +1,9 @@
 //! Decides which members can lose data or be removed while the membership changes.
 //!
 //! Raft guarantees progress only while a quorum is intact. Any configuration in any log may take
-//! effect, and a member that is being removed may leave at any time, so each must keep its quorum.
+//! effect, and a member that is being removed may leave at any time, so in each configuration
+//! the intact voters that stay must outnumber the members that have lost data. They are then a
+//! majority once the removals complete, though not necessarily before.
 
 use crate::base::ids::{id, index_of};
 use crate::cluster::{Cluster, Name};
@@ -9,15 +11,15 @@ use crate::cluster::{Cluster, Name};
 /// Whether the cluster can still make progress if this member also loses its data.
 pub fn can_lose(cluster: &Cluster, member: usize) -> bool {
     let is_lost = |host: usize| host == member || cluster.hosts[host].has_lost_data();
-    keeps_quorum(cluster, is_lost, |_| false)
+    intact_outnumber_lost(cluster, is_lost, |_| false)
 }
 
-/// Returns whether removing a member could leave the cluster without a quorum of intact members. If
+/// Returns whether the intact voters need this member to outnumber those that have lost data. If
 /// not, marks the member as being removed.
 pub fn must_keep(cluster: &mut Cluster, member: usize) -> bool {
     let is_lost = |host: usize| cluster.hosts[host].has_lost_data();
     let any = (0..cluster.hosts.len()).any(is_lost);
-    if any && !is_lost(member) && !keeps_quorum(cluster, is_lost, |host| host == member) {
+    if any && !is_lost(member) && !intact_outnumber_lost(cluster, is_lost, |host| host == member) {
         cluster.log(format_args!("{} is needed", Name(member)));
         return true;
     }
@@ -25,7 +27,7 @@ pub fn must_keep(cluster: &mut Cluster, member: usize) -> bool {
     false
 }
 
-fn keeps_quorum(
+fn intact_outnumber_lost(
     cluster: &Cluster,
     is_lost: impl Fn(usize) -> bool,
     is_leaving: impl Fn(usize) -> bool,

@@ -40,7 +40,7 @@ pub fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, target: 
             ..member(false)
         }),
     };
-    let strict = cluster.fate("strict").of(u64::from(number)).below(2) == 0;
+    let strict = cluster.keyed_rng("strict").of(u64::from(number)).below(2) == 0;
     let change =
         MemberChange { change: Some(change), strict, most_learners: 2, ..MemberChange::default() };
     let runs = |host: &usize| cluster.hosts[*host].store().is_some();

@@ -89,12 +89,12 @@ impl PowerLoss {
             return Ok(());
         }
         cluster.out.tally(Counter::PowerLossChecks, 1);
-        let fate = cluster.fate("imagined").of(member as u64).of(cluster.now);
+        let rng = cluster.keyed_rng("imagined").of(member as u64).of(cluster.now);
         let mut before: Option<(Disk, Recovered)> = None;
         for nth in 0..OUTAGES {
             let host = &cluster.hosts[member];
             let mut data = host.data.clone();
-            data.lose_power(host.process.as_ref(), fate.of(nth));
+            data.lose_power(host.process.as_ref(), rng.of(nth));
             let checked = self.check_recovery(cluster, member, data, before.take());
             before = checked.map_err(|Violation { invariant, what, .. }| {
                 let what = format!("if {} lost power now: {what}", Name(member));
@@ -147,15 +147,15 @@ impl PowerLoss {
 
 impl DataDirectory {
     /// Simulates a power loss, possibly in the middle of a WAL operation.
-    fn lose_power(&mut self, process: Option<&Process>, fate: Fate) {
+    fn lose_power(&mut self, process: Option<&Process>, rng: Fate) {
         if let Some(op) = process.and_then(|process| process.ops.front())
-            && fate.named("in a step").below(2) == 0
+            && rng.named("in a step").below(2) == 0
         {
-            self.log.interrupt(op, fate.named("interrupt"));
+            self.log.interrupt(op, rng.named("interrupt"));
         }
-        self.log.lose_power(fate.named("log"));
-        self.snapshots.lose_power(fate.named("snapshots"));
-        self.store.crash(fate.named("store"), true);
+        self.log.lose_power(rng.named("log"));
+        self.snapshots.lose_power(rng.named("snapshots"));
+        self.store.crash(rng.named("store"), true);
     }
 }
 

@@ -77,9 +77,9 @@ fn check_recovery(cluster: &Cluster, member: usize, host: &Host) -> Result<(), S
         return Ok(());
     }
     let mut data = host.data.clone();
-    let fate = cluster.fate("rest").of(member as u64);
-    data.log.lose_power(fate.named("log"));
-    data.snapshots.lose_power(fate.named("snapshots"));
+    let rng = cluster.keyed_rng("rest").of(member as u64);
+    data.log.lose_power(rng.named("log"));
+    data.snapshots.lose_power(rng.named("snapshots"));
     let found = wal::recover(&data.log, cluster.layout()).map_err(|error| error.to_string())?;
     let Found::Log(recovered) = found else { return Err("its WAL is missing".to_owned()) };
     let last = recovered.entries.last().map_or(recovered.base, quorate_core::raft::Entry::id);

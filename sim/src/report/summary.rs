@@ -65,7 +65,7 @@ impl Replay {
         let outcome = simulate_cluster(self.plan.clone(), self.engine, self.planted, reader);
         self.summary_of(&outcome, &recorder.take()).or_else(|| {
             let failure = WorldFailure::of_plan(&self.plan, self.planted)?;
-            Some(Summary::of_world(&failure, self.plan.settings.seed, self.planted))
+            Some(Summary::of_small_world(&failure, self.plan.settings.seed, self.planted))
         })
     }
 
@@ -103,8 +103,10 @@ impl Replay {
     /// Suggests shrinking if that is worthwhile and possible, and otherwise the timeline page.
     fn next_command(&self) -> String {
         let Self { plan, origin, engine, planted } = self;
+        // The shrinker records the violated invariant in `expect.broken`.
         let is_shrunk = matches!(origin, Origin::File(_))
             && (plan.expect.broken.is_some() || plan.faults.len() + plan.ops.len() <= 20);
+        // The shrinker runs on the plain event queue (`Engine::Raw`), so it needs a failure there.
         let passes_on_raw =
             || simulate_cluster(plan.clone(), Engine::Raw, *planted, None).verdict.is_ok();
         if is_shrunk || (*engine != Engine::Raw && passes_on_raw()) {
@@ -128,6 +130,7 @@ fn guarantee(violation: &Violation) -> (&'static str, &'static str) {
 /// The first two paragraphs of an explanation: the anomaly, and the operations that prove it.
 fn conflict(explanation: &str) -> String {
     let paragraphs: Vec<&str> = explanation.split("\n\n").take(2).collect();
+    // The history checker starts each explanation with this prefix.
     let mut text = paragraphs.join("\n").trim_start_matches("It cannot be: ").to_owned();
     // A history numbers sessions, and a trace numbers clients.
     for session in numbers(explanation, "client ") {
@@ -177,9 +180,9 @@ impl Summary {
         self
     }
 
-    /// Summarizes the failure of a seed's small world.
+    /// Summarizes the failure of a small world: a randomized test of one component, or of startup.
     #[must_use]
-    pub fn of_world(failure: &WorldFailure, seed: u64, planted: Option<Bug>) -> Self {
+    pub fn of_small_world(failure: &WorldFailure, seed: u64, planted: Option<Bug>) -> Self {
         let (name, bug) = (failure.world.name(), bug_variable(planted));
         let next = match failure.world {
             SmallWorld::Model(_) => format!("make sim SEED={seed} WORLD='{name}'{bug}"),
@@ -202,7 +205,7 @@ impl Summary {
         self.to_string().lines().flat_map(|line| ["# ", line, "\n"]).collect()
     }
 
-    /// The items that one more list can have, given its heading and the next command.
+    /// The number of lines left for list items, after the list's heading and the next command.
     fn remaining(&self) -> usize {
         MAX_LINES.saturating_sub(self.lines.len() + 2)
     }
@@ -213,7 +216,7 @@ impl Summary {
         while lines.iter().map(Vec::len).sum::<usize>() > max_lines
             && let Some(longest) = lines.iter_mut().max_by_key(|wrapped| wrapped.len())
         {
-            // Its end has the response or the expected value.
+            // Prefer to keep the last two wrapped lines, which hold the response or expected value.
             let removed = longest.len() - if longest.len() > 3 { 3 } else { 1 };
             longest.remove(removed);
             if let Some(before) = longest[..removed].last_mut().filter(|it| !it.ends_with('…')) {
@@ -231,7 +234,8 @@ impl Summary {
         self.lines.extend(items.iter().map(|it| item(it.as_ref())));
     }
 
-    /// Lists the faults that are active at the failure, and then the latest others.
+    /// Lists up to [`MAX_FAULTS`] faults in time order. If there are more, it prefers those that
+    /// are active at the failure, and then the latest.
     fn faults(&mut self, events: &[Event<'_>]) {
         let mut faults = Vec::new();
         for event in events {

@@ -1,4 +1,5 @@
-//! The model worlds and the startup plan that a seed runs in addition to its cluster.
+//! Small worlds: the randomized tests that a seed runs in addition to its cluster. They are the
+//! model worlds, which test one component each, and a startup fault scenario.
 //!
 //! In a cluster, a rare bug in one component must coincide with a fault and with a client that
 //! notices it. A model world (`core/testkit`) drives that component alone, and compares it with a

@@ -13,16 +13,16 @@ const ALARM_ONE_IN: u64 = 300;
 
 /// Occasionally raises an alarm alongside client call `number`.
 pub fn raise_alarm_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
-    let fate = cluster.fate("alarm").of(u64::from(number));
+    let rng = cluster.keyed_rng("alarm").of(u64::from(number));
     let is_due = cluster.plan.settings.manual_alarms && cluster.timeline.phase == Phase::Safety;
-    if !is_due || fate.below(ALARM_ONE_IN) > 0 {
+    if !is_due || rng.below(ALARM_ONE_IN) > 0 {
         return;
     }
     let request = AlarmRequest {
         action: AlarmAction::Activate.into(),
-        member_id: 1 + fate.named("whom").below(cluster.plan.settings.members),
+        member_id: 1 + rng.named("whom").below(cluster.plan.settings.members),
         // The alarm type NONE has no effect.
-        alarm: if fate.named("none").below(4) == 0 { 0 } else { AlarmType::Corrupt.into() },
+        alarm: if rng.named("none").below(4) == 0 { 0 } else { AlarmType::Corrupt.into() },
     };
     operator::send(cluster, member, Request::Alarm(request));
 }

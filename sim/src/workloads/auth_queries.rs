@@ -21,11 +21,11 @@ pub fn query_auth_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     if !cluster.plan.settings.auth {
         return;
     }
-    let fate = cluster.fate("roles").of(u64::from(number));
-    if fate.below(QUERY_ONE_IN) > 0 {
+    let rng = cluster.keyed_rng("roles").of(u64::from(number));
+    if rng.below(QUERY_ONE_IN) > 0 {
         return;
     }
-    let (requester, request) = draw(fate);
+    let (requester, request) = draw(rng);
     let credentials = Credentials::Certificate(Arc::from(requester));
     let caller = Caller::Client { needs_leader: false, credentials };
     cluster.submit(member, CallOrigin::Roles(number), Call { caller, request });
@@ -33,24 +33,22 @@ pub fn query_auth_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
 
 /// Returns the user and the request of the query that accompanies client call `number`.
 pub fn auth_query(cluster: &Cluster, number: u32) -> (String, Request) {
-    draw(cluster.fate("roles").of(u64::from(number)))
+    draw(cluster.keyed_rng("roles").of(u64::from(number)))
 }
 
 /// Picks the requesting user and the request.
-fn draw(fate: Fate) -> (String, Request) {
-    let name = |what: &str| types::Name::Number(fate.named(what).below(NAMES) as u8);
+fn draw(rng: Fate) -> (String, Request) {
+    let name = |what: &str| types::Name::Number(rng.named(what).below(NAMES) as u8);
     let user = name("user").user();
-    let requester = if fate.named("asker").below(2) == 0 { ROOT.to_owned() } else { user.clone() };
-    let role = if fate.named("root").below(8) == 0 { ROOT.to_owned() } else { name("role").role() };
-    let request = match fate.named("what").below(9) {
+    let requester = if rng.named("asker").below(2) == 0 { ROOT.to_owned() } else { user.clone() };
+    let role = if rng.named("root").below(8) == 0 { ROOT.to_owned() } else { name("role").role() };
+    let request = match rng.named("what").below(9) {
         0 => Request::AuthStatus,
         1 => Request::Users,
         2 => Request::Roles,
-        3..5 => Request::User(if fate.named("self").below(4) == 0 {
-            name("other").user()
-        } else {
-            user
-        }),
+        3..5 => {
+            Request::User(if rng.named("self").below(4) == 0 { name("other").user() } else { user })
+        }
         5 => Request::LogIn { user, token: None },
         6 => Request::Permit(Method::Defragment),
         _ => Request::Role(role),

@@ -136,7 +136,7 @@ impl Callers for Workloads {
             );
         } else {
             assert!(matches!(origin, CallOrigin::Roles(_)), "no workload waits for {origin:?}");
-            tokens::use_signed_token(cluster, member, &result);
+            tokens::read_with_jwt(cluster, member, &result);
         }
     }
 

@@ -30,19 +30,19 @@ pub fn query_transfer_target(cluster: &mut Cluster, to: NodeId) {
 
 /// Occasionally sends a status, hash or health request alongside client call `number`.
 pub fn observe_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
-    let fate = cluster.fate("observer").of(u64::from(number));
+    let rng = cluster.keyed_rng("observer").of(u64::from(number));
     let client = Caller::Client {
-        needs_leader: fate.named("leader").below(2) == 0,
+        needs_leader: rng.named("leader").below(2) == 0,
         credentials: identity::root_credentials(cluster),
     };
     let health = |serializable| {
         let key = "health".into();
         Request::Range(RangeRequest { key, serializable, limit: 1, ..Default::default() })
     };
-    let (caller, request) = match fate.below(8 * REQUEST_ONE_IN) {
+    let (caller, request) = match rng.below(8 * REQUEST_ONE_IN) {
         0 => (client, Request::Status),
         1 => (client, Request::Hash),
-        2 => (client, Request::HashKv(hashed_revision(cluster, member, fate))),
+        2 => (client, Request::HashKv(hashed_revision(cluster, member, rng))),
         3 => (client, Request::Members { linearizable: true }),
         4 => (client, Request::Members { linearizable: false }),
         5 if cluster.plan.settings.has_alarms() => (client, Request::Alarms(0)),
@@ -79,12 +79,12 @@ pub fn read_at_early_learner(cluster: &mut Cluster, member: usize) {
 }
 
 /// Picks the revision to hash: the current one (0), a recent one, or the compact revision.
-fn hashed_revision(cluster: &Cluster, member: usize, fate: Fate) -> i64 {
-    if cluster.plan.settings.compaction_hashes && fate.named("compacted").below(2) == 0 {
+fn hashed_revision(cluster: &Cluster, member: usize, rng: Fate) -> i64 {
+    if cluster.plan.settings.compaction_hashes && rng.named("compacted").below(2) == 0 {
         return cluster.hosts[member].store().map_or(0, |store| store.compact_revision());
     }
     let newest = cluster.hosts[member].store().map_or(0, |store| store.revision());
-    let back = fate.named("revision").below(12).cast_signed();
+    let back = rng.named("revision").below(12).cast_signed();
     if back < 6 { 0 } else { (newest - back).max(0) }
 }
 
@@ -94,14 +94,14 @@ pub fn request_downgrade(cluster: &mut Cluster, member: usize, interval: u64) {
     let previous = previous.map_or_else(String::new, |release| {
         if interval.is_multiple_of(2) { release.to_semver() } else { release.to_string() }
     });
-    let (action, version) = match cluster.fate("downgrade").of(interval).below(8) {
+    let (action, version) = match cluster.keyed_rng("downgrade").of(interval).below(8) {
         0..=3 => (DowngradeAction::Enable, previous),
         4 => (DowngradeAction::Validate, previous),
         5 => (DowngradeAction::Enable, "3.1".to_owned()),
         _ => (DowngradeAction::Cancel, String::new()),
     };
     if cluster.plan.settings.duplicate_downgrades
-        && cluster.fate("downgrade twice").of(interval).below(4) == 0
+        && cluster.keyed_rng("downgrade twice").of(interval).below(4) == 0
     {
         send_downgrade(cluster, member, action, version.clone());
     }

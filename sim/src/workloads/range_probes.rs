@@ -25,15 +25,15 @@ pub fn probe_sometimes(
     member: usize,
     number: u32,
 ) {
-    let fate = cluster.fate("read-fields").of(u64::from(number));
+    let rng = cluster.keyed_rng("read-fields").of(u64::from(number));
     let every = cluster.plan.settings.range_probe_every;
-    if every == 0 || fate.below(every) > 0 {
+    if every == 0 || rng.below(every) > 0 {
         return;
     }
     let revision = cluster.hosts[member].store().map_or(0, |store| store.revision());
-    let range = draw(fate, revision);
-    let in_txn = fate.named("txn").below(4) == 0;
-    let compares = if in_txn { draw_compares(fate, revision) } else { Vec::new() };
+    let range = draw(rng, revision);
+    let in_txn = rng.named("txn").below(4) == 0;
+    let compares = if in_txn { draw_compares(rng, revision) } else { Vec::new() };
     cluster.report(checker.on_range_probe(cluster, member, number, &range, &compares));
     let request = if in_txn {
         let success = vec![RequestOp { request: Some(Op::RequestRange(range)) }];
@@ -46,22 +46,18 @@ pub fn probe_sometimes(
 }
 
 /// Generates a range request with random options.
-pub fn draw(fate: Fate, newest: i64) -> RangeRequest {
-    let number = |name: &str, below: u64| fate.named(name).below(below).cast_signed();
-    let key = key_name(fate.named("key").below(KEYS) as u8);
+pub fn draw(rng: Fate, newest: i64) -> RangeRequest {
+    let number = |name: &str, below: u64| rng.named(name).below(below).cast_signed();
+    let key = key_name(rng.named("key").below(KEYS) as u8);
     let range_end = match number("end", 6) {
         0 => Vec::new().into(),
-        1 => key_name(fate.named("last").below(KEYS) as u8),
+        1 => key_name(rng.named("last").below(KEYS) as u8),
         _ => vec![0].into(),
     };
     // Set each filter rarely, so that some keys still match.
     let bound = |name: &str| {
         let used = number(name, 6) == 0;
-        if used {
-            (newest - fate.named(name).named("at").below(20).cast_signed()).max(0)
-        } else {
-            0
-        }
+        if used { (newest - rng.named(name).named("at").below(20).cast_signed()).max(0) } else { 0 }
     };
     RangeRequest {
         key,
@@ -81,10 +77,10 @@ pub fn draw(fate: Fate, newest: i64) -> RangeRequest {
 }
 
 /// Generates up to two compares, using revisions close to `newest`.
-pub fn draw_compares(fate: Fate, newest: i64) -> Vec<Compare> {
+pub fn draw_compares(rng: Fate, newest: i64) -> Vec<Compare> {
     let one = |number| {
-        let fate = fate.of(number);
-        let below = |name: &str, bound: u64| fate.named(name).below(bound);
+        let rng = rng.of(number);
+        let below = |name: &str, bound: u64| rng.named(name).below(bound);
         let recent = (newest - below("back", 12).cast_signed()).max(0);
         let (target, wanted) = match below("target", 5) {
             0 => (CompareTarget::Version, TargetUnion::Version(below("version", 3).cast_signed())),
@@ -114,5 +110,5 @@ pub fn draw_compares(fate: Fate, newest: i64) -> Vec<Compare> {
             target_union: Some(wanted),
         }
     };
-    (0..fate.named("compares").below(3)).map(one).collect()
+    (0..rng.named("compares").below(3)).map(one).collect()
 }

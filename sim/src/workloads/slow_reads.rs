@@ -24,30 +24,30 @@ impl SlowReads {
         if every == 0 || cluster.timeline.phase != Phase::Safety {
             return;
         }
-        let fate = cluster.fate("slow read").of(u64::from(call));
-        let any = fate.named("member").below(cluster.hosts.len() as u64) as usize;
+        let rng = cluster.keyed_rng("slow read").of(u64::from(call));
+        let any = rng.named("member").below(cluster.hosts.len() as u64) as usize;
         let lagging = (0..cluster.hosts.len()).find(|it| values::needs_snapshot(cluster, *it));
-        if let Some(member) = lagging.filter(|_| fate.named("hash").below(8 * every) == 0) {
+        if let Some(member) = lagging.filter(|_| rng.named("hash").below(8 * every) == 0) {
             // A hash also takes many loads, and must notice that a snapshot replaced its store.
             operator::send(cluster, member, Request::HashKv(0));
         }
-        let member = lagging.filter(|_| fate.named("lagging").below(2) == 0).unwrap_or(any);
-        if fate.below(every) == 0
+        let member = lagging.filter(|_| rng.named("lagging").below(2) == 0).unwrap_or(any);
+        if rng.below(every) == 0
             && let Some(store) = cluster.hosts[member].store()
         {
             self.count += 1;
-            let call = operator::root_call(cluster, request(fate, store.revision()));
-            slow_readers::submit(cluster, member, self.count, call, pace(fate));
+            let call = operator::root_call(cluster, request(rng, store.revision()));
+            slow_readers::submit(cluster, member, self.count, call, pace(rng));
         }
     }
 }
 
-fn request(fate: Fate, newest: i64) -> Request {
+fn request(rng: Fate, newest: i64) -> Request {
     // A member that will need a snapshot serves only serializable reads.
-    let serializable = fate.named("linearizable").below(4) > 0;
+    let serializable = rng.named("linearizable").below(4) > 0;
     let range = |index| {
-        let any = RangeRequest { serializable, ..range_probes::draw(fate.of(index), newest) };
-        if fate.of(index).named("options").below(4) == 0 {
+        let any = RangeRequest { serializable, ..range_probes::draw(rng.of(index), newest) };
+        if rng.of(index).named("options").below(4) == 0 {
             return any;
         }
         // Most drawn ranges select too few keys to take many pieces.
@@ -55,22 +55,22 @@ fn request(fate: Fate, newest: i64) -> Request {
         let limit = 2 * any.limit;
         RangeRequest { key, range_end, limit, revision, serializable, ..Default::default() }
     };
-    if fate.named("txn").below(3) > 0 {
+    if rng.named("txn").below(3) > 0 {
         return Request::Range(range(0));
     }
     let operation = |index| RequestOp { request: Some(Op::RequestRange(range(index))) };
     Request::Txn(TxnRequest {
-        compare: range_probes::draw_compares(fate, newest),
+        compare: range_probes::draw_compares(rng, newest),
         success: (0..3).map(operation).collect(),
         failure: (3..5).map(operation).collect(),
     })
 }
 
-fn pace(fate: Fate) -> Pace {
-    let piece_bytes = [1, 100, 400, 2000][fate.named("piece").below(4) as usize];
-    let pause = Some((2 * MILLI) << fate.named("pause").below(8));
-    let timeout = Some(fate.named("timeout").below(3 * SECOND));
-    match fate.named("pace").below(8) {
+fn pace(rng: Fate) -> Pace {
+    let piece_bytes = [1, 100, 400, 2000][rng.named("piece").below(4) as usize];
+    let pause = Some((2 * MILLI) << rng.named("pause").below(8));
+    let timeout = Some(rng.named("timeout").below(3 * SECOND));
+    match rng.named("pace").below(8) {
         0 => Pace { piece_bytes, pause: None, timeout },
         1 => Pace { piece_bytes, pause, timeout },
         _ => Pace { piece_bytes, pause, timeout: None },

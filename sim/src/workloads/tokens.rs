@@ -33,7 +33,7 @@ pub fn use_new_token(cluster: &mut Cluster, member: usize, call: ClientCall<'_>,
         let credentials = Credentials::Token(token(number));
         let caller = Caller::Client { needs_leader: false, credentials };
         let serializable =
-            cluster.fate("new token").of(number.into()).of(other as u64).below(2) == 0;
+            cluster.keyed_rng("new token").of(number.into()).of(other as u64).below(2) == 0;
         let read = RangeRequest { key: key_name(0), serializable, ..RangeRequest::default() };
         let call = Call { caller, request: Request::Range(read) };
         cluster.submit(other, CallOrigin::NewToken(number), call);
@@ -74,11 +74,11 @@ pub fn report_rejected_token(
 }
 
 /// Reads with a JWT as soon as Authenticate has returned it.
-pub fn use_signed_token(cluster: &mut Cluster, member: usize, result: &CallResult) {
+pub fn read_with_jwt(cluster: &mut Cluster, member: usize, result: &CallResult) {
     let Ok(Response::LoggedIn(_, login)) = result else { return };
     let number = login.user.strip_prefix('u').and_then(|number| number.parse().ok());
     let (Some(number), Some(revision)) = (number, login.revision) else {
-        panic!("nobody has asked to be {login:?}")
+        panic!("no client authenticated as {login:?}")
     };
     let credentials = Credentials::Signed(login.clone());
     let caller = Caller::Client { needs_leader: false, credentials };

@@ -17,17 +17,17 @@ const EXPIRY_GRID_MS: i64 = 500;
 
 /// Occasionally sends a v2 write, read or wait alongside client call `number`.
 pub fn use_v2_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
-    let fate = cluster.fate("v2").of(u64::from(number));
-    if !cluster.plan.settings.v2_requests || fate.below(REQUEST_ONE_IN) > 0 {
+    let rng = cluster.keyed_rng("v2").of(u64::from(number));
+    if !cluster.plan.settings.v2_requests || rng.below(REQUEST_ONE_IN) > 0 {
         return;
     }
     let (now, index) = (v2_expiry::v2_clock(cluster, member), cluster.ledger.v2_index);
-    let request = match fate.named("kind").below(8) {
-        0 | 1 => Request::V2Get(draw_get(fate)),
-        2..5 => Request::V2Wait(draw_wait(fate, index)),
+    let request = match rng.named("kind").below(8) {
+        0 | 1 => Request::V2Get(draw_get(rng)),
+        2..5 => Request::V2Wait(draw_wait(rng, index)),
         _ => {
-            let change = Some(draw_change(fate, now, index));
-            Request::V2Change(V2Change { path: path(fate), change })
+            let change = Some(draw_change(rng, now, index));
+            Request::V2Change(V2Change { path: path(rng), change })
         }
     };
     // Remember the requested index, so that the check does not depend on later changes to the
@@ -37,37 +37,37 @@ pub fn use_v2_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     cluster.submit(member, CallOrigin::V2(number, since), call);
 }
 
-fn path(fate: Fate) -> String {
+fn path(rng: Fate) -> String {
     let paths = ["/a", "/a/b", "/a/_c", "/d/e", "/a/b", "/d/e", "/a/b/f", "/"];
-    paths[fate.named("path").below(8) as usize].to_owned()
+    paths[rng.named("path").below(8) as usize].to_owned()
 }
 
-pub fn draw_get(fate: Fate) -> V2Get {
-    let recursive = fate.named("recursive").below(2) == 0;
-    V2Get { path: path(fate), recursive, serializable: fate.named("local").below(2) == 0 }
+pub fn draw_get(rng: Fate) -> V2Get {
+    let recursive = rng.named("recursive").below(2) == 0;
+    V2Get { path: path(rng), recursive, serializable: rng.named("local").below(2) == 0 }
 }
 
 /// Generates a wait, often for all keys, and usually from a recent index.
-pub fn draw_wait(fate: Fate, newest: u64) -> V2Wait {
-    let since = match fate.named("since").below(6) {
+pub fn draw_wait(rng: Fate, newest: u64) -> V2Wait {
+    let since = match rng.named("since").below(6) {
         5 => 0,
         back => newest.saturating_sub(back).max(1),
     };
-    if fate.named("some").below(2) == 0 {
+    if rng.named("some").below(2) == 0 {
         return V2Wait { path: "/".to_owned(), recursive: true, since };
     }
-    V2Wait { path: path(fate), recursive: fate.named("recursive").below(2) == 0, since }
+    V2Wait { path: path(rng), recursive: rng.named("recursive").below(2) == 0, since }
 }
 
-fn draw_change(fate: Fate, now: i64, newest: u64) -> Change {
-    let one_in = |name: &str, odds| fate.named(name).below(odds) == 0;
+fn draw_change(rng: Fate, now: i64, newest: u64) -> Change {
+    let one_in = |name: &str, odds| rng.named(name).below(odds) == 0;
     let previous_index = if one_in("previous index", 8) {
-        newest.saturating_sub(fate.named("back").below(4))
+        newest.saturating_sub(rng.named("back").below(4))
     } else {
         0
     };
     let previous_value = if one_in("previous value", 8) {
-        fate.named("was").below(4).to_string()
+        rng.named("was").below(4).to_string()
     } else {
         String::new()
     };
@@ -75,7 +75,7 @@ fn draw_change(fate: Fate, now: i64, newest: u64) -> Change {
         let (dir, recursive) = (one_in("dir", 3), one_in("recursive", 2));
         return Change::Delete(V2Delete { dir, recursive, previous_value, previous_index });
     }
-    let ttl_ms = (fate.named("ttl").below(300) * TICK / MILLI).cast_signed();
+    let ttl_ms = (rng.named("ttl").below(300) * TICK / MILLI).cast_signed();
     // Rounding makes some keys expire together, and some get the same expiration again.
     let expires_at = if one_in("full", 2) {
         (now + ttl_ms) / EXPIRY_GRID_MS * EXPIRY_GRID_MS
@@ -84,7 +84,7 @@ fn draw_change(fate: Fate, now: i64, newest: u64) -> Change {
     };
     let dir = one_in("dir", 8);
     let put = V2Put {
-        value: if dir { String::new() } else { fate.named("value").below(4).to_string() },
+        value: if dir { String::new() } else { rng.named("value").below(4).to_string() },
         dir,
         exists: one_in("exists", 3).then(|| one_in("must", 2)),
         previous_value,

@@ -190,7 +190,10 @@ fn simple_plans_pass_and_do_what_they_say() {
         ("fault at 3s for 1s members 2 add", Counter::Responses),
         ("fault when anyone compacts for 1s crash it", Counter::Crashes),
         ("op client 0 think 2s watch s2 k0..\nop client 0 pace s2 60s", Counter::WatchEvents),
-        ("catchup-check on\nsnapshot-count 100\nsnapshot-catchup-entries 100", Counter::Races),
+        (
+            "catchup-check on\nsnapshot-count 100\nsnapshot-catchup-entries 100",
+            Counter::CatchUpsUnderLoad,
+        ),
         ("expiry-check-ttl 12\nlease-checkpoint-interval 1s", Counter::LeasesExpired),
     ] {
         let plan = parse(3, &format!("workload 80\n{lines}")).unwrap().plan;

@@ -1,4 +1,4 @@
-//! A thousand runs on the raw engine. A failure prints the command that replays it.
+//! A thousand runs on the raw engine, a plain event queue. A failure prints its replay command.
 
 use std::collections::BTreeSet;
 

@@ -54,7 +54,7 @@ fn smallest(reproduces: &impl Fn(&Plan) -> Option<Outcome>) -> Plan {
 #[test]
 fn a_rare_event_needs_few_faults_and_operations() {
     shrunk(Counter::Truncations);
-    shrunk(Counter::Fallbacks);
+    shrunk(Counter::BackendRollbacks);
 }
 
 #[test]

@@ -110,7 +110,7 @@ fn renewal_waits_for_checkpoints_and_resets_in_flight() {
     let due = checks(&mut timers, 0, FIVE_MINUTES.0);
     assert_eq!(due[0].1.checkpoints[0].remaining, Some(700));
     let Renewal::Checkpointed(Some(reset)) = timers.renew(LeaseId(7), Ticks(30_001)) else {
-        panic!("a checkpoint is under way")
+        panic!("a checkpoint is in flight")
     };
     assert_eq!((reset.id, reset.since, reset.remaining), (7, 7, None));
     let now = Ticks(30_002);

@@ -98,7 +98,7 @@ impl Auth {
                 self.grant_permission(&grant.name, grant.perm.as_ref())
             }
             Change::RoleRevokePermission(revoke) => self.revoke_permission(revoke),
-            Change::LogIn(_) => unreachable!("a log-in changes no user"),
+            Change::LogIn(_) => unreachable!("authentication changes no user"),
         }
     }
 

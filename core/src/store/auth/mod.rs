@@ -3,7 +3,7 @@
 //! ```text
 //!   user ann   roles [dev, ops]           role dev   read  [a, c)     write "x"
 //!      |                                  role ops   read  [c, e)
-//!      +--> rights: read [a, e), write "x"                  merged (`rights.rs`)
+//!      +--> permissions: read [a, e), write "x"             merged (`effective.rs`)
 //! ```
 //! With auth enabled, a command is applied only if its caller has the permission *at that log
 //! position*, so all members agree. A read is checked within the same borrow of the store that
@@ -19,9 +19,9 @@
 //! - Log entries and rows contain only password hashes.
 
 mod change;
+mod effective;
 mod key_set;
 mod permit;
-mod rights;
 mod rows;
 
 use alloc::collections::BTreeMap;
@@ -33,7 +33,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use self::rights::{EffectivePermissions, Roles, SharedPermissions};
+use self::effective::{EffectivePermissions, Roles, SharedPermissions};
 use crate::api::Refusal;
 use crate::api::authpb::Permission;
 use crate::api::authpb::permission::Type;
@@ -52,7 +52,7 @@ pub struct Auth {
     since: u64,
     users: BTreeMap<Arc<str>, Arc<User>>,
     roles: BTreeMap<Arc<str>, Arc<Permissions>>,
-    rights: SharedPermissions,
+    permissions: SharedPermissions,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -62,7 +62,7 @@ struct User {
     roles: Arc<Roles>,
     /// Logins before this auth revision, at which the user or its password was set, are invalid.
     since: u64,
-    rights: Arc<EffectivePermissions>,
+    permissions: Arc<EffectivePermissions>,
 }
 
 /// A role's permission types, by key and range end.
@@ -81,7 +81,7 @@ impl Auth {
             since: 0,
             users: BTreeMap::new(),
             roles: BTreeMap::new(),
-            rights: BTreeMap::new(),
+            permissions: BTreeMap::new(),
         }
     }
 

@@ -125,13 +125,15 @@ impl Authorizer<'_> {
             return Err(Refusal::OldToken);
         }
         let (login, user) = self.auth.resolve_user(subject)?;
-        let is_root = user.is_some_and(|user| user.rights.is_root);
+        let is_root = user.is_some_and(|user| user.permissions.is_root);
         let permitted = match method.right() {
             Right::Nothing | Right::Name => true,
             Right::Root if user.is_none() => return Err(Refusal::UserNotFound),
             Right::Root => is_root,
             Right::Own => is_root || is_own(login, user, target),
-            Right::Keys => is_root || user.is_some_and(|user| self.permits(&user.rights, target)),
+            Right::Keys => {
+                is_root || user.is_some_and(|user| self.permits(&user.permissions, target))
+            }
         };
         if permitted { Ok(()) } else { Err(Refusal::PermissionDenied) }
     }
@@ -146,7 +148,7 @@ impl Authorizer<'_> {
     ) -> bool {
         let (Method::LeaseKeepAlive, Target::Lease(lease)) = (method, target) else { return false };
         let user = self.auth.resolve_user(subject).ok().and_then(|(_, user)| user);
-        user.is_some_and(|user| user.rights.is_root)
+        user.is_some_and(|user| user.permissions.is_root)
             || self.leases.first_key_from(lease, &[]).is_none()
     }
 
@@ -240,11 +242,11 @@ impl Auth {
     /// Whether `subject` is certain to have kept all watch permissions that it had in `earlier`.
     #[must_use]
     pub fn keeps_rights(&self, earlier: &Self, subject: &Subject) -> bool {
-        let rights = |auth: &Self| {
+        let permissions = |auth: &Self| {
             let user = auth.users.get(&subject.login()?.user)?;
-            auth.enabled.then_some(Arc::as_ptr(&user.rights))
+            auth.enabled.then_some(Arc::as_ptr(&user.permissions))
         };
-        !self.enabled || rights(self).is_some_and(|now| rights(earlier) == Some(now))
+        !self.enabled || permissions(self).is_some_and(|now| permissions(earlier) == Some(now))
     }
 
     /// Checks whether an existing watcher may continue. It survives token expiry and password
@@ -255,7 +257,7 @@ impl Auth {
         }
         let login = subject.login().ok_or(Refusal::UserEmpty)?;
         let user = self.users.get(&login.user);
-        let can_read = |user: &User| user.rights.is_root || user.rights.read.covers(keys);
+        let can_read = |user: &User| user.permissions.is_root || user.permissions.read.covers(keys);
         if user.is_some_and(|user| can_read(user)) {
             Ok(())
         } else {

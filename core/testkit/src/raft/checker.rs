@@ -164,7 +164,7 @@ pub fn check_electable(nodes: &[Node]) {
         };
         assert!(
             nodes.iter().any(can_win),
-            "nobody can lead without n{}: {}",
+            "no leader can be elected without n{}: {}",
             down + 1,
             describe_nodes(nodes)
         );

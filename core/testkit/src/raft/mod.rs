@@ -1,4 +1,4 @@
-//! A model world for Raft alone, in which the seed schedules every message, disk write and apply.
+//! Randomized test of Raft alone, in which the seed schedules every message, disk write and apply.
 //!
 //! ```text
 //!   each phase: stall some queues, partition some links --> hundreds of random steps
@@ -388,7 +388,7 @@ impl Cluster {
             let is_settled = |node: &Node| {
                 leader.is_some_and(|it| {
                     it.term == node.raft.current_term() && it.last == node.disk.stored
-                }) && node.raft.under_way().all(|(_, count)| count == 0)
+                }) && node.raft.in_flight().all(|(_, count)| count == 0)
             };
             if nodes().all(is_settled) {
                 return;

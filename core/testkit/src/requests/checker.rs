@@ -143,7 +143,10 @@ impl Checker {
             return expect_eq!(entry, known, "two entries are committed at one index");
         }
         if let Some(id) = requester_of(&entry.command) {
-            assert!(self.decided.insert(id), "{id} is applied twice, or was said not to be");
+            assert!(
+                self.decided.insert(id),
+                "{id} is applied twice, or after it was reported as not applied"
+            );
             self.unanswered.insert(id);
         }
         if let Some(id) = chosen_lease(entry) {
@@ -240,9 +243,9 @@ impl Checker {
     /// Checks the response to a leadership transfer, from a member that follows `leader`. The
     /// target must be the leader now, or have been at the time of the request.
     pub fn on_leader_moved(&mut self, id: RequestId, leader: Option<NodeId>) {
-        let asked = self.calls.remove(&id).map(|call| (call.request, call.led));
-        let Some((Request::MoveLeader(target), led)) = asked else {
-            panic!("{id} asked {asked:?}")
+        let requested = self.calls.remove(&id).map(|call| (call.request, call.led));
+        let Some((Request::MoveLeader(target), led)) = requested else {
+            panic!("{id} requested {requested:?}")
         };
         assert!([leader, led].contains(&Some(target)), "{id}: {leader:?} leads");
     }

@@ -30,7 +30,7 @@ pub fn is_request_message(message: &Message) -> bool {
 }
 
 impl Cluster {
-    pub(super) fn call_through_losses(&mut self) {
+    pub(super) fn call_under_message_loss(&mut self) {
         let (leader, members) = (self.leader(), self.members());
         let Some(at) = members.into_iter().find(|at| *at != leader) else { return };
         let kind = [Kind::Put, Kind::LargePut, Kind::Read, Kind::Renew][self.below(4)];

@@ -1,4 +1,4 @@
-//! A model world for client requests in any interleaving: writes, reads, leases, leadership
+//! Randomized test of client requests in any interleaving: writes, reads, leases, leadership
 //! transfers and membership changes.
 //!
 //! ```text
@@ -7,8 +7,8 @@
 //!               new leader --> new calls succeed on every member
 //! ```
 //! All clocks agree, but time can jump between any two events. So request timeouts, lease expiry,
-//! and duplicate forwards that outlive their sender are far more frequent than in a simulated
-//! cluster.
+//! and duplicates of forwarded proposals that arrive after their sender restarts are far more
+//! frequent than in a simulated cluster.
 
 pub mod checker;
 mod contact;
@@ -53,7 +53,8 @@ enum Kind {
     ChangeMembers,
 }
 
-/// The maximum weight of each kind. Membership changes are added only if there are spare machines.
+/// The maximum random weight of each kind. Every run adds one `Grant` to that, and membership
+/// changes if there are spare machines.
 const KINDS: [(Kind, u64); 8] = [
     (Kind::Put, 6),
     (Kind::Read, 3),
@@ -87,10 +88,11 @@ struct Cluster {
 pub fn world(seed: u64) -> Counts {
     let mut cluster = Cluster::new(seed);
     for _ in 0..PHASES {
-        cluster.disturb();
+        cluster.inject_faults();
         (0..cluster.random.below(MAX_PHASE_STEPS)).for_each(|_| cluster.step());
     }
     cluster.settle();
+    // Faults have stopped, so the checker now expects calls to succeed.
     cluster.checker.is_calm = true;
     cluster.change_leader();
     cluster.settle();
@@ -101,7 +103,7 @@ pub fn world(seed: u64) -> Counts {
         }
     }
     cluster.settle();
-    cluster.call_through_losses();
+    cluster.call_under_message_loss();
     cluster.settle();
     cluster.remove_partitioned_follower();
     cluster.settle();
@@ -145,8 +147,10 @@ impl Cluster {
         let (initial_members, spare) =
             [(3, 0), (3, 0), (3, 2), (1, 2)][pick(&[0, 1, 2, 3]) as usize];
         let has_outages = !one_in(&mut random, 4);
-        let some = |(kind, limit): (Kind, u64)| vec![kind; random.below(limit + 1) as usize];
-        let mut kinds: Vec<Kind> = KINDS.into_iter().flat_map(some).chain([Kind::Grant]).collect();
+        let repeat_by_weight =
+            |(kind, limit): (Kind, u64)| vec![kind; random.below(limit + 1) as usize];
+        let mut kinds: Vec<Kind> =
+            KINDS.into_iter().flat_map(repeat_by_weight).chain([Kind::Grant]).collect();
         kinds.extend(vec![Kind::ChangeMembers; 2 * spare]);
         let (checker, release) = (Checker::new(initial_members), ClusterVersion::FIRST.release);
         let (nodes, wire, stalls) = Default::default();
@@ -197,7 +201,7 @@ impl Cluster {
         self.random.below(count as u64) as usize
     }
 
-    fn disturb(&mut self) {
+    fn inject_faults(&mut self) {
         let count = self.nodes.len();
         self.stop_removed();
         self.stalls.disturb(&mut self.random, count);
@@ -241,6 +245,8 @@ impl Cluster {
         }
     }
 
+    /// Runs one of a member's threads: WAL (`Log`), apply (`Store`), backend (`Storage`) or
+    /// snapshots.
     fn run_part(&mut self, at: usize, part: Part, limit: usize) {
         let node = &mut self.nodes[at];
         match part {

@@ -1,4 +1,9 @@
-//! One side of a handshake, and what its evidence proves about the other side.
+//! Model of the peer handshake that detects replaced or copied data directories.
+//!
+//! - A *lineage* is the true history of a directory: its ID and all of its starts.
+//! - *Evidence* is what one side knows about the other, and sends in its `Hello`.
+//! - A *refusal* is a reason to consider the other side's directory stale.
+//! - An *objection* is a refusal by a member that has joined, with a priority in case both object.
 
 use std::collections::BTreeSet;
 
@@ -25,6 +30,7 @@ pub struct Side {
     pub is_listening: bool,
     pub is_sole_voter: bool,
     pub voters: BTreeSet<NodeId>,
+    /// The members that `--force-new-cluster` removed.
     pub cut_off: BTreeSet<NodeId>,
     /// This and the remaining fields describe the other side.
     pub record: Option<Record>,
@@ -33,11 +39,14 @@ pub struct Side {
     pub saw_removal: bool,
 }
 
-/// The strength of an objection, in ascending order.
+/// The priority of an objection, in ascending order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Strength {
+pub enum Priority {
+    /// The other side was removed, or its directory was replaced.
     Ordinary,
+    /// The other side runs on an outdated copy of its directory.
     LaterStart,
+    /// `--force-new-cluster` removed the other side.
     Forced,
 }
 
@@ -71,24 +80,24 @@ impl Side {
                 other.lineage.has_forked_from(&record.lineage).then_some(Refusal::Copy)
             }
             Some(record) if record.has_joined => Some(Refusal::Replaced),
-            // A directory that has joined supersedes one that only asked to.
+            // Another directory's join is pending (`Seen`). One that has joined supersedes it.
             Some(_) => (!other.has_joined).then_some(Refusal::Seen),
         }
     }
 
-    pub fn objection(&self, other: &Self) -> Option<(Strength, Refusal)> {
+    pub fn objection(&self, other: &Self) -> Option<(Priority, Refusal)> {
         if !self.has_joined {
             return None;
         }
         if self.has_forced_out(other) {
             let records = [self.knows_directory(other), other.knows_directory(self)];
             let is_earlier_cluster = records.contains(&Some(false));
-            let strength = if is_earlier_cluster { Strength::Ordinary } else { Strength::Forced };
-            return Some((strength, Refusal::Removed));
+            let priority = if is_earlier_cluster { Priority::Ordinary } else { Priority::Forced };
+            return Some((priority, Refusal::Removed));
         }
         match self.refusal(other).or(self.is_forgotten_voter(other).then_some(Refusal::Copy))? {
-            Refusal::Copy => Some((Strength::LaterStart, Refusal::Copy)),
-            reason => Some((Strength::Ordinary, reason)),
+            Refusal::Copy => Some((Priority::LaterStart, Refusal::Copy)),
+            reason => Some((Priority::Ordinary, reason)),
         }
     }
 
@@ -102,7 +111,8 @@ impl Side {
         self.record.as_ref().map(|it| it.lineage.directory == other.lineage.directory)
     }
 
-    /// Its record after it has accepted `other`.
+    /// Its record after it has accepted `other`. `has_promised` is whether this side has ever voted
+    /// or followed a leader; a peer first seen after that is not recorded as an initial member.
     pub fn updated_record(&self, other: &Self, has_promised: bool) -> Record {
         let (is_initial, had_joined) = match &self.record {
             None => (!has_promised, false),

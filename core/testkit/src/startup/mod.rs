@@ -1,7 +1,7 @@
 //! The startup of one member, against reference models.
 //!
 //! In a cluster, peers and retries hide most wrong decisions of a startup, and few runs combine
-//! several defects of one directory. These worlds check each decision where it is made.
+//! several defects of one directory. These randomized tests check each decision where it is made.
 
 pub mod admission;
 mod admission_model;

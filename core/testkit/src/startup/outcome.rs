@@ -1,6 +1,6 @@
 //! Predicts the outcome of a startup from its scenario, by the rules of `docs/troubleshooting.md`.
 //!
-//! Only the recovery of the WAL comes from the core. It has worlds of its own.
+//! Only the recovery of the WAL comes from the core. It has its own randomized tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 

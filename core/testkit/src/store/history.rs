@@ -162,7 +162,7 @@ impl Trial {
         };
         let (compacted, current) = (self.model.mark.unwrap_or(-1), self.model.revision);
         let before = KvHash { hash: self.model.hash_kv(revision), revision, compacted, current };
-        let is_hashed = revision > 0 && !self.sweeping.store.has_to_sweep();
+        let is_hashed = revision > 0 && !self.sweeping.store.has_pending_compaction();
         self.act(&Action::Compact(CompactionRequest { revision, physical: false }));
         self.seen.compactions += 1;
         if is_hashed && self.model.mark.is_some_and(|compact_revision| compact_revision > compacted)
@@ -284,7 +284,8 @@ impl Trial {
 
     fn restart(&mut self) {
         self.sweeping.flush();
-        self.seen.restarts_amid_removal += usize::from(self.sweeping.store.has_to_sweep());
+        self.seen.restarts_amid_removal +=
+            usize::from(self.sweeping.store.has_pending_compaction());
         let loaded = load(&self.sweeping.disk).unwrap();
         expect_eq!(loaded.position_row(), self.sweeping.store.position_row());
         expect_eq!(loaded.size_in_use(), self.sweeping.store.size_in_use());
@@ -360,7 +361,7 @@ fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
     }
     let to = model.revision - 1;
     let mut next = Some(Revision { main: from, sub: 0 });
-    let mut told = Vec::new();
+    let mut actual = Vec::new();
     while let Some(start) = next {
         expect_eq!(start.sub, 0, "a revision was split");
         let step = store.events(start.main, to, budget, all_events).unwrap();
@@ -371,20 +372,20 @@ fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
             "a step returns {} events; expected about {budget}",
             step.changes.len()
         );
-        told.extend(step.changes);
+        actual.extend(step.changes);
         next = step.next;
     }
     let expected: Vec<_> = model.past.iter().filter(|it| (from..=to).contains(&it.0)).collect();
-    expect_eq!(told.len(), expected.len());
-    for (told, (main, sub, key, entry)) in told.iter().zip(expected) {
-        expect_eq!((told.at.main, u64::from(told.at.sub)), (*main, *sub));
-        expect_eq!(told.record.key(), key.as_ref());
+    expect_eq!(actual.len(), expected.len());
+    for (actual, (main, sub, key, entry)) in actual.iter().zip(expected) {
+        expect_eq!((actual.at.main, u64::from(actual.at.sub)), (*main, *sub));
+        expect_eq!(actual.record.key(), key.as_ref());
         let before = model.at(main - 1).get(key).map(|kv| (*kv).clone());
         let before = before
             .filter(|_| *main > compact_revision && entry.as_ref().is_none_or(|it| it.version > 1));
-        expect_eq!(told.previous.as_ref().map(|record| record.key_value()), before);
+        expect_eq!(actual.previous.as_ref().map(|record| record.key_value()), before);
         let kv = entry.as_ref().map_or(0, |entry| entry.version);
-        expect_eq!(told.record.key_value().version, kv);
+        expect_eq!(actual.record.key_value().version, kv);
     }
 }
 

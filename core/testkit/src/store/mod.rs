@@ -1,4 +1,4 @@
-//! The store: a harness with a Raft log and a backend, a reference model, and their worlds.
+//! The store: a harness with a Raft log and a backend, a reference model, and randomized tests.
 
 pub mod auth;
 pub mod backend;

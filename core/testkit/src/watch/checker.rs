@@ -85,7 +85,7 @@ impl Checker {
     }
 
     fn created(&mut self, response: &WatchResponse) {
-        let (request, now) = self.pending.pop_front().expect("created: nobody asked");
+        let (request, now) = self.pending.pop_front().expect("created: without a request");
         if response.canceled {
             expect_eq!(response.watch_id, -1, "created: a refused watcher has no id");
             assert!(!response.cancel_reason.is_empty(), "created: refused without a reason");
@@ -128,7 +128,7 @@ impl Checker {
             );
             expect_eq!(response.header.unwrap().revision, 0, "compaction: header");
         }
-        assert!(response.cancel_reason.is_empty(), "cancel: a reason nobody gave");
+        assert!(response.cancel_reason.is_empty(), "cancel: an unexpected reason");
         self.counts.canceled += 1;
         self.gone.push((response.watch_id, response));
     }

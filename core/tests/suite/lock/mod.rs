@@ -5,6 +5,17 @@
 //!   run       every call runs until it waits for an event or returns
 //! ```
 //! Each test compares the whole transcript, so any extra, reordered or wrong request fails it.
+//!
+//! | In a transcript | Meaning |
+//! |---|---|
+//! | `l/a`, `e/a` | A key of lock `l` or election `e`, ending in the hex lease ID: `l/63` for 99 |
+//! | `a: X, Y` | The call of client `a` sends a transaction with the operations X and Y |
+//! | `if it may` | That transaction has compares |
+//! | `read the first` | Gets the oldest key with the prefix, which is the holder's |
+//! | `read the last up to 2` | Gets the newest key with `create_revision <= 2`, the predecessor |
+//! | `a is told: X` | The call responds to its client (`Next::Tell`) |
+//! | `you lead with e/a since 2` | Campaign returns the leader key `e/a`, created at revision 2 |
+//! | `e/a leads and says v` | The leader's key is `e/a`, and its value is `v` |
 
 mod world;
 
@@ -62,7 +73,7 @@ fn a_lock_is_granted_in_request_order() {
     );
 }
 
-/// Its successor then waits for its predecessor.
+/// After b cancels, c waits for a.
 #[test]
 fn a_canceled_waiter_leaves_the_queue() {
     let mut harness = LockHarness::new();

@@ -43,7 +43,7 @@ fn a_lease_expires_within_half_a_second_after_its_ttl() {
     node.pass(199);
     assert!(exists(&node, 7), "it was renewed");
     node.pass(52);
-    assert!(!exists(&node, 7), "nobody renewed it");
+    assert!(!exists(&node, 7), "it was not renewed");
     let renewal = renew(&mut node, 7);
     node.run([renewal]);
     assert_eq!(node.told, [renewed(2, 2), Output::Lease(id(3), None)]);
@@ -59,7 +59,7 @@ fn renewals_and_grants_use_the_time_after_a_process_pause() {
     let renewal = renew(&mut node, 7);
     node.run([renewal, Input::Tick(Ticks(300))]);
     let expired = [Output::Lease(id(2), None)];
-    assert_eq!(node.told, expired, "it was over before the renewal was looked at");
+    assert_eq!(node.told, expired, "it expired before the renewal was handled");
     let mut node = started(1);
     let granted = grant(&mut node, 8, 2);
     node.run([granted, Input::Tick(Ticks(1000))]);

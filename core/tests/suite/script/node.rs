@@ -158,7 +158,7 @@ impl Node {
                 let to = words.next()? == "to";
                 let target = words.node().filter(|_| to).ok_or("move n1 to which node?")?;
                 let id = self.waiters.id();
-                self.waiters.wait(id, 0, Bytes::new()).expect("there is room");
+                self.waiters.wait(id, 0, Bytes::new()).expect("the waiters have capacity");
                 self.handle([Input::Request(id, Request::MoveLeader(target))]);
             }
             "refused" => {
@@ -195,7 +195,7 @@ impl Node {
                 }
             }
             "early" => {
-                self.waiters.wait_until_ready(words.bytes()?).expect("there is room");
+                self.waiters.wait_until_ready(words.bytes()?).expect("the waiters have capacity");
                 let first = self.waiters.catch_up();
                 self.handle(first);
             }
@@ -360,7 +360,7 @@ impl Node {
 
     fn request(&mut self, verb: &str, words: &mut Words<'_>) -> Result<Input, String> {
         let (id, key) = (self.waiters.id(), words.bytes()?);
-        self.waiters.wait(id, 0, key.clone()).expect("there is room");
+        self.waiters.wait(id, 0, key.clone()).expect("the waiters have capacity");
         let request = match verb {
             "put" => {
                 let put = PutRequest { key, value: words.bytes()?, ..Default::default() };
@@ -378,7 +378,7 @@ impl Node {
     /// Builds one transaction from several puts.
     fn put_txn(&mut self, words: &mut Words<'_>) -> Result<Input, String> {
         let id = self.waiters.id();
-        self.waiters.wait(id, 0, Bytes::new()).expect("there is room");
+        self.waiters.wait(id, 0, Bytes::new()).expect("the waiters have capacity");
         let mut success = Vec::new();
         while !words.0.is_empty() {
             let (key, value) = (words.bytes()?, words.bytes()?);

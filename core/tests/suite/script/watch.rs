@@ -193,7 +193,7 @@ fn request(words: &mut Words<'_>) -> Result<WatchCreateRequest, String> {
             ("notify", _) => request.progress_notify = true,
             ("no-put", _) => request.filters.push(0),
             ("no-delete", _) => request.filters.push(1),
-            (unknown, _) => return Err(format!("{unknown:?} is no wish of a watcher")),
+            (unknown, _) => return Err(format!("{unknown:?} is not a watch option")),
         }
     }
     Ok(request)

@@ -1,4 +1,5 @@
-//! Feature levels (CL-16), and the transactions that level 1 enables (TX-17).
+//! A feature level is a set of commands that a cluster accepts only once all its members support it
+//! (CL-16). Level 1 allows some transactions that both put and delete one key (TX-17).
 
 use prost::Message as _;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
@@ -16,11 +17,11 @@ use quorate_testkit::store::harness::{Node, configuration, delete, load, put, re
 const BASE: FeatureLevel = FeatureLevel::BASE;
 const NEW: FeatureLevel = FeatureLevel::REPEATED_KEYS;
 
-fn puts(put: PutRequest) -> RequestOp {
+fn put_op(put: PutRequest) -> RequestOp {
     RequestOp { request: Some(Op::RequestPut(put)) }
 }
 
-fn deletes(key: &str, end: &str) -> RequestOp {
+fn delete_op(key: &str, end: &str) -> RequestOp {
     RequestOp { request: Some(Op::RequestDeleteRange(delete(key, end))) }
 }
 
@@ -29,28 +30,29 @@ fn then(success: Vec<RequestOp>) -> TxnRequest {
 }
 
 fn replace_all() -> TxnRequest {
-    then(vec![deletes("a", "\0"), puts(put("b", "new"))])
+    then(vec![delete_op("a", "\0"), put_op(put("b", "new"))])
 }
 
 #[test]
 fn level_1_accepts_the_put_delete_overlaps_that_etcd_accepts() {
     let nested = |it| RequestOp { request: Some(Op::RequestTxn(then(vec![it]))) };
-    let (b, open, one) = (|| puts(put("b", "v")), || deletes("a", "\0"), || deletes("b", ""));
-    let keeps = || puts(PutRequest { ignore_value: true, ..put("b", "") });
+    let (put_b, delete_from_a, delete_b) =
+        (|| put_op(put("b", "v")), || delete_op("a", "\0"), || delete_op("b", ""));
+    let put_b_ignore_value = || put_op(PutRequest { ignore_value: true, ..put("b", "") });
     for (list, is_valid) in [
-        (vec![open(), b()], true),
-        (vec![b(), open()], true),
-        (vec![open(), b(), open()], true),
-        (vec![nested(open()), nested(b())], true),
-        (vec![nested(b()), nested(one())], true),
-        (vec![keeps(), open()], true),
-        (vec![open(), keeps()], false),
-        (vec![nested(open()), nested(keeps())], false),
-        (vec![b(), open(), b()], false),
-        (vec![open(), deletes("a", "c"), b()], false),
-        (vec![nested(one()), nested(b())], false),
-        (vec![nested(b()), one()], false),
-        (vec![b(), nested(one())], false),
+        (vec![delete_from_a(), put_b()], true),
+        (vec![put_b(), delete_from_a()], true),
+        (vec![delete_from_a(), put_b(), delete_from_a()], true),
+        (vec![nested(delete_from_a()), nested(put_b())], true),
+        (vec![nested(put_b()), nested(delete_b())], true),
+        (vec![put_b_ignore_value(), delete_from_a()], true),
+        (vec![delete_from_a(), put_b_ignore_value()], false),
+        (vec![nested(delete_from_a()), nested(put_b_ignore_value())], false),
+        (vec![put_b(), delete_from_a(), put_b()], false),
+        (vec![delete_from_a(), delete_op("a", "c"), put_b()], false),
+        (vec![nested(delete_b()), nested(put_b())], false),
+        (vec![nested(put_b()), delete_b()], false),
+        (vec![put_b(), nested(delete_b())], false),
     ] {
         let txn = then(list);
         assert_eq!(check_txn(&txn, 9), Err(Refusal::DuplicateKey), "{txn:?}");
@@ -68,7 +70,12 @@ fn propose(store: &Store, txn: TxnRequest, levels: &[FeatureLevel]) -> Result<()
         route.enable_features(store, &reported)?;
     }
     if route.next() == Next::Look {
-        route.read_store(store, |_| None, || unreachable!("it needs no view"), &limits)?;
+        route.read_store(
+            store,
+            |_| None,
+            || unreachable!("a txn does not read the Raft status"),
+            &limits,
+        )?;
     }
     let proposal = route.consensus_request(
         request_id(1),
@@ -92,7 +99,7 @@ fn the_first_use_needs_the_support_of_all_members() {
     assert_eq!(propose(&node.store, replace_all(), &[NEW, NEW]), unknown);
     assert_eq!(propose(&node.store, replace_all(), &[NEW, NEW, NEW]), Ok(()));
 
-    let disjoint = then(vec![deletes("c", "\0"), puts(put("b", "v"))]);
+    let disjoint = then(vec![delete_op("c", "\0"), put_op(put("b", "v"))]);
     assert_eq!(propose(&node.store, disjoint.clone(), &[]), Ok(()));
     node.txn(disjoint).unwrap();
     assert_eq!(node.store.feature_level(), BASE);

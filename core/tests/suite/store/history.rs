@@ -89,7 +89,7 @@ fn incremental_reads_fail_or_restart_if_the_store_is_replaced() {
     let compacted = Some(Refusal::Compacted);
     assert_eq!(after.store.range(&all(), Some(read), 1).err(), compacted);
     let restarted = after.store.read_txn(&txn, Some(reads), 9);
-    let Ok(TxnStep::Done(restarted)) = restarted else { panic!("a transaction begins anew") };
+    let Ok(TxnStep::Done(restarted)) = restarted else { panic!("the transaction must restart") };
     assert_eq!(restarted.response().header.unwrap().revision, after.store.revision());
     assert_eq!(after.store.hash_kv(0, Some(hashes), 1).err(), compacted);
 }

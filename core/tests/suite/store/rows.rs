@@ -340,7 +340,7 @@ fn the_backend_loads_after_every_compaction_step() {
                 );
             }
             while store.sweep(5).left == Left::More {}
-            assert!(!store.has_to_sweep());
+            assert!(!store.has_pending_compaction());
             assert_eq!(store.full_hash(), node.store.full_hash());
         }
         assert_eq!(left, Left::Nothing);

@@ -375,8 +375,8 @@ fn cl_7_a_member_publishes_its_name_and_urls() {
     let five = &node.store.members()[1];
     assert_eq!((&*five.name, &*five.client_ur_ls[0]), ("five", "http://five:2379"));
     assert_eq!(five.peer_ur_ls, ["http://5:2380"]);
-    let stranger = node.run(publish(4, "four"));
-    assert!(stranger.rows.is_empty() && node.store.members().len() == 3);
+    let non_member = node.run(publish(4, "four"));
+    assert!(non_member.rows.is_empty() && node.store.members().len() == 3);
     node.run(configuration(&[3]));
     assert_eq!(node.store.members().len(), 1);
     assert_eq!(node.store.revision(), 1, "members are no keys");

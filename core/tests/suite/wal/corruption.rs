@@ -1,4 +1,6 @@
-//! Corruption at rest. Acknowledged writes are never lost silently: recovery fails instead.
+//! Corruption at rest. Recovery fails rather than losing acknowledged writes, with two exceptions:
+//! zeroed sectors in the newest batch look like a torn write, and the loss of the newest segment is
+//! undetectable unless its successor was preallocated.
 //!
 //! The only bytes that do not matter are those after the end of a closed segment, as recorded in
 //! its successor's header. They are never read.
@@ -134,9 +136,9 @@ fn long() -> Log {
     builder.run(&long);
     let outsized = builder.next(3, Some(1), &[5000]);
     builder.run(&outsized);
-    let mut marking = builder.next(3, Some(1), &[100]);
-    marking.discard = Some(id(2, 2));
-    builder.run(&marking);
+    let mut compacting = builder.next(3, Some(1), &[100]);
+    compacting.discard = Some(id(2, 2));
+    builder.run(&compacting);
     let last = builder.next(3, Some(1), &[2, 600]);
     builder.run(&last);
     builder.done()
@@ -156,7 +158,8 @@ fn torn() -> Log {
 fn full_segment() -> Log {
     let mut builder = Builder::new();
     let capacity = 4096 - SECTOR;
-    let payload = capacity / SECTOR * 496 - 64 - 32 - 20;
+    let (sector_payload, batch_header, batch_trailer, record_header) = (496, 64, 32, 20);
+    let payload = capacity / SECTOR * sector_payload - batch_header - batch_trailer - record_header;
     let filling = builder.next(1, Some(1), &[payload]);
     builder.run(&filling);
     assert_eq!(builder.disk.names().len(), 2);
@@ -180,7 +183,7 @@ fn all() -> Vec<(&'static str, Log)> {
         ("plain", plain()),
         ("long", long()),
         ("torn", torn()),
-        ("brimful", full_segment()),
+        ("full_segment", full_segment()),
         ("fresh", fresh()),
     ]
 }
@@ -323,10 +326,10 @@ fn a_blanked_sector_is_noticed_unless_it_is_in_the_newest_batch() {
                 }
             }
         }
-        let expected = [("plain", 1), ("long", 2), ("torn", 2), ("brimful", 0), ("fresh", 0)];
+        let expected = [("plain", 1), ("long", 2), ("torn", 2), ("full_segment", 0), ("fresh", 0)];
         assert!(
             expected.contains(&(title, truncations)),
-            "{title}: {truncations} blanked sectors were cut"
+            "{title}: {truncations} zeroed sectors caused a truncation"
         );
     }
 }
@@ -381,7 +384,7 @@ fn a_missing_segment_is_named() {
         let mut disk = log.disk.clone();
         disk.run(&FileOp::Remove { name: name.clone() });
         let Err(Damage::Missing { file, .. }) = recover(&disk, LAYOUT) else {
-            panic!("{name} was not missed")
+            panic!("the missing segment {name} was not detected")
         };
         assert_eq!(&file, name);
     }
@@ -394,9 +397,9 @@ fn a_preallocated_segment_reveals_a_missing_predecessor() {
     let mut disk = log.disk.clone();
     let newest = disk.names().pop().unwrap();
     let sequence = u64::from_str_radix(&newest[..16], 16).unwrap();
-    let draft = format!("{:016x}.tmp", sequence + 1);
-    disk.run(&FileOp::Create { name: draft, size: 4096, filled: true });
-    log.check_intact(&disk, &"the draft of the next segment is nothing unusual");
+    let preallocated = format!("{:016x}.tmp", sequence + 1);
+    disk.run(&FileOp::Create { name: preallocated, size: 4096, filled: true });
+    log.check_intact(&disk, &"a preallocated segment is accepted");
     disk.run(&FileOp::Remove { name: newest.clone() });
     let result = recover(&disk, LAYOUT);
     assert!(matches!(result, Err(Damage::Missing { file, .. }) if file == newest));
@@ -438,7 +441,8 @@ fn an_older_copy_of_a_closed_segment_is_rejected() {
     log.check_rejected(&disk, "0000000000000002.wal", &"an older copy");
 }
 
-/// Returns two diverged copies of one member. Every file is valid, but they cannot be mixed.
+/// Returns two diverged copies of one member. Every file is valid, but mixing them breaks the
+/// checksum chain between batches (`Flaw::Link`).
 fn diverged() -> (Builder, Builder) {
     let (mut one, mut other) = (Builder::new(), Builder::new());
     for (builder, value) in [(&mut one, b"this"), (&mut other, b"that")] {

@@ -1,4 +1,4 @@
-//! The backlog between a busy store and a hub that runs only occasionally.
+//! The backlog between a busy store and a watch dispatcher (`Hub`) that runs only occasionally.
 
 use std::collections::VecDeque;
 
@@ -65,10 +65,7 @@ impl Driver {
 fn a_slow_hub_has_a_bounded_backlog_and_its_watchers_miss_nothing() {
     let mut driver = Driver::new();
     driver.put(1);
-    assert!(
-        !driver.run_hub() && driver.inputs.is_empty(),
-        "nobody watches, so nothing is handed over"
-    );
+    assert!(!driver.run_hub() && driver.inputs.is_empty(), "nothing is forwarded without watchers");
     let stream = StreamId(1);
     driver.inputs.push_back(WatchInput::Open {
         stream,

@@ -1,4 +1,4 @@
-//! An idle watch hub.
+//! Randomized test of the deadlines that an idle watch dispatcher (`Hub`) reports.
 
 use quorate_testkit::watch::idle::world;
 

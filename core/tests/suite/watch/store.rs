@@ -1,4 +1,4 @@
-//! The hub with the real store: live events, and events read from history.
+//! The watch hub with the real store: live events, and events read from history.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;

@@ -111,8 +111,8 @@ pub fn revoked(path: &Path) -> Result<BTreeSet<IssuerAndSerial>, String> {
 
 /// Returns the names of the CRL issuers in `path` that are not among the CAs in `trusted`.
 pub fn untrusted_crl_issuers(path: &Path, trusted: &Path) -> Result<Vec<String>, String> {
-    let authorities = certificates(trusted)?;
-    let subjects = authorities.iter().filter_map(|authority| {
+    let cas = certificates(trusted)?;
+    let subjects = cas.iter().filter_map(|authority| {
         let (_, parsed) = X509Certificate::from_der(authority).ok()?;
         Some(issuer(parsed.subject()))
     });

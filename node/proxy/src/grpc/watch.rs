@@ -182,7 +182,7 @@ async fn serve(proxy: Arc<Proxy>, group: GroupKey, mut inbox: UnboundedReceiver<
                     return task.update_metrics();
                 }
             }
-            said = next(task.member.as_mut()) => task.on_member_event(said),
+            event = next(task.member.as_mut()) => task.on_member_event(event),
             status = &mut stop => {
                 // Also fail the streams that are still in the inbox.
                 inbox.close();

@@ -21,7 +21,7 @@ use quorate_core::types::Ticks;
 use rustix::fs::statvfs;
 
 use super::{MAX_SEALED_MEMTABLES, Storage, StorageError};
-use crate::descriptors::wait_for_spare;
+use crate::descriptors::wait_for_free_descriptors;
 use crate::supervisor;
 
 /// The number of new tables that triggers a merge: four times fjall's default. Every merge adds
@@ -31,7 +31,7 @@ const L0_THRESHOLD: u8 = 16;
 const HALT_THRESHOLD: usize = 30;
 /// The limit on unmerged tables, not counting those that memtables will become.
 const MAX_UNMERGED_TABLES: usize = 200;
-/// How long a writer waits before it merges by itself. This exceeds any deliberate delay.
+/// How long a writer waits before it runs the merge. This exceeds any deliberate delay.
 const MERGE_TIMEOUT: Ticks = Ticks::from_millis(1500);
 
 /// Returns the strategy that selects tables to merge.
@@ -62,7 +62,7 @@ impl Storage {
             sleep(TICK);
             waited.0 += 1;
             if waited >= MERGE_TIMEOUT && self.database.active_compactions() == 0 {
-                wait_for_spare(&self.path);
+                wait_for_free_descriptors(&self.path);
                 // fjall may never start this merge. Superseded rows are left to a later one.
                 self.rows.tree.compact(merge_strategy(), 0).map_err(fjall::Error::from)?;
             }

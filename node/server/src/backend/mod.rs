@@ -21,8 +21,8 @@
 //!   large batch -----------------------------------> table --> merged with older ones
 //! ```
 //!
-//! A received snapshot replaces the rows in the steps of the core's `Refill`. If a crash interrupts
-//! that, the backend is treated as empty.
+//! A received snapshot is installed by clearing and rewriting all rows (the core's `Refill`). If a
+//! crash interrupts that, the backend is treated as empty.
 //!
 //! These invariants work around fjall's behavior:
 //! - No table bypasses the journal while any journal contains a clear. fjall replays its journals
@@ -30,7 +30,7 @@
 //! - The writer that fills a memtable rotates it. Otherwise fjall would queue a request for its
 //!   worker on every write, and the worker deadlocks if its own queue is full.
 //! - Sequence numbers increase across journals and tables. After a clear, fjall would restart the
-//!   count, and later panic when it replays such a journal as an older one.
+//!   count, and panic when it later replays that journal after rotating to a newer one.
 //! - Sealed memtables do not accumulate while fjall's worker runs or waits for a merge. Four of
 //!   them would halt all writes.
 
@@ -60,7 +60,7 @@ use quorate_common::fs::sync_directory;
 use quorate_core::store::{Refill, RefillStep, Row, Store};
 use quorate_core::types::ClusterId;
 
-use crate::descriptors::{retry, wait_for_spare};
+use crate::descriptors::{retry, wait_for_free_descriptors};
 
 pub use self::check::{clear as clear_store, has_backend, remove_tables, remove_unlisted};
 pub use self::error::StorageError;
@@ -152,7 +152,7 @@ impl Storage {
             }
             RefillStep::Clear => {
                 // `clear` alone leaves the files of the tables until the next start.
-                wait_for_spare(&self.path);
+                wait_for_free_descriptors(&self.path);
                 self.rows.tree.drop_range::<&[u8], _>(..).map_err(fjall::Error::from)?;
                 self.rows.clear()?;
                 self.journal_with_clear = retry(|| journal::list(&self.path))?.pop();
@@ -214,7 +214,7 @@ impl Storage {
         batch.reverse();
         batch.sort_by(|one, other| one.key.cmp(&other.key));
         batch.dedup_by(|later, first| later.key == first.key);
-        wait_for_spare(&self.path);
+        wait_for_free_descriptors(&self.path);
         let mut table = self.rows.start_ingestion()?;
         for row in batch {
             self.progress.store(true, Ordering::Relaxed);
@@ -233,7 +233,7 @@ impl Storage {
 
     /// Starts flushing the active memtable to a table.
     pub fn flush(&self) -> Result<(), StorageError> {
-        wait_for_spare(&self.path);
+        wait_for_free_descriptors(&self.path);
         if self.rows.tree.sealed_memtable_count() >= MAX_SEALED_MEMTABLES {
             self.flush_sealed()?; // One more would halt all writes.
         }
@@ -244,7 +244,7 @@ impl Storage {
     /// of the journal.
     fn flush_sealed(&self) -> Result<(), StorageError> {
         self.sync()?;
-        wait_for_spare(&self.path);
+        wait_for_free_descriptors(&self.path);
         let tree = &self.rows.tree;
         Ok(tree.flush(&tree.get_flush_lock(), 0).map(drop).map_err(fjall::Error::from)?)
     }
@@ -288,8 +288,9 @@ fn options() -> KeyspaceCreateOptions {
         .filter_block_partitioning_policy(PartitioningPolicy::all(true))
 }
 
-/// The capacity of fjall's descriptor cache. It rounds that up to a multiple of its shards, so the
-/// share is rounded down. Below one descriptor per shard, every read of a block opens its table.
+/// The capacity of fjall's file descriptor cache. fjall rounds it up to a multiple of its shards,
+/// so we round down to stay within the backend's part of the descriptor limit. Below one descriptor
+/// per shard, every read of a block opens its table.
 fn cached_tables() -> usize {
     const MAX_SHARDS: usize = 32;
     descriptors::shares().cached_tables() / MAX_SHARDS * MAX_SHARDS

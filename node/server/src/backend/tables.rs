@@ -27,7 +27,7 @@ use quorate_common::clock::TICK;
 use super::StorageError;
 use super::check::TABLES;
 use super::error::{fail_write, salvage_advice};
-use crate::descriptors::wait_for_spare;
+use crate::descriptors::wait_for_free_descriptors;
 use crate::supervisor;
 
 /// The tables of an open database.
@@ -75,7 +75,7 @@ impl Tables {
     }
 
     pub(super) fn merge_all(&self) -> Result<(u64, u64), StorageError> {
-        wait_for_spare(&self.path);
+        wait_for_free_descriptors(&self.path);
         // fjall's `rotate_memtable_and_wait` does not wait for a flush that is already running.
         self.rows.rotate_memtable()?;
         while self.rows.tree.sealed_memtable_count() > 0 {

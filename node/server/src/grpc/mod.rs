@@ -1,5 +1,5 @@
 //! The gRPC services. Each converts a request into a `Call`, has the member execute it
-//! (`member/mod.rs`), and converts the result into a response.
+//! (`member/calls.rs`), and converts the result into a response.
 
 pub mod auth;
 mod backup;

@@ -20,7 +20,7 @@ use crate::supervisor::PanicGuard;
 type Queue = LoadQueue<(Values, oneshot::Sender<Values>)>;
 
 /// The loads of one member's clients.
-pub struct Loads {
+pub struct ValueLoader {
     queue: Arc<Mutex<Queue>>,
     bypass: CacheBypass,
     /// The values of responses that were in memory, and those that were loaded.
@@ -28,7 +28,7 @@ pub struct Loads {
     pub misses: Counter,
 }
 
-impl Default for Loads {
+impl Default for ValueLoader {
     fn default() -> Self {
         // Each thread may have a table open.
         let threads = NonZeroUsize::new(descriptors::shares().table_reads());
@@ -42,7 +42,7 @@ impl Default for Loads {
     }
 }
 
-impl Loads {
+impl ValueLoader {
     /// Loads the values that the last step requested.
     pub async fn load(&self, values: &mut Values) -> Result<(), Unavailable> {
         let (reply, mut loaded) = oneshot::channel();
@@ -131,7 +131,7 @@ mod tests {
         store.archive_in(Arc::new(Blocking(Barrier::new(READS), record)), RECENT);
         store.limit_cache(0);
         store.archive(10);
-        let loads = Loads::default();
+        let loads = ValueLoader::default();
         let read = || async {
             let (mut backup, mut values) = (store.back_up(), Values::deferred());
             assert!(backup.step_with(&store, 1000, &mut values).is_ready());

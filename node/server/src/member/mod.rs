@@ -1,5 +1,9 @@
 //! The state that a member's threads and services share: the store, the queues to and from
 //! consensus, and the member's status. [`Calls`] executes requests against it.
+//!
+//! A *round* is one iteration of the consensus loop: it handles the queued inputs as a batch. While
+//! the consensus thread sleeps, a thread that queues an input may *claim* the next round, and run
+//! it inline to save a wakeup. [`Sleeper`] and [`DueRound`] stand for that obligation.
 
 mod calls;
 pub mod delivery;
@@ -21,7 +25,7 @@ use parking_lot::{RwLock, RwLockReadGuard};
 use quorate_common::clock::TICK;
 use quorate_core::api::{Header, Unavailable};
 use quorate_core::limits::Load;
-use quorate_core::member::{self, Config, INBOX_BYTES, Input, Urgency};
+use quorate_core::member::{Config, INBOX_BYTES, Inbox as PeerMessageBudget, Input, Urgency};
 use quorate_core::raft::Envelope;
 use quorate_core::request::{Request as ConsensusRequest, RequestOutcome};
 use quorate_core::router::Limits;
@@ -33,7 +37,7 @@ use tokio::sync::{Notify, watch};
 use self::calls::Calls;
 use self::disk_health::PeerReports;
 use self::drain::Drain;
-use self::loads::Loads;
+use self::loads::ValueLoader;
 use self::queues::inbox::{Inbox, Sleeper};
 use self::queues::waiters::{PendingRequest, RunContext, Waiters};
 use self::releases::KnownReleases;
@@ -113,14 +117,14 @@ pub struct Member {
     /// How long a stream that requires a leader survives without one (NL-2).
     pub leader_timeout: Duration,
     /// Reads evicted values for clients.
-    pub loads: Loads,
+    pub loads: ValueLoader,
     /// The memory of unsent responses.
     pub responses: Arc<Responses>,
-    /// Set by each step of a large entry, and cleared by consensus.
+    /// Set whenever applying a large entry makes progress, and cleared by consensus.
     apply_progress: Arc<AtomicBool>,
     limits: Limits,
     /// Bounds the peer messages in the inbox.
-    received: Mutex<member::Inbox>,
+    received: Mutex<PeerMessageBudget>,
     /// Uses `parking_lot`. With the standard lock, a long read would reacquire it for every page
     /// before the apply thread could wake up.
     store: RwLock<Store>,
@@ -146,7 +150,8 @@ impl Member {
         let MemberParts { directory, waiters, status, auth, space, store, lacks_store } = parts;
         auth.update_enabled(&store);
         let mut held = Held::default();
-        held.synced(store.removed());
+        let physically_compacted = store.removed();
+        held.synced(physically_compacted);
         let is_learner = AtomicBool::new(store.is_learner(config.id));
         Self {
             identity: directory.identity,
@@ -173,7 +178,7 @@ impl Member {
             v2_counts: Counts::new(),
             metrics: Metrics::new(flags.extensive_metrics),
             leader_timeout: TICK * 3 * u32::try_from(config.election.0).unwrap_or(u32::MAX / 3),
-            loads: Loads::default(),
+            loads: ValueLoader::default(),
             responses: Responses::new(flags.space.response_bytes),
             apply_progress: Arc::default(),
             limits: Limits {
@@ -181,7 +186,7 @@ impl Member {
                 requests: flags.requests,
                 page: KEYS_PER_STEP,
             },
-            received: Mutex::new(member::Inbox::new(INBOX_BYTES, None)),
+            received: Mutex::new(PeerMessageBudget::new(INBOX_BYTES, None)),
             store: RwLock::new(store),
             held: Mutex::new(held),
         }
@@ -247,6 +252,7 @@ impl Member {
         let mut should_warn = false;
         envelopes.retain(|envelope| {
             let admitted = received.admit(envelope);
+            // `news` is set only for the first drop of an overload.
             should_warn |= admitted.is_err_and(|dropped| dropped.news);
             admitted.is_ok()
         });

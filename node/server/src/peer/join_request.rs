@@ -35,7 +35,7 @@ pub const PATH: &str = "/quorate/directory";
 
 /// Set if the responder had neither voted nor acknowledged entries when it first saw the requester,
 /// so that the two can bootstrap a cluster together.
-const FOUNDER: HeaderName = HeaderName::from_static("quorate-founder");
+const INITIAL_MEMBER: HeaderName = HeaderName::from_static("quorate-founder");
 
 /// Serves a peer's join request.
 pub fn respond(headers: &HeaderMap, member: &Member) -> Response<Body> {
@@ -70,7 +70,7 @@ fn receive(headers: &HeaderMap, member: &Member) -> Result<Response<Body>, PeerR
             let headers = response.headers_mut();
             directory_headers::write(&member.directory.introduce(), headers);
             if let startup::JoinReply::Remembered { founder: true, .. } = reply {
-                headers.insert(FOUNDER, HeaderValue::from_static("1"));
+                headers.insert(INITIAL_MEMBER, HeaderValue::from_static("1"));
             }
             Ok(response)
         }
@@ -124,7 +124,7 @@ async fn send_to(
     ) {
         (Some(reason), _) => Ok((startup::JoinReply::Refused(reason), None)),
         (None, Ok(Some(introduction))) if status == StatusCode::OK => {
-            let founder = headers.contains_key(FOUNDER);
+            let founder = headers.contains_key(INITIAL_MEMBER);
             Ok((
                 startup::JoinReply::Remembered { founder, joined: introduction.joined },
                 Some(introduction),

@@ -94,35 +94,35 @@ impl Disk {
     }
 
     /// Simulates a process kill during `op`. A write may leave a prefix of its sectors.
-    pub fn interrupt(&mut self, op: &FileOp, fate: Fate) {
+    pub fn interrupt(&mut self, op: &FileOp, rng: Fate) {
         if let FileOp::Write { name, offset, bytes } = op {
             let sectors = bytes.len().div_ceil(SECTOR) as u64;
-            let done = fate.below(sectors + 1) as usize * SECTOR;
+            let done = rng.below(sectors + 1) as usize * SECTOR;
             self.write(name, *offset, bytes.slice(..done.min(bytes.len())));
         }
     }
 
     /// Fails an fsync of this file. One version of each unsynced sector remains, and readers see
     /// it.
-    pub fn fail_sync(&mut self, name: &str, fate: Fate) -> Outage {
+    pub fn fail_sync(&mut self, name: &str, rng: Fate) -> Outage {
         let mut outage = Outage::default();
-        self.file(name).lose_writes(fate, &mut outage);
+        self.file(name).lose_writes(rng, &mut outage);
         outage
     }
 
     /// Flips one bit in a file that `among` selects, at or before its last nonzero byte. Returns
     /// the file name and offset, or `None` if no selected file has data.
-    pub fn rot(&mut self, among: impl Fn(&str) -> bool, fate: Fate) -> Option<(String, usize)> {
+    pub fn rot(&mut self, among: impl Fn(&str) -> bool, rng: Fate) -> Option<(String, usize)> {
         let written = |file: &File| file.platter.iter().rposition(|byte| *byte != 0);
         let files = self.names.iter().filter(|(name, _)| among(name));
         let files: Vec<(String, u64, usize)> = files
             .filter_map(|(name, id)| Some((name.clone(), *id, written(self.files.get(id)?)?)))
             .collect();
         let count = u64::try_from(files.len()).ok().filter(|count| *count > 0)?;
-        let (name, id, last) = files.into_iter().nth(fate.named("file").below(count) as usize)?;
+        let (name, id, last) = files.into_iter().nth(rng.named("file").below(count) as usize)?;
         let file = self.files.get_mut(&id)?;
-        let at = fate.named("byte").below(last as u64 + 1) as usize;
-        let byte = file.platter[at] ^ 1 << fate.named("bit").below(8);
+        let at = rng.named("byte").below(last as u64 + 1) as usize;
+        let byte = file.platter[at] ^ 1 << rng.named("bit").below(8);
         let byte = Bytes::copy_from_slice(&[byte]);
         put(&mut file.platter, at, &byte);
         put(&mut file.cache, at, &byte);
@@ -130,20 +130,20 @@ impl Disk {
     }
 
     /// Simulates a power loss, leaving the state that a restart will read.
-    pub fn lose_power(&mut self, fate: Fate) -> Outage {
+    pub fn lose_power(&mut self, rng: Fate) -> Outage {
         let mut outage = Outage::default();
         // A removal may be lost, so include files that only the durable directory still lists.
         let directories = self.names.iter().chain(self.durable_names.iter());
         let named: BTreeMap<u64, &String> = directories.map(|(name, id)| (*id, name)).collect();
         for (id, name) in named {
             if let Some(file) = self.files.get_mut(&id) {
-                file.lose_power(fate.named(name), &mut outage);
+                file.lose_power(rng.named(name), &mut outage);
             }
         }
-        let kept = fate.named("names").below(self.changes.len() as u64 + 1) as usize;
-        let in_order = fate.named("names in order").below(2) == 0;
+        let kept = rng.named("names").below(self.changes.len() as u64 + 1) as usize;
+        let in_order = rng.named("names in order").below(2) == 0;
         let survives = |at: usize| {
-            if in_order { at < kept } else { fate.named("name").of(at as u64).below(2) == 0 }
+            if in_order { at < kept } else { rng.named("name").of(at as u64).below(2) == 0 }
         };
         for (at, change) in self.changes.drain(..).enumerate() {
             if survives(at) {
@@ -287,21 +287,21 @@ impl File {
         self.synced_once = true;
     }
 
-    fn lose_power(&mut self, fate: Fate, outage: &mut Outage) {
-        self.lose_writes(fate, outage);
-        if !self.synced_once && fate.named("size").happens(500_000) {
+    fn lose_power(&mut self, rng: Fate, outage: &mut Outage) {
+        self.lose_writes(rng, outage);
+        if !self.synced_once && rng.named("size").happens(500_000) {
             self.platter = Bytes::new();
         }
         self.cache.clone_from(&self.platter);
     }
 
     /// The platter gets one version of each unsynced sector: the old one, or that of some write.
-    fn lose_writes(&mut self, fate: Fate, outage: &mut Outage) {
+    fn lose_writes(&mut self, rng: Fate, outage: &mut Outage) {
         let mut reached = Vec::new();
         for sector in self.unsynced_sectors() {
             let touching = self.unsynced.iter().filter(|write| overlap(write, sector).is_some());
             let versions = touching.count() as u64;
-            let survives = surviving_writes(fate, sector, versions);
+            let survives = surviving_writes(rng, sector, versions);
             outage.lost += u64::from(survives < versions);
             outage.kept += u64::from(survives == versions);
             let writes = self.unsynced.iter().filter_map(|write| overlap(write, sector));
@@ -374,11 +374,11 @@ fn overwrite(content: &mut BytesMut, offset: usize, bytes: &[u8]) {
 
 /// How many of a sector's unsynced writes survive. In a quarter of all cases no sector of a
 /// file keeps any, in another quarter each keeps all; otherwise each is decided on its own.
-fn surviving_writes(fate: Fate, sector: usize, versions: u64) -> u64 {
-    match fate.named("mood").below(4) {
+fn surviving_writes(rng: Fate, sector: usize, versions: u64) -> u64 {
+    match rng.named("mood").below(4) {
         0 => 0,
         1 => versions,
-        _ => fate.of(sector as u64).below(versions + 1),
+        _ => rng.of(sector as u64).below(versions + 1),
     }
 }
 

@@ -61,7 +61,7 @@ pub enum Signal {
 
 #[derive(Debug)]
 struct Connection {
-    fate: Fate,
+    rng: Fate,
     owners: [Option<EndOwner>; 2],
     /// The members at the two ends, whether they have accepted it or not.
     hosts: [usize; 2],
@@ -77,7 +77,7 @@ struct Connection {
 /// All connections of a run.
 #[derive(Debug)]
 pub struct Connections {
-    fate: Fate,
+    rng: Fate,
     latency: Micros,
     jitter: Micros,
     all: Vec<Connection>,
@@ -99,7 +99,7 @@ impl Connections {
             undialable[member] = 1;
         }
         Self {
-            fate: Fate::new(settings.seed, "connection"),
+            rng: Fate::new(settings.seed, "connection"),
             latency: settings.latency,
             jitter: settings.jitter,
             all: Vec::new(),
@@ -114,11 +114,11 @@ impl Connections {
         let ConnectionId::Dialled(attempt) = dialler.id else {
             panic!("{dialler:?} does not dial")
         };
-        let fate = self.fate.of(dialler.host as u64).of(to as u64).of(dialler.boot).of(attempt);
+        let rng = self.rng.of(dialler.host as u64).of(to as u64).of(dialler.boot).of(attempt);
         let (owners, hosts) = ([Some(dialler), None], [dialler.host, to]);
         let (muted, unanswered) = ([false; 2], false);
         let signals = Default::default();
-        self.all.push(Connection { fate, owners, hosts, muted, unanswered, sent: 0, signals });
+        self.all.push(Connection { rng, owners, hosts, muted, unanswered, sent: 0, signals });
         End { connection: self.all.len() - 1, side: 0 }
     }
 
@@ -229,7 +229,7 @@ impl Connections {
     pub fn next_latency(&mut self, end: End) -> Micros {
         let connection = &mut self.all[end.connection];
         connection.sent += 1;
-        self.latency + connection.fate.named("way").of(connection.sent).below(self.jitter + 1)
+        self.latency + connection.rng.named("way").of(connection.sent).below(self.jitter + 1)
     }
 
     /// Puts a signal for an end in flight.
@@ -252,7 +252,7 @@ impl Connections {
     fn mute_one_side(&mut self, index: usize) {
         let connection = &mut self.all[index];
         if connection.muted == [false; 2] {
-            connection.muted[connection.fate.named("one way").below(2) as usize] = true;
+            connection.muted[connection.rng.named("one way").below(2) as usize] = true;
         }
     }
 }

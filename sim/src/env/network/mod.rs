@@ -99,7 +99,7 @@ pub fn encoded(envelope: &Envelope) -> Vec<u8> {
 pub struct Network {
     /// The individual connections, in plans that simulate them.
     pub connections: Connections,
-    fate: Fate,
+    rng: Fate,
     members: usize,
     latency: Micros,
     jitter: Micros,
@@ -125,7 +125,7 @@ impl Network {
         let members = settings.machines();
         Self {
             connections: Connections::with_settings(settings),
-            fate: Fate::new(settings.seed, "link"),
+            rng: Fate::new(settings.seed, "link"),
             members,
             latency: settings.latency,
             jitter: settings.jitter,
@@ -149,7 +149,7 @@ impl Network {
         schedule: &mut impl FnMut(Micros, MessageId),
     ) {
         let (from, to) = (index_of(envelope.from), index_of(envelope.to));
-        let fate = self.next_fate(&envelope);
+        let rng = self.next_fate(&envelope);
         counters.count(Counter::Sent);
         if self.cuts[self.link(from, to)] > 0 {
             return counters.count(Counter::DroppedByPartition);
@@ -157,13 +157,13 @@ impl Network {
         if over.is_some_and(|end| !self.connections.carries(end)) {
             return counters.count(Counter::Muted);
         }
-        let disturbance = self.disturbance(fate, from, to);
+        let disturbance = self.disturbance(rng, from, to);
         if disturbance.lost {
             return counters.count(Counter::Lost);
         }
         let link = self.link(from, to);
         let left = self.departure(now, link, size);
-        let at = self.arrival(left, fate, link, disturbance, counters);
+        let at = self.arrival(left, rng, link, disturbance, counters);
         let copy = disturbance.repeated_after.map(|later| (later, envelope.clone()));
         let message = |envelope| InFlight { from, to, over, envelope: Some(envelope), sent: now };
         schedule(at, self.put_in_flight(message(envelope)));
@@ -183,9 +183,9 @@ impl Network {
 
     /// When a disk report arrives, unless it is lost. It does not delay other messages.
     pub(crate) fn report_arrival(&self, now: Micros, from: usize, to: usize) -> Option<Micros> {
-        let fate = self.fate.named("disk report").of(self.link(from, to) as u64).of(now);
-        let Disturbance { lost, delay, overtaken_for, .. } = self.disturbance(fate, from, to);
-        let latency = self.latency + fate.below(self.jitter + 1) + overtaken_for.unwrap_or(0);
+        let rng = self.rng.named("disk report").of(self.link(from, to) as u64).of(now);
+        let Disturbance { lost, delay, overtaken_for, .. } = self.disturbance(rng, from, to);
+        let latency = self.latency + rng.below(self.jitter + 1) + overtaken_for.unwrap_or(0);
         (!lost && !self.is_cut(from, to)).then_some(now + latency + delay)
     }
 
@@ -271,17 +271,17 @@ impl Network {
     }
 
     fn next_fate(&mut self, envelope: &Envelope) -> Fate {
-        let fate = identity(self.fate, envelope);
-        let copy = self.copies.entry(fate.number()).or_insert(0);
+        let rng = identity(self.rng, envelope);
+        let copy = self.copies.entry(rng.number()).or_insert(0);
         *copy += 1;
-        fate.of(u64::from(*copy))
+        rng.of(u64::from(*copy))
     }
 
-    fn disturbance(&self, fate: Fate, from: usize, to: usize) -> Disturbance {
+    fn disturbance(&self, rng: Fate, from: usize, to: usize) -> Disturbance {
         let mut disturbance = Disturbance::default();
         for each in &self.link_faults {
             let here = each.member.is_none_or(|member| member == from || member == to);
-            let roll = fate.named("weather").of(u64::from(each.fault));
+            let roll = rng.named("weather").of(u64::from(each.fault));
             if !here || !roll.happens(each.rate) {
                 continue;
             }
@@ -308,12 +308,12 @@ impl Network {
     fn arrival(
         &mut self,
         now: Micros,
-        fate: Fate,
+        rng: Fate,
         link: usize,
         disturbance: Disturbance,
         counters: &mut Counters,
     ) -> Micros {
-        let latency = self.latency + fate.named("way").below(self.jitter + 1);
+        let latency = self.latency + rng.named("way").below(self.jitter + 1);
         counters.add(Counter::Delayed, u64::from(disturbance.delay > 0));
         let in_order = (now + latency + disturbance.delay).max(self.last_arrivals[link] + 1);
         if let Some(longer) = disturbance.overtaken_for {
@@ -335,7 +335,7 @@ impl Network {
 }
 
 /// The identity of a message, which does not depend on what else happens in the run.
-fn identity(fate: Fate, envelope: &Envelope) -> Fate {
+fn identity(rng: Fate, envelope: &Envelope) -> Fate {
     let (first, second) = match &envelope.message {
         Message::RequestPreVote { last } | Message::RequestVote { last } => {
             (last.index.0, last.term.0)
@@ -369,7 +369,7 @@ fn identity(fate: Fate, envelope: &Envelope) -> Fate {
         Message::SnapshotRefused { outgoing } => (outgoing.0, 0),
         Message::TimeoutNow => (0, 0),
     };
-    let link = fate.of(envelope.from.0 << 8 | envelope.to.0);
+    let link = rng.of(envelope.from.0 << 8 | envelope.to.0);
     link.named(envelope.message.kind()).of(envelope.term.0).of(first).of(second)
 }
 

@@ -47,7 +47,7 @@ pub fn check(
         Verdict::Linearizable(_) => {}
         verdict @ Verdict::Illegal(_) => return not_linearizable(verdict.to_string()),
         Verdict::Unknown(_) => {
-            counters.count(Counter::Revealed);
+            counters.count(Counter::HistoriesRechecked);
             match check_guided(&with_log_outcomes(history, reveal)?) {
                 Verdict::Linearizable(_) => {}
                 verdict @ (Verdict::Illegal(_) | Verdict::Unknown(_)) => {
@@ -110,7 +110,7 @@ fn check_wgl(history: &History, counters: &mut Counters) -> Result<(), Violation
         Verdict::Illegal(rejection) => {
             return not_linearizable(format!("the second checker reports: {rejection}"));
         }
-        Verdict::Linearizable(_) => counters.count(Counter::SecondOpinions),
+        Verdict::Linearizable(_) => counters.count(Counter::CrossChecks),
         Verdict::Unknown(_) => {}
     }
     Ok(())

@@ -74,7 +74,7 @@ impl Liveness {
                 cluster
                     .network
                     .cut(&links_around(cluster.hosts.len(), &[laggard], Direction::Both), false);
-                cluster.out.count(Counter::Races);
+                cluster.out.count(Counter::CatchUpsUnderLoad);
                 cluster.timeline.reconnected_at = Some(cluster.now);
                 Stage::Lagging
             }
@@ -101,7 +101,7 @@ impl Liveness {
 
 /// Makes the leader append an entry without effect, by revoking a nonexistent lease.
 fn keep_leader_busy(cluster: &mut Cluster) {
-    if cluster.fate("busy leader").below(2) == 0 {
+    if cluster.keyed_rng("busy leader").below(2) == 0 {
         return;
     }
     let Some(leader) = cluster.leader() else { return };

@@ -43,7 +43,7 @@ fn held_by(cluster: &mut Cluster, member: usize) -> Option<&'static str> {
     if running.snapshots.holds_store() {
         return Some("a second store, although it is not receiving a snapshot");
     }
-    if running.store.has_to_sweep() {
+    if running.store.has_pending_compaction() {
         return Some("compacted history");
     }
     if running.store.has_to_archive() {

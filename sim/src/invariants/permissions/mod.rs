@@ -129,8 +129,9 @@ impl Checker for Permissions {
             }
             let mut users = before;
             users.apply(change, store.auth().revision());
-            let tried =
-                || trials::find_wrong_decision(store, &users, cluster.fate("trials").of(index));
+            let tried = || {
+                trials::find_wrong_decision(store, &users, cluster.keyed_rng("trials").of(index))
+            };
             if let Some(what) = users.difference(store).or_else(tried) {
                 return Violation::of(
                     Invariant::Permissions,

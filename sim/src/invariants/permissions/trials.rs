@@ -29,27 +29,27 @@ const KEYS: u64 = 7;
 const LEASES: u64 = 4;
 
 /// Describes a request that the store would wrongly permit or deny, if a trial finds one.
-pub fn find_wrong_decision(store: &Store, users: &Users, fate: Fate) -> Option<String> {
+pub fn find_wrong_decision(store: &Store, users: &Users, rng: Fate) -> Option<String> {
     let trials = if users.auth_enabled { TRIALS } else { 0 };
-    (0..trials).find_map(|nth| trial(store, users, fate.of(nth)))
+    (0..trials).find_map(|nth| trial(store, users, rng.of(nth)))
 }
 
-fn trial(store: &Store, users: &Users, fate: Fate) -> Option<String> {
-    let user = Name::Number(fate.named("user").below(USERS) as u8).user();
+fn trial(store: &Store, users: &Users, rng: Fate) -> Option<String> {
+    let user = Name::Number(rng.named("user").below(USERS) as u8).user();
     let login = Login { user: user.as_str().into(), revision: None };
     if !users.has(Some(&login)) {
         return None;
     }
     let subject = Subject::User(login.clone());
     let permit = |method, target| store.permit(&subject, method, target).is_ok();
-    let nth = fate.named("lease").below(2 * LEASES) as usize;
+    let nth = rng.named("lease").below(2 * LEASES) as usize;
     if let Some((lease, _)) = store.leases().take(LEASES as usize).nth(nth) {
         let accesses = store.keys_of(lease).map(|key| key_access(Access::Write, key)).collect();
         let permitted = permit(Method::LeaseRevoke, Target::Lease(lease));
         return mismatch(permitted, access_denial(users, Some(&login), accesses), &user, &lease);
     }
-    let watches = fate.named("watch").below(8) == 0;
-    let request = operation(fate);
+    let watches = rng.named("watch").below(8) == 0;
+    let request = operation(rng);
     let (permitted, accesses) = match &request {
         Op::RequestRange(RangeRequest { key, range_end, .. }) if watches => {
             let permitted = store.auth().permit_watch(&subject, KeyRange::new(key, range_end));
@@ -84,17 +84,17 @@ fn mismatch(
 }
 
 /// Generates a random KV request.
-fn operation(fate: Fate) -> Op {
-    let (key, range_end) = keys(fate);
-    let prev_kv = fate.named("prev").below(2) == 0;
-    match fate.named("what").below(4) {
+fn operation(rng: Fate) -> Op {
+    let (key, range_end) = keys(rng);
+    let prev_kv = rng.named("prev").below(2) == 0;
+    match rng.named("what").below(4) {
         0 => Op::RequestRange(RangeRequest { key, range_end, ..Default::default() }),
         1 => Op::RequestPut(PutRequest { key, prev_kv, ..Default::default() }),
         2 => Op::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv }),
         _ => {
-            let inside = vec![RequestOp { request: Some(operation(fate.named("inside"))) }];
+            let inside = vec![RequestOp { request: Some(operation(rng.named("inside"))) }];
             let compare = vec![Compare { key, range_end, ..Default::default() }];
-            Op::RequestTxn(match fate.named("where").below(3) {
+            Op::RequestTxn(match rng.named("where").below(3) {
                 0 => TxnRequest { success: inside, ..Default::default() },
                 1 => TxnRequest { failure: inside, ..Default::default() },
                 _ => TxnRequest { compare, success: inside, ..Default::default() },
@@ -104,10 +104,10 @@ fn operation(fate: Fate) -> Op {
 }
 
 /// Generates a single key, a short range, or an open-ended range.
-fn keys(fate: Fate) -> (Bytes, Bytes) {
+fn keys(rng: Fate) -> (Bytes, Bytes) {
     let key = |number: u64| key_name(number as u8);
-    let first = fate.named("key").below(KEYS);
-    let end = match fate.named("end").below(5) {
+    let first = rng.named("key").below(KEYS);
+    let end = match rng.named("end").below(5) {
         0 => Bytes::new(),
         1 => Bytes::from_static(&[0]),
         more => key(first + more - 1),

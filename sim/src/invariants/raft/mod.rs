@@ -262,7 +262,12 @@ impl RaftModel for RaftChecker {
         self.members[member].on_loss(recovered);
     }
 
-    fn on_mended(&mut self, member: usize, recovered: LogModel, promised: Option<LogId>) -> Check {
+    fn on_wal_repaired(
+        &mut self,
+        member: usize,
+        recovered: LogModel,
+        promised: Option<LogId>,
+    ) -> Check {
         self.members[member].on_repaired(recovered, promised)
     }
 

@@ -288,14 +288,14 @@ fn a_member_that_has_lost_entries_must_not_forget_that() {
     let repaired = || {
         let mut cluster = Cluster::new();
         assert_eq!(cluster.write(0, 2, 0, &[a.clone(), b.clone()]), Ok(()));
-        assert_eq!(cluster.0.on_mended(0, log(3, &[]), Some(last)), Ok(()));
+        assert_eq!(cluster.0.on_wal_repaired(0, log(3, &[]), Some(last)), Ok(()));
         cluster
     };
     assert_eq!(repaired().0.on_start(0, log(3, &[]), Some(last)), Ok(()));
     assert_violates(repaired().0.on_start(0, log(3, &[]), None), Invariant::Durability);
     assert_violates(repaired().0.check_disk(0, &log(3, &[]), None, false), Invariant::Durability);
-    assert_violates(repaired().0.on_mended(0, log(3, &[]), None), Invariant::Durability);
-    assert_eq!(repaired().0.on_mended(0, log(4, &[]), Some(last)), Ok(()), "corrupted again");
+    assert_violates(repaired().0.on_wal_repaired(0, log(3, &[]), None), Invariant::Durability);
+    assert_eq!(repaired().0.on_wal_repaired(0, log(4, &[]), Some(last)), Ok(()), "corrupted again");
     let mut cluster = repaired();
     assert_eq!(cluster.write(0, 3, 0, &[a.clone(), b.clone()]), Ok(()), "it has caught up");
     assert_eq!(cluster.0.on_start(0, log(3, &[a.clone(), b.clone()]), None), Ok(()));
@@ -313,7 +313,7 @@ fn detects_votes_and_acks_sent_before_persisting() {
     let kept = LogModel::new(hard, LogId::default(), &[bootstrap_entry(), entry(2, 2, "a")]);
     let mut repaired = Cluster::new();
     assert_eq!(repaired.request_write(1, 2, 1, &[entry(2, 2, "a")]), Ok(()));
-    assert_eq!(repaired.0.on_mended(1, kept, None), Ok(()), "it was written, and not synced");
+    assert_eq!(repaired.0.on_wal_repaired(1, kept, None), Ok(()), "it was written, and not synced");
     assert_eq!(repaired.0.on_send(1, &vote), Ok(()), "the repair made it durable");
     assert_violates(cluster.0.on_send(1, &accepted), Invariant::Durability);
     assert_violates(cluster.0.on_receipt(1, 1, false), Invariant::Durability);

@@ -57,13 +57,13 @@ impl Checker for SteppedApply {
             return Ok(());
         }
         self.batch.push(applied.entry.clone());
-        let fate = cluster.fate("stepped apply").of(applied.entry.index.0);
-        if fate.below(4) > 0 {
+        let rng = cluster.keyed_rng("stepped apply").of(applied.entry.index.0);
+        if rng.below(4) > 0 {
             return Ok(());
         }
-        let stores = self.stores.get_or_insert_with(|| Box::new(Stores::new(fate)));
+        let stores = self.stores.get_or_insert_with(|| Box::new(Stores::new(rng)));
         let batch = mem::take(&mut self.batch);
-        stores.apply(&batch, fate).map_err(|what| {
+        stores.apply(&batch, rng).map_err(|what| {
             let what = format!(
                 "a store that applied entries {} to {} in steps of {} keys {what}",
                 batch[0].index, applied.entry.index, stores.applier.budget
@@ -74,10 +74,10 @@ impl Checker for SteppedApply {
 }
 
 impl Stores {
-    fn new(fate: Fate) -> Self {
+    fn new(rng: Fate) -> Self {
         let mut stepped = Store::new();
-        stepped.limit_cache(pick(fate, "cache", &[0, 0, 100, 500]));
-        let backend = History::of(&mut stepped, pick(fate, "recent", &[1, 10, 1000]));
+        stepped.limit_cache(pick(rng, "cache", &[0, 0, 100, 500]));
+        let backend = History::of(&mut stepped, pick(rng, "recent", &[1, 10, 1000]));
         let (applier, image) = (Applier::new(Values::deferred()), Image::new(None));
         Self {
             plain: Store::new(),
@@ -91,26 +91,26 @@ impl Stores {
         }
     }
 
-    fn apply(&mut self, mut entries: &[Entry], fate: Fate) -> Result<(), String> {
-        self.applier.budget = pick(fate, "budget", &[1, 2, 3, 8, 1000]);
-        self.applier.event_bytes = pick(fate, "events", &[0, 1, 100, usize::MAX]);
-        self.applier.response_bytes = pick(fate, "response", &[10, 400, usize::MAX, usize::MAX]);
-        let inline_bytes = pick(fate, "inline", &[0, 60, 400, usize::MAX]);
-        self.applier.inline_bytes = (fate.named("omits").below(3) > 0).then_some(inline_bytes);
-        let is_awaited = fate.named("awaited").below(3) > 0;
-        for fate in (0..MAX_STEPS).map(|step| fate.of(step)) {
+    fn apply(&mut self, mut entries: &[Entry], rng: Fate) -> Result<(), String> {
+        self.applier.budget = pick(rng, "budget", &[1, 2, 3, 8, 1000]);
+        self.applier.event_bytes = pick(rng, "events", &[0, 1, 100, usize::MAX]);
+        self.applier.response_bytes = pick(rng, "response", &[10, 400, usize::MAX, usize::MAX]);
+        let inline_bytes = pick(rng, "inline", &[0, 60, 400, usize::MAX]);
+        self.applier.inline_bytes = (rng.named("omits").below(3) > 0).then_some(inline_bytes);
+        let is_awaited = rng.named("awaited").below(3) > 0;
+        for rng in (0..MAX_STEPS).map(|step| rng.of(step)) {
             entries = &entries[self.step(entries, is_awaited)?..];
             if entries.is_empty() {
                 self.plain.sweep(usize::MAX);
                 self.image.push(self.stepped.sweep(usize::MAX).rows);
             }
-            // Reads are expensive, so they become rarer as the run goes on.
-            if self.unfinished > 0 && fate.named("read").below(4 + self.reads) < 4 {
+            // Reads are expensive, so they become rarer later in the run.
+            if self.unfinished > 0 && rng.named("read").below(4 + self.reads) < 4 {
                 self.reads += 1;
-                views::compare(&self.stepped, &self.plain, fate)?;
+                views::compare(&self.stepped, &self.plain, rng)?;
             }
             self.applier.values().load();
-            if fate.named("evict").below(3) == 0 {
+            if rng.named("evict").below(3) == 0 {
                 self.image.take(&self.stepped).iter().for_each(|batch| self.backend.write(batch));
                 self.stepped.archive(usize::MAX);
             }
@@ -170,8 +170,8 @@ fn may_need_values(entry: &Entry) -> bool {
         || matches!(action, Some(Action::Txn(_)))
 }
 
-fn pick<T: Copy>(fate: Fate, name: &str, all: &[T]) -> T {
-    all[fate.named(name).below(all.len() as u64) as usize]
+fn pick<T: Copy>(rng: Fate, name: &str, all: &[T]) -> T {
+    all[rng.named(name).below(all.len() as u64) as usize]
 }
 
 /// Describes the first difference between two lists.

@@ -21,9 +21,9 @@ pub fn compare_position(stepped: &Store, plain: &Store) -> Result<(), String> {
 }
 
 /// Compares the leases, and the result of one kind of read.
-pub fn compare(stepped: &Store, plain: &Store, fate: Fate) -> Result<(), String> {
+pub fn compare(stepped: &Store, plain: &Store, rng: Fate) -> Result<(), String> {
     same("attaches to a lease", attached(stepped), attached(plain))?;
-    match fate.named("view").below(10) {
+    match rng.named("view").below(10) {
         0 => same("has the full hash", [stepped.full_hash()], [plain.full_hash()]),
         1 => same("has the content", Content::of(stepped), Content::of(plain)),
         2 => same("made a snapshot with size and hash", [snapshot(stepped)], [snapshot(plain)]),
@@ -37,7 +37,7 @@ pub fn compare(stepped: &Store, plain: &Store, fate: Fate) -> Result<(), String>
             same("gave watchers", events(stepped), events(plain))
         }
         _ => {
-            let (actual, expected) = (range(stepped, fate), range(plain, fate));
+            let (actual, expected) = (range(stepped, rng), range(plain, rng));
             same("returned", &actual.kvs, &expected.kvs)?;
             same("returned the count", [actual.count], [expected.count])
         }
@@ -49,13 +49,13 @@ fn attached(store: &Store) -> impl Iterator<Item = (i64, Bytes)> {
     ids.flat_map(|id| store.keys_of(id).map(move |key| (id.0, Bytes::copy_from_slice(key))))
 }
 
-fn range(store: &Store, fate: Fate) -> RangeResponse {
+fn range(store: &Store, rng: Fate) -> RangeResponse {
     let request = RangeRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),
-        limit: fate.named("limit").below(2).cast_signed(),
-        keys_only: fate.named("keys only").below(3) == 0,
-        count_only: fate.named("count only").below(4) == 0,
+        limit: rng.named("limit").below(2).cast_signed(),
+        keys_only: rng.named("keys only").below(3) == 0,
+        count_only: rng.named("count only").below(4) == 0,
         ..RangeRequest::default()
     };
     match store.range(&request, None, usize::MAX) {

@@ -74,9 +74,9 @@ impl Checker for V2Keys {
         let next = response.next_watch_index(since);
         let V2Answer { index, outcome } = (**response).clone();
         let outcome = outcome.map_err(|error| error.reason);
-        let fate = cluster.fate("v2").of(u64::from(number));
-        let what = if fate.named("kind").below(8) < 2 {
-            let V2Get { path, recursive, .. } = draw_get(fate);
+        let rng = cluster.keyed_rng("v2").of(u64::from(number));
+        let what = if rng.named("kind").below(8) < 2 {
+            let V2Get { path, recursive, .. } = draw_get(rng);
             let expected = self.model.read(&path, recursive, index);
             let actual = outcome.map(|event| flatten(event.and_then(|event| event.node)));
             (actual != expected).then(|| {
@@ -86,7 +86,7 @@ impl Checker for V2Keys {
                 )
             })
         } else {
-            let V2Wait { path, recursive, .. } = draw_wait(fate, 0);
+            let V2Wait { path, recursive, .. } = draw_wait(rng, 0);
             let from = if since == 0 { index + 1 } else { since };
             let (may, must) = self.model.cleared(index, v2_expiry::v2_limits(cluster));
             let cleared = Err(V2Reason::HistoryCleared);

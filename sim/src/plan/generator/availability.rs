@@ -19,9 +19,9 @@ const MIN_CHUNK_BYTES: u64 = 2000;
 impl Draw {
     /// Takes all faults out of some plans, and adds a disturbance to some.
     pub(super) fn availability(&mut self) {
-        let fate = Fate::new(self.settings.seed, "availability");
+        let rng = Fate::new(self.settings.seed, "availability");
         let (settings, defaults) = (&mut self.settings, Settings::DEFAULT);
-        if fate.named("calm").happens(FAULT_FREE_PPM) {
+        if rng.named("calm").happens(FAULT_FREE_PPM) {
             self.faults.clear();
             settings.require_success = true;
             // These settings cause rejections, or start with members that must be killed.
@@ -34,10 +34,10 @@ impl Draw {
         }
         let changes =
             settings.spare_machines > 0 || settings.expiry_check_ttl > 0 || settings.catchup_check;
-        let is_disturbed = fate.named("disturbance").happens(DISTURBED_PPM);
-        let how = match fate.named("further").happens(LAST_KINDS_PPM) {
-            true => 4 + fate.named("how further").below(2),
-            false => 1 + fate.named("how disturbed").below(3),
+        let is_disturbed = rng.named("disturbance").happens(DISTURBED_PPM);
+        let how = match rng.named("further").happens(LAST_KINDS_PPM) {
+            true => 4 + rng.named("how further").below(2),
+            false => 1 + rng.named("how disturbed").below(3),
         };
         if is_disturbed && settings.members > 2 && !changes {
             settings.availability_check = AvailabilityCheck::ALL[how as usize];

@@ -15,20 +15,20 @@ const STEPS: u64 = 9;
 impl Draw {
     /// Adds a crash, and perhaps a power loss right after the next start.
     pub(super) fn crash_during_replacement(&mut self) {
-        let fate = Fate::new(self.settings.seed, "replacement");
-        if self.profile != Profile::Behind || !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "replacement");
+        if self.profile != Profile::Behind || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
-        let nth = 1 + fate.named("nth").below(STEPS) as u32;
-        let after = SECOND + fate.named("after").below(2000) * MILLI;
+        let nth = 1 + rng.named("nth").below(STEPS) as u32;
+        let after = SECOND + rng.named("after").below(2000) * MILLI;
         let when = Trigger::Nth { who: Who::Anyone, moment: Moment::Replaces, nth, after };
-        let lasts = (100 + fate.named("lasts").below(900)) * MILLI;
-        let power = fate.named("power").happens(700_000);
+        let lasts = (100 + rng.named("lasts").below(900)) * MILLI;
+        let power = rng.named("power").happens(700_000);
         let what =
             if power { FaultKind::PowerLoss(Target::It) } else { FaultKind::Crash(Target::It) };
         self.add(when, lasts, what);
         // What the next start reads need not be durable yet.
-        if fate.named("again").happens(500_000) {
+        if rng.named("again").happens(500_000) {
             let opens = Trigger::Nth { who: Who::Anyone, moment: Moment::Opens, nth: 1, after };
             self.add(opens, lasts, FaultKind::PowerLoss(Target::It));
         }

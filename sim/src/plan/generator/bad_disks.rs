@@ -15,27 +15,27 @@ const KEYS: u64 = 12;
 
 impl Plan {
     pub(super) fn with_bad_disks(mut self, density: Density) -> Self {
-        let (fate, settings) = (Fate::new(self.settings.seed, "bad disks"), &mut self.settings);
-        if density == Density::Usual && fate.named("alone").happens(ALONE) {
-            return single_fault(settings.seed, fate);
+        let (rng, settings) = (Fate::new(self.settings.seed, "bad disks"), &mut self.settings);
+        if density == Density::Usual && rng.named("alone").happens(ALONE) {
+            return single_fault(settings.seed, rng);
         }
         let share = if settings.has_alarms() { 5 * AMONG_OTHERS } else { AMONG_OTHERS };
-        if settings.require_success || settings.machines() < 3 || !fate.happens(share) {
+        if settings.require_success || settings.machines() < 3 || !rng.happens(share) {
             return self;
         }
         settings.disk_reports = true;
         let (machines, duration) = (settings.machines() as u64, settings.duration / MILLI);
-        for fate in (0..fate.named("count").below(4)).map(|index| fate.of(index)) {
-            let (at, lasts) = (fate.below(duration), 1 + fate.named("lasts").below(duration / 2));
-            let fault = FaultKind::LowDiskSpace(target(fate, machines));
+        for rng in (0..rng.named("count").below(4)).map(|index| rng.of(index)) {
+            let (at, lasts) = (rng.below(duration), 1 + rng.named("lasts").below(duration / 2));
+            let fault = FaultKind::LowDiskSpace(target(rng, machines));
             self.add_fault_at(at * MILLI, lasts * MILLI, fault);
         }
         self
     }
 }
 
-fn single_fault(seed: u64, fate: Fate) -> Plan {
-    let pick = |name, all: &[u64]| all[fate.named(name).below(all.len() as u64) as usize];
+fn single_fault(seed: u64, rng: Fate) -> Plan {
+    let pick = |name, all: &[u64]| all[rng.named(name).below(all.len() as u64) as usize];
     let (members, election) =
         (pick("members", &[3, 3, 5]), pick("election", &[200, 400, 1000]) * MILLI);
     let mut settings = Settings {
@@ -48,14 +48,14 @@ fn single_fault(seed: u64, fate: Fate) -> Plan {
         isolation_check: true,
         ..Settings::DEFAULT
     };
-    if fate.named("snapshots").below(2) == 0 {
+    if rng.named("snapshots").below(2) == 0 {
         (settings.snapshot_count, settings.snapshot_catchup_entries) = (20, 20);
         (settings.backend_batch_interval, settings.backend_sync_interval) = (SECOND, SECOND);
         settings.wal_segment_bytes = 4096;
     }
-    let (start, target) = (4 * election, target(fate, members));
+    let (start, target) = (4 * election, target(rng, members));
     let slow = (election / settings.fsync_latency * pick("slow", &[65, 80, 150]) / 100) as u32;
-    let (fault, extra) = match fate.named("fault").below(8) {
+    let (fault, extra) = match rng.named("fault").below(8) {
         0..3 => (Some(FaultKind::LowDiskSpace(target)), 0),
         3 | 4 => (Some(FaultKind::SlowDisk(target, slow)), 5 * SECOND),
         5 => {
@@ -64,7 +64,7 @@ fn single_fault(seed: u64, fate: Fate) -> Plan {
                 FaultKind::FullDisk(target),
                 FaultKind::Stall(target, Actor::Log),
             ];
-            (all.into_iter().nth(fate.named("kind").below(3) as usize), 0)
+            (all.into_iter().nth(rng.named("kind").below(3) as usize), 0)
         }
         _ => {
             settings.use_tiny_caches();
@@ -75,27 +75,27 @@ fn single_fault(seed: u64, fate: Fate) -> Plan {
     // Long enough for a request that is sent after the ten election timeouts to time out.
     let request_timeout = 5 * SECOND + 2 * election;
     settings.duration = start + 10 * election + extra + request_timeout + SECOND;
-    let mut plan = Plan { ops: small_requests(&settings, fate), settings, ..Plan::default() };
+    let mut plan = Plan { ops: small_requests(&settings, rng), settings, ..Plan::default() };
     if let Some(fault) = fault {
         plan.add_fault_at(start, plan.settings.duration - start, fault);
     }
     plan
 }
 
-fn target(fate: Fate, machines: u64) -> Target {
-    match fate.named("leader").below(2) {
+fn target(rng: Fate, machines: u64) -> Target {
+    match rng.named("leader").below(2) {
         0 => Target::Leader,
-        _ => Target::Member(1 + fate.named("member").below(machines) as u8),
+        _ => Target::Member(1 + rng.named("member").below(machines) as u8),
     }
 }
 
 /// Each member has a client that sends requests throughout.
-fn small_requests(settings: &Settings, fate: Fate) -> Vec<Op> {
+fn small_requests(settings: &Settings, rng: Fate) -> Vec<Op> {
     const PAUSE: Micros = 150 * MILLI;
     let op = |index: u64| {
-        let (fate, lease) = (fate.of(index), Lease::Id(1));
-        let key = fate.named("key").below(KEYS) as u8;
-        let request = match fate.named("request").below(8) {
+        let (rng, lease) = (rng.of(index), Lease::Id(1));
+        let key = rng.named("key").below(KEYS) as u8;
+        let request = match rng.named("request").below(8) {
             0..4 => Request::Put(Put { key, size: Some(100), lease: PutLease::None, prev: false }),
             4 | 5 => Request::Range(Range {
                 keys: Keys::One(key),

@@ -19,17 +19,17 @@ const MAX_FAULTS: u64 = 6;
 impl Draw {
     /// Adds faults during the first second to a few runs.
     pub(super) fn bootstrap_crashes(&mut self) {
-        let fate = Fate::new(self.settings.seed, "first second");
-        if !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "first second");
+        if !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
-        self.settings.bootstrap |= fate.named("founding").below(2) == 1;
-        for nth in 0..1 + fate.named("how many").below(MAX_FAULTS) {
-            let fate = fate.of(nth);
-            let at = fate.named("at").below(SECOND) / MILLI * MILLI;
-            let lasts = (1 + fate.named("lasts").below(300)) * MILLI;
-            let member = 1 + fate.named("member").below(self.settings.members) as u8;
-            let what = match fate.named("what").below(4) {
+        self.settings.bootstrap |= rng.named("founding").below(2) == 1;
+        for nth in 0..1 + rng.named("how many").below(MAX_FAULTS) {
+            let rng = rng.of(nth);
+            let at = rng.named("at").below(SECOND) / MILLI * MILLI;
+            let lasts = (1 + rng.named("lasts").below(300)) * MILLI;
+            let member = 1 + rng.named("member").below(self.settings.members) as u8;
+            let what = match rng.named("what").below(4) {
                 0 => FaultKind::PowerLoss(Target::All),
                 1 => FaultKind::PowerLoss(Target::Member(member)),
                 2 => FaultKind::Wipe(Target::Member(member)),

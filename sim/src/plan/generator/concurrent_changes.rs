@@ -22,14 +22,14 @@ const DUPLICATE_PPM: u32 = 200_000;
 impl Draw {
     /// Adds concurrent membership changes to some runs.
     pub(super) fn concurrent_changes(&mut self) {
-        let fate = Fate::new(self.settings.seed, "together");
-        if self.settings.spare_machines == 0 || !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "together");
+        if self.settings.spare_machines == 0 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let settings = &mut self.settings;
         if settings.members > 2
             && settings.old_release_count == 0
-            && fate.named("pair").happens(TWO_MEMBERS_PPM)
+            && rng.named("pair").happens(TWO_MEMBERS_PPM)
         {
             // The machines stay the same.
             settings.spare_machines += settings.members - 2;
@@ -37,14 +37,14 @@ impl Draw {
             settings.undialable_member = settings.undialable_member.min(2);
         }
         let (mut at, mut changes) = (SECOND / 2, Vec::new());
-        for round in 0..2 + fate.named("rounds").below(3) {
-            let fate = fate.of(round);
-            at += fate.named("at").below(1500) * MILLI;
+        for round in 0..2 + rng.named("rounds").below(3) {
+            let rng = rng.of(round);
+            at += rng.named("at").below(1500) * MILLI;
             // The first round targets the initial members, which are known to be in the cluster.
             let machines = if round == 0 { settings.members } else { settings.machines() as u64 };
-            let first = fate.named("first").below(machines);
-            for nth in 0..2 + fate.named("how many").below(2) {
-                let op = match fate.of(nth).named("what").below(8) {
+            let first = rng.named("first").below(machines);
+            for nth in 0..2 + rng.named("how many").below(2) {
+                let op = match rng.of(nth).named("what").below(8) {
                     0 => MemberOp::Add,
                     1 => MemberOp::Promote,
                     2 => MemberOp::Readdress,
@@ -54,7 +54,7 @@ impl Draw {
                 changes.push((at, target, op));
                 // Two operators request the same change.
                 changes.extend(
-                    fate.of(nth).named("twice").happens(DUPLICATE_PPM).then_some((at, target, op)),
+                    rng.of(nth).named("twice").happens(DUPLICATE_PPM).then_some((at, target, op)),
                 );
             }
         }

@@ -34,8 +34,8 @@ impl Draw {
             for _ in 0..self.between(0, 4) {
                 self.disconnect();
             }
-            let fate = Fate::new(self.settings.seed, "dead addresses");
-            self.settings.dead_peer_urls = fate.happens(DEAD_URLS_PPM).into();
+            let rng = Fate::new(self.settings.seed, "dead addresses");
+            self.settings.dead_peer_urls = rng.happens(DEAD_URLS_PPM).into();
         }
         self.random = main_random;
     }

@@ -13,18 +13,18 @@ const KILL_LEADER: FaultKind = FaultKind::Crash(Target::Leader);
 
 impl Plan {
     pub(super) fn with_degraded_failover(mut self) -> Self {
-        let (fate, settings) =
+        let (rng, settings) =
             (Fate::new(self.settings.seed, "degraded failover"), &mut self.settings);
         let has_spare = settings.spare_machines > 0;
         let is_suitable = (settings.peer_connections || has_spare)
             && settings.members >= 3
             && settings.background_requests
             && !settings.require_success;
-        if !is_suitable || !fate.happens(SHARE_PPM) {
+        if !is_suitable || !rng.happens(SHARE_PPM) {
             return self;
         }
         (settings.peer_connections, settings.fast_failover) = (true, true);
-        settings.dead_peer_urls = fate.named("urls").below(3);
+        settings.dead_peer_urls = rng.named("urls").below(3);
         let (members, quarter) = (settings.members, settings.duration / 4 / MILLI * MILLI);
         if has_spare {
             let learner =
@@ -32,9 +32,9 @@ impl Plan {
             self.add_fault_at(quarter / 2, MILLI, learner);
         }
         for episode in 1..4 {
-            let (fate, at) = (fate.of(episode), episode * quarter);
-            let follower = 1 + fate.named("follower").below(members) as u8;
-            match fate.below(if has_spare { 4 } else { 2 }) {
+            let (rng, at) = (rng.of(episode), episode * quarter);
+            let follower = 1 + rng.named("follower").below(members) as u8;
+            match rng.below(if has_spare { 4 } else { 2 }) {
                 0 => self.kill_during_wal_repair(at, follower),
                 1 => self.kill_during_backend_recovery(at, follower),
                 _ => self.add_fault_at(at, self.settings.election_timeout, KILL_LEADER),

@@ -17,28 +17,28 @@ const SHARE_PPM: u32 = 60_000;
 impl Draw {
     /// Adds a lost or stale data directory to a few runs.
     pub(super) fn directories(&mut self) {
-        let fate = Fate::new(self.settings.seed, "directories");
-        if self.settings.members == 1 || !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "directories");
+        if self.settings.members == 1 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
-        self.settings.bootstrap = fate.named("founding").below(2) == 1;
+        self.settings.bootstrap = rng.named("founding").below(2) == 1;
         let (from, until) = (3 * SECOND / 2, self.settings.duration);
-        let at = from + fate.named("at").below(until.saturating_sub(from).max(1)) / MILLI * MILLI;
-        let member = fate.named("member").below(self.settings.members) as u8;
-        if fate.named("copy").happens(400_000) {
-            let lasts = (100 + fate.named("lasts").below(3000)) * MILLI;
+        let at = from + rng.named("at").below(until.saturating_sub(from).max(1)) / MILLI * MILLI;
+        let member = rng.named("member").below(self.settings.members) as u8;
+        if rng.named("copy").happens(400_000) {
+            let lasts = (100 + rng.named("lasts").below(3000)) * MILLI;
             let target = Target::Member(member + 1);
             self.add(Trigger::At(at), lasts, FaultKind::OldCopy(target));
-            if fate.named("again").happens(500_000) {
+            if rng.named("again").happens(500_000) {
                 self.start_alone(at + lasts, target);
             }
             return;
         }
-        if fate.named("log").happens(200_000) {
+        if rng.named("log").happens(200_000) {
             let rot = FaultKind::Rot(Target::Member(member + 1), Files::WholeLog);
             return self.add(Trigger::At(at), 300 * MILLI, rot);
         }
-        if fate.named("power").happens(500_000) {
+        if rng.named("power").happens(500_000) {
             let away = (member + 1) % self.settings.members as u8;
             self.add(Trigger::At(at), 200 * MILLI, FaultKind::PowerLoss(Target::All));
             let back = Trigger::At(at + 201 * MILLI);

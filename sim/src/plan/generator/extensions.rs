@@ -1,4 +1,4 @@
-//! Adds what was introduced after format 2. Each addition has its own fate, so that it changes
+//! Adds what was introduced after format 2. Each addition has its own RNG key, so that it changes
 //! neither the rest of a seed's plan nor the plans of the seeds that do not draw it.
 
 use super::Density;

@@ -1,7 +1,7 @@
 //! Adds fast failover to the plans that simulate connections, with faults that give followers true
 //! and false evidence of a dead leader.
 //!
-//! The choices have their own fate, so the rest of a seed's plan does not depend on them.
+//! The choices have their own RNG key, so the rest of a seed's plan does not depend on them.
 
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros};
@@ -13,29 +13,29 @@ impl Plan {
             return self;
         }
         (self.settings.fast_failover, self.settings.rejecting_firewalls) = (true, true);
-        let fate = Fate::new(self.settings.seed, "fast failover");
-        let episodes = if self.settings.require_success { 0 } else { fate.below(4) };
-        for fate in (0..episodes).map(|episode| fate.of(episode)) {
-            let at = fate.named("at").below(self.settings.duration / MILLI) * MILLI;
-            if fate.named("kind").below(3) == 0 {
-                self.add_fault_at(at, span(fate, 1000), FaultKind::Crash(Target::Leader));
+        let rng = Fate::new(self.settings.seed, "fast failover");
+        let episodes = if self.settings.require_success { 0 } else { rng.below(4) };
+        for rng in (0..episodes).map(|episode| rng.of(episode)) {
+            let at = rng.named("at").below(self.settings.duration / MILLI) * MILLI;
+            if rng.named("kind").below(3) == 0 {
+                self.add_fault_at(at, span(rng, 1000), FaultKind::Crash(Target::Leader));
             } else {
-                self.flap(at, fate);
+                self.flap(at, rng);
             }
         }
         self
     }
 
     /// Repeatedly rejects a link of one member, which is often the leader. Outages may overlap.
-    fn flap(&mut self, mut at: Micros, fate: Fate) {
+    fn flap(&mut self, mut at: Micros, rng: Fate) {
         let members = self.settings.machines() as u64;
-        let member = fate.named("member").below(members);
-        for fate in (0..2 + fate.named("flaps").below(5)).map(|flap| fate.of(flap)) {
-            let peer = (member + 1 + fate.named("peer").below(members - 1)) % members;
+        let member = rng.named("member").below(members);
+        for rng in (0..2 + rng.named("flaps").below(5)).map(|flap| rng.of(flap)) {
+            let peer = (member + 1 + rng.named("peer").below(members - 1)) % members;
             let (member, peer) = (member as u8 + 1, peer as u8 + 1);
             let cut = FaultKind::Cut(vec![(member, peer), (peer, member)], InFlight::Drops);
-            self.add_fault_at(at, span(fate, 250), cut);
-            at += span(fate.named("next"), 600);
+            self.add_fault_at(at, span(rng, 250), cut);
+            at += span(rng.named("next"), 600);
         }
     }
 
@@ -47,6 +47,6 @@ impl Plan {
     }
 }
 
-fn span(fate: Fate, max_millis: u64) -> Micros {
-    (1 + fate.named("span").below(max_millis)) * MILLI
+fn span(rng: Fate, max_millis: u64) -> Micros {
+    (1 + rng.named("span").below(max_millis)) * MILLI
 }

@@ -23,11 +23,11 @@ const REMOVE_AT: u64 = 2 * SECOND;
 impl Draw {
     /// Replaces all faults with this scenario in a few runs.
     pub(super) fn known_to_removed(&mut self, ops: &mut Vec<Op>) {
-        let fate = Fate::new(self.settings.seed, "known to the removed");
+        let rng = Fate::new(self.settings.seed, "known to the removed");
         let settings = &mut self.settings;
         if settings.spare_machines == 0
             || settings.old_release_count > 0
-            || !fate.happens(self.density.scale(SHARE_PPM))
+            || !rng.happens(self.density.scale(SHARE_PPM))
         {
             return;
         }

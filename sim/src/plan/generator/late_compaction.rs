@@ -25,11 +25,11 @@ const STALL_TIME: Micros = 500 * MILLI;
 impl Draw {
     /// Adds the scenario to some plans.
     pub(super) fn late_compaction(&mut self, ops: &mut Vec<Op>) {
-        let fate = Fate::new(self.settings.seed, "late-news");
-        if !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "late-news");
+        if !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
-        let at = (500 + fate.named("at").below(1500)) * MILLI;
+        let at = (500 + rng.named("at").below(1500)) * MILLI;
         self.add(Trigger::At(at), STALL_TIME, FaultKind::Stall(Target::All, Actor::Hub));
         let client = self.settings.clients as u8;
         self.settings.clients += 1;

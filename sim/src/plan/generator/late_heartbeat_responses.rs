@@ -22,8 +22,8 @@ const ROUND: u64 = 8;
 impl Draw {
     /// Adds as many leader stalls as fit into the run.
     pub(super) fn late_heartbeat_responses(&mut self) {
-        let fate = Fate::new(self.settings.seed, "late echoes");
-        if self.profile != Profile::Stale || !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "late echoes");
+        if self.profile != Profile::Stale || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let election = self.settings.election_timeout;
@@ -39,7 +39,7 @@ impl Draw {
         let stall = FaultKind::Stall(Target::Leader, Actor::Consensus);
         let mut at = SECOND / 2;
         while at + ROUND * election < self.settings.duration {
-            let lasts = (25 + fate.of(at).below(15)) * election / 10;
+            let lasts = (25 + rng.of(at).below(15)) * election / 10;
             self.add(Trigger::At(at), lasts, stall.clone());
             let partition = FaultKind::Isolate {
                 target: Target::Leader,

@@ -14,19 +14,18 @@ const SHARE_PPM: u32 = 100_000;
 impl Draw {
     /// Enables late responses in some runs, and adds periodic crashes.
     pub(super) fn late_responses(&mut self) {
-        let fate = Fate::new(self.settings.seed, "late answers");
-        if self.settings.members < 2 || !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "late answers");
+        if self.settings.members < 2 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         self.settings.late_responses = true;
         let mut at = SECOND;
         while at < self.settings.duration {
-            let fate = fate.of(at);
-            let target =
-                Target::Member(1 + fate.named("member").below(self.settings.members) as u8);
-            let lasts = (1 + fate.named("lasts").below(50)) * MILLI;
+            let rng = rng.of(at);
+            let target = Target::Member(1 + rng.named("member").below(self.settings.members) as u8);
+            let lasts = (1 + rng.named("lasts").below(50)) * MILLI;
             self.add(Trigger::At(at), lasts, FaultKind::Crash(target));
-            at += (600 + fate.named("pause").below(1500)) * MILLI;
+            at += (600 + rng.named("pause").below(1500)) * MILLI;
         }
     }
 }

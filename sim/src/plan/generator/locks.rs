@@ -34,10 +34,10 @@ impl Plan {
     #[must_use]
     pub fn with_lock_clients(mut self) -> Self {
         if !self.settings.auth {
-            let fate = Fate::new(self.settings.seed, "locks");
-            self.settings.lock_clients = 2 + fate.named("clients").below(4);
-            self.settings.election_observers = fate.named("observers").below(4);
-            self.settings.repeated_lock_requests = fate.named("again").below(2) == 1;
+            let rng = Fate::new(self.settings.seed, "locks");
+            self.settings.lock_clients = 2 + rng.named("clients").below(4);
+            self.settings.election_observers = rng.named("observers").below(4);
+            self.settings.repeated_lock_requests = rng.named("again").below(2) == 1;
         }
         self
     }

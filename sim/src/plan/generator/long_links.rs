@@ -23,11 +23,11 @@ const SIZE: u32 = 300;
 impl Draw {
     /// Returns a complete plan, if the seed selects long links.
     pub(super) fn long_links(&mut self) -> Option<Plan> {
-        let fate = Fate::new(self.settings.seed, "long links");
-        if !fate.happens(SHARE_PPM) {
+        let rng = Fate::new(self.settings.seed, "long links");
+        if !rng.happens(SHARE_PPM) {
             return None;
         }
-        let latency = (150 + fate.named("latency").below(40)) * MILLI;
+        let latency = (150 + rng.named("latency").below(40)) * MILLI;
         self.settings = Settings {
             members: 3,
             duration: 30 * SECOND,
@@ -47,9 +47,9 @@ impl Draw {
             catchup_check: true,
             ..self.settings
         };
-        let member = Target::Member(1 + fate.named("member").below(3) as u8);
+        let member = Target::Member(1 + rng.named("member").below(3) as u8);
         self.add(Trigger::At(SECOND), 17 * SECOND, FaultKind::Crash(member));
-        let rate = |name| 10_000 * (1 + fate.named(name).below(5) as u32);
+        let rate = |name| 10_000 * (1 + rng.named(name).below(5) as u32);
         for fault in [
             FaultKind::Loss(member, rate("loss")),
             FaultKind::Duplicate(member, rate("duplicate")),

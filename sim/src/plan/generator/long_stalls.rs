@@ -32,11 +32,11 @@ impl Draw {
     /// Stalls the snapshotter of the first member to receive a complete snapshot, for up to twelve
     /// election timeouts.
     pub(super) fn slow_last_chunk(&mut self) {
-        let fate = Fate::new(self.settings.seed, "slow last part");
-        if fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "slow last part");
+        if rng.happens(self.density.scale(SHARE_PPM)) {
             let when =
                 Trigger::Nth { who: Who::Anyone, moment: Moment::Completes, nth: 1, after: 0 };
-            let lasts = (1 + fate.named("lasts").below(12)) * self.settings.election_timeout;
+            let lasts = (1 + rng.named("lasts").below(12)) * self.settings.election_timeout;
             self.add(when, lasts, FaultKind::Stall(Target::It, Actor::Snapshotter));
         }
     }

@@ -16,44 +16,44 @@ impl Draw {
     /// Adds backend losses to a few runs. The previous release is excluded, because it cannot start
     /// without a backend.
     pub(super) fn lost_backends(&mut self) {
-        let fate = Fate::new(self.settings.seed, "lost stores");
+        let rng = Fate::new(self.settings.seed, "lost stores");
         let settings = &self.settings;
         if settings.members == 1
             || settings.old_release_member > 0
-            || !fate.happens(self.density.scale(SHARE_PPM))
+            || !rng.happens(self.density.scale(SHARE_PPM))
         {
             return;
         }
         let (members, from) = (settings.members, SECOND / 2);
         let until = settings.duration.saturating_sub(from).max(1);
-        if fate.named("slow").happens(SLOW_SNAPSHOT_PPM) {
-            return self.slow_snapshot(fate);
+        if rng.named("slow").happens(SLOW_SNAPSHOT_PPM) {
+            return self.slow_snapshot(rng);
         }
-        for nth in 0..=fate.named("how many").below(MAX_LOSSES) {
-            let fate = fate.of(nth);
-            let at = from + fate.named("at").below(until) / MILLI * MILLI;
-            let lasts = (50 + fate.named("lasts").below(2000)) * MILLI;
-            let target = match fate.named("leader").happens(300_000) {
+        for nth in 0..=rng.named("how many").below(MAX_LOSSES) {
+            let rng = rng.of(nth);
+            let at = from + rng.named("at").below(until) / MILLI * MILLI;
+            let lasts = (50 + rng.named("lasts").below(2000)) * MILLI;
+            let target = match rng.named("leader").happens(300_000) {
                 true => Target::Leader,
-                false => Target::Member(fate.named("member").below(members) as u8 + 1),
+                false => Target::Member(rng.named("member").below(members) as u8 + 1),
             };
             self.add(Trigger::At(at), lasts, FaultKind::LoseStore(target));
             // These two would each try the other first.
-            if members > 3 && fate.named("both").happens(300_000) {
+            if members > 3 && rng.named("both").happens(300_000) {
                 for target in [1, 2] {
                     self.add(Trigger::At(at), lasts, FaultKind::LoseStore(Target::Member(target)));
                 }
             }
-            if fate.named("helper").happens(500_000) {
-                self.crash_during_fetch(at, fate.named("first"));
-                self.crash_during_fetch(at, fate.named("second"));
+            if rng.named("helper").happens(500_000) {
+                self.crash_during_fetch(at, rng.named("first"));
+                self.crash_during_fetch(at, rng.named("second"));
             }
         }
     }
 
     /// Restarts a member without its backend after the leader has truncated its log, over links so
     /// slow that a snapshot takes many election timeouts.
-    fn slow_snapshot(&mut self, fate: Fate) {
+    fn slow_snapshot(&mut self, rng: Fate) {
         let settings = &mut self.settings;
         (
             settings.snapshot_count,
@@ -61,7 +61,7 @@ impl Draw {
             settings.snapshot_chunk_bytes,
         ) = (2, 0, 1);
         let (election, duration) = (settings.election_timeout, settings.duration);
-        let target = Target::Member(fate.named("member").below(settings.members) as u8 + 1);
+        let target = Target::Member(rng.named("member").below(settings.members) as u8 + 1);
         let at = duration / 4 / MILLI * MILLI;
         self.add(Trigger::At(at), SECOND, FaultKind::LoseStore(target));
         let slow = FaultKind::Delay(target, ALWAYS, election / 3 / MILLI * MILLI);
@@ -69,11 +69,11 @@ impl Draw {
     }
 
     /// Crashes a random member, possibly the source, while a keyspace is being fetched.
-    fn crash_during_fetch(&mut self, after: Micros, fate: Fate) {
-        let nth = 1 + fate.named("part").below(4) as u32;
+    fn crash_during_fetch(&mut self, after: Micros, rng: Fate) {
+        let nth = 1 + rng.named("part").below(4) as u32;
         let when = Trigger::Nth { who: Who::Anyone, moment: Moment::Keeps, nth, after };
-        let target = fate.named("which").below(self.settings.members) as u8 + 1;
-        let lasts = (10 + fate.named("away").below(500)) * MILLI;
+        let target = rng.named("which").below(self.settings.members) as u8 + 1;
+        let lasts = (10 + rng.named("away").below(500)) * MILLI;
         self.add(when, lasts, FaultKind::Crash(Target::Member(target)));
         self.settings.snapshot_chunk_bytes = self.settings.snapshot_chunk_bytes.min(300);
     }

@@ -9,18 +9,18 @@ const SHARE_PPM: u32 = 40_000;
 
 impl Plan {
     pub(super) fn with_lost_quorum_backends(mut self) -> Self {
-        let (fate, settings) =
+        let (rng, settings) =
             (Fate::new(self.settings.seed, "quorum backends"), &mut self.settings);
         let is_suitable = settings.spare_machines == 0
             && settings.background_requests
             && !settings.require_success;
-        if !is_suitable || !fate.happens(SHARE_PPM) {
+        if !is_suitable || !rng.happens(SHARE_PPM) {
             return self;
         }
         settings.lose_any_backend = true;
-        for fate in [fate.of(0), fate.of(1)] {
-            let at = fate.below(self.settings.duration / MILLI) * MILLI;
-            let lasts = (10 + fate.named("lasts").below(500)) * MILLI;
+        for rng in [rng.of(0), rng.of(1)] {
+            let at = rng.below(self.settings.duration / MILLI) * MILLI;
+            let lasts = (10 + rng.named("lasts").below(500)) * MILLI;
             self.add_fault_at(at, lasts, FaultKind::LoseStore(Target::All));
         }
         self

@@ -15,17 +15,17 @@ const SHARE_PPM: u32 = 300_000;
 impl Draw {
     /// Replaces all faults with such leader failures in some runs.
     pub(super) fn lost_renewals(&mut self) {
-        let fate = Fate::new(self.settings.seed, "lost renewals");
-        if self.profile != Profile::Leases || !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "lost renewals");
+        if self.profile != Profile::Leases || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         self.faults.clear();
         let (who, moment, lasts) = (Who::Anyone, Moment::AsksLeases, 3 * SECOND);
         for nth in 0..self.settings.duration / lasts + 1 {
-            let fate = fate.of(nth);
-            let after = nth * lasts + fate.named("after").below(500) * MILLI;
-            let when = Trigger::Nth { who, moment, nth: 1 + fate.below(4) as u32, after };
-            let what = if fate.named("what").below(2) == 0 {
+            let rng = rng.of(nth);
+            let after = nth * lasts + rng.named("after").below(500) * MILLI;
+            let when = Trigger::Nth { who, moment, nth: 1 + rng.below(4) as u32, after };
+            let what = if rng.named("what").below(2) == 0 {
                 FaultKind::Crash(Target::Leader)
             } else {
                 Self::full_partition(Target::Leader)

@@ -25,8 +25,8 @@ const KEYS_PER_TXN: u8 = 100;
 impl Draw {
     /// Adds many keys to a few plans.
     pub(super) fn many_keys(&mut self, ops: &mut Vec<Op>) {
-        let fate = Fate::new(self.settings.seed, "many-keys");
-        if !fate.happens(self.density.scale_harmless(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "many-keys");
+        if !rng.happens(self.density.scale_harmless(SHARE_PPM)) {
             return;
         }
         // One writes while the other one reads page by page.
@@ -40,25 +40,25 @@ impl Draw {
         let first = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
         let mut left = [self.settings.duration; CLIENTS as usize];
         for (number, nth) in (first..).zip((0..CLIENTS).cycle()) {
-            let fate = fate.of(u64::from(number - first));
-            let think: Micros = (1 + fate.named("think").below(200)) * MILLI;
+            let rng = rng.of(u64::from(number - first));
+            let think: Micros = (1 + rng.named("think").below(200)) * MILLI;
             let Some(rest) = left[nth as usize].checked_sub(think) else { break };
             left[nth as usize] = rest;
             let client = (first_client + nth) as u8;
-            ops.push(Op { number, client, think, request: request(fate, number == first) });
+            ops.push(Op { number, client, think, request: request(rng, number == first) });
         }
     }
 }
 
-fn request(fate: Fate, is_first: bool) -> Request {
-    let key = FIRST + fate.named("key").below(u64::from(LAST - FIRST)) as u8;
-    let end = key + fate.named("end").below(u64::from(LAST - key) + 1) as u8;
-    let keys = match fate.named("keys").below(4) {
+fn request(rng: Fate, is_first: bool) -> Request {
+    let key = FIRST + rng.named("key").below(u64::from(LAST - FIRST)) as u8;
+    let end = key + rng.named("end").below(u64::from(LAST - key) + 1) as u8;
+    let keys = match rng.named("keys").below(4) {
         0 => Keys::One(key),
         1 => Keys::From(FIRST),
         _ => Keys::Span(key, end),
     };
-    match fate.named("request").below(10) {
+    match rng.named("request").below(10) {
         _ if is_first => Request::Txn(fill(FIRST)),
         0 | 1 => Request::Txn(fill(FIRST + (key - FIRST) % (LAST - FIRST - KEYS_PER_TXN))),
         2 | 3 => Request::Delete(Delete { keys, prev: false }),
@@ -66,7 +66,7 @@ fn request(fate: Fate, is_first: bool) -> Request {
         5 | 6 => Request::Put(put(key)),
         _ => Request::Range(Range {
             keys,
-            limit: fate.named("limit").below(4) as u32 * 30,
+            limit: rng.named("limit").below(4) as u32 * 30,
             at: None,
             serializable: false,
             only: None,

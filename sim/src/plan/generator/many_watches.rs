@@ -25,8 +25,8 @@ const MIN_OPEN_WATCHES: usize = 20;
 impl Draw {
     /// Adds many watches to a few plans, and a client that changes their keys.
     pub(super) fn many_watches(&mut self, ops: &mut Vec<Op>) {
-        let fate = Fate::new(self.settings.seed, "many watches");
-        if !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "many watches");
+        if !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let watcher = self.settings.clients as u8;
@@ -34,20 +34,20 @@ impl Draw {
         let first = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
         let (mut open, mut left) = (Vec::new(), [self.settings.duration; 2]);
         for number in first.. {
-            let fate = fate.of(u64::from(number - first));
+            let rng = rng.of(u64::from(number - first));
             let watches = number % 2 == 0;
             let request = match watches {
-                false => Request::Put(put(fate)),
-                true if open.len() >= MIN_OPEN_WATCHES && fate.named("ends").below(2) == 0 => {
-                    let which = fate.named("which").below(open.len() as u64) as usize;
+                false => Request::Put(put(rng)),
+                true if open.len() >= MIN_OPEN_WATCHES && rng.named("ends").below(2) == 0 => {
+                    let which = rng.named("which").below(open.len() as u64) as usize;
                     Request::Cancel(open.swap_remove(which))
                 }
                 true => {
                     open.push(number);
-                    Request::Watch(watch(fate))
+                    Request::Watch(watch(rng))
                 }
             };
-            let think = (1 + fate.named("think").below(40)) * MILLI;
+            let think = (1 + rng.named("think").below(40)) * MILLI;
             let Some(rest) = left[usize::from(watches)].checked_sub(think) else { break };
             left[usize::from(watches)] = rest;
             ops.push(Op { number, client: watcher + u8::from(!watches), think, request });
@@ -55,14 +55,14 @@ impl Draw {
     }
 }
 
-fn put(fate: Fate) -> Put {
-    let key = FIRST + fate.named("key").below(KEYS) as u8;
+fn put(rng: Fate) -> Put {
+    let key = FIRST + rng.named("key").below(KEYS) as u8;
     Put { key, size: Some(8), lease: PutLease::None, prev: false }
 }
 
-fn watch(fate: Fate) -> Watch {
-    let first = fate.named("first").below(KEYS - 1);
-    let end = first + 1 + fate.named("end").below(KEYS - first);
+fn watch(rng: Fate) -> Watch {
+    let first = rng.named("first").below(KEYS - 1);
+    let end = first + 1 + rng.named("end").below(KEYS - first);
     Watch {
         stream: Stream(0),
         keys: Keys::Span(FIRST + first as u8, FIRST + end as u8),

@@ -13,26 +13,26 @@ const SHARE_PPM: u32 = 400_000;
 
 impl Plan {
     pub(super) fn with_mixed_levels(mut self) -> Self {
-        let (fate, settings) = (Fate::new(self.settings.seed, "mixed levels"), &mut self.settings);
-        if settings.spare_machines == 0 || !fate.happens(SHARE_PPM) {
+        let (rng, settings) = (Fate::new(self.settings.seed, "mixed levels"), &mut self.settings);
+        if settings.spare_machines == 0 || !rng.happens(SHARE_PPM) {
             return self;
         }
         (settings.feature_levels, settings.repeated_txn_keys) = (true, true);
         settings.base_level_count = settings.spare_machines + 1;
-        settings.feature_rollbacks = fate.named("rollbacks").below(2) == 0;
+        settings.feature_rollbacks = rng.named("rollbacks").below(2) == 0;
         let (last, machines) = (settings.members as u8, settings.machines() as u8);
         let quarter = settings.duration / 4 / MILLI;
         let learner = FaultKind::Members(Target::Member(last + 1), MemberOp::AddLearner);
         self.add_fault_at(quarter / 2 * MILLI, MILLI, learner);
         for member in last..=machines {
-            let fate = fate.of(member.into());
+            let rng = rng.of(member.into());
             let latest = if member == last { quarter / 2 } else { 2 * quarter };
-            let (at, lasts) = (quarter + fate.below(latest), 20 + fate.named("lasts").below(400));
+            let (at, lasts) = (quarter + rng.below(latest), 20 + rng.named("lasts").below(400));
             self.add_fault_at(at * MILLI, lasts * MILLI, FaultKind::Crash(Target::Member(member)));
         }
         for op in &mut self.ops {
             if let Request::Put(put) = &op.request
-                && fate.named("txn").of(op.number.into()).below(2) == 0
+                && rng.named("txn").of(op.number.into()).below(2) == 0
             {
                 let success = vec![TxnOp::Put(put.clone())];
                 op.request =

@@ -18,13 +18,13 @@ impl Draw {
     pub(super) fn needed_member(&mut self) {
         let Settings { seed, members, spare_machines: reserve, election_timeout: election, .. } =
             self.settings;
-        let fate = Fate::new(seed, "needed member");
-        if reserve == 0 || members != 3 || !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(seed, "needed member");
+        if reserve == 0 || members != 3 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
-        let down = fate.named("down").below(members);
+        let down = rng.named("down").below(members);
         let [down, removed] = [down, (down + 1) % members].map(|at| Target::Member(at as u8 + 1));
-        let at = SECOND / 4 + fate.named("at").below(1000) * MILLI;
+        let at = SECOND / 4 + rng.named("at").below(1000) * MILLI;
         self.add(Trigger::At(at), 6 * election, FaultKind::Crash(down));
         self.add(
             Trigger::At(at + 4 * election),

@@ -34,54 +34,53 @@ const LATEST_FEATURES: u32 = 150_000;
 impl Draw {
     /// Enables each of these features in some plans.
     pub(super) fn operations(&mut self) {
-        let fate = Fate::new(self.settings.seed, "operations");
-        if fate.named("quota").happens(self.density.scale(QUOTAS)) {
-            self.settings.quota_bytes = 1000 + fate.named("bytes").below(10_000);
+        let rng = Fate::new(self.settings.seed, "operations");
+        if rng.named("quota").happens(self.density.scale(QUOTAS)) {
+            self.settings.quota_bytes = 1000 + rng.named("bytes").below(10_000);
             self.settings.manual_alarms = true;
         }
-        if fate.named("retention").happens(self.density.scale_harmless(RETENTIONS)) {
+        if rng.named("retention").happens(self.density.scale_harmless(RETENTIONS)) {
             self.settings.auto_compaction_retention =
-                whole_ticks(200 + fate.named("time").below(2000));
+                whole_ticks(200 + rng.named("time").below(2000));
         }
-        if fate.named("comparison").happens(self.density.scale_harmless(CORRUPTION_CHECKS)) {
+        if rng.named("comparison").happens(self.density.scale_harmless(CORRUPTION_CHECKS)) {
             self.settings.corrupt_check_interval =
-                whole_ticks(100 + fate.named("interval").below(2000));
+                whole_ticks(100 + rng.named("interval").below(2000));
         }
-        if fate.named("hiccups").happens(self.density.scale_harmless(THREAD_STALLS)) {
+        if rng.named("hiccups").happens(self.density.scale_harmless(THREAD_STALLS)) {
             self.settings.thread_stall_rate =
-                [500, 2000, 10_000][fate.named("rate").below(3) as usize];
+                [500, 2000, 10_000][rng.named("rate").below(3) as usize];
         }
-        self.settings.range_probe_every =
-            [0, 8, 8, 30][fate.named("field reads").below(4) as usize];
-        if fate.named("read pause").happens(self.density.scale_harmless(READ_PAUSES)) {
-            self.settings.range_step_delay = (1 + fate.named("pause").below(15)) * MILLI;
+        self.settings.range_probe_every = [0, 8, 8, 30][rng.named("field reads").below(4) as usize];
+        if rng.named("read pause").happens(self.density.scale_harmless(READ_PAUSES)) {
+            self.settings.range_step_delay = (1 + rng.named("pause").below(15)) * MILLI;
             self.settings.range_probe_every = 3;
         }
-        if fate.named("forwards").happens(self.density.scale_harmless(FORWARDS)) {
-            self.settings.forward_dedup_window = 1 + fate.named("remembered").below(8);
+        if rng.named("forwards").happens(self.density.scale_harmless(FORWARDS)) {
+            self.settings.forward_dedup_window = 1 + rng.named("remembered").below(8);
         }
         // Under heavy load, followers could not keep up with a small window.
         let has_heavy_load = matches!(self.profile, Profile::Rush | Profile::Leases);
         if !has_heavy_load
             && self.settings.max_inflight_bytes == Settings::DEFAULT.max_inflight_bytes
-            && fate.named("window").happens(self.density.scale_harmless(WINDOWS))
+            && rng.named("window").happens(self.density.scale_harmless(WINDOWS))
         {
-            let bytes = fate.named("bytes under way").below(3);
+            let bytes = rng.named("bytes under way").below(3);
             self.settings.max_inflight_bytes = [100, 300, 1000][bytes as usize];
         }
         let settings = &mut self.settings;
         (settings.invalid_requests, settings.learner_reads) = (true, true);
         (settings.revision_retention, settings.duplicate_downgrades) = (true, true);
-        self.settings.backups = fate.named("backups").happens(self.density.scale_harmless(BACKUPS));
+        self.settings.backups = rng.named("backups").happens(self.density.scale_harmless(BACKUPS));
         // The old release exits at a cluster version entry or a v2 entry.
         if self.settings.old_release_member == 0
-            && fate.named("versions").happens(self.density.scale_harmless(VERSIONS))
+            && rng.named("versions").happens(self.density.scale_harmless(VERSIONS))
         {
-            self.settings.downgrade_interval = (300 + fate.named("downgrades").below(1500)) * MILLI;
+            self.settings.downgrade_interval = (300 + rng.named("downgrades").below(1500)) * MILLI;
         }
         if self.settings.old_release_member == 0 {
             self.settings.v2_requests =
-                fate.named("v2").happens(self.density.scale_harmless(V2_KEYS));
+                rng.named("v2").happens(self.density.scale_harmless(V2_KEYS));
         }
     }
 }
@@ -93,14 +92,14 @@ impl Plan {
         if !settings.background_requests {
             return self;
         }
-        let fate = Fate::new(settings.seed, "operations");
+        let rng = Fate::new(settings.seed, "operations");
         (settings.common_value_prefixes, settings.mixed_read_txns) = (true, true);
         settings.nearly_full_disks = true;
-        if fate.named("features").happens(LATEST_FEATURES) {
+        if rng.named("features").happens(LATEST_FEATURES) {
             (settings.feature_levels, settings.repeated_txn_keys) = (true, true);
             settings.compaction_hashes = true;
         }
-        if fate.named("value caches").below(3) == 0 {
+        if rng.named("value caches").below(3) == 0 {
             settings.use_tiny_caches();
         }
         self

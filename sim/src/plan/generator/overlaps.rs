@@ -24,7 +24,7 @@ const KEYS: u8 = 20;
 impl Plan {
     pub(super) fn with_overlaps(mut self) -> Self {
         let settings = &self.settings;
-        let fate = Fate::new(settings.seed, "overlaps");
+        let rng = Fate::new(settings.seed, "overlaps");
         // Permissions or a quota would reject the large entries, and the catch-up check is
         // calibrated for small ones.
         let is_suitable = settings.background_requests
@@ -34,29 +34,29 @@ impl Plan {
             && settings.clients <= 16
             && !(settings.auth || settings.has_alarms() || settings.catchup_check);
         let share = if settings.value_cache { SHARE } else { MEMBERSHIP_SHARE };
-        if !is_suitable || !fate.happens(share) {
+        if !is_suitable || !rng.happens(share) {
             return self;
         }
-        prolong_activities(&mut self.settings, fate);
-        add_client(&mut self, fate.named("writer"), 250, write);
-        add_client(&mut self, fate.named("watcher"), 400, watch);
-        let mut at = millis(fate, "first", 700, 1200);
+        prolong_activities(&mut self.settings, rng);
+        add_client(&mut self, rng.named("writer"), 250, write);
+        add_client(&mut self, rng.named("watcher"), 400, watch);
+        let mut at = millis(rng, "first", 700, 1200);
         while at + 2 * SECOND < self.settings.duration {
-            at = force_snapshot(&mut self, at, fate.of(at)) + millis(fate.of(at), "gap", 600, 1200);
+            at = force_snapshot(&mut self, at, rng.of(at)) + millis(rng.of(at), "gap", 600, 1200);
         }
         self
     }
 }
 
-fn prolong_activities(settings: &mut Settings, fate: Fate) {
-    let pick = |name, all: &[u64]| all[fate.named(name).below(all.len() as u64) as usize];
+fn prolong_activities(settings: &mut Settings, rng: Fate) {
+    let pick = |name, all: &[u64]| all[rng.named(name).below(all.len() as u64) as usize];
     settings.use_tiny_caches();
     settings.slow_read_every = pick("readers", &[2, 4]);
     settings.response_pin_timeout = pick("pin", &[50, 300, 60_000]) * MILLI;
     settings.load_threads = pick("threads", &[1, 3, 64, 64]);
     settings.read_error_every = pick("errors", &[0, 0, 300, 1000]);
     settings.apply_step_delay = pick("steps", &[1, 4, 10]) * MILLI;
-    settings.backups = fate.named("backups").below(2) == 0;
+    settings.backups = rng.named("backups").below(2) == 0;
     (settings.snapshot_count, settings.snapshot_catchup_entries) = (4, 2);
     settings.backend_sync_interval = 100 * MILLI;
     // With the smallest steps, the additional data would outlast the run.
@@ -66,18 +66,18 @@ fn prolong_activities(settings: &mut Settings, fate: Fate) {
 }
 
 /// Partitions a member until it needs a snapshot. Returns when the partition ends.
-fn force_snapshot(plan: &mut Plan, at: Micros, fate: Fate) -> Micros {
+fn force_snapshot(plan: &mut Plan, at: Micros, rng: Fate) -> Micros {
     let Settings { members, old_release_member, old_release_count, .. } = plan.settings;
     let may_lose_backend = old_release_member + old_release_count == 0
         && plan.settings.spare_machines == 0
         && !plan.settings.bootstrap;
-    let number = 1 + fate.named("member").below(members) as u8;
-    let (member, away) = (Target::Member(number), millis(fate, "away", 600, 1200));
+    let number = 1 + rng.named("member").below(members) as u8;
+    let (member, away) = (Target::Member(number), millis(rng, "away", 600, 1200));
     let on = |moment, after| Trigger::Nth { who: Who::Member(number), moment, nth: 1, after };
     let stall = |actor| FaultKind::Stall(member, actor);
-    let longer = away + millis(fate, "stall", 400, 1200);
+    let longer = away + millis(rng, "stall", 400, 1200);
     let mut start = Trigger::At(at);
-    match fate.named("actor").below(6) {
+    match rng.named("actor").below(6) {
         0 | 1 => {
             start = on(Moment::Suspends, at);
             plan.add_fault(start, longer, stall(Actor::Applier));
@@ -91,10 +91,10 @@ fn force_snapshot(plan: &mut Plan, at: Micros, fate: Fate) -> Micros {
         _ => {}
     }
     plan.add_fault(start, away, super::Draw::full_partition(member));
-    if fate.named("slow install").below(3) > 0 {
+    if rng.named("slow install").below(3) > 0 {
         plan.add_fault(
             on(Moment::Installs, at),
-            millis(fate, "install", 500, 1500),
+            millis(rng, "install", 500, 1500),
             stall(Actor::Storage),
         );
         if may_lose_backend {
@@ -107,39 +107,39 @@ fn force_snapshot(plan: &mut Plan, at: Micros, fate: Fate) -> Micros {
 }
 
 /// Adds a client that pauses for up to `max_pause` milliseconds between requests.
-fn add_client(plan: &mut Plan, fate: Fate, max_pause: u64, request: fn(Fate, u32) -> Request) {
+fn add_client(plan: &mut Plan, rng: Fate, max_pause: u64, request: fn(Fate, u32) -> Request) {
     let client = plan.settings.clients as u8;
     plan.settings.clients += 1;
     let first = plan.ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
     let mut left = plan.settings.duration;
     for index in 0.. {
-        let fate = fate.of(u64::from(index));
-        let think = millis(fate, "think", 1, max_pause);
+        let rng = rng.of(u64::from(index));
+        let think = millis(rng, "think", 1, max_pause);
         let Some(rest) = left.checked_sub(think) else { break };
         left = rest;
-        plan.ops.push(Op { number: first + index, client, think, request: request(fate, index) });
+        plan.ops.push(Op { number: first + index, client, think, request: request(rng, index) });
     }
 }
 
-fn write(fate: Fate, _: u32) -> Request {
-    let first = FIRST_KEY + fate.named("first").below(u64::from(KEYS - 2)) as u8;
-    let end = (first + 2 + fate.named("keys").below(12) as u8).min(FIRST_KEY + KEYS);
-    let prev = fate.named("prev").below(2) == 0;
+fn write(rng: Fate, _: u32) -> Request {
+    let first = FIRST_KEY + rng.named("first").below(u64::from(KEYS - 2)) as u8;
+    let end = (first + 2 + rng.named("keys").below(12) as u8).min(FIRST_KEY + KEYS);
+    let prev = rng.named("prev").below(2) == 0;
     let put = |key| {
         // A value of more than 1 KiB costs more of a step's budget.
-        let fate = fate.of(u64::from(key));
-        let size = if fate.named("large").below(50) == 0 { 1100 } else { 8 << fate.below(4) };
+        let rng = rng.of(u64::from(key));
+        let size = if rng.named("large").below(50) == 0 { 1100 } else { 8 << rng.below(4) };
         TxnOp::Put(Put { key, size: Some(size), lease: PutLease::None, prev })
     };
-    match fate.named("request").below(8) {
+    match rng.named("request").below(8) {
         0 => Request::Delete(Delete { keys: Keys::Span(first, end), prev }),
-        1 | 2 => Request::Compact { at: RevisionRef::Back(fate.below(4) as u32), physical: false },
+        1 | 2 => Request::Compact { at: RevisionRef::Back(rng.below(4) as u32), physical: false },
         _ => Request::Txn(Txn { success: (first..end).map(put).collect(), ..Txn::default() }),
     }
 }
 
 /// Watches from the compact revision, and closes the stream after every second watch.
-fn watch(fate: Fate, index: u32) -> Request {
+fn watch(rng: Fate, index: u32) -> Request {
     if index % 3 == 2 {
         return Request::Close(Stream(0));
     }
@@ -149,12 +149,12 @@ fn watch(fate: Fate, index: u32) -> Request {
         from: Some(RevisionRef::Mark(0)),
         id: None,
         without: None,
-        prev: fate.named("prev").below(4) > 0,
+        prev: rng.named("prev").below(4) > 0,
         fragment: false,
         progress: false,
     })
 }
 
-fn millis(fate: Fate, name: &str, min: u64, max: u64) -> Micros {
-    (min + fate.named(name).below(max - min + 1)) * MILLI
+fn millis(rng: Fate, name: &str, min: u64, max: u64) -> Micros {
+    (min + rng.named(name).below(max - min + 1)) * MILLI
 }

@@ -15,20 +15,19 @@ const SHARE_PPM: u32 = 30_000;
 impl Draw {
     /// Adds crashes followed by power losses to a few runs.
     pub(super) fn power_loss_after_start(&mut self) {
-        let fate = Fate::new(self.settings.seed, "second falls");
-        if !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "second falls");
+        if !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let mut at = SECOND / 2;
         while at < self.settings.duration {
-            let fate = fate.of(at);
-            let target =
-                Target::Member(1 + fate.named("member").below(self.settings.members) as u8);
-            let lasts = (1 + fate.named("lasts").below(100)) * MILLI;
-            let soon = at + lasts + fate.named("soon").below(60) * MILLI;
+            let rng = rng.of(at);
+            let target = Target::Member(1 + rng.named("member").below(self.settings.members) as u8);
+            let lasts = (1 + rng.named("lasts").below(100)) * MILLI;
+            let soon = at + lasts + rng.named("soon").below(60) * MILLI;
             self.add(Trigger::At(at), lasts, FaultKind::Crash(target));
             self.add(Trigger::At(soon), 50 * MILLI, FaultKind::PowerLoss(target));
-            at = soon + (200 + fate.named("pause").below(1000)) * MILLI;
+            at = soon + (200 + rng.named("pause").below(1000)) * MILLI;
         }
     }
 }

@@ -14,16 +14,16 @@ const SHARE_PPM: u32 = 150_000;
 impl Draw {
     /// Adds two stalls to some runs.
     pub(super) fn slow_preallocator(&mut self) {
-        let fate = Fate::new(self.settings.seed, "preallocator");
-        if !fate.named("slow").happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "preallocator");
+        if !rng.named("slow").happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let end = self.settings.duration / MILLI;
         for n in 0..2 {
-            let fate = fate.of(n);
-            let member = fate.named("member").below(self.settings.members) as u8 + 1;
-            let at = fate.named("at").below(end) * MILLI;
-            let lasts = SECOND / 10 + fate.named("lasts").below(900) * MILLI;
+            let rng = rng.of(n);
+            let member = rng.named("member").below(self.settings.members) as u8 + 1;
+            let at = rng.named("at").below(end) * MILLI;
+            let lasts = SECOND / 10 + rng.named("lasts").below(900) * MILLI;
             let what = FaultKind::Stall(Target::Member(member), Actor::Preallocator);
             self.add(Trigger::At(at), lasts, what);
         }

@@ -27,20 +27,20 @@ const STALL_TIME: Micros = 600 * MILLI;
 impl Draw {
     /// Adds the scenario to some plans. No other client uses these leases.
     pub(super) fn regrant(&mut self, ops: &mut Vec<Op>) {
-        let fate = Fate::new(self.settings.seed, "regrant");
-        if fate.happens(self.density.scale_harmless(EXPIRY_PPM)) {
-            self.grant_again(fate, (Lease::Id(400), 1), ops);
+        let rng = Fate::new(self.settings.seed, "regrant");
+        if rng.happens(self.density.scale_harmless(EXPIRY_PPM)) {
+            self.grant_again(rng, (Lease::Id(400), 1), ops);
         }
-        let fate = Fate::new(self.settings.seed, "regrant at a checkpoint");
-        if fate.happens(self.density.scale_harmless(CHECKPOINT_PPM)) {
+        let rng = Fate::new(self.settings.seed, "regrant at a checkpoint");
+        if rng.happens(self.density.scale_harmless(CHECKPOINT_PPM)) {
             self.settings.lease_checkpoint_interval = SECOND;
-            self.grant_again(fate, (Lease::Id(401), 5), ops);
+            self.grant_again(rng, (Lease::Id(401), 5), ops);
         }
     }
 
     /// Grants a lease with this TTL, revokes it a second later, and grants it again.
-    fn grant_again(&mut self, fate: Fate, (lease, ttl): (Lease, i64), ops: &mut Vec<Op>) {
-        let first = (500 + fate.named("at").below(2000)) * MILLI;
+    fn grant_again(&mut self, rng: Fate, (lease, ttl): (Lease, i64), ops: &mut Vec<Op>) {
+        let first = (500 + rng.named("at").below(2000)) * MILLI;
         let again = first + SECOND - 50 * MILLI;
         self.add(
             Trigger::At(again - 10 * MILLI),

@@ -23,12 +23,12 @@ const MAX_MACHINES: usize = 9;
 impl Draw {
     /// Adds such learners to some runs.
     pub(super) fn removed_learners(&mut self) {
-        let fate = Fate::new(self.settings.seed, "removed learners");
+        let rng = Fate::new(self.settings.seed, "removed learners");
         let first = self.settings.machines();
         let count = MAX_LEARNERS.min(MAX_MACHINES.saturating_sub(first));
         if self.settings.spare_machines == 0
             || count == 0
-            || !fate.happens(self.density.scale(SHARE_PPM))
+            || !rng.happens(self.density.scale(SHARE_PPM))
         {
             return;
         }
@@ -36,16 +36,16 @@ impl Draw {
         self.settings.max_applying_entries = 1;
         // The old release exits at a cluster version entry.
         if self.settings.old_release_member + self.settings.old_release_count == 0
-            && fate.named("versions").happens(MIXED_RELEASES_PPM)
+            && rng.named("versions").happens(MIXED_RELEASES_PPM)
         {
             self.settings.downgrade_interval = SECOND;
         }
         for machine in first + 1..=first + count {
-            let fate = fate.of(machine as u64);
+            let rng = rng.of(machine as u64);
             let target = Target::Member(machine as u8);
-            let added = SECOND / 5 + fate.named("added").below(2500) * MILLI;
+            let added = SECOND / 5 + rng.named("added").below(2500) * MILLI;
             // It starts within a second, and has to publish its name.
-            let removed = added + (1200 + fate.named("removed").below(1500)) * MILLI;
+            let removed = added + (1200 + rng.named("removed").below(1500)) * MILLI;
             self.add(Trigger::At(added), MILLI, FaultKind::Members(target, MemberOp::AddLearner));
             self.add(Trigger::At(removed), MILLI, FaultKind::Members(target, MemberOp::Promote));
             self.add(Trigger::At(removed), MILLI, FaultKind::Members(target, MemberOp::Remove));

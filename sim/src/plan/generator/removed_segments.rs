@@ -19,8 +19,8 @@ const VALUE_BYTES: u32 = 900;
 impl Draw {
     /// Adds the scenario to a few runs.
     pub(super) fn removed_segments(&mut self, ops: &mut [Op]) {
-        let fate = Fate::new(self.settings.seed, "removed segments");
-        if !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "removed segments");
+        if !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         (
@@ -33,11 +33,11 @@ impl Draw {
                 put.size = Some(VALUE_BYTES);
             }
         }
-        for nth in 0..1 + fate.named("how many").below(MAX_POWER_LOSSES) {
-            let fate = fate.of(nth);
-            let after = fate.named("after").below(self.settings.duration - SECOND) / MILLI * MILLI;
+        for nth in 0..1 + rng.named("how many").below(MAX_POWER_LOSSES) {
+            let rng = rng.of(nth);
+            let after = rng.named("after").below(self.settings.duration - SECOND) / MILLI * MILLI;
             let moment = Moment::Removes;
-            let nth = 1 + fate.named("nth").below(4) as u32;
+            let nth = 1 + rng.named("nth").below(4) as u32;
             let when = Trigger::Nth { who: Who::Anyone, moment, nth, after };
             self.add(when, 100 * MILLI, FaultKind::PowerLoss(Target::It));
         }

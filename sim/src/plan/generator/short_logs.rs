@@ -18,8 +18,8 @@ const SHARE_PPM: u32 = 30_000;
 impl Draw {
     /// Partitions one leader after another, in a few runs.
     pub(super) fn short_logs(&mut self) {
-        let fate = Fate::new(self.settings.seed, "short logs");
-        if self.settings.members < 3 || !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "short logs");
+        if self.settings.members < 3 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         (self.settings.snapshot_count, self.settings.snapshot_catchup_entries) = (2, 0);
@@ -31,11 +31,11 @@ impl Draw {
         let election = self.settings.election_timeout;
         let mut at = SECOND;
         while at < self.settings.duration {
-            let fate = fate.of(at);
-            let lasts = (election + fate.named("lasts").below(2 * election)) / MILLI * MILLI;
+            let rng = rng.of(at);
+            let lasts = (election + rng.named("lasts").below(2 * election)) / MILLI * MILLI;
             let partition = Self::full_partition(Target::Leader);
             self.add(Trigger::At(at), lasts, partition);
-            at += lasts + (300 + fate.named("pause").below(700)) * MILLI;
+            at += lasts + (300 + rng.named("pause").below(700)) * MILLI;
         }
     }
 }

@@ -10,8 +10,8 @@ const CORRUPT_CHUNKS_PPM: u32 = 100_000;
 
 /// Draws these settings.
 pub(super) fn draw(settings: &mut Settings) {
-    let fate = Fate::new(settings.seed, "waiting");
-    let pick = |name: &str, all: &[u64]| all[fate.named(name).below(all.len() as u64) as usize];
+    let rng = Fate::new(settings.seed, "waiting");
+    let pick = |name: &str, all: &[u64]| all[rng.named(name).below(all.len() as u64) as usize];
     // Picking 0 keeps the default.
     let lower = |limit: &mut u64, name: &str, all: &[u64]| match pick(name, all) {
         0 => {}
@@ -33,7 +33,7 @@ pub(super) fn draw(settings: &mut Settings) {
     lower(&mut settings.max_chunk_timeouts, "repeats", &[0, 0, 0, 2, 5]);
     lower(&mut settings.cached_entries, "loaded", &[0, 0, 0, 1, 10]);
     settings.recent_changes = pick("recent", &[0, 1, 2, 10, 40]);
-    if fate.named("spoils").happens(CORRUPT_CHUNKS_PPM) {
+    if rng.named("spoils").happens(CORRUPT_CHUNKS_PPM) {
         settings.corrupt_chunk_every = pick("spoiled", &[1, 1, 2, 5]);
         // Otherwise members would rarely need a snapshot.
         (settings.snapshot_count, settings.snapshot_catchup_entries) =

@@ -22,13 +22,13 @@ const PUTS: u8 = 6;
 impl Draw {
     /// Returns a complete plan, if the seed selects slow links.
     pub(super) fn slow_links(&mut self) -> Option<Plan> {
-        let fate = Fate::new(self.settings.seed, "slow links");
-        if !fate.happens(SHARE_PPM) {
+        let rng = Fate::new(self.settings.seed, "slow links");
+        if !rng.happens(SHARE_PPM) {
             return None;
         }
         let election = self.settings.election_timeout;
-        let transfer_time = election * (55 + fate.named("percent").below(25)) / 100;
-        let is_fault_free = fate.named("calm").below(2) == 0;
+        let transfer_time = election * (55 + rng.named("percent").below(25)) / 100;
+        let is_fault_free = rng.named("calm").below(2) == 0;
         let kept = if is_fault_free { 1000 } else { 1 };
         self.settings = Settings {
             members: 3,
@@ -49,7 +49,7 @@ impl Draw {
         };
         if !is_fault_free {
             let lasts = self.settings.duration - 4 * election;
-            let member = Target::Member(1 + fate.named("member").below(3) as u8);
+            let member = Target::Member(1 + rng.named("member").below(3) as u8);
             self.add(Trigger::At(3 * election), lasts, FaultKind::Crash(member));
         }
         Some(self.with_puts(PUTS, SIZE, 2 * election))

@@ -49,8 +49,8 @@ struct Administrator {
 impl Draw {
     /// Adds users to some plans.
     pub(super) fn users(&mut self, ops: &mut Vec<Op>) {
-        let fate = Fate::new(self.settings.seed, "users");
-        if !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "users");
+        if !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         let (administrator, users) = (self.settings.clients as u8, self.settings.clients as u8);
@@ -58,10 +58,10 @@ impl Draw {
         // Retry, because auth would never be enabled if one of the first changes were lost.
         (self.settings.auth, self.settings.token_probes, self.settings.retry_auth_changes) =
             (true, true, true);
-        let random = Random::new(fate.named("changes").number());
+        let random = Random::new(rng.named("changes").number());
         let mut changes = Administrator { random, users, steps: Vec::new() };
-        if self.settings.members > 1 && fate.named("former").happens(OLD_RELEASE_PPM) {
-            let old_member = 1 + fate.named("which").below(self.settings.members);
+        if self.settings.members > 1 && rng.named("former").happens(OLD_RELEASE_PPM) {
+            let old_member = 1 + rng.named("which").below(self.settings.members);
             self.settings.old_release_member = old_member;
             let killed = Trigger::At(400 * MILLI);
             self.add(killed, 100 * MILLI, FaultKind::Crash(Target::Member(old_member as u8)));
@@ -76,32 +76,32 @@ impl Draw {
             let pause = changes.random.below(300) * MILLI;
             left = rest.saturating_sub(pause);
             changes.change(pause);
-            changes.add_invalid_changes(fate.named("in vain").of(left));
+            changes.add_invalid_changes(rng.named("in vain").of(left));
         }
         let first = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
-        let number = first + more_requests(ops, first, fate.named("more"));
+        let number = first + more_requests(ops, first, rng.named("more"));
         ops.extend((number..).zip(changes.steps).map(|(number, (think, change))| Op {
             number,
             client: administrator,
             think,
             request: Request::Users(change),
         }));
-        if fate.named("leases").happens(SHARED_LEASES_PPM) {
-            share_leases(ops, fate.named("leases"));
+        if rng.named("leases").happens(SHARED_LEASES_PPM) {
+            share_leases(ops, rng.named("leases"));
         }
     }
 }
 
 /// Makes clients attach keys to shared leases, renew and revoke those leases, and list their keys
 /// (LE-15).
-fn share_leases(ops: &mut Vec<Op>, fate: Fate) {
+fn share_leases(ops: &mut Vec<Op>, rng: Fate) {
     let mut numbers = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1..;
     let mut all = Vec::with_capacity(2 * ops.len());
     for op in ops.drain(..) {
-        let fate = fate.of(u64::from(op.number));
-        let lease = Lease::Id(FIRST_SHARED_LEASE + fate.named("lease").below(2).cast_signed());
-        let key = fate.named("key").below(KEYS) as u8;
-        let request = match fate.named("what").below(24) {
+        let rng = rng.of(u64::from(op.number));
+        let lease = Lease::Id(FIRST_SHARED_LEASE + rng.named("lease").below(2).cast_signed());
+        let key = rng.named("key").below(KEYS) as u8;
+        let request = match rng.named("what").below(24) {
             0 | 1 => Some(Request::Grant { lease, ttl: 4 }),
             2..6 => {
                 let lease = PutLease::Attach(lease);
@@ -123,14 +123,14 @@ fn share_leases(ops: &mut Vec<Op>, fate: Fate) {
 
 /// Inserts authentications, and requests that some users are not permitted. Returns the number of
 /// added operations.
-fn more_requests(ops: &mut Vec<Op>, first: u32, fate: Fate) -> u32 {
+fn more_requests(ops: &mut Vec<Op>, first: u32, rng: Fate) -> u32 {
     let mut number = first;
     let mut all = Vec::with_capacity(2 * ops.len());
     for op in ops.drain(..) {
-        let fate = fate.of(u64::from(op.number));
-        let request = match fate.below(12) {
+        let rng = rng.of(u64::from(op.number));
+        let request = match rng.below(12) {
             0 | 1 => Some(Request::LogIn),
-            2..5 => Some(indirect_access(fate)),
+            2..5 => Some(indirect_access(rng)),
             _ => None,
         };
         if let Some(request) = request {
@@ -145,9 +145,9 @@ fn more_requests(ops: &mut Vec<Op>, first: u32, fate: Fate) -> u32 {
 
 /// Generates an indirect access that may be forbidden: a watch of many keys, or a write inside a
 /// possibly nested transaction.
-fn indirect_access(fate: Fate) -> Request {
-    let key = fate.named("key").below(KEYS) as u8;
-    if fate.named("watch").below(4) == 0 {
+fn indirect_access(rng: Fate) -> Request {
+    let key = rng.named("key").below(KEYS) as u8;
+    if rng.named("watch").below(4) == 0 {
         return Request::Watch(Watch {
             stream: STREAM,
             keys: Keys::From(key),
@@ -159,13 +159,13 @@ fn indirect_access(fate: Fate) -> Request {
             progress: false,
         });
     }
-    let prev = fate.named("prev").below(2) == 0;
-    let inside = match fate.named("what").below(3) {
+    let prev = rng.named("prev").below(2) == 0;
+    let inside = match rng.named("what").below(3) {
         0 => TxnOp::Delete(Delete { keys: Keys::One(key), prev }),
         _ => TxnOp::Put(Put { key, size: Some(8), lease: PutLease::None, prev }),
     };
     let alone = |operation| Txn { success: vec![operation], ..Txn::default() };
-    Request::Txn(match fate.named("how").below(3) {
+    Request::Txn(match rng.named("how").below(3) {
         0 => alone(inside),
         1 => alone(TxnOp::Txn(alone(inside))),
         _ => {
@@ -219,10 +219,10 @@ impl Administrator {
     }
 
     /// Occasionally adds changes that are usually rejected or have no effect.
-    fn add_invalid_changes(&mut self, fate: Fate) {
+    fn add_invalid_changes(&mut self, rng: Fate) {
         let (root, user, role) = (Name::Root, Name::Number(0), Name::Number(0));
         let on = Change::Check(true);
-        let changes = match fate.below(20) {
+        let changes = match rng.below(20) {
             0 => vec![Change::AddUser(user), Change::AddRole(role), Change::AddRole(root)],
             1 => vec![Change::DeleteUser(root), Change::DeleteRole(root), Change::Take(root, root)],
             2 => vec![

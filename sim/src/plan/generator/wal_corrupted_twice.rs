@@ -18,22 +18,22 @@ const SHARE_PPM: u32 = 60_000;
 impl Draw {
     /// Adds such a member to a few runs.
     pub(super) fn wal_corrupted_twice(&mut self) {
-        let fate = Fate::new(self.settings.seed, "damaged twice");
-        if self.settings.members < 3 || !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "damaged twice");
+        if self.settings.members < 3 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         // The backend must lag, or no entries are lost. If it were empty, the second corruption
         // could not be repaired.
         self.settings.backend_batch_interval = SECOND;
         let election = self.settings.election_timeout;
-        let target = Target::Member(fate.named("member").below(self.settings.members) as u8 + 1);
-        let begin = 1900 * MILLI + fate.named("at").below(500) * MILLI;
+        let target = Target::Member(rng.named("member").below(self.settings.members) as u8 + 1);
+        let begin = 1900 * MILLI + rng.named("at").below(500) * MILLI;
         let corrupt = FaultKind::Rot(target, Files::Entries);
         self.add(Trigger::At(begin), 20 * MILLI, corrupt.clone());
         // A corrupted record of the newest term cannot be repaired, so add older ones for the
         // corruption to hit.
         let mut at = begin;
-        for _ in 0..3 + fate.named("leaders").below(2) {
+        for _ in 0..3 + rng.named("leaders").below(2) {
             at += 3 * election;
             self.add(Trigger::At(at), 10 * MILLI, FaultKind::Crash(Target::Leader));
         }

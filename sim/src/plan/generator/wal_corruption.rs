@@ -17,25 +17,25 @@ const MAX_CORRUPTIONS: u64 = 5;
 impl Draw {
     /// Adds such faults to a few runs.
     pub(super) fn wal_corruption(&mut self) {
-        let fate = Fate::new(self.settings.seed, "damaged logs");
-        if self.settings.members < 3 || !fate.happens(self.density.scale(SHARE_PPM)) {
+        let rng = Fate::new(self.settings.seed, "damaged logs");
+        if self.settings.members < 3 || !rng.happens(self.density.scale(SHARE_PPM)) {
             return;
         }
         // The backend must lag, or no entries are lost.
-        self.settings.backend_batch_interval = (1 + fate.named("behind").below(4)) * SECOND;
-        let target = Target::Member(fate.named("member").below(self.settings.members) as u8 + 1);
-        let mut at = SECOND + fate.named("at").below(2 * SECOND) / MILLI * MILLI;
-        for nth in 0..2 + fate.named("how many").below(MAX_CORRUPTIONS - 1) {
-            let fate = fate.of(nth);
-            let lasts = (10 + fate.named("lasts").below(100)) * MILLI;
+        self.settings.backend_batch_interval = (1 + rng.named("behind").below(4)) * SECOND;
+        let target = Target::Member(rng.named("member").below(self.settings.members) as u8 + 1);
+        let mut at = SECOND + rng.named("at").below(2 * SECOND) / MILLI * MILLI;
+        for nth in 0..2 + rng.named("how many").below(MAX_CORRUPTIONS - 1) {
+            let rng = rng.of(nth);
+            let lasts = (10 + rng.named("lasts").below(100)) * MILLI;
             self.add(Trigger::At(at), lasts, FaultKind::Rot(target, Files::Log));
-            if fate.named("power").below(2) == 0 {
+            if rng.named("power").below(2) == 0 {
                 // One of the removed files is the record of lost acknowledgments.
                 let (who, moment) = (Who::Anyone, Moment::Removes);
                 let when = Trigger::Nth { who, moment, nth: 1, after: at + lasts };
                 self.add(when, 100 * MILLI, FaultKind::PowerLoss(Target::It));
             }
-            at += lasts + (50 + fate.named("pause").below(600)) * MILLI;
+            at += lasts + (50 + rng.named("pause").below(600)) * MILLI;
         }
     }
 }

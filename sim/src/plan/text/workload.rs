@@ -9,13 +9,13 @@ const KEYS: u64 = 5;
 
 /// Returns the lines of `count` operations, spread over all clients and the plan's duration.
 pub fn lines(count: u64, settings: &Settings) -> Vec<String> {
-    let (clients, fate) = (settings.clients, Fate::new(settings.seed, "workload"));
+    let (clients, rng) = (settings.clients, Fate::new(settings.seed, "workload"));
     // A client's pauses add up to at most the duration, and to three quarters of it on average.
     let max_pause = settings.duration / (count.div_ceil(clients) + 1);
     let line = |index: u64| {
-        let fate = fate.of(index);
-        let key = fate.named("key").below(KEYS);
-        let request = match fate.named("request").below(20) {
+        let rng = rng.of(index);
+        let key = rng.named("key").below(KEYS);
+        let request = match rng.named("request").below(20) {
             _ if index == 0 => "watch s1 k0.. prev".to_owned(),
             0..6 => format!("put k{key} size 100"),
             6..11 => format!("range k{key}"),
@@ -26,7 +26,7 @@ pub fn lines(count: u64, settings: &Settings) -> Vec<String> {
             18 => "grant l1 ttl 2".to_owned(),
             _ => format!("put k{key} lease l1"),
         };
-        let pause = (max_pause - fate.named("pause").below(max_pause / 2 + 1)) / MILLI * MILLI;
+        let pause = (max_pause - rng.named("pause").below(max_pause / 2 + 1)) / MILLI * MILLI;
         format!("op client {} think {} {request}", index % clients, Span(pause))
     };
     (0..count).map(line).collect()

@@ -60,7 +60,7 @@ pub(super) struct Machine {
     /// Whether a lagging peer has reported the ID of its removed predecessor instead.
     pub got_former_id: bool,
     /// Changes with each start.
-    fate: Fate,
+    rng: Fate,
 }
 
 /// The entry for a machine in a member list.
@@ -117,7 +117,7 @@ impl Machine {
             interruption: None,
             added_as: None,
             got_former_id: false,
-            fate: Fate::new(seed, "machine").of(index as u64),
+            rng: Fate::new(seed, "machine").of(index as u64),
         }
     }
 
@@ -132,27 +132,27 @@ impl Machine {
     /// Starts a new process, after killing the current one.
     pub fn start(&mut self, role: Role) {
         self.kill();
-        (self.role, self.fate) = (role, self.fate.named("start"));
+        (self.role, self.rng) = (role, self.rng.named("start"));
         let mut options = Options::new(LAYOUT, Release::FIRST);
         options.joins_existing = self.flags.existing;
         options.names_peers = self.flags.initial != [self.index];
         options.force_new_cluster = self.flags.force;
-        let incarnation = Incarnation(self.fate.named("directory").number());
-        let planner = Planner::new(options, incarnation, self.fate.number());
+        let incarnation = Incarnation(self.rng.named("directory").number());
+        let planner = Planner::new(options, incarnation, self.rng.number());
         self.process = Process::Starting(Box::new(planner));
     }
 
     pub fn kill(&mut self) {
         self.process = Process::Down;
-        self.data.store.crash(self.fate, false);
+        self.data.store.crash(self.rng, false);
     }
 
     pub fn lose_power(&mut self) {
         self.process = Process::Down;
         for area in [Area::Member, Area::Wal, Area::Snapshots] {
-            self.data.disk_mut(area).lose_power(self.fate.of(area as u64));
+            self.data.disk_mut(area).lose_power(self.rng.of(area as u64));
         }
-        self.data.store.crash(self.fate, true);
+        self.data.store.crash(self.rng, true);
     }
 
     /// Runs the planner as far as it gets. `reports` come from the peers in `--initial-cluster`.
@@ -180,7 +180,7 @@ impl Machine {
                 Ok(Step::Start(started)) => {
                     self.got_former_id &=
                         self.flags.existing && self.added_as != Some(started.wal.identity.member);
-                    let member = Member::new(*started, self.fate.number().max(1));
+                    let member = Member::new(*started, self.rng.number().max(1));
                     log(format_args!(
                         "starts as member {}: {:?}",
                         member.identity.member,
@@ -203,7 +203,7 @@ impl Machine {
             } else if let Some(kind) = self.interrupts(&operation) {
                 log(format_args!("is interrupted: {}", kind.word()));
                 if let Operation::Wal(op) = &operation {
-                    self.data.log.interrupt(op, self.fate);
+                    self.data.log.interrupt(op, self.rng);
                 }
                 if kind == Interruption::PowerLoss {
                     self.lose_power();

@@ -20,7 +20,7 @@ pub use seeds::{Seeds, with_recorded_seed};
 
 /// Whether this build has planted bugs.
 #[must_use]
-pub const fn is_planted() -> bool {
+pub const fn has_planted_bugs() -> bool {
     cfg!(planted)
 }
 
@@ -46,30 +46,34 @@ pub struct Hunt {
 
 /// The header of the results table. In the seeds column, `#7` is not a count, but a recorded seed
 /// that still finds the bug.
-pub const HEAD: &str =
+pub const TABLE_HEADER: &str =
     "bug                                      seeds faults    ops seconds  invariant";
 
 /// Searches for one bug: first with its recorded seed, if any, and then with all seeds of the
-/// sweep. `each` is called after every run.
+/// sweep. `on_run` is called after every run.
 ///
 /// # Panics
 /// If this build has no planted bugs.
-pub fn hunt(bug: Bug, recorded: Option<u64>, all: &Sweep, each: &(impl Fn() + Sync)) -> Hunt {
-    assert!(is_planted(), "{NOT_PLANTED}");
+pub fn hunt(bug: Bug, recorded: Option<u64>, sweep: &Sweep, on_run: &(impl Fn() + Sync)) -> Hunt {
+    assert!(has_planted_bugs(), "{NOT_PLANTED}");
     let search = |seeds: Range<u64>| {
         let first = seeds.start;
-        let sweep = Sweep { seeds, planted: Some(bug), enough: 1, ..all.clone() };
-        let tally = sweep.run(each);
+        let until_failure = Sweep { seeds, planted: Some(bug), enough: 1, ..sweep.clone() };
+        let tally = until_failure.run(on_run);
         let caught = tally.failures.into_iter().next();
         let seeds = caught.as_ref().map_or(tally.runs, |failure| failure.seed - first + 1);
         Hunt { bug, recorded, caught, seeds, shrunk: None }
     };
-    if let Some(again) = recorded.map(|seed| search(seed..seed + 1)).filter(Hunt::is_good) {
+    if let Some(again) =
+        recorded.map(|seed| search(seed..seed + 1)).filter(Hunt::found_by_expected_invariant)
+    {
         return again;
     }
-    let mut hunt = search(all.seeds.clone());
-    while let Some(unexpected) = hunt.caught.as_ref().filter(|_| !hunt.is_good()) {
-        let next = search(unexpected.seed + 1..all.seeds.end);
+    let mut hunt = search(sweep.seeds.clone());
+    while let Some(unexpected) =
+        hunt.caught.as_ref().filter(|_| !hunt.found_by_expected_invariant())
+    {
+        let next = search(unexpected.seed + 1..sweep.seeds.end);
         if next.caught.is_none() {
             break;
         }
@@ -81,23 +85,23 @@ pub fn hunt(bug: Bug, recorded: Option<u64>, all: &Sweep, each: &(impl Fn() + Sy
 impl Hunt {
     /// Whether the bug was found by an invariant that it is expected to violate.
     #[must_use]
-    pub fn is_good(&self) -> bool {
+    pub fn found_by_expected_invariant(&self) -> bool {
         let is_expected = |failure: &Failure| self.bug.may_break(failure.violation.invariant);
         self.caught.as_ref().is_some_and(is_expected)
     }
 
     /// Whether the recorded seed was enough.
     #[must_use]
-    pub fn is_repeated(&self) -> bool {
+    pub fn found_by_recorded_seed(&self) -> bool {
         let seed = self.caught.as_ref().map(|failure| failure.seed);
-        self.is_good() && self.recorded == seed
+        self.found_by_expected_invariant() && self.recorded == seed
     }
 
-    /// Shrinks the plan that has found the bug, on the raw engine.
-    pub fn shrink(&mut self, budget: Budget, each: &mut dyn FnMut(u64, Size)) {
+    /// Shrinks the plan that has found the bug, using the plain event queue rather than madsim.
+    pub fn shrink(&mut self, budget: Budget, on_run: &mut dyn FnMut(u64, Size)) {
         let Some(failure) = &self.caught else { return };
         let plan = failure.plan();
-        self.shrunk = shrink::shrink(plan, Some(self.bug), Format::V3, budget, each);
+        self.shrunk = shrink::shrink(plan, Some(self.bug), Format::V3, budget, on_run);
     }
 }
 
@@ -121,10 +125,11 @@ impl fmt::Display for Hunt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word = match &self.caught {
             None => "MISSED",
-            Some(_) if self.is_good() => "caught",
+            Some(_) if self.found_by_expected_invariant() => "caught",
+            // Found, but only by an unexpected invariant.
             Some(_) => "ASTRAY",
         };
-        let seeds = match self.recorded.filter(|_| self.is_repeated()) {
+        let seeds = match self.recorded.filter(|_| self.found_by_recorded_seed()) {
             Some(seed) => format!("#{seed}"),
             None => self.seeds.to_string(),
         };
@@ -141,7 +146,7 @@ impl fmt::Display for Hunt {
             None => f.write_str("  -")?,
             Some(failure) => write!(f, "  {}", failure.violation.invariant)?,
         }
-        match self.recorded.filter(|_| !self.is_repeated()) {
+        match self.recorded.filter(|_| !self.found_by_recorded_seed()) {
             None => Ok(()),
             Some(seed) => write!(f, " (recorded seed {seed} no longer finds it)"),
         }

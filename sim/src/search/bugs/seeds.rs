@@ -58,7 +58,9 @@ impl Seeds {
     /// Records the seed that found a hunt's bug, or forgets the old seed if none did.
     pub fn note(&mut self, hunt: &Hunt) {
         match &hunt.caught {
-            Some(failure) if hunt.is_good() => self.0.insert(hunt.bug, failure.seed),
+            Some(failure) if hunt.found_by_expected_invariant() => {
+                self.0.insert(hunt.bug, failure.seed)
+            }
             Some(_) | None => self.0.remove(&hunt.bug),
         };
     }

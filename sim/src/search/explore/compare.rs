@@ -13,7 +13,7 @@ use quorate_core::random::Random;
 
 use super::{SEED_LIMIT, Search};
 use crate::base::bug::Bug;
-use crate::base::cpu_time::processor_time;
+use crate::base::cpu_time::cpu_time;
 use crate::run::Engine;
 use crate::search::bugs::median;
 use crate::search::shrink::Budget;
@@ -65,14 +65,14 @@ impl Comparison {
 
     /// Hunts a bug several times.
     pub fn hunt(&self, bug: Bug, strategy: Way, each: &(impl Fn() + Sync)) -> Cost {
-        let (mut random, before) = (Random::new(self.seed), processor_time());
+        let (mut random, before) = (Random::new(self.seed), cpu_time());
         let starts: Vec<u64> = (0..self.times).map(|_| random.below(SEED_LIMIT)).collect();
         let runs = starts.into_iter().map(|start| match strategy {
             Way::Random => self.draw(bug, start, each),
             Way::Guided => self.search(bug, start, each),
         });
         let runs = median(runs.collect()).unwrap_or_default();
-        let time = before.and_then(|before| processor_time()?.checked_sub(before));
+        let time = before.and_then(|before| cpu_time()?.checked_sub(before));
         Cost { runs, time }
     }
 

@@ -6,13 +6,16 @@
 //! - Once the crash budget is spent, writes become durable immediately. So slow disks are explored
 //!   only while a crash is still possible.
 //!
-//! A new leader's first heartbeat is dropped, because its first append is equivalent.
+//! Only heartbeats that a timeout causes are sent. Any other is dropped, such as a new leader's
+//! first one, to which its first append is equivalent.
+//!
+//! Member states, messages and histories are IDs into a [`StepCache`], which interns them.
 
 use quorate_core::types::NodeId;
 
 use super::Bounds;
 use super::history::match_logs;
-use super::table::{Cause, Kind, MessageSummary, Number, Step, Table};
+use super::table::{Cause, InternedId, Kind, MessageSummary, Step, StepCache};
 use super::wire::{Arrival, Wire};
 use crate::base::violation::Violation;
 
@@ -23,11 +26,11 @@ type Reach = u8;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Cluster {
     /// The state of each member.
-    pub nodes: Vec<Number>,
+    pub nodes: Vec<InternedId>,
     wire: Wire,
-    left: Budget,
+    remaining: Budget,
     /// The history that the invariants need (`history.rs`).
-    history: Number,
+    history: InternedId,
 }
 
 /// How often something may happen.
@@ -79,17 +82,17 @@ pub struct Action {
     pub reach: Reach,
     /// The index of the message to deliver, and how it arrives.
     message: Option<(usize, Arrival)>,
-    left: Budget,
+    remaining: Budget,
 }
 
 impl Cluster {
     /// Creates the initial state.
-    pub fn new(nodes: Vec<Number>, left: Budget, history: Number) -> Self {
-        Self { nodes, wire: Wire::default(), left, history }
+    pub fn new(nodes: Vec<InternedId>, remaining: Budget, history: InternedId) -> Self {
+        Self { nodes, wire: Wire::default(), remaining, history }
     }
 
     /// Returns all enabled actions.
-    pub fn actions(&self, table: &Table, bounds: &Bounds) -> Vec<Action> {
+    pub fn actions(&self, table: &StepCache, bounds: &Bounds) -> Vec<Action> {
         let mut all = Vec::with_capacity(32);
         self.arrivals(table, &mut all);
         for node in 0..self.nodes.len() {
@@ -98,67 +101,73 @@ impl Cluster {
         all
     }
 
-    fn arrivals(&self, table: &Table, all: &mut Vec<Action>) {
-        for (at, number, before) in self.wire.messages(table) {
-            let mut enable = |arrival, left| {
-                let (node, cause) = (table.message(number).to, Cause::Receive(number));
+    fn arrivals(&self, table: &StepCache, all: &mut Vec<Action>) {
+        for (at, message_id, messages_ahead) in self.wire.messages(table) {
+            let mut enable = |arrival, remaining| {
+                let (node, cause) = (table.message(message_id).to, Cause::Receive(message_id));
                 let message = Some((at, arrival));
-                all.push(Action { node, cause, reach: Reach::MAX, message, left });
+                all.push(Action { node, cause, reach: Reach::MAX, message, remaining });
             };
-            if let Some(lost) = self.left.lost.checked_sub(before) {
-                let left = Budget { lost, ..self.left };
-                enable(Arrival::InOrder, left);
-                if let Some(repeated) = left.repeated.checked_sub(1) {
-                    enable(Arrival::Repeated, Budget { repeated, ..left });
+            if let Some(lost) = self.remaining.lost.checked_sub(messages_ahead) {
+                let remaining = Budget { lost, ..self.remaining };
+                enable(Arrival::InOrder, remaining);
+                if let Some(repeated) = remaining.repeated.checked_sub(1) {
+                    enable(Arrival::Duplicated, Budget { repeated, ..remaining });
                 }
             }
-            if let Some(early) = self.left.early.checked_sub(1).filter(|_| before > 0) {
-                enable(Arrival::Early, Budget { early, ..self.left });
+            if let Some(early) = self.remaining.early.checked_sub(1).filter(|_| messages_ahead > 0)
+            {
+                enable(Arrival::Reordered, Budget { early, ..self.remaining });
             }
         }
     }
 
-    fn events(&self, node: usize, table: &Table, bounds: &Bounds, all: &mut Vec<Action>) {
-        let (left, summary) = (self.left, table.node(self.nodes[node]));
-        let mut enable = |cause, reach, left| {
-            all.push(Action { node, cause, reach, message: None, left });
+    fn events(&self, node: usize, table: &StepCache, bounds: &Bounds, all: &mut Vec<Action>) {
+        let (remaining, summary) = (self.remaining, table.node(self.nodes[node]));
+        let mut enable = |cause, reach, remaining| {
+            all.push(Action { node, cause, reach, message: None, remaining });
         };
         if summary.is_writing {
-            enable(Cause::Persist, Reach::MAX, left);
+            enable(Cause::Persist, Reach::MAX, remaining);
         }
-        if let Some(crashes) = left.crashes.checked_sub(1) {
-            enable(Cause::Crash, Reach::MAX, Budget { crashes, ..left });
+        if let Some(crashes) = remaining.crashes.checked_sub(1) {
+            enable(Cause::Crash, Reach::MAX, Budget { crashes, ..remaining });
         }
-        if let Some(reads) = left.reads.checked_sub(1).filter(|_| !summary.is_reading) {
-            enable(Cause::Read, Reach::MAX, Budget { reads, ..left });
+        if let Some(reads) = remaining.reads.checked_sub(1).filter(|_| !summary.is_reading) {
+            enable(Cause::Read, Reach::MAX, Budget { reads, ..remaining });
         }
         if let Some(discards) =
-            left.discards.checked_sub(1).filter(|_| summary.base < summary.applied)
+            remaining.discards.checked_sub(1).filter(|_| summary.base < summary.applied)
         {
-            enable(Cause::Store, Reach::MAX, Budget { discards, ..left });
+            enable(Cause::CompactLog, Reach::MAX, Budget { discards, ..remaining });
         }
         if !summary.leads() {
-            if let Some(timeouts) =
-                left.timeouts.checked_sub(1).filter(|_| !self.is_symmetric_duplicate(node, bounds))
+            if let Some(timeouts) = remaining
+                .timeouts
+                .checked_sub(1)
+                .filter(|_| !self.is_symmetric_duplicate(node, bounds))
             {
                 let others = (0..1 << self.nodes.len()).filter(|reach| reach & 1 << node == 0);
-                others.for_each(|reach| enable(Cause::Timeout, reach, Budget { timeouts, ..left }));
+                others.for_each(|reach| {
+                    enable(Cause::Timeout, reach, Budget { timeouts, ..remaining });
+                });
             }
             return;
         }
-        if let Some(heartbeats) = left.heartbeats.checked_sub(1) {
-            enable(Cause::Timeout, Reach::MAX, Budget { heartbeats, ..left });
+        if let Some(heartbeats) = remaining.heartbeats.checked_sub(1) {
+            enable(Cause::Timeout, Reach::MAX, Budget { heartbeats, ..remaining });
         }
-        if let Some(puts) = left.puts.checked_sub(1) {
-            enable(Cause::Put, Reach::MAX, Budget { puts, ..left });
+        if let Some(puts) = remaining.puts.checked_sub(1) {
+            enable(Cause::Put, Reach::MAX, Budget { puts, ..remaining });
         }
-        if let Some(removals) = left.removals.checked_sub(1) {
-            let last = NodeId(u64::from(bounds.members - bounds.budget.removals + left.removals));
-            enable(Cause::Remove(last), Reach::MAX, Budget { removals, ..left });
+        if let Some(removals) = remaining.removals.checked_sub(1) {
+            let last =
+                NodeId(u64::from(bounds.members - bounds.budget.removals + remaining.removals));
+            enable(Cause::Remove(last), Reach::MAX, Budget { removals, ..remaining });
         }
-        if let Some(additions) = left.additions.checked_sub(1) {
+        if let Some(additions) = remaining.additions.checked_sub(1) {
             let next = NodeId(u64::from(bounds.members + bounds.budget.additions - additions));
-            enable(Cause::Add(next), Reach::MAX, Budget { additions, ..left });
+            enable(Cause::Add(next), Reach::MAX, Budget { additions, ..remaining });
         }
     }
 
@@ -167,18 +176,18 @@ impl Cluster {
     /// prefers the last of several equal targets.
     fn is_symmetric_duplicate(&self, node: usize, bounds: &Bounds) -> bool {
         let stay = usize::from(bounds.members - bounds.budget.removals);
-        self.left.timeouts == bounds.budget.timeouts && (1..stay).contains(&node)
+        self.remaining.timeouts == bounds.budget.timeouts && (1..stay).contains(&node)
     }
 
     /// Returns the state after an action.
-    pub fn after(&self, action: &Action, table: &mut Table) -> Result<Self, Violation> {
-        let mut after = Self { left: action.left, ..self.clone() };
+    pub fn after(&self, action: &Action, table: &mut StepCache) -> Result<Self, Violation> {
+        let mut after = Self { remaining: action.remaining, ..self.clone() };
         if let Some((at, arrival)) = action.message {
             after.wire.take(at, arrival, table);
         }
         after.step(action.node, action.cause, action.reach, table)?;
         for node in 0..after.nodes.len() {
-            while after.left.crashes == 0 && table.node(after.nodes[node]).is_writing {
+            while after.remaining.crashes == 0 && table.node(after.nodes[node]).is_writing {
                 after.step(node, Cause::Persist, Reach::MAX, table)?;
             }
         }
@@ -191,7 +200,7 @@ impl Cluster {
         node: usize,
         cause: Cause,
         reach: Reach,
-        table: &mut Table,
+        table: &mut StepCache,
     ) -> Result<(), Violation> {
         let before = self.nodes[node];
         let Step { next, sends, read_index } = table.step(before, cause)?;
@@ -203,11 +212,11 @@ impl Cluster {
                 match_logs(&now.log, &table.node(*other).log)?;
             }
         }
-        for number in sends.iter().copied() {
-            let MessageSummary { to, kind, .. } = table.message(number);
+        for message_id in sends.iter().copied() {
+            let MessageSummary { to, kind, .. } = table.message(message_id);
             match kind {
                 Kind::PreVote if reach & 1 << to == 0 => {}
-                Kind::PreVote => self.step(to, Cause::Receive(number), Reach::MAX, table)?,
+                Kind::PreVote => self.step(to, Cause::Receive(message_id), Reach::MAX, table)?,
                 Kind::Heartbeat if cause != Cause::Timeout => {}
                 Kind::Heartbeat
                 | Kind::ForCandidate
@@ -215,7 +224,7 @@ impl Cluster {
                 | Kind::ForReader
                 | Kind::RejectedVote
                 | Kind::Other => {
-                    self.wire.put(number, table);
+                    self.wire.put(message_id, table);
                 }
             }
         }

@@ -7,7 +7,7 @@
 //! - A read sees all entries that any member knew to be committed when the read began.
 
 use super::MAX_MEMBERS;
-use super::table::{LogEntry, NodeSummary, Number};
+use super::table::{InternedId, LogEntry, NodeSummary};
 use crate::base::violation::{Invariant, Violation};
 
 /// The maximum number of terms.
@@ -19,7 +19,7 @@ pub struct History {
     /// The leader of each term, counted from 1, or 0 for none.
     leaders: [u8; MAX_TERMS],
     /// Each entry, and the term in which it was committed.
-    committed: Vec<(Number, u64)>,
+    committed: Vec<(InternedId, u64)>,
     /// The number of entries that each member's pending read must see.
     reads: [u8; MAX_MEMBERS as usize],
 }

@@ -41,7 +41,7 @@ use self::cluster::{Action, Cluster};
 use self::fingerprint::hash_of;
 use self::history::History;
 use self::node::Node;
-use self::table::Table;
+use self::table::StepCache;
 use crate::base::bug::Bug;
 use crate::base::fast_map::FastMap;
 use crate::base::violation::Violation;
@@ -98,7 +98,7 @@ pub struct Report {
 
 struct Search<'a> {
     bounds: &'a Bounds,
-    table: Table,
+    table: StepCache,
     first: Cluster,
     /// The hash of each visited state's predecessor. The initial state maps to itself.
     parents: FastMap<u64, u64>,
@@ -169,7 +169,7 @@ impl<'a> Search<'a> {
         let all = members + budget.additions;
         let ids = |to: u8| (1..=u64::from(to)).map(NodeId);
         let initial: Vec<NodeId> = ids(members).collect();
-        let mut table = Table::default();
+        let mut table = StepCache::default();
         let nodes =
             ids(all).map(|id| table.intern_node(Node::new(id, &initial, bounds.lying_disks)));
         let nodes = nodes.collect::<Result<_, _>>().expect("the initial state is valid");

@@ -48,7 +48,7 @@ pub enum Event {
     /// It crashes, loses all writes that are not durable, and restarts.
     Crash,
     /// Its backend is synced, so that its log may be truncated.
-    Store,
+    CompactLog,
     /// A client requests a linearizable read.
     Read,
     /// A client puts a key.
@@ -161,7 +161,7 @@ impl Node {
                 let disk = self.reverts_to.as_ref().unwrap_or(&self.disk).clone();
                 *self = Self::start(self.config, disk, self.reverts_to.take());
             }
-            Event::Store => {
+            Event::CompactLog => {
                 let applied = self.store.applied().index;
                 self.disk.stored = applied.0 as usize;
                 self.member.handle(Input::Stored(applied));

@@ -23,16 +23,16 @@ use crate::base::violation::{Invariant, Violation};
 use crate::invariants::raft::quorums_overlap;
 
 /// The ID of an interned member state, message, entry or history.
-pub type Number = u32;
+pub type InternedId = u32;
 
 /// An event, with its message interned.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Cause {
-    Receive(Number),
+    Receive(InternedId),
     Timeout,
     Persist,
     Crash,
-    Store,
+    CompactLog,
     Read,
     Put,
     Add(NodeId),
@@ -60,7 +60,7 @@ pub struct NodeSummary {
 pub struct LogEntry {
     pub term: u64,
     /// The interned term and command.
-    pub number: Number,
+    pub number: InternedId,
 }
 
 /// The part of a message that the search inspects.
@@ -95,9 +95,9 @@ pub enum Kind {
 #[derive(Clone, Debug)]
 pub struct Step {
     /// Its next state.
-    pub next: Number,
+    pub next: InternedId,
     /// The outgoing messages.
-    pub sends: Rc<[Number]>,
+    pub sends: Rc<[InternedId]>,
     /// The applied index at which a read was served, if any.
     pub read_index: Option<u64>,
 }
@@ -117,27 +117,27 @@ pub struct Counts {
 
 /// All states, messages and steps encountered so far.
 #[derive(Default)]
-pub struct Table {
+pub struct StepCache {
     /// Whether to distinguish states that differ only in counters.
     pub is_exact: bool,
     nodes: Vec<(Node, NodeSummary)>,
-    node_numbers: HashMap<u128, Number>,
+    node_numbers: HashMap<u128, InternedId>,
     messages: Vec<(Envelope, MessageSummary)>,
-    message_numbers: HashMap<u128, Number>,
-    entries: HashMap<(u64, Bytes), Number>,
+    message_numbers: HashMap<u128, InternedId>,
+    entries: HashMap<(u64, Bytes), InternedId>,
     histories: Vec<History>,
-    history_numbers: HashMap<History, Number>,
-    steps: FastMap<(Number, Cause), Result<Step, Violation>>,
+    history_numbers: HashMap<History, InternedId>,
+    steps: FastMap<(InternedId, Cause), Result<Step, Violation>>,
 }
 
-impl Table {
+impl StepCache {
     /// Returns the summary of an interned member state.
-    pub fn node(&self, node: Number) -> &NodeSummary {
+    pub fn node(&self, node: InternedId) -> &NodeSummary {
         &self.nodes[node as usize].1
     }
 
     /// Returns the summary of an interned message.
-    pub fn message(&self, message: Number) -> MessageSummary {
+    pub fn message(&self, message: InternedId) -> MessageSummary {
         self.messages[message as usize].1
     }
 
@@ -158,7 +158,7 @@ impl Table {
     }
 
     /// Returns the result of an event at a member, computing it on first use.
-    pub fn step(&mut self, node: Number, cause: Cause) -> Result<Step, Violation> {
+    pub fn step(&mut self, node: InternedId, cause: Cause) -> Result<Step, Violation> {
         if let Some(step) = self.steps.get(&(node, cause)) {
             return step.clone();
         }
@@ -167,14 +167,14 @@ impl Table {
         step
     }
 
-    fn compute(&mut self, node: Number, cause: Cause) -> Result<Step, Violation> {
+    fn compute(&mut self, node: InternedId, cause: Cause) -> Result<Step, Violation> {
         let mut next = self.nodes[node as usize].0.clone();
         let event = match cause {
             Cause::Receive(message) => Event::Receive(self.messages[message as usize].0.clone()),
             Cause::Timeout => Event::Timeout,
             Cause::Persist => Event::Persist,
             Cause::Crash => Event::Crash,
-            Cause::Store => Event::Store,
+            Cause::CompactLog => Event::CompactLog,
             Cause::Read => Event::Read,
             Cause::Put => Event::Put,
             Cause::Add(id) => Event::Add(id),
@@ -188,7 +188,7 @@ impl Table {
     }
 
     /// Interns a member's state. A new state is checked against the invariants of a single log.
-    pub fn intern_node(&mut self, node: Node) -> Result<Number, Violation> {
+    pub fn intern_node(&mut self, node: Node) -> Result<InternedId, Violation> {
         let fingerprint = fingerprint_of(
             &node,
             match node.is_writing() {
@@ -213,20 +213,20 @@ impl Table {
             commit: view.commit.0 as usize,
             log: log.into_iter().map(|entry| self.intern_entry(entry)).collect(),
         };
-        let number = self.nodes.len() as Number;
+        let number = self.nodes.len() as InternedId;
         self.nodes.push((node, summary));
         self.node_numbers.insert(fingerprint, number);
         Ok(number)
     }
 
     fn intern_entry(&mut self, Entry { term, command, .. }: Entry) -> LogEntry {
-        let next = self.entries.len() as Number;
+        let next = self.entries.len() as InternedId;
         let number = *self.entries.entry((term.0, command)).or_insert(next);
         LogEntry { term: term.0, number }
     }
 
-    fn intern_message(&mut self, envelope: Envelope) -> Number {
-        let next = self.messages.len() as Number;
+    fn intern_message(&mut self, envelope: Envelope) -> InternedId {
+        let next = self.messages.len() as InternedId;
         let number = *self.message_numbers.entry(fingerprint_of(&envelope, &[])).or_insert(next);
         if number == next {
             let sent = MessageSummary::from(&envelope);
@@ -236,8 +236,8 @@ impl Table {
     }
 
     /// Interns a history.
-    pub fn intern_history(&mut self, history: History) -> Number {
-        let next = self.histories.len() as Number;
+    pub fn intern_history(&mut self, history: History) -> InternedId {
+        let next = self.histories.len() as InternedId;
         let number = *self.history_numbers.entry(history.clone()).or_insert(next);
         if number == next {
             self.histories.push(history);
@@ -248,11 +248,11 @@ impl Table {
     /// Returns the history after a member's step from one state to another.
     pub fn next_history(
         &mut self,
-        history: Number,
+        history: InternedId,
         node: usize,
-        (before, now): (Number, Number),
+        (before, now): (InternedId, InternedId),
         read_index: Option<u64>,
-    ) -> Result<Number, Violation> {
+    ) -> Result<InternedId, Violation> {
         let (before, now) = (self.node(before), self.node(now));
         if !History::is_changed_by(before, now, read_index) {
             return Ok(history);
@@ -263,13 +263,13 @@ impl Table {
     }
 
     /// Describes an event as a trace does, followed by the member's resulting state.
-    pub fn describe(&self, node: usize, cause: Cause, after: Option<Number>) -> String {
+    pub fn describe(&self, node: usize, cause: Cause, after: Option<InternedId>) -> String {
         let what = match cause {
             Cause::Receive(message) => format!("receive {}", self.messages[message as usize].0),
             Cause::Timeout => "timeout".to_owned(),
             Cause::Persist => "durable".to_owned(),
             Cause::Crash => "crash, restart".to_owned(),
-            Cause::Store => "the store is durable".to_owned(),
+            Cause::CompactLog => "the store is durable".to_owned(),
             Cause::Read => "read".to_owned(),
             Cause::Put => "put".to_owned(),
             Cause::Add(id) => format!("add n{id}"),

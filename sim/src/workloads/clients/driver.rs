@@ -193,7 +193,7 @@ impl Clients {
     fn send_call(&mut self, cluster: &mut Cluster, client: usize, number: u32, request: &Request) {
         let observed_by_any = self.observed_by_any;
         let pads_in_front = cluster.plan.settings.common_value_prefixes
-            && cluster.fate("value prefix").below(2) == 0;
+            && cluster.keyed_rng("value prefix").below(2) == 0;
         let caller = &mut self.list[client];
         let builder = RequestBuilder {
             client: client as u8,
@@ -209,7 +209,10 @@ impl Clients {
         if let ApiRequest::Txn(txn) = &mut call
             && cluster.plan.settings.repeated_txn_keys
         {
-            repeated_keys::add_deletes(txn, cluster.fate("repeated keys").of(u64::from(number)));
+            repeated_keys::add_deletes(
+                txn,
+                cluster.keyed_rng("repeated keys").of(u64::from(number)),
+            );
         }
         let credentials = identity::credentials(cluster, &self.list, client, &call);
         let keepers = self.planned..self.first_prober();
@@ -269,7 +272,8 @@ impl Clients {
         if matches!((&pending.call, &reply), (ApiRequest::LogIn { .. }, Reply::Auth(_))) {
             caller.token = Some(number);
             // The next call may reach a member that has not applied the Authenticate yet.
-            let switches_member = cluster.fate("logged in").of(u64::from(number)).below(2) == 0;
+            let switches_member =
+                cluster.keyed_rng("logged in").of(u64::from(number)).below(2) == 0;
             if switches_member && cluster.plan.settings.client_failover {
                 let caller = &mut self.list[client];
                 caller.member = (caller.member + 1) % cluster.hosts.len();
@@ -403,7 +407,7 @@ impl Clients {
 
 /// Returns the request that a prober sends instead of a put in the mixed workload.
 fn mixed_request(cluster: &Cluster, client: usize) -> Option<Request> {
-    let kind = cluster.fate("further request").of(client as u64).of(cluster.now).below(4);
+    let kind = cluster.keyed_rng("further request").of(client as u64).of(cluster.now).below(4);
     // All probers renew the lease together, then pause long enough for a lease checkpoint.
     let kind = if cluster.now % RENEWAL_INTERVAL < RENEWAL_WINDOW { 4 } else { kind };
     let lease = Lease::Id(SHARED_LEASE);

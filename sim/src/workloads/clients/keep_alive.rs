@@ -149,8 +149,8 @@ impl Keepers {
         let response = keep_alives.next_response();
         stream.read_scheduled = keep_alives.has_response();
         if let Some(KeptAlive { lease, life: lifetime, revision }) = response {
-            let position = stream.pending.iter().position(|(asked, _)| *asked == lease);
-            let (_, asked) = position
+            let position = stream.pending.iter().position(|(id, _)| *id == lease);
+            let (_, renewal) = position
                 .and_then(|index| stream.pending.remove(index))
                 .expect("one response per request");
             let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
@@ -159,7 +159,7 @@ impl Keepers {
             cluster.out.count(Counter::StreamedRenewals);
             let outcome = record::outcome(&reply, cluster.now);
             let operation =
-                outcome.and_then(|outcome| asked.into_record(outcome, Some((member, boot))));
+                outcome.and_then(|outcome| renewal.into_record(outcome, Some((member, boot))));
             operations.extend(operation);
         }
         if stream.read_scheduled {

@@ -71,13 +71,13 @@ impl Clients {
         let Some(boot) = cluster.hosts[member].boot() else { return };
         let Some(running) = cluster.hosts[member].running() else { return };
         running.open_pages.insert(number, (origin, route));
-        let fate = cluster.fate("page").of(u64::from(number)).of(pages as u64);
+        let rng = cluster.keyed_rng("page").of(u64::from(number)).of(pages as u64);
         // A prober must not exhaust its own timeout by reading slowly, however many pages there
         // are.
         let near_deadline = self.all_probers().contains(&client)
             && pages as u64 * MAX_PAGE_DELAY > cluster.plan.settings.client_timeout / 2;
-        let is_slow = fate.happens(SLOW_PAGE_PPM) && !near_deadline;
-        let pause = if is_slow { fate.named("pause").below(MAX_PAGE_DELAY) } else { 1 };
+        let is_slow = rng.happens(SLOW_PAGE_PPM) && !near_deadline;
+        let pause = if is_slow { rng.named("pause").below(MAX_PAGE_DELAY) } else { 1 };
         let taken = Event::PageTaken { host: member, boot, number };
         cluster.schedule_after(cluster.plan.settings.scheduling_delay + pause, taken);
     }
@@ -140,8 +140,8 @@ pub fn vary_request(cluster: &Cluster, number: u32, request: Request) -> Request
 /// Randomly makes all but one of a read-only transaction's ranges serializable. One linearizable
 /// range makes the whole transaction linearizable (KV-23), so the checker need not know.
 fn mix_serializable_ranges(cluster: &Cluster, number: u32, mut txn: TxnRequest) -> TxnRequest {
-    let fate = cluster.fate("content range").of(u64::from(number));
-    if spec::is_linearizable_read(&txn) && fate.happens(STREAMED_RANGE_PPM) {
+    let rng = cluster.keyed_rng("content range").of(u64::from(number));
+    if spec::is_linearizable_read(&txn) && rng.happens(STREAMED_RANGE_PPM) {
         let mut ranges = Vec::new();
         for operation in txn.success.iter_mut().chain(&mut txn.failure) {
             if let Some(Op::RequestRange(range)) = &mut operation.request
@@ -151,13 +151,13 @@ fn mix_serializable_ranges(cluster: &Cluster, number: u32, mut txn: TxnRequest) 
             }
         }
         let choices = if cluster.plan.settings.mixed_read_txns { ranges.len() } else { 1 };
-        ranges.remove(fate.named("linearizable").below(choices as u64) as usize);
+        ranges.remove(rng.named("linearizable").below(choices as u64) as usize);
         ranges.into_iter().for_each(|range| range.serializable = true);
     }
     txn
 }
 
 fn is_streamed(cluster: &Cluster, number: u32) -> bool {
-    cluster.fate("streaming run").below(100) < STREAMING_RUN_PERCENT
-        && cluster.fate("streamed range").of(u64::from(number)).happens(STREAMED_RANGE_PPM)
+    cluster.keyed_rng("streaming run").below(100) < STREAMING_RUN_PERCENT
+        && cluster.keyed_rng("streamed range").of(u64::from(number)).happens(STREAMED_RANGE_PPM)
 }

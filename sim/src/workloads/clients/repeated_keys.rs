@@ -7,9 +7,9 @@ use quorate_core::api::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest}
 use crate::base::fate::Fate;
 
 /// Adds deletes around the first put of most branches.
-pub fn add_deletes(txn: &mut TxnRequest, fate: Fate) {
+pub fn add_deletes(txn: &mut TxnRequest, rng: Fate) {
     for (list, nth) in [(&mut txn.success, 0), (&mut txn.failure, 1)] {
-        let fate = fate.of(nth);
+        let rng = rng.of(nth);
         let first_put = list.iter().enumerate().find_map(|(at, it)| match &it.request {
             Some(Op::RequestPut(put)) => Some((at, put.key.clone())),
             Some(Op::RequestRange(_) | Op::RequestDeleteRange(_) | Op::RequestTxn(_)) | None => {
@@ -19,12 +19,12 @@ pub fn add_deletes(txn: &mut TxnRequest, fate: Fate) {
         let Some((at, key)) = first_put else { continue };
         let delete = |end: &'static [u8]| {
             let (key, range_end) = (key.clone(), Bytes::from_static(end));
-            let prev_kv = fate.named("prev").below(2) == 0;
+            let prev_kv = rng.named("prev").below(2) == 0;
             let delete = DeleteRangeRequest { key, range_end, prev_kv };
             RequestOp { request: Some(Op::RequestDeleteRange(delete)) }
         };
         let put = list[at].clone();
-        let replacement = match fate.below(6) {
+        let replacement = match rng.below(6) {
             0 | 1 => vec![delete(b"\0"), put],
             2 => vec![put, delete(b"\0")],
             3 => vec![delete(b"\0"), put, delete(b"\0")],

@@ -204,7 +204,7 @@ impl Watcher {
     /// Converts the watcher into its history record.
     pub fn into_record(self, end: history::WatchEnd) -> history::Watch {
         let (Stage::Requested(sent) | Stage::Created(sent, _)) = self.stage else {
-            panic!("{self} was never asked for")
+            panic!("{self} was never requested")
         };
         history::Watch {
             number: history::WatchNumber(u64::from(self.op) * WATCHES_PER_OP + self.restarts),

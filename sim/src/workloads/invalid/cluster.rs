@@ -13,8 +13,8 @@ use crate::plan::types::Settings;
 const UNKNOWN_MEMBER: u64 = 99;
 
 /// Picks an invalid membership change or downgrade.
-pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
-    let (change, error) = match fate.named("cluster").below(8) {
+pub fn draw(rng: Fate, settings: &Settings) -> InvalidRequest {
+    let (change, error) = match rng.named("cluster").below(8) {
         0 => {
             return downgrade(
                 "3",
@@ -31,8 +31,8 @@ pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
             );
         }
         // These changes could become valid in plans that change the membership.
-        3..7 if settings.spare_machines == 0 => initial_member_change(fate, settings.members),
-        _ => unknown_member_change(fate),
+        3..7 if settings.spare_machines == 0 => initial_member_change(rng, settings.members),
+        _ => unknown_member_change(rng),
     };
     let change = MemberChange { change, ..MemberChange::default() };
     (Request::ChangeMembers(change), error)
@@ -42,8 +42,8 @@ fn downgrade(version: &str, action: i32, error: &'static str) -> InvalidRequest 
     (Request::Downgrade(DowngradeRequest { action, version: version.to_owned() }), error)
 }
 
-fn unknown_member_change(fate: Fate) -> (Option<Change>, &'static str) {
-    match fate.named("nobody").below(5) {
+fn unknown_member_change(rng: Fate) -> (Option<Change>, &'static str) {
+    match rng.named("nobody").below(5) {
         0 => (Some(Change::Remove(0)), "etcdserver: member not found"),
         1 => (Some(Change::Add(Member::default())), "etcdserver: given member URLs are invalid"),
         2 => (Some(Change::Remove(UNKNOWN_MEMBER)), "etcdserver: member not found"),
@@ -56,8 +56,8 @@ fn unknown_member_change(fate: Fate) -> (Option<Change>, &'static str) {
 }
 
 /// Picks a change that is invalid as long as the cluster has its initial members.
-fn initial_member_change(fate: Fate, members: u64) -> (Option<Change>, &'static str) {
-    let (change, error) = match fate.named("founders").below(6) {
+fn initial_member_change(rng: Fate, members: u64) -> (Option<Change>, &'static str) {
+    let (change, error) = match rng.named("founders").below(6) {
         0 => (Change::Add(member(1, "sim://nowhere")), "etcdserver: member ID already exist"),
         1 => (
             Change::Add(member(UNKNOWN_MEMBER, "sim://n1")),

@@ -15,34 +15,34 @@ const PUT_KEYS: usize = KEYS.len() - 1;
 
 /// Generates one put and some deletes, in random order. If `strict`, they avoid the exceptions of
 /// TX-17.
-pub fn draw(fate: Fate, strict: bool) -> Vec<RequestOp> {
-    let fate = fate.named("conflict");
-    let key = fate.named("key").below(PUT_KEYS as u64) as usize;
-    let count = 1 + fate.named("how many").below(6);
-    let covering = fate.named("culprit").below(count);
+pub fn draw(rng: Fate, strict: bool) -> Vec<RequestOp> {
+    let rng = rng.named("conflict");
+    let key = rng.named("key").below(PUT_KEYS as u64) as usize;
+    let count = 1 + rng.named("how many").below(6);
+    let covering = rng.named("culprit").below(count);
     let mut operations: Vec<RequestOp> = (0..count)
         .map(|nth| {
-            let mut spans = (0..).map(|attempt| draw_delete(fate.of(nth).of(attempt), key, strict));
+            let mut spans = (0..).map(|attempt| draw_delete(rng.of(nth).of(attempt), key, strict));
             let fits = spans.find(|(_, covers)| *covers == (nth == covering));
-            maybe_nested(fate.of(nth), fits.expect("there are spans of both kinds").0)
+            maybe_nested(rng.of(nth), fits.expect("there are spans of both kinds").0)
         })
         .collect();
-    let index = fate.named("place").below(2 * count).min(count) as usize;
+    let index = rng.named("place").below(2 * count).min(count) as usize;
     let put = put(KEYS[key]);
-    operations.insert(index, if strict { put } else { maybe_nested(fate, put) });
+    operations.insert(index, if strict { put } else { maybe_nested(rng, put) });
     operations
 }
 
 /// Generates a delete of one key, a possibly empty range, or an open-ended range. Also returns
 /// whether it covers `key`.
-fn draw_delete(fate: Fate, key: usize, strict: bool) -> (RequestOp, bool) {
-    let first = fate.named("first").below(PUT_KEYS as u64) as usize;
-    let (range_end, covers) = match fate.named("kind").below(8) {
+fn draw_delete(rng: Fate, key: usize, strict: bool) -> (RequestOp, bool) {
+    let first = rng.named("first").below(PUT_KEYS as u64) as usize;
+    let (range_end, covers) = match rng.named("kind").below(8) {
         0 => (last_end(strict), first <= key),
         1 => ("", first == key),
         2 => (KEYS[first], false),
         _ => {
-            let end = first + 1 + fate.named("end").below((PUT_KEYS - first) as u64) as usize;
+            let end = first + 1 + rng.named("end").below((PUT_KEYS - first) as u64) as usize;
             (KEYS[end], first <= key && key < end)
         }
     };
@@ -50,9 +50,9 @@ fn draw_delete(fate: Fate, key: usize, strict: bool) -> (RequestOp, bool) {
 }
 
 /// Occasionally wraps the operation in either branch of a nested transaction.
-fn maybe_nested(fate: Fate, operation: RequestOp) -> RequestOp {
+fn maybe_nested(rng: Fate, operation: RequestOp) -> RequestOp {
     let list = vec![operation.clone()];
-    match fate.named("inside").below(12) {
+    match rng.named("inside").below(12) {
         0 => nested_op(TxnRequest { success: list, ..TxnRequest::default() }),
         1 => nested_op(TxnRequest { failure: list, ..TxnRequest::default() }),
         _ => operation,

@@ -18,17 +18,17 @@ pub const MISSING_KEY: &str = "nowhere";
 pub const NO_LEASE: i64 = 0x6e6f_6e65;
 
 /// Picks an invalid KV or lease request.
-pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
-    match fate.named("keys").below(3) {
-        0 => read(fate),
-        1 => put(fate, settings),
-        _ => change(fate),
+pub fn draw(rng: Fate, settings: &Settings) -> InvalidRequest {
+    match rng.named("keys").below(3) {
+        0 => read(rng),
+        1 => put(rng, settings),
+        _ => change(rng),
     }
 }
 
-fn read(fate: Fate) -> InvalidRequest {
+fn read(rng: Fate) -> InvalidRequest {
     let all = RangeRequest { key: "a".into(), range_end: vec![0].into(), ..Default::default() };
-    let (range, error) = match fate.named("read").below(7) {
+    let (range, error) = match rng.named("read").below(7) {
         0 => (RangeRequest::default(), "etcdserver: key is not provided"),
         1 => (RangeRequest { sort_order: 3, ..all }, "etcdserver: invalid sort option"),
         2 => (RangeRequest { sort_target: -1, ..all }, "etcdserver: invalid sort option"),
@@ -39,7 +39,7 @@ fn read(fate: Fate) -> InvalidRequest {
             );
         }
         4 => {
-            let (order, target) = custom_order(fate);
+            let (order, target) = custom_order(rng);
             let sorted =
                 RangeRequest { sort_order: order.into(), sort_target: target.into(), ..all };
             return (
@@ -48,7 +48,7 @@ fn read(fate: Fate) -> InvalidRequest {
             );
         }
         5 => {
-            let filtered = match fate.named("filter").below(4) {
+            let filtered = match rng.named("filter").below(4) {
                 0 => RangeRequest { min_mod_revision: 9, ..all },
                 1 => RangeRequest { max_mod_revision: 9, ..all },
                 2 => RangeRequest { min_create_revision: 9, ..all },
@@ -64,22 +64,22 @@ fn read(fate: Fate) -> InvalidRequest {
             "etcdserver: mvcc: required revision is a future revision",
         ),
     };
-    let is_stream = fate.named("stream").below(3) == 0;
+    let is_stream = rng.named("stream").below(3) == 0;
     (if is_stream { Request::RangeStream(range) } else { Request::Range(range) }, error)
 }
 
 /// Picks any order except ascending by key. A target without a direction is ascending (KV-14).
-fn custom_order(fate: Fate) -> (SortOrder, SortTarget) {
+fn custom_order(rng: Fate) -> (SortOrder, SortTarget) {
     use SortTarget::{Create, Key, Mod, Value, Version};
-    let target = [Key, Version, Create, Mod, Value][fate.named("target").below(5) as usize];
+    let target = [Key, Version, Create, Mod, Value][rng.named("target").below(5) as usize];
     let orders = [SortOrder::None, SortOrder::Ascend, SortOrder::Descend];
-    let order = orders[fate.named("order").below(3) as usize];
+    let order = orders[rng.named("order").below(3) as usize];
     (if target == Key { SortOrder::Descend } else { order }, target)
 }
 
-fn put(fate: Fate, settings: &Settings) -> InvalidRequest {
+fn put(rng: Fate, settings: &Settings) -> InvalidRequest {
     let put = PutRequest { key: MISSING_KEY.into(), ..PutRequest::default() };
-    let (put, error) = match fate.named("put").below(7) {
+    let (put, error) = match rng.named("put").below(7) {
         0 => (PutRequest::default(), "etcdserver: key is not provided"),
         1 => (
             PutRequest { ignore_value: true, value: "1".into(), ..put },
@@ -98,10 +98,10 @@ fn put(fate: Fate, settings: &Settings) -> InvalidRequest {
     (Request::Put(put), error)
 }
 
-fn change(fate: Fate) -> InvalidRequest {
+fn change(rng: Fate) -> InvalidRequest {
     let compact =
         |revision| Request::Compact(CompactionRequest { revision, ..CompactionRequest::default() });
-    match fate.named("change").below(4) {
+    match rng.named("change").below(4) {
         0 => {
             (Request::DeleteRange(DeleteRangeRequest::default()), "etcdserver: key is not provided")
         }

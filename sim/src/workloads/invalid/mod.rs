@@ -23,7 +23,7 @@ pub type InvalidRequest = (Request, &'static str);
 
 /// Occasionally sends an invalid request alongside client call `number`.
 pub fn send_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
-    if cluster.fate("nonsense").of(u64::from(number)).below(INVALID_ONE_IN) > 0 {
+    if cluster.keyed_rng("nonsense").of(u64::from(number)).below(INVALID_ONE_IN) > 0 {
         return;
     }
     let (request, _) = invalid_request(cluster, number);
@@ -33,12 +33,12 @@ pub fn send_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
 
 /// Returns the invalid request that accompanies client call `number`.
 pub fn invalid_request(cluster: &Cluster, number: u32) -> InvalidRequest {
-    let fate = cluster.fate("nonsense").of(u64::from(number)).named("what");
+    let rng = cluster.keyed_rng("nonsense").of(u64::from(number)).named("what");
     let settings = &cluster.plan.settings;
-    match fate.below(10) {
-        0..4 => keys::draw(fate, settings),
-        4..7 => txns::draw(fate, settings),
-        7 => cluster::draw(fate, settings),
-        _ => users::draw(fate, settings),
+    match rng.below(10) {
+        0..4 => keys::draw(rng, settings),
+        4..7 => txns::draw(rng, settings),
+        7 => cluster::draw(rng, settings),
+        _ => users::draw(rng, settings),
     }
 }

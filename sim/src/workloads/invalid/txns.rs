@@ -13,31 +13,31 @@ use crate::base::spec::{MAX_TXN_DEPTH, MAX_TXN_OPS};
 use crate::plan::types::Settings;
 
 /// Picks an invalid transaction, sometimes nested in another one.
-pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
+pub fn draw(rng: Fate, settings: &Settings) -> InvalidRequest {
     // Where TX-17 applies, the conflicts must avoid its exceptions.
     let strict = settings.feature_levels;
-    let (mut txn, error) = if fate.named("txn").below(2) == 0 {
-        let list = if fate.named("drawn").below(3) == 0 {
-            duplicate_key_ops(fate, strict)
+    let (mut txn, error) = if rng.named("txn").below(2) == 0 {
+        let list = if rng.named("drawn").below(3) == 0 {
+            duplicate_key_ops(rng, strict)
         } else {
-            conflicts::draw(fate, strict)
+            conflicts::draw(rng, strict)
         };
         (txn_with(list), "etcdserver: duplicate key given in txn request")
     } else {
-        malformed(fate)
+        malformed(rng)
     };
-    if fate.named("inside").below(4) == 0 {
+    if rng.named("inside").below(4) == 0 {
         txn = txn_with(vec![nested_op(txn)]);
     }
     (Request::Txn(txn), error)
 }
 
 /// Picks operations of which two modify the same key.
-fn duplicate_key_ops(fate: Fate, strict: bool) -> Vec<RequestOp> {
+fn duplicate_key_ops(rng: Fate, strict: bool) -> Vec<RequestOp> {
     let end = last_end(strict);
     let in_success = |list| nested_op(txn_with(list));
     let in_failure = |failure| nested_op(TxnRequest { failure, ..TxnRequest::default() });
-    match fate.named("twice").below(9) {
+    match rng.named("twice").below(9) {
         0 => vec![put("b"), put("a"), put("b")],
         1 => vec![put("b"), delete("a", "c")],
         2 => vec![delete("a", end), put("b")],
@@ -56,12 +56,12 @@ pub const fn last_end(strict: bool) -> &'static str {
     if strict { "j" } else { "\0" }
 }
 
-fn malformed(fate: Fate) -> (TxnRequest, &'static str) {
+fn malformed(rng: Fate) -> (TxnRequest, &'static str) {
     let compares =
         |keys: &[&'static str]| keys.iter().map(|key| compare(key)).collect::<Vec<Compare>>();
     let one = |operation| txn_with(vec![RequestOp { request: Some(operation) }]);
     let unknown = || PutRequest { key: MISSING_KEY.into(), ..PutRequest::default() };
-    match fate.named("malformed").below(12) {
+    match rng.named("malformed").below(12) {
         0 => (
             TxnRequest { compare: compares(&["a", ""]), ..txn_with(vec![]) },
             "etcdserver: key is not provided",

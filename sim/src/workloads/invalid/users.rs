@@ -18,9 +18,9 @@ use crate::plan::types::Settings;
 const UNKNOWN_NAME: &str = "nobody";
 
 /// Picks an invalid auth request.
-pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
+pub fn draw(rng: Fate, settings: &Settings) -> InvalidRequest {
     let user = UNKNOWN_NAME.to_owned();
-    let (change, error) = match fate.named("users").below(10) {
+    let (change, error) = match rng.named("users").below(10) {
         0 => return (Request::User(user), "etcdserver: user name not found"),
         1 => return (Request::Role(user), "etcdserver: role name not found"),
         // Plans without auth have no users.
@@ -33,15 +33,15 @@ pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
         3 if !settings.auth => {
             (Change::Enable(AuthEnableRequest::default()), "etcdserver: root user does not exist")
         }
-        2..7 => user_change(fate),
-        _ => role_change(fate),
+        2..7 => user_change(rng),
+        _ => role_change(rng),
     };
     (Request::Auth(AuthCommand { change: Some(change) }), error)
 }
 
-fn user_change(fate: Fate) -> (Change, &'static str) {
+fn user_change(rng: Fate) -> (Change, &'static str) {
     let (name, role) = (UNKNOWN_NAME.to_owned(), "root".to_owned());
-    match fate.named("user").below(6) {
+    match rng.named("user").below(6) {
         0 => (Change::UserAdd(AuthUserAddRequest::default()), "etcdserver: user name is empty"),
         1 => {
             let password = "as it is".to_owned();
@@ -66,7 +66,7 @@ fn user_change(fate: Fate) -> (Change, &'static str) {
     }
 }
 
-fn role_change(fate: Fate) -> (Change, &'static str) {
+fn role_change(rng: Fate) -> (Change, &'static str) {
     let (name, role) = (UNKNOWN_NAME.to_owned(), UNKNOWN_NAME.to_owned());
     let grant = |key: &'static str, range_end: &'static str| {
         let (key, range_end) = (key.into(), range_end.into());
@@ -76,7 +76,7 @@ fn role_change(fate: Fate) -> (Change, &'static str) {
             perm,
         })
     };
-    match fate.named("role").below(7) {
+    match rng.named("role").below(7) {
         0 => (Change::RoleAdd(AuthRoleAddRequest::default()), "etcdserver: role name is empty"),
         1 => {
             (Change::RoleDelete(AuthRoleDeleteRequest { role }), "etcdserver: role name not found")

@@ -112,8 +112,8 @@ impl LockClients {
     fn lock_fate(&self, cluster: &Cluster, client: usize, label: &str) -> Fate {
         let state = &self.list[client];
         let writes = state.held.as_ref().map_or(0, |held| held.writes);
-        let fate = cluster.fate("lock clients").named(label).of(client as u64);
-        fate.of(state.round).of(state.attempts).of(writes)
+        let rng = cluster.keyed_rng("lock clients").named(label).of(client as u64);
+        rng.of(state.round).of(state.attempts).of(writes)
     }
 
     /// Registers a pending call, and returns its target member and timeout.
@@ -123,12 +123,12 @@ impl LockClients {
         client: usize,
         call: u64,
     ) -> (usize, Micros) {
-        let fate = self.lock_fate(cluster, client, "call");
-        let member = fate.named("member").below(cluster.plan.settings.members) as usize;
+        let rng = self.lock_fate(cluster, client, "call");
+        let member = rng.named("member").below(cluster.plan.settings.members) as usize;
         let timeout = match self.list[client].stage {
-            Stage::Lock => 100 * MILLI + fate.named("patience").below(3 * SECOND),
+            Stage::Lock => 100 * MILLI + rng.named("patience").below(3 * SECOND),
             Stage::Write if self.locks_again(cluster, client) => {
-                1 + fate.named("patience").below(10 * MILLI)
+                1 + rng.named("patience").below(10 * MILLI)
             }
             Stage::Grant | Stage::Write | Stage::Leave => {
                 cluster.plan.settings.client_timeout.max(SECOND)
@@ -261,10 +261,10 @@ impl LockCalls {
 
     fn lock(&mut self, cluster: &mut Cluster, client: usize) {
         let round = self.clients.list[client].round;
-        let fate = cluster.fate("lock").of(client as u64).of(round);
-        let name = Bytes::from_static(NAMES[usize::from(fate.named("name").happens(300_000))]);
+        let rng = cluster.keyed_rng("lock").of(client as u64).of(round);
+        let name = Bytes::from_static(NAMES[usize::from(rng.named("name").happens(300_000))]);
         let lease = self.clients.lease_id(client);
-        let request = if fate.named("campaign").happens(300_000) {
+        let request = if rng.named("campaign").happens(300_000) {
             let value = Bytes::from(format!("{client}"));
             ServiceCall::Campaign(CampaignRequest { name, lease, value })
         } else {

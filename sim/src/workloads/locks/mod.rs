@@ -217,7 +217,7 @@ impl LockCalls {
     /// Detaches and returns the waiting client, and schedules the disconnect.
     fn abandon_call(&mut self, cluster: &mut Cluster, id: u64) -> Option<LockCaller> {
         let client = self.open.get_mut(&id)?.client.take()?;
-        let delay = cluster.fate("lock client gone").of(id).below(MAX_DISCONNECT_DELAY);
+        let delay = cluster.keyed_rng("lock client gone").of(id).below(MAX_DISCONNECT_DELAY);
         cluster.schedule_after(delay, Event::LockClientGone { call: id });
         Some(client)
     }

@@ -101,7 +101,7 @@ impl ElectionObservers {
     pub fn start(&mut self, cluster: &mut Cluster) {
         for observer in 0..cluster.plan.settings.election_observers as usize {
             self.list.push(Observer::default());
-            let first = cluster.fate("first observation").of(observer as u64).below(SECOND);
+            let first = cluster.keyed_rng("first observation").of(observer as u64).below(SECOND);
             cluster.schedule_after(first, Event::ObserveElection { observer });
         }
     }
@@ -117,9 +117,9 @@ impl ElectionObservers {
         let state = &mut self.list[observer];
         state.call = Some(call);
         let calls = state.calls;
-        let fate = cluster.fate("observer waits").of(observer as u64).of(calls);
-        let member = fate.named("member").below(cluster.hosts.len() as u64) as usize;
-        (member, SECOND + fate.named("patience").below(4 * SECOND))
+        let rng = cluster.keyed_rng("observer waits").of(observer as u64).of(calls);
+        let member = rng.named("member").below(cluster.hosts.len() as u64) as usize;
+        (member, SECOND + rng.named("patience").below(4 * SECOND))
     }
 
     /// Handles the outcome of a call, and schedules the next one.
@@ -130,7 +130,7 @@ impl ElectionObservers {
             matches!(outcome, LockOutcome::Plain(reply) if matches!(**reply, Reply::Put(_)));
         let calls = state.calls;
         let pause =
-            cluster.fate("observer pauses").of(observer as u64).of(calls).below(300 * MILLI);
+            cluster.keyed_rng("observer pauses").of(observer as u64).of(calls).below(300 * MILLI);
         cluster.schedule_after(pause, Event::ObserveElection { observer });
     }
 }
@@ -156,7 +156,7 @@ impl LockCalls {
             self.begin_plain(cluster, caller, session, Request::Put(put));
             return;
         }
-        let is_unary = cluster.fate("ask once").of(observer as u64).of(calls).happens(250_000);
+        let is_unary = cluster.keyed_rng("ask once").of(observer as u64).of(calls).happens(250_000);
         let request = LeaderRequest { name };
         self.begin_service_call(
             cluster,

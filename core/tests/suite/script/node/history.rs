@@ -73,7 +73,7 @@ impl Node {
         let id = self.waiters.id();
         match make(id) {
             Ok(request) => {
-                self.waiters.wait(id, 0, Bytes::new()).expect("there is room");
+                self.waiters.wait(id, 0, Bytes::new()).expect("the waiters have capacity");
                 self.handle([Input::Request(id, request)]);
             }
             Err(error) => self.lines.push(format!("refused {id} {error}")),

@@ -53,7 +53,7 @@ impl Node {
         };
         // A TTL request stores its lease ID in the waiter, to build the response.
         let ttl_lease = if verb == "ttl" { lease.0.to_be_bytes().to_vec() } else { Vec::new() };
-        self.waiters.wait(id, 0, Bytes::from(ttl_lease)).expect("there is room");
+        self.waiters.wait(id, 0, Bytes::from(ttl_lease)).expect("the waiters have capacity");
         Ok(Input::Request(id, request.map_err(|error: Refusal| error.to_string())?))
     }
 

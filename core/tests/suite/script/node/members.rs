@@ -36,7 +36,7 @@ impl Node {
         };
         let change = MemberChange { change: Some(change), most_learners: 1, ..Default::default() };
         let id = self.waiters.id();
-        self.waiters.wait(id, 0, Bytes::new()).expect("there is room");
+        self.waiters.wait(id, 0, Bytes::new()).expect("the waiters have capacity");
         let action = Action::MemberChange(change);
         let request = request::command(id.into(), action, Seconds(1), RequestLimits::USUAL);
         self.handle([Input::Request(id, request.map_err(|error| error.to_string())?)]);

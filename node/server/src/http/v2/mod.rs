@@ -3,8 +3,7 @@
 //! ```text
 //!   /v2/keys/PATH       GET PUT POST DELETE    a key or a directory                      keys.rs
 //!                       GET ?wait=true         waits for the next change                 wait.rs
-//!   /v2/members[/ID]    GET POST PUT DELETE    the membership
-//!   members.rs
+//!   /v2/members[/ID]    GET POST PUT DELETE    the membership                         members.rs
 //!   /v2/machines        GET                    comma-separated client URLs
 //!   /v2/stats/..        GET                    self, leader, store                       stats.rs
 //! ```

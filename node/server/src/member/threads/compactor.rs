@@ -56,7 +56,7 @@ impl Compactor {
 
     /// Starts if the store has compacted history and no step is scheduled.
     pub fn start_if_needed(&mut self, store: &mut Store) {
-        if self.sweep_due.is_none() && store.has_to_sweep() {
+        if self.sweep_due.is_none() && store.has_pending_compaction() {
             self.sweep_due = Some(Instant::now());
             self.sweeping = self.sweep_due;
             // A small keyspace is hashed before the client gets its response.

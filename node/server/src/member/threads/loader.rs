@@ -1,4 +1,4 @@
-//! Loads evicted values for the hub, which must not wait for the disk.
+//! Loads evicted values for the watch hub, which must not wait for the disk.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 

@@ -40,34 +40,35 @@ impl Auth {
         roles: Arc<Roles>,
         since: u64,
     ) {
-        let known = self.rights.get(&roles).cloned();
-        let (rights, users) = known.unwrap_or_else(|| (self.merge(&roles), 0));
-        self.rights.insert(Arc::clone(&roles), (Arc::clone(&rights), users + 1));
+        let known = self.permissions.get(&roles).cloned();
+        let (permissions, users) = known.unwrap_or_else(|| (self.merge(&roles), 0));
+        self.permissions.insert(Arc::clone(&roles), (Arc::clone(&permissions), users + 1));
         self.remove_user(name);
-        self.users.insert(Arc::from(name), Arc::new(User { password, roles, since, rights }));
+        self.users.insert(Arc::from(name), Arc::new(User { password, roles, since, permissions }));
     }
 
     /// Removes a user if it exists, and drops its permissions unless they are shared.
     pub(super) fn remove_user(&mut self, name: &str) {
         let Some(user) = self.users.remove(name) else { return };
         let (_, users) =
-            self.rights.get_mut(&user.roles).expect("every user has merged permissions");
+            self.permissions.get_mut(&user.roles).expect("every user has merged permissions");
         *users -= 1;
         if *users == 0 {
-            self.rights.remove(&user.roles);
+            self.permissions.remove(&user.roles);
         }
     }
 
     /// Recomputes the permissions of all users that have `role`.
     pub(super) fn refresh_permissions(&mut self, role: &str) {
-        let mut shared = core::mem::take(&mut self.rights);
-        for (roles, (rights, _)) in shared.iter_mut().filter(|(roles, _)| roles.contains(role)) {
-            *rights = self.merge(roles);
+        let mut shared = core::mem::take(&mut self.permissions);
+        for (roles, (permissions, _)) in shared.iter_mut().filter(|(roles, _)| roles.contains(role))
+        {
+            *permissions = self.merge(roles);
         }
         for user in self.users.values_mut().filter(|user| user.roles.contains(role)) {
-            Arc::make_mut(user).rights = Arc::clone(&shared[&user.roles].0);
+            Arc::make_mut(user).permissions = Arc::clone(&shared[&user.roles].0);
         }
-        self.rights = shared;
+        self.permissions = shared;
     }
 
     fn merge(&self, roles: &Roles) -> Arc<EffectivePermissions> {
@@ -101,12 +102,15 @@ mod tests {
         let permission = ((Bytes::from("a"), Bytes::new()), Type::Read.into());
         auth.roles.insert("dev".into(), Arc::new([permission].into()));
         auth.refresh_permissions("dev");
-        let [ann, bob, eve] = ["ann", "bob", "eve"].map(|user| &auth.users[user].rights);
+        let [ann, bob, eve] = ["ann", "bob", "eve"].map(|user| &auth.users[user].permissions);
         assert!(Arc::ptr_eq(ann, bob));
-        assert_eq!([ann, eve].map(|rights| rights.read.covers(KeyRange::One(b"a"))), [true, false]);
+        assert_eq!(
+            [ann, eve].map(|permissions| permissions.read.covers(KeyRange::One(b"a"))),
+            [true, false]
+        );
         let sets = ["ann", "bob", "eve"].map(|user| {
             auth.remove_user(user);
-            auth.rights.len()
+            auth.permissions.len()
         });
         assert_eq!(sets, [2, 1, 0]);
     }
