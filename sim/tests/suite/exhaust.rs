@@ -52,24 +52,22 @@ fn a_disk_that_forgets_a_vote_is_found_by_the_shortest_path() {
 #[cfg(planted)]
 #[test]
 fn planted_bugs_are_found() {
-    use quorate_sim::base::bug::Bug;
-
     let crash = Budget { timeouts: 2, crashes: 1, ..Budget::default() };
     let removals = Budget { timeouts: 1, removals: 2, ..Budget::default() };
     let reads = Budget { timeouts: 2, reads: 1, ..Budget::default() };
     let snapshots = Budget { timeouts: 2, discards: 1, ..Budget::default() };
     let put = Budget { timeouts: 2, puts: 1, ..Budget::default() };
     let bugs = [
-        (Bug::ProposedAgainAtOnce, put, Invariant::AppliedOnce),
-        (Bug::ReadWithoutQuorum, reads, Invariant::Linearizability),
-        (Bug::ReadBeforeOwnEntry, reads, Invariant::Linearizability),
-        (Bug::SnapshotOverNewerLog, snapshots, Invariant::Assertion),
-        (Bug::VoteBeforeDurable, crash, Invariant::ElectionSafety),
-        (Bug::AppendBeforeSync, crash, Invariant::LeaderCompleteness),
-        (Bug::ChangeWithoutJoint, removals, Invariant::Membership),
+        ("proposed-again-at-once", put, Invariant::AppliedOnce),
+        ("read-without-quorum", reads, Invariant::Linearizability),
+        ("read-before-own-entry", reads, Invariant::Linearizability),
+        ("snapshot-over-newer-log", snapshots, Invariant::Assertion),
+        ("vote-before-durable", crash, Invariant::ElectionSafety),
+        ("append-before-sync", crash, Invariant::LeaderCompleteness),
+        ("change-without-joint", removals, Invariant::Membership),
     ];
     for (bug, budget, expected) in bugs {
-        let report = search(&bounds(budget), Some(bug));
+        let report = search(&bounds(budget), Some(bug.parse().unwrap()));
         assert_eq!(violated_invariant(&report), Some(expected), "{bug}: {report}");
     }
 }
