@@ -253,7 +253,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Deletes all `batch`, or none if their values must be loaded first.
+    /// Deletes all keys in `batch`, or none if their values must be loaded first.
     pub(super) fn delete_all(
         &mut self,
         batch: &DeleteBatch,

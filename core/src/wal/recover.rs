@@ -81,7 +81,7 @@ pub fn owner<D: ReadDisk>(disk: &D) -> Option<Identity> {
 pub(super) struct Files {
     pub(super) segments: Vec<u64>,
     temps: Vec<u64>,
-    /// The contents of `repair_marker.wal`, if it exists.
+    /// The contents of `promised.wal`, if it exists.
     pub(super) repair_marker: Option<RepairMarker>,
     /// Segments that a repair has replaced.
     obsolete: Vec<u64>,

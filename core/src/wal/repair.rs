@@ -4,7 +4,7 @@
 //!   corrupt WAL    [ .. | .. | XX | .. | .. ]   ends with the latest term, vote and last entry
 //!   store          ===========| applied
 //!   repaired WAL               [ .. | .. ]      lossless if the store covers the corruption
-//!                         or   [ ]              otherwise `repair_marker.wal` records the old end
+//!                         or   [ ]              otherwise `promised.wal` records the old end
 //! ```
 //!
 //! A member that lost entries moves to the next term, with no vote. A leader of an earlier term may
@@ -14,9 +14,9 @@
 //!
 //! Invariants:
 //! - The WAL is repaired only if the latest durable state is known.
-//! - Repair is crash-atomic. The new WAL takes effect once `repair_marker.wal` names its first
+//! - Repair is crash-atomic. The new WAL takes effect once `promised.wal` names its first
 //!   segment and that segment has its final name. All earlier segments are then obsolete.
-//! - `repair_marker.wal` stays until the log is at least as up-to-date as the corrupt one was.
+//! - `promised.wal` stays until the log is at least as up-to-date as the corrupt one was.
 
 use alloc::vec::Vec;
 

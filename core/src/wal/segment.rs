@@ -80,7 +80,7 @@ pub(super) const CLEARING: &str = "clearing";
 pub(super) enum FileKind {
     Segment(u64),
     Temp(u64),
-    /// `repair_marker.wal`.
+    /// `promised.wal`.
     RepairMarker,
     /// [`CLEARING`].
     Clearing,

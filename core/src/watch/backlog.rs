@@ -1,7 +1,7 @@
 //! Bounds the queue of changes between the applier and the watch hub.
 //!
 //! ```text
-//!   applier --changes--> open --yes--> the hub's inbox --> Watching: counted until consumed there
+//!   applier --changes--> open --yes--> the hub's inbox --> WatchActor: counted until consumed
 //!                          \---no----> nothing: the hub reads the history when it opens again
 //! ```
 //!

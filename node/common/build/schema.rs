@@ -4,7 +4,7 @@
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind};
 use tonic_prost_build::FileDescriptorSet;
 
-/// Generates the `MESSAGE_SLACK` and `METHODS` tables. Messages are referenced by index.
+/// Generates the `MESSAGES` and `METHODS` tables. Messages are referenced by index.
 pub fn tables(services: &[&FileDescriptorSet]) -> Result<String, Box<dyn std::error::Error>> {
     let mut pool = DescriptorPool::new();
     for files in services {

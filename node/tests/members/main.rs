@@ -36,7 +36,7 @@
 //! | `patroni` | a PostgreSQL failover managed by Patroni |
 //!
 //! Some tests need `etcd` and `etcdctl`, one needs `prometheus`, and two need etcd 3.5
-//! (`common/etcd.rs`). Without these they print `MAX_SKIPPED_POLLS` and pass, or fail if
+//! (`common/etcd.rs`). Without these they print `SKIPPED` and pass, or fail if
 //! `REQUIRE_ETCD=1` is set.
 //!
 //! `GENUINE_ETCD_36` names a directory with an `etcd` of 3.6 or later, for the one test in

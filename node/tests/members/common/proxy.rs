@@ -36,7 +36,7 @@ impl Proxy {
     }
 
     /// Starts an HTTP proxy that routes every host to `server`, and returns its address. It accepts
-    /// `CONNECT_TIMEOUT`, and forwards other requests unchanged.
+    /// `CONNECT`, and forwards other requests unchanged.
     pub fn start_http_proxy(server: String) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();

@@ -5,7 +5,7 @@
 //!                  {"header":{..},"kvs":[{"key":"Zm9v",..},{..}
 //! ```
 //! A range response can be as large as the keyspace, so no message is materialized. Each field is
-//! written as it arrives, and `continue_bytes` fields are written in parts.
+//! written as it arrives, and `bytes` fields are written in parts.
 //!
 //! The format matches etcd's gateway: `.proto` field names, quoted 64-bit integers, base64 bytes,
 //! enums by name, and no default values.
@@ -37,7 +37,7 @@ pub struct Encoder {
     at: usize,
     /// The stack of unfinished messages, outermost first.
     open: Vec<OpenMessage>,
-    /// The remaining length of a partly written `continue_bytes` field.
+    /// The remaining length of a partly written `bytes` field.
     pending_bytes: Option<usize>,
 }
 

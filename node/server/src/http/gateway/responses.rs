@@ -44,8 +44,7 @@ struct JsonBody {
     has_ended: bool,
 }
 
-/// Waits for the start of a response, and transcodes it to JSON. A stream fails at the deadline
-/// `deadline`.
+/// Waits for the start of a response, and transcodes it to JSON. A stream fails at `deadline`.
 pub async fn transcode(
     response: Response<Body>,
     method: &'static Method,

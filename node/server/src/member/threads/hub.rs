@@ -1,7 +1,7 @@
 //! The hub thread, which drives the core's `WatchActor` to deliver watch events.
 //!
 //! ```text
-//!   watch service --requests--> inbox --> Watching --> messages --by stream--> queues --> clients
+//!   watch service --requests--> inbox --> WatchActor --> messages --by stream--> queues --> clients
 //!   apply thread --changes----->  ^                                               |
 //!                                 +---- taken, closed ----------------------------+
 //! ```
