@@ -9,7 +9,8 @@
 //!
 //! On the peer port, a connection occupies the share only until its handshake, which a member sends
 //! immediately. Silent connections must not lock out peers: when the share is full, a new
-//! connection evicts the oldest. They also time out, unless a peer is waiting on them for a hash.
+//! connection evicts the oldest. They also time out, unless a peer is waiting on them for a HashKV
+//! response.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -20,14 +21,15 @@ use crate::types::Ticks;
 /// Descriptors reserved for the WAL (including removed segments), snapshots, the store's journals,
 /// listeners, outgoing connections and the runtime.
 const RESERVED: usize = 80;
-/// Descriptors that the store keeps open for its tables: a quarter, within these bounds.
+/// Descriptors that the store keeps open for its tables (SSTable files): a quarter, within these
+/// bounds.
 const STORE: (usize, usize) = (16, 900);
-/// The number of tables that a merge may open out of `RESERVED`.
+/// The number of tables that a merge (an LSM compaction) may open out of `RESERVED`.
 const MERGE_TABLES: usize = 30;
 /// The maximum number of concurrent table reads for clients.
 const MAX_READS: usize = 64;
 /// Descriptors for peer connections: an eighth, within these bounds.
-const MEMBERS: (usize, usize) = (16, 64);
+const PEERS: (usize, usize) = (16, 64);
 const HANDSHAKE_TIMEOUT: Ticks = Ticks::from_millis(10_000);
 /// The smallest useful share for clients: a member's own tools need some.
 const MIN_CLIENTS: usize = 16;
@@ -89,7 +91,7 @@ impl Shares {
         if shares.clients >= MIN_CLIENTS {
             return Ok(shares);
         }
-        Err(TooFewDescriptors { enough: RESERVED + STORE.0 + MEMBERS.0 + MIN_CLIENTS })
+        Err(TooFewDescriptors { enough: RESERVED + STORE.0 + PEERS.0 + MIN_CLIENTS })
     }
 
     /// Returns how many tables may await a merge, which opens all of them. A quarter of the store's
@@ -115,7 +117,7 @@ impl Shares {
     fn divide(limit: usize) -> Self {
         let rest = limit.saturating_sub(RESERVED);
         let store = (rest / 4).clamp(STORE.0, STORE.1);
-        let members = (rest / 8).clamp(MEMBERS.0, MEMBERS.1);
+        let members = (rest / 8).clamp(PEERS.0, PEERS.1);
         Self { store, members, clients: rest.saturating_sub(store + members) }
     }
 }
@@ -128,7 +130,8 @@ impl Connections {
         Self { share, timeout: None, now: Ticks(0), open, last: 0, reported: false }
     }
 
-    /// Creates a limit of `share` peer connections that await their handshake.
+    /// Creates a limit of `share` peer connections that await their handshake. The second parameter
+    /// is ignored, and remains for compatibility.
     #[must_use]
     pub fn of_members(share: usize, _: Option<Bug>) -> Self {
         Self { timeout: Some(HANDSHAKE_TIMEOUT), ..Self::of_clients(share) }
@@ -137,17 +140,17 @@ impl Connections {
     /// Admits a connection if there is capacity, or if another can be evicted. Each admitted
     /// connection must [`leave`](Self::leave).
     pub fn enter(&mut self) -> Result<Entered, Full> {
-        let mut instead_of = None;
+        let mut evicted = None;
         if self.open.len() >= self.share {
             if self.timeout.is_none() {
-                let news = !core::mem::replace(&mut self.reported, true);
-                return Err(Full { news });
+                let should_log = !core::mem::replace(&mut self.reported, true);
+                return Err(Full { news: should_log });
             }
-            instead_of = self.open.pop_first().map(|(number, _)| number);
+            evicted = self.open.pop_first().map(|(number, _)| number);
         }
         self.last += 1;
         self.open.insert(self.last, Some(self.now));
-        Ok(Entered { number: self.last, instead_of })
+        Ok(Entered { number: self.last, instead_of: evicted })
     }
 
     /// Releases a connection that has closed or completed its handshake. It may already have been

@@ -63,9 +63,9 @@ pub struct ResponseMemory {
     connections: BTreeMap<u64, Connection>,
     total: ByPool<usize>,
     /// The part of the large pool that watch streams hold.
-    watched: usize,
+    watch_bytes: usize,
     /// The connections that hold or wait for memory of the large pool.
-    sharing: usize,
+    active_connections: usize,
     /// The connections with responses that wait for each pool.
     queued: ByPool<BTreeSet<u64>>,
     waiting: usize,
@@ -130,8 +130,8 @@ impl ResponseMemory {
             responses: BTreeMap::new(),
             connections: BTreeMap::new(),
             total: ByPool::default(),
-            watched: 0,
-            sharing: 0,
+            watch_bytes: 0,
+            active_connections: 0,
             queued: ByPool::default(),
             waiting: 0,
             actions: Vec::new(),
@@ -180,7 +180,7 @@ impl ResponseMemory {
         let ResponseLimits { capacity, small, .. } = self.limits;
         let may_grow =
             held > small && (held >= capacity / 2 || self.total.large + bytes - held <= capacity);
-        if may_grow || (is_watch && bytes > small && self.watched < capacity / 4) {
+        if may_grow || (is_watch && bytes > small && self.watch_bytes < capacity / 4) {
             self.set(id, State::Holds(bytes));
             return true;
         }
@@ -302,7 +302,7 @@ impl ResponseMemory {
 
     /// Returns the large response to admit next, and its size.
     fn next_large(&self) -> Option<(ResponseId, usize)> {
-        let share = self.limits.capacity / self.sharing.max(1);
+        let share = self.limits.capacity / self.active_connections.max(1);
         let unblocked =
             self.queued.large.iter().filter(|connection| !self.is_blocked(**connection));
         let first_of_each = unblocked.filter_map(|connection| {
@@ -323,9 +323,9 @@ impl ResponseMemory {
         connection.has_progressed |= state == State::Holds(0) && before.held() > 0;
         if response.is_watch {
             let large = |state: State| if state.held() > small { state.held() } else { 0 };
-            self.watched = self.watched + large(state) - large(before);
+            self.watch_bytes = self.watch_bytes + large(state) - large(before);
         }
-        self.sharing -= usize::from(connection.is_sharing());
+        self.active_connections -= usize::from(connection.is_sharing());
         match before {
             State::Holds(bytes) | State::Canceled(bytes) => {
                 *connection.held.of(bytes, small) -= bytes;
@@ -351,7 +351,7 @@ impl ResponseMemory {
                 self.waiting += 1;
             }
         }
-        self.sharing += usize::from(connection.is_sharing());
+        self.active_connections += usize::from(connection.is_sharing());
     }
 }
 

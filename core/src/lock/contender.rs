@@ -15,7 +15,8 @@
 //! one other.
 //!
 //! Calls with the same lease share a key. Each puts it again, which changes its mod revision. A
-//! call is granted the lock, or deletes the key, only if it was the last to put it.
+//! call is granted the lock, or deletes the key, only if it was the last to put it. The exception
+//! is a lease that was granted for the call: `Leave` always revokes it, which deletes the key.
 //!
 //! Differences from etcd:
 //! - etcd deletes the key unconditionally, which releases the lock of a client that has retried.
@@ -24,8 +25,7 @@
 //! - A wait survives leader changes and compactions.
 //!
 //! A canceled call leaves its key until the lease expires if this member stops or is overloaded, if
-//! the caller has lost its permissions, or if the outcome of `Enter` is unknown. A lease that was
-//! granted for the call is revoked, which deletes the key.
+//! the caller has lost its permissions, or if the outcome of `Enter` is unknown.
 
 use alloc::vec;
 use alloc::vec::Vec;

@@ -62,7 +62,7 @@ pub struct Participant {
     agreement: Agreement,
     phase: Phase,
     committed: LogId,
-    is_dialed: bool,
+    has_peer_connected: bool,
     /// Members that were added or moved after this member's log ends, as their own logs list them.
     introduced: BTreeMap<NodeId, Member>,
     /// The time since the phase or the status changed.
@@ -90,7 +90,7 @@ impl Participant {
             agreement: Agreement::new(own),
             phase: Phase::Reporting,
             committed,
-            is_dialed: false,
+            has_peer_connected: false,
             introduced: BTreeMap::new(),
             elapsed: Ticks(0),
             contacted: BTreeSet::new(),
@@ -136,13 +136,13 @@ impl Participant {
 
     /// Whether a peer has connected to this process.
     #[must_use]
-    pub fn is_dialed(&self) -> bool {
-        self.is_dialed
+    pub fn has_peer_connected(&self) -> bool {
+        self.has_peer_connected
     }
 
     /// Records that a running member sent a handshake addressed to this member.
     pub fn on_handshake(&mut self) {
-        self.is_dialed = true;
+        self.has_peer_connected = true;
     }
 
     /// Handles a status received in a request. The sender may be a copy, so the status is not
@@ -151,7 +151,7 @@ impl Participant {
         if theirs.cluster != self.agreement.status().cluster {
             return false;
         }
-        self.is_dialed = true;
+        self.has_peer_connected = true;
         let peer = theirs.identity().member;
         self.introduce(&theirs.log);
         self.contacts().any(|member| member.id == peer.0)
@@ -254,7 +254,7 @@ impl Participant {
     /// A copy that joined would take the original's place. A sole voter may have no peer to dial
     /// it, so it proceeds as long as it relies on none.
     fn may_agree(&self) -> bool {
-        self.is_dialed || self.agreement.fenced_peers().next().is_none()
+        self.has_peer_connected || self.agreement.fenced_peers().next().is_none()
     }
 
     fn has_contacted_all(&self, timeout: Ticks) -> bool {

@@ -1,6 +1,6 @@
 //! Renders a timeline with one column per client or watch.
 //!
-//! Rows that belong to one of the two facts are labeled with its letter:
+//! A violation is explained by two conflicting facts, A and B. Their rows carry that letter:
 //!
 //! ```text
 //!   time us | client 1            | client 2

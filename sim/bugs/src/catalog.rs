@@ -36,9 +36,9 @@ pub enum Mode {
     #[default]
     Switched,
     /// Takes effect unconditionally.
-    Always,
+    Unconditional,
     /// Adds code after the item.
-    After,
+    AfterItem,
 }
 
 #[derive(Default)]
@@ -133,8 +133,8 @@ impl Catalog {
                 ("needs", Some(bug)) if rest == "locks" => self.bugs[bug].needs_locks = true,
                 ("origin", Some(bug)) => self.bugs[bug].about += &format!(" Origin: {rest}."),
                 ("in", Some(_)) => start_edit(Mode::Switched, Some(rest))?,
-                ("always", _) => start_edit(Mode::Always, rest.strip_prefix("in "))?,
-                ("after", _) => start_edit(Mode::After, Some(rest))?,
+                ("always", _) => start_edit(Mode::Unconditional, rest.strip_prefix("in "))?,
+                ("after", _) => start_edit(Mode::AfterItem, Some(rest))?,
                 _ => {
                     let edit = self.edits[first_edit..].last_mut();
                     let part = edit.and_then(|edit| edit.part(keyword)).ok_or_else(invalid)?;

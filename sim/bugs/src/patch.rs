@@ -1,7 +1,7 @@
-//! Applies edits to source files without changing any line number.
+//! Plants known bugs to test the simulator, by editing source files without changing line numbers.
 //!
-//! All edits are located in the original text. A switched edit only inserts text before and after
-//! the code that it replaces, so edits of different bugs can nest.
+//! All edits are located in the original text. A switched edit becomes `if <bug is active> { new }
+//! else { old }`. That only inserts text around the old code, so edits of different bugs can nest.
 
 use std::cell::LazyCell;
 use std::cmp::Reverse;
@@ -81,7 +81,7 @@ fn locate<'a>(edit: &'a Edit, tokens: &[Token<'_>], item: &Item) -> Vec<Site<'a>
     let insertion = |at| Site { edit, bytes: at..at, is_statement: true };
     let [before, old, after] = [&edit.before, &edit.old, &edit.after].map(|code| tokenize(code));
     let pattern = [&before[..], &old, &after].concat();
-    if edit.mode == Mode::After {
+    if edit.mode == Mode::AfterItem {
         return vec![insertion(tokens[item.whole.end - 1].end())];
     } else if pattern.is_empty() {
         return vec![insertion(tokens[item.open].end())];
@@ -100,7 +100,7 @@ fn locate<'a>(edit: &'a Edit, tokens: &[Token<'_>], item: &Item) -> Vec<Site<'a>
         Site { edit, bytes: tokens[first].start..last.end(), is_statement }
     };
     // Only an unconditional edit can change a signature.
-    let start = if edit.mode == Mode::Always { item.whole.start } else { item.open };
+    let start = if edit.mode == Mode::Unconditional { item.whole.start } else { item.open };
     (start..item.whole.end).filter(matches).map(site).collect()
 }
 

@@ -79,7 +79,7 @@ impl Checker for Availability {
             cluster.plan.settings.require_success && cluster.timeline.phase == Phase::Safety;
         if matches!(request, Request::MoveLeader(_)) {
             self.transfer_at = Some(cluster.now);
-        } else if is_fault_free || timeline::writes_undisturbed(cluster, member) {
+        } else if is_fault_free || timeline::is_spared_by_disturbance(cluster, member) {
             let (since, writes) = (cluster.now, writes(request));
             // Until the first election completes, a call's latency includes that election.
             self.has_agreed |= !is_fault_free || cluster.agrees_on_leader();
@@ -127,17 +127,17 @@ impl Checker for Availability {
             .max(cluster.timeline.transfer_at)
             .is_some_and(|at| at + SETTLE_TIME >= call.since);
         let excused = match reason {
-            // The call was still in its read phase, which authentication has too, so nothing was
-            // proposed.
+            // Reads and Authenticate calls fail this way during ReadIndex, before any proposal.
             Unavailable::LeaderChanged => near_transfer,
-            // Writes that a snapshot has overtaken keep waiting (KV-38), and can fill a plan's
-            // small queue.
+            // Writes whose entries may be covered by an installed snapshot keep waiting (KV-38),
+            // and can fill a plan's small queue.
             Unavailable::TooManyRequests => cluster.timeline.disturbance.is_some(),
-            // The call waited for a long snapshot, whose install would excuse it anyway.
+            // The call waited for a long snapshot, and calls that are pending during an install may
+            // fail.
             Unavailable::Timeout | Unavailable::TimeoutLeaderLost if call.chunks >= MANY_CHUNKS => {
                 true
             }
-            // A peer has not connected yet, which `feature_levels` verifies.
+            // A peer's version is unknown until it connects. `feature_levels` checks this case.
             Unavailable::UnknownRelease => true,
             _ if near_transfer && call.writes => reason.surely_without_effect(),
             _ => false,

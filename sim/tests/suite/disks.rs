@@ -1,4 +1,7 @@
 //! Full and slow disks (MA-11, MA-12).
+//!
+//! A member is "full" when its free disk space falls below a threshold, its reserve. It then pauses
+//! appends, and uses the reserved space only if the quorum needs it.
 
 use std::sync::mpsc;
 
@@ -8,10 +11,10 @@ const PAUSES: &str = "pauses appends";
 const SLOW: &str = ": an fsync takes";
 const NO_SPACE: &str = "database space exceeded";
 
-/// The replay of a run that has violated no invariant.
-struct Replay(Vec<String>);
+/// The trace of a run that has violated no invariant.
+struct Trace(Vec<String>);
 
-impl Replay {
+impl Trace {
     /// Runs 20 s of requests with these further lines.
     fn of(lines: &str) -> Self {
         Self::without_defaults(&format!("duration 20s; workload 400; {lines}"))
@@ -37,13 +40,13 @@ impl Replay {
 
 #[test]
 fn a_full_leader_transfers_leadership_and_pauses_without_an_alarm() {
-    let run = Replay::of("isolation-check on; fault at 4s for 16s low-disk-space leader");
+    let run = Trace::of("isolation-check on; fault at 4s for 16s low-disk-space leader");
     assert_eq!((run.count(PAUSES), run.elections(), run.count(NO_SPACE)), (1, 2, 0));
 }
 
 #[test]
 fn a_paused_member_rejects_snapshots_until_space_returns() {
-    let run = Replay::of(
+    let run = Trace::of(
         "snapshot-count 10; snapshot-catchup-entries 10; max-inflight-appends 4; \
          fault at 4s for 12s low-disk-space 2",
     );
@@ -54,7 +57,7 @@ fn a_paused_member_rejects_snapshots_until_space_returns() {
 #[test]
 fn members_use_their_reserve_when_no_quorum_has_space() {
     for other in ["low-disk-space 2", "crash 2", "isolate 2"] {
-        let run = Replay::of(&format!(
+        let run = Trace::of(&format!(
             "fault at 4s for 16s low-disk-space 1; fault at 8s for 12s {other}"
         ));
         assert!(run.count("n1 is not paused") == 1 && run.count(NO_SPACE) > 0, "{other}");
@@ -64,7 +67,7 @@ fn members_use_their_reserve_when_no_quorum_has_space() {
 #[test]
 fn a_paused_member_resumes_for_a_leader_that_cannot_reach_the_third() {
     for (full, links) in [(1, "2>3 3>2"), (2, "1>3 3>1"), (3, "1>2 2>1")] {
-        let run = Replay::of(&format!(
+        let run = Trace::of(&format!(
             "fault at 4s for 16s low-disk-space {full}; fault at 8s for 12s cut drops {links}"
         ));
         assert!(run.count(NO_SPACE) > 0, "the alarm is committed without the links {links}");
@@ -74,9 +77,8 @@ fn a_paused_member_resumes_for_a_leader_that_cannot_reach_the_third() {
 #[test]
 fn a_full_member_raises_no_alarm_when_it_is_partitioned_or_restarted() {
     for fault in ["isolate 1", "crash 1"] {
-        let run = Replay::of(&format!(
-            "fault at 4s for 16s low-disk-space 1; fault at 8s for 3s {fault}"
-        ));
+        let run =
+            Trace::of(&format!("fault at 4s for 16s low-disk-space 1; fault at 8s for 3s {fault}"));
         let alarm = |line: &&String| line.contains(NO_SPACE) && !line.contains("c0");
         assert_eq!(run.0.iter().find(alarm), None, "{fault}");
     }
@@ -84,8 +86,9 @@ fn a_full_member_raises_no_alarm_when_it_is_partitioned_or_restarted() {
 
 #[test]
 fn a_member_that_restarts_paused_rejects_requests_instead_of_holding_them() {
-    // The first request waits for readiness until the partition heals; the second finds the pause.
-    let run = Replay::without_defaults(
+    // The first request waits for readiness until the partition heals; the second arrives while
+    // appends are paused.
+    let run = Trace::without_defaults(
         "duration 20s; fault at 3s for 17s low-disk-space 1; fault at 6s for 1s crash 1; \
          fault at 6s for 3s isolate 1; op client 1 think 5s put k1; \
          op client 0 think 8500ms range k1 serializable; op client 0 think 3s range k1 serializable",
@@ -97,9 +100,9 @@ fn a_member_that_restarts_paused_rejects_requests_instead_of_holding_them() {
 fn any_member_raises_the_alarm_when_a_majority_is_full() {
     // The only client uses member 1.
     let faults = "fault at 4s for 16s low-disk-space 2; fault at 8s for 12s low-disk-space 3";
-    assert!(Replay::of(&format!("clients 1; {faults}")).count(NO_SPACE) > 0);
+    assert!(Trace::of(&format!("clients 1; {faults}")).count(NO_SPACE) > 0);
     let faults = "fault at 4s for 16s low-disk-space 2; fault at 8s for 5s crash 3";
-    assert_eq!(Replay::of(&format!("clients 1; {faults}")).count(NO_SPACE), 0);
+    assert_eq!(Trace::of(&format!("clients 1; {faults}")).count(NO_SPACE), 0);
 }
 
 #[test]
@@ -107,7 +110,7 @@ fn a_member_stays_paused_if_its_backlog_would_fill_its_disk() {
     // The member has at least 32 MiB free, and at most 128.
     for (puts, resumes) in [(2, true), (32, false)] {
         let puts = "op client 0 think 100ms put k1 size 1400000;".repeat(puts);
-        let run = Replay::without_defaults(&format!(
+        let run = Trace::without_defaults(&format!(
             "duration 14s; op client 0 think 3s put k1; {puts} \
              fault at 2s for 12s low-disk-space 2; fault at 9s for 5s crash 3"
         ));
@@ -117,15 +120,15 @@ fn a_member_stays_paused_if_its_backlog_would_fill_its_disk() {
 }
 
 #[test]
-fn a_healthy_member_is_not_removed_beside_a_paused_one() {
+fn a_healthy_member_is_not_removed_while_another_is_paused() {
     let run =
-        Replay::of("fault at 4s for 16s low-disk-space 2; fault at 8s for 1s members 3 remove");
+        Trace::of("fault at 4s for 16s low-disk-space 2; fault at 8s for 1s members 3 remove");
     assert!(run.count("unhealthy cluster") > 0 && run.count(NO_SPACE) == 0);
 }
 
 #[test]
-fn beside_an_older_member_a_full_one_does_not_pause() {
-    let run = Replay::of("members 5; old-release-member 5; fault at 4s for 16s low-disk-space 1");
+fn low_disk_space_does_not_pause_appends_in_a_mixed_version_cluster() {
+    let run = Trace::of("members 5; old-release-member 5; fault at 4s for 16s low-disk-space 1");
     assert!(run.count(PAUSES) == 0 && run.count(NO_SPACE) > 0);
 }
 
@@ -138,7 +141,7 @@ fn only_a_leader_that_stays_slower_than_a_quorum_transfers_leadership() {
         ("fault at 4s for 16s slow-disk all 600", 0),
         ("fault at 4s for 16s slow-disk all 300; fault at 4s for 16s slow-disk leader 550", 0),
     ] {
-        assert_eq!(Replay::of(faults).count(SLOW), transfers, "{faults}");
+        assert_eq!(Trace::of(faults).count(SLOW), transfers, "{faults}");
     }
 }
 
@@ -149,7 +152,7 @@ fn slow_disks_cause_at_most_one_transfer_a_minute() {
             "duration 115s; workload 1500; fault at 4s for 8s slow-disk leader 520; \
              fault at {second}s for 10s slow-disk leader 520"
         );
-        Replay::without_defaults(&lines).count(SLOW)
+        Trace::without_defaults(&lines).count(SLOW)
     };
     assert_eq!([transfers(30), transfers(72)], [1, 2]);
 }

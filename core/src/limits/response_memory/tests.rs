@@ -2,8 +2,16 @@ use super::ResponseAction::{Cancel, Resume, Unpin};
 use super::*;
 
 const SECOND: Ticks = Ticks::from_millis(1000);
+/// Whether the removal of compacted history is waiting for a pinned revision.
+const COMPACTION_BLOCKED: bool = true;
+const COMPACTION_IDLE: bool = false;
 
-fn budget() -> ResponseMemory {
+fn all_stalled(_: ResponseId) -> bool {
+    true
+}
+
+/// Creates a pool of 400 bytes for responses larger than 10 bytes.
+fn new_memory() -> ResponseMemory {
     ResponseMemory::new(ResponseLimits { small: 10, ..ResponseLimits::new(400) })
 }
 
@@ -25,13 +33,13 @@ fn wait(memory: &mut ResponseMemory, connection: u64, bytes: usize) -> ResponseI
 }
 
 fn stall(memory: &mut ResponseMemory, seconds: usize) -> Vec<(ResponseId, ResponseAction)> {
-    (0..seconds).for_each(|_| memory.tick(SECOND, false, |_| true));
+    (0..seconds).for_each(|_| memory.tick(SECOND, COMPACTION_IDLE, all_stalled));
     memory.take_actions()
 }
 
 #[test]
-fn a_share_applies_only_while_another_connection_waits() {
-    let mut memory = budget();
+fn the_per_connection_limit_applies_only_while_another_connection_waits() {
+    let mut memory = new_memory();
     let held = [100; 4].map(|bytes| hold(&mut memory, 1, bytes));
     let (own, other) = (wait(&mut memory, 1, 100), wait(&mut memory, 2, 100));
     memory.close(held[0]);
@@ -42,7 +50,7 @@ fn a_share_applies_only_while_another_connection_waits() {
 
 #[test]
 fn a_later_large_response_does_not_pass_an_earlier_one_but_a_small_one_does() {
-    let mut memory = budget();
+    let mut memory = new_memory();
     let held = hold(&mut memory, 1, 300);
     let (first, second) = (wait(&mut memory, 2, 150), wait(&mut memory, 3, 50));
     hold(&mut memory, 2, 10);
@@ -65,7 +73,7 @@ fn a_response_larger_than_the_capacity_is_admitted_and_may_grow() {
 
 #[test]
 fn a_response_that_cannot_grow_waits_without_its_memory() {
-    let mut memory = budget();
+    let mut memory = new_memory();
     let (growing, other) = (hold(&mut memory, 1, 90), hold(&mut memory, 2, 300));
     assert!(memory.reserve(growing, 100) && !memory.reserve(growing, 101));
     assert_eq!((memory.reserved(), memory.waiting()), (300, 1));
@@ -75,7 +83,7 @@ fn a_response_that_cannot_grow_waits_without_its_memory() {
 
 #[test]
 fn a_stalled_response_is_canceled_only_when_another_needs_its_memory() {
-    let mut memory = budget();
+    let mut memory = new_memory();
     let held = [200, 200].map(|bytes| hold(&mut memory, 1, bytes));
     assert_eq!(stall(&mut memory, 9), []);
     let other = wait(&mut memory, 2, 100);
@@ -87,16 +95,16 @@ fn a_stalled_response_is_canceled_only_when_another_needs_its_memory() {
 
 #[test]
 fn a_slow_client_keeps_its_response() {
-    let mut memory = budget();
+    let mut memory = new_memory();
     hold(&mut memory, 1, 400);
     wait(&mut memory, 2, 100);
-    (1..200).for_each(|second| memory.tick(SECOND, false, |_| second % 10 != 0));
+    (1..200).for_each(|second| memory.tick(SECOND, COMPACTION_IDLE, |_| second % 10 != 0));
     assert_eq!(memory.take_actions(), []);
 }
 
 #[test]
 fn unread_small_responses_block_only_their_own_connection() {
-    let mut memory = budget();
+    let mut memory = new_memory();
     let held = [10; 10].map(|bytes| hold(&mut memory, 1, bytes));
     let (small, large) = (wait(&mut memory, 1, 5), wait(&mut memory, 1, 50));
     let others = [hold(&mut memory, 2, 10), hold(&mut memory, 3, 400)];
@@ -106,25 +114,26 @@ fn unread_small_responses_block_only_their_own_connection() {
     assert_eq!(memory.take_actions(), [(again, Resume)]);
     held[1..].iter().chain(&[small, large, again]).for_each(|id| memory.close(*id));
     assert_eq!(
-        (memory.reserved(), memory.waiting(), memory.sharing, memory.connections.len()),
+        (memory.reserved(), memory.waiting(), memory.active_connections, memory.connections.len()),
         (0, 0, 0, 0)
     );
 }
 
 #[test]
-fn a_stalled_response_loses_its_pin_only_while_removal_waits() {
-    let mut memory = budget();
+fn a_stalled_response_unpins_its_revision_only_if_it_blocks_compaction() {
+    let mut memory = new_memory();
     let id = memory.open(1);
+    // Compaction is first blocked at 59 s, just before the `pin_timeout` of 60 s.
     assert_eq!(stall(&mut memory, 58), []);
-    memory.tick(SECOND, true, |_| true);
+    memory.tick(SECOND, COMPACTION_BLOCKED, all_stalled);
     assert_eq!(stall(&mut memory, 10), []);
-    memory.tick(SECOND, true, |_| true);
+    memory.tick(SECOND, COMPACTION_BLOCKED, all_stalled);
     assert_eq!(memory.take_actions(), [(id, Unpin)]);
 }
 
 #[test]
-fn a_response_that_waits_for_other_clients_keeps_its_place_and_its_pin() {
-    let mut memory = budget();
+fn a_response_that_waits_for_other_clients_stays_queued_and_keeps_its_revision_pinned() {
+    let mut memory = new_memory();
     hold(&mut memory, 1, 400);
     (0..10).for_each(|_| _ = hold(&mut memory, 1, 10));
     let mut small = hold(&mut memory, 2, 10);
@@ -133,14 +142,14 @@ fn a_response_that_waits_for_other_clients_keeps_its_place_and_its_pin() {
         // Connection 2 is at its limit at every tick, but its client reads.
         memory.close(small);
         small = hold(&mut memory, 2, 10);
-        memory.tick(SECOND, true, |_| false);
+        memory.tick(SECOND, COMPACTION_BLOCKED, |_| false);
     }
     assert_eq!(memory.take_actions(), []);
 }
 
 #[test]
 fn watch_streams_exceed_a_full_pool_by_a_quarter() {
-    let mut memory = budget();
+    let mut memory = new_memory();
     hold(&mut memory, 1, 400);
     wait(&mut memory, 2, 100);
     let streams = [3, 4, 5].map(|connection| memory.open_watch(connection));
@@ -148,5 +157,5 @@ fn watch_streams_exceed_a_full_pool_by_a_quarter() {
     memory.shrink(streams[0], 0);
     assert!(memory.reserve(streams[0], 50));
     streams.into_iter().for_each(|id| memory.close(id));
-    assert_eq!((memory.reserved(), memory.watched), (400, 0));
+    assert_eq!((memory.reserved(), memory.watch_bytes), (400, 0));
 }

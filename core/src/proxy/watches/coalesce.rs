@@ -6,12 +6,12 @@
 //!     watcher 8   next 1001   synced, just created for a new watch  --> moves immediately
 //!     watcher 9   next 20     catching up on history                --> moves at 51
 //! ```
-//! The synced watcher with the lowest `next` takes over each watch as soon as that needs nothing
-//! before `next`. Events that a moved watch has already received are filtered out.
+//! The synced watcher with the lowest `next` takes over each watch once the watch has received all
+//! its events before `next`. Events that a moved watch has already received are filtered out.
 //!
-//! A historical watcher can catch up without any event to show it, in which case a progress
-//! notification does. It is trusted only for this choice, because etcd before 3.5.8 sends it too
-//! early.
+//! If no event shows that a watcher has caught up, a progress notification marks it as synced. That
+//! mark is used only to choose the main watcher, because etcd before 3.5.8 sends the notification
+//! too early.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

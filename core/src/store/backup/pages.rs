@@ -9,8 +9,8 @@
 //!   page        id (8) flags (2) count (2) overflow (4) | 16-byte elements | keys and values
 //! ```
 //! Integers are little-endian, as on the machines that etcd runs on. An oversized page overflows
-//! into the following IDs. That happens only for a single large key-value, or for long keys in a
-//! branch.
+//! into the following IDs. That happens only for a single large key-value, for long keys in a
+//! branch, or when [`Tree::finish`] adds the last child to a full branch.
 //!
 //! The meta pages refer to the last page, so the trees are built twice: first to count their pages,
 //! then to write them.

@@ -108,7 +108,7 @@ impl Store {
             }
             // A restored etcd whose revision was raised has an empty record at the new revision.
             if !pair.value.is_empty() {
-                loader.row(&record_key(&pair.key), &pair.value)?;
+                loader.row(&to_row_key(&pair.key), &pair.value)?;
             }
         }
         for row in other_rows(database, restoration.members)? {
@@ -196,7 +196,7 @@ fn main_revision(revision: &[u8]) -> Option<i64> {
 }
 
 /// Converts an etcd record key to a row key, by adding the prefix and dropping the separator.
-pub(super) fn record_key(key: &[u8]) -> Vec<u8> {
+pub(super) fn to_row_key(key: &[u8]) -> Vec<u8> {
     let (main, rest) = key.split_at(key.len().min(8));
     let sub = rest.strip_prefix(b"_").unwrap_or_default();
     [&crate::store::rows::FIRST_RECORD, main, sub].concat()

@@ -12,7 +12,7 @@ use crate::store::{Archive, Damage, Revision, pair_at};
 /// A read returns no further record after this many bytes.
 const MAX_BYTES: usize = 1 << 20;
 
-/// A validated backup, as the archive of the store that was built from it.
+/// Serves a restored store's values from the validated backup file.
 pub struct BackupValues<F> {
     pub database: Database<F>,
     pub revision: i64,
@@ -28,7 +28,7 @@ impl<F: ReadAt> BackupValues<F> {
             && bytes < MAX_BYTES
             && let Some(pair) = pairs.next_pair()?
         {
-            if let Some(at) = pair_at(&restore::record_key(&pair.key)).filter(|at| *at >= from) {
+            if let Some(at) = pair_at(&restore::to_row_key(&pair.key)).filter(|at| *at >= from) {
                 bytes += pair.value.len();
                 found.push((at, pair.value));
             }
@@ -38,6 +38,7 @@ impl<F: ReadAt> BackupValues<F> {
 }
 
 impl<F: ReadAt + Send + Sync> Archive for BackupValues<F> {
+    /// Returns the last persisted revision.
     fn written(&self) -> i64 {
         self.revision
     }
@@ -48,6 +49,7 @@ impl<F: ReadAt + Send + Sync> Archive for BackupValues<F> {
         })
     }
 
+    /// Aborts because a record is missing.
     fn lost(&self, at: Revision) -> ! {
         (self.abort)(Damage::table(format!(
             "the backup has changed, or its index is corrupted: cannot find revision {at}"

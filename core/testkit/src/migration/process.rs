@@ -32,7 +32,7 @@ pub struct Process {
     now: u64,
     /// The last tick at which the peers were a quorum.
     had_quorum: u64,
-    is_dialed: bool,
+    has_peer_connected: bool,
     /// The valid responses, and when they arrived.
     responses: BTreeMap<u64, (Status, u64)>,
     introduced: BTreeMap<u64, Member>,
@@ -60,7 +60,7 @@ impl Process {
             conversion,
             now: 0,
             had_quorum: 0,
-            is_dialed: false,
+            has_peer_connected: false,
             responses: BTreeMap::new(),
             introduced: BTreeMap::new(),
             changed: 0,
@@ -98,7 +98,7 @@ impl Process {
         let may_give_up = matches!(self.conversion, Conversion::Pending | Conversion::Failed)
             && self.everyone().chosen().is_none();
         expect_eq!(self.real.is_starting(), may_give_up, "member {id}");
-        expect_eq!(self.real.is_dialed(), self.is_dialed, "member {id}");
+        expect_eq!(self.real.has_peer_connected(), self.has_peer_connected, "member {id}");
         action
     }
 
@@ -113,7 +113,7 @@ impl Process {
 
     pub fn on_handshake(&mut self) {
         self.real.on_handshake();
-        self.is_dialed = true;
+        self.has_peer_connected = true;
     }
 
     /// Returns whether it dials its peers at once.
@@ -175,7 +175,7 @@ impl Process {
         }
         let has_waited =
             |ticks| elapsed >= ticks || self.listed().keys().all(|id| self.dialed.contains(id));
-        let may_be_copy = !self.is_dialed && !self.responses.is_empty();
+        let may_be_copy = !self.has_peer_connected && !self.responses.is_empty();
         match (everyone.chosen(), self.conversion) {
             (Some(log), _) if lacks(log, self.committed) => Action::Diverged(log.clone()),
             (None, Conversion::Pending) if has_waited(CONVERT) => Action::Convert,
@@ -196,7 +196,7 @@ impl Process {
     /// A later log that agrees on this member's URLs makes its owner a peer. Returns whether the
     /// request is a peer's, and differs from that peer's last one.
     fn record_request(&mut self, theirs: &Status) -> bool {
-        self.is_dialed = true;
+        self.has_peer_connected = true;
         let (own, log, peer) = (&self.own.log, &theirs.log, theirs.log.owner);
         let is_later = (log.term, log.index) > (own.term, own.index);
         if is_later && peer != own.owner && listing(log, own.owner) == listing(own, own.owner) {

@@ -1,5 +1,5 @@
-//! Fuzzes small text formats: the identity file, file names, discovery entries, versions and v2
-//! paths.
+//! Fuzzes small text formats: the identity file ([`Roster`]), file names, discovery entries,
+//! versions and v2 paths.
 
 use quorate_core::discovery::{
     Entry, Input, Output, Registration, RegistryRequest, RegistryResponse,
@@ -19,7 +19,7 @@ fn read(text: &[u8]) -> Result<Option<Roster>, String> {
     startup::read(&disk)
 }
 
-fn written(roster: &Roster) -> Vec<u8> {
+fn serialize(roster: &Roster) -> Vec<u8> {
     let mut disk = Disk::default();
     disk.run_all(&roster.save());
     disk.read(startup::FILE).unwrap().into()
@@ -36,11 +36,14 @@ fn with_valid_checksum(text: &[u8]) -> Vec<u8> {
 #[test]
 fn fuzz_identity() {
     let mut roster = Roster::new(Incarnation(0x5f3a));
-    let mut seeds = vec![written(&roster)];
+    let mut seeds = vec![serialize(&roster)];
+    // Simulate three restarts.
+    let wal_has_votes = Some(true);
     for token in 1..4 {
-        roster = Roster::start(Some(roster), Some(true), Incarnation(0), token).unwrap();
-        seeds.push(written(&roster));
+        roster = Roster::start(Some(roster), wal_has_votes, Incarnation(0), token).unwrap();
+        seeds.push(serialize(&roster));
     }
+    // The last line is unknown to this release.
     seeds.push(
         b"quorate identity 1\nown 5f3a 7 91 joined\nearlier 4d02 0 77b1\n\
           member 8e9e 77b1 3 4d02 founder joined\nmember 1 2 3 4\nnews of a later release"
@@ -50,7 +53,7 @@ fn fuzz_identity() {
     Fuzz::new("identity").seeds(seeds).words(words).run(|text| {
         let _ = read(text);
         if let Ok(Some(roster)) = read(&with_valid_checksum(text)) {
-            assert_eq!(read(&written(&roster)), Ok(Some(roster)));
+            assert_eq!(read(&serialize(&roster)), Ok(Some(roster)));
         }
     });
 }

@@ -59,7 +59,7 @@ pub struct Node {
     rows: Vec<Row>,
     stored_rows: usize,
     /// Responses that wait for a physical compaction to be durable.
-    held: Held,
+    deferred_responses: Held,
     snapshots: Snapshots,
     /// The pending requests, each with its key.
     waiters: Waiters<Bytes>,
@@ -121,7 +121,7 @@ impl Node {
             stored: store.clone(),
             watches: Watches::new(&config, &store),
             store,
-            held: Held::default(),
+            deferred_responses: Held::default(),
             stored_rows: rows.len(),
             rows,
             snapshots: Snapshots::start(recovered.identity, snap),
@@ -353,7 +353,7 @@ impl Node {
             self.watches.applied(effects.events, &self.store);
             self.respond(effects.answers);
             self.rows.extend(effects.rows);
-            self.held.append(effects.held);
+            self.deferred_responses.append(effects.held);
             self.handle([Input::Applied { id: self.store.applied(), facts: effects.facts }]);
         }
     }

@@ -1,6 +1,6 @@
-//! Caches the key spans of successful transactions, in execution order.
+//! Caches the key spans of transactions that returned a response, in execution order.
 //!
-//! The fact collector and the replay need a transaction's keys several times, so they are looked up
+//! Several passes of the checker need a transaction's keys, so they are looked up
 //! once, along the branches that the response reports:
 //!
 //! ```text
@@ -33,7 +33,7 @@ impl TxnKeyCursor<'_> {
     }
 }
 
-/// The key spans of all successful transactions.
+/// The key spans of all transactions that returned a response.
 #[derive(Default)]
 pub(super) struct TxnKeys {
     spans: Vec<Span>,

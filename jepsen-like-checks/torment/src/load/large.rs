@@ -1,7 +1,7 @@
 //! Bursts of large values, which fill WAL segments quickly and stress their preallocation.
 //!
-//! Each value is a unique prefix followed by one repeated byte, so a saved history compresses well.
-//! A round writes at most `BUDGET` bytes, because the history is kept in memory.
+//! Each value is a unique prefix padded with one repeated byte, so a saved history compresses well.
+//! A round writes at most `BUDGET` bytes of padding, because the history is kept in memory.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::random::Random;
 
 /// These sort after all other keys, so that the other workloads' range reads exclude them.
 const KEYS: [&str; 2] = ["z0", "z1"];
-const MAX_VALUE_BYTES: usize = 500_000;
-/// The maximum number of bytes written in a round.
+const MAX_PADDING_BYTES: usize = 500_000;
+/// The maximum number of padding bytes written in a round.
 const BUDGET: usize = 32 << 20;
 /// The limit on the puts in one burst.
 const BURST: usize = 24;
@@ -26,7 +26,7 @@ pub async fn run(context: LoadContext, mut random: Random) {
     let mut written = 0;
     while !context.is_stopping() {
         for _ in 0..random.below(BURST) {
-            let size = random.below(MAX_VALUE_BYTES);
+            let size = random.below(MAX_PADDING_BYTES);
             if context.is_stopping() || size > remaining {
                 break;
             }

@@ -8,6 +8,7 @@
 //!   offline.rs           commands for a stopped member
 //!   print.rs             the output formats
 //!   migration_steps.rs   the commands to migrate a stopped etcd
+//!   unfence.rs           returns a migrating or migrated member to etcd
 //!   ownership.rs         the owner of the files that root creates
 //! ```
 

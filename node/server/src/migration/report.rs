@@ -1,4 +1,7 @@
 //! Tells the operator why a migrating member waits or exits, and what to do.
+//!
+//! A member is fenced once its data directory is marked so that etcd cannot start on it. The fenced
+//! members then "agree on the data": they choose whose log to migrate.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +26,7 @@ pub fn waiting(participant: &Participant, errors: &BTreeMap<NodeId, String>) -> 
     let agreement = participant.agreement();
     let (fenced, missing): (Vec<_>, Vec<_>) =
         agreement.peers().into_iter().partition(|(id, _)| agreement.is_fenced(*id));
-    if !fenced.is_empty() && !participant.is_dialed() {
+    if !fenced.is_empty() && !participant.has_peer_connected() {
         let own = &agreement.status().log;
         let own = own.member(own.owner).map(describe);
         return format!(
@@ -56,12 +59,13 @@ pub fn unreadable(config: &Config, reason: &str) -> String {
     )
 }
 
-/// Explains that the conversion failed and the peers have not taken over.
+/// Explains that the conversion failed and the peers have not migrated without this member.
 pub fn blocked(config: &Config, participant: &Participant, reason: &str) -> String {
     let (agreement, root) = (participant.agreement(), config.data_dir.display());
-    let way_back = unfence_hint(config, " after");
-    let mut text =
-        format!("cannot migrate from etcd: {reason}; etcd can start on {root} again{way_back}");
+    let rollback_hint = unfence_hint(config, " after");
+    let mut text = format!(
+        "cannot migrate from etcd: {reason}; etcd can start on {root} again{rollback_hint}"
+    );
     let fenced = agreement.peers().into_iter().filter(|(id, _)| agreement.is_fenced(*id));
     let fenced = fenced.map(|(_, member)| describe(member)).collect::<Vec<_>>().join(", ");
     if !fenced.is_empty() {
@@ -93,9 +97,9 @@ pub fn diverged(config: &Config, chosen: &Log) -> String {
     )
 }
 
-fn unfence_hint(config: &Config, lead: &str) -> String {
+fn unfence_hint(config: &Config, prefix: &str) -> String {
     match Fence::of(&config.data_dir).exists() {
-        true => format!("{lead} `quorate utl unfence`"),
+        true => format!("{prefix} `quorate utl unfence`"),
         false => String::new(),
     }
 }

@@ -1,6 +1,8 @@
 //! Publishes a member's name and URLs after startup, and transfers leadership before shutdown.
 //!
-//! The core's `Publish` and `Resign` decide the retries and timeouts.
+//! The core's `Publish` and `Resign` decide the retries and timeouts. Their steps are to send the
+//! request (`Ask`), check the member list (`Look`), or wait. `Led` reports whether a leader is
+//! known, and `Told` that shutdown was requested.
 
 use std::future::pending;
 use std::pin::pin;
@@ -42,6 +44,7 @@ pub async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, config: C
                     tracing::warn!("cannot publish this member's name yet: {failure}");
                 } else if !ready && becomes_ready(&member).await {
                     ready = true;
+                    // The member has recovered, so delete any copy of a corrupted backend.
                     block_in_place(|| quarantine::discard(&config.data_dir.join("member")));
                     tracing::info!("published local member to cluster through raft");
                     announce::serving(&config);
@@ -64,7 +67,7 @@ pub async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, config: C
     }
 }
 
-/// Waits until the member is ready or stops. Unlike a client, it outlasts a pause or a full queue.
+/// Waits until the member is ready or stops. Retries while appends are paused or the queue is full.
 async fn becomes_ready(member: &Member) -> bool {
     loop {
         match member.waiters.ready().await {
@@ -96,7 +99,7 @@ pub async fn resign(member: &Member) {
         };
     };
     match resigned {
-        Resigned::Followed => {}
+        Resigned::Followed => {}              // This member was not the leader.
         Resigned::HandedOver if leads() => {} // There is no other member.
         Resigned::HandedOver => tracing::info!("transferred leadership"),
         Resigned::Refused(error) => tracing::warn!("stopping as leader: {error}"),

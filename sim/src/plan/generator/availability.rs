@@ -1,7 +1,7 @@
 //! Runs without faults, and runs that disturb a follower after the faults. In both, requests to the
 //! unaffected members must succeed (`invariants/availability.rs`).
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::plan::types::{AvailabilityCheck, Settings};
 
@@ -16,7 +16,7 @@ const LAST_KINDS_PPM: u32 = 400_000;
 /// The minimum snapshot chunk size in plans with a disturbance.
 const MIN_CHUNK_BYTES: u64 = 2000;
 
-impl Draw {
+impl PlanBuilder {
     /// Takes all faults out of some plans, and adds a disturbance to some.
     pub(super) fn availability(&mut self) {
         let rng = Fate::new(self.settings.seed, "availability");

@@ -2,7 +2,7 @@
 //!
 //! There are only a few such steps, so faults with other triggers rarely hit one.
 
-use super::{Draw, Profile};
+use super::{PlanBuilder, Profile};
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
@@ -12,7 +12,7 @@ const SHARE_PPM: u32 = 600_000;
 /// How many steps it takes to replace a small store.
 const STEPS: u64 = 9;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds a crash, and perhaps a power loss right after the next start.
     pub(super) fn crash_during_replacement(&mut self) {
         let rng = Fate::new(self.settings.seed, "replacement");

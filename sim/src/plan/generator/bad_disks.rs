@@ -1,4 +1,5 @@
-//! Full and slow disks: alone, so that the other members must not notice, and among other faults.
+//! Injects full and slow disks, either as the only fault, which must not affect the healthy
+//! members, or together with other faults.
 
 use super::Density;
 use crate::base::fate::Fate;
@@ -7,19 +8,21 @@ use crate::plan::types::{
     Actor, FaultKind, Keys, Lease, Op, Plan, Put, PutLease, Range, Request, Settings, Target,
 };
 
-/// The share of usual plans with one bad disk or stalled clients and no other fault, in millionths.
-const ALONE: u32 = 30_000;
-/// The share of the other suitable plans in which disks fall below their reserve.
-const AMONG_OTHERS: u32 = 100_000;
+/// The share of plans at the default fault density whose only fault is one bad disk or stalled
+/// clients, in millionths.
+const SINGLE_FAULT_PPM: u32 = 30_000;
+/// The share of the other suitable plans that get zero to three `low-disk-space` faults. It is five
+/// times as high for plans with alarms.
+const MIXED_FAULT_PPM: u32 = 100_000;
 const KEYS: u64 = 12;
 
 impl Plan {
     pub(super) fn with_bad_disks(mut self, density: Density) -> Self {
         let (rng, settings) = (Fate::new(self.settings.seed, "bad disks"), &mut self.settings);
-        if density == Density::Usual && rng.named("alone").happens(ALONE) {
+        if density == Density::Usual && rng.named("alone").happens(SINGLE_FAULT_PPM) {
             return single_fault(settings.seed, rng);
         }
-        let share = if settings.has_alarms() { 5 * AMONG_OTHERS } else { AMONG_OTHERS };
+        let share = if settings.has_alarms() { 5 * MIXED_FAULT_PPM } else { MIXED_FAULT_PPM };
         if settings.require_success || settings.machines() < 3 || !rng.happens(share) {
             return self;
         }
@@ -66,13 +69,15 @@ fn single_fault(seed: u64, rng: Fate) -> Plan {
             ];
             (all.into_iter().nth(rng.named("kind").below(3) as usize), 0)
         }
+        // No disk fault: clients stall instead.
         _ => {
             settings.use_tiny_caches();
             (settings.slow_loads, settings.slow_read_every) = (false, 2);
             (None, 0)
         }
     };
-    // Long enough for a request that is sent after the ten election timeouts to time out.
+    // The isolation check allows ten election timeouts for recovery. The run is long enough for a
+    // request that is sent after that to time out.
     let request_timeout = 5 * SECOND + 2 * election;
     settings.duration = start + 10 * election + extra + request_timeout + SECOND;
     let mut plan = Plan { ops: small_requests(&settings, rng), settings, ..Plan::default() };

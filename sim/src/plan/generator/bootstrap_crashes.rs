@@ -6,7 +6,7 @@
 //! ```
 //! Other faults rarely begin so early.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Target, Trigger};
@@ -16,7 +16,7 @@ const SHARE_PPM: u32 = 30_000;
 /// The maximum number of these faults in a run.
 const MAX_FAULTS: u64 = 6;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds faults during the first second to a few runs.
     pub(super) fn bootstrap_crashes(&mut self) {
         let rng = Fate::new(self.settings.seed, "first second");

@@ -9,7 +9,7 @@
 //! ```
 //! No protocol can catch up through a full window, so no plan requires that.
 
-use super::{Draw, Profile};
+use super::{PlanBuilder, Profile};
 use crate::base::time::{SECOND, TICK};
 use crate::plan::types::Settings;
 use crate::plan::types::WRITE_PAUSE;
@@ -17,7 +17,7 @@ use crate::plan::types::WRITE_PAUSE;
 /// The maximum size of a command that is written while a follower catches up.
 const MAX_COMMAND_BYTES: u64 = 50;
 
-impl Draw {
+impl PlanBuilder {
     /// Either enables the catch-up check, or may limit the log that is retained for lagging
     /// followers.
     pub(super) fn catch_up(&mut self) {

@@ -7,7 +7,7 @@
 //! ```
 //! In a cluster of two, only one of the members may be removed.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, MemberOp, Target, Trigger};
@@ -19,7 +19,7 @@ const TWO_MEMBERS_PPM: u32 = 400_000;
 /// How many changes per million are requested twice.
 const DUPLICATE_PPM: u32 = 200_000;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds concurrent membership changes to some runs.
     pub(super) fn concurrent_changes(&mut self) {
         let rng = Fate::new(self.settings.seed, "together");

@@ -10,7 +10,7 @@
 
 use quorate_core::random::Random;
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
 use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
@@ -20,7 +20,7 @@ const ONE_IN: u64 = 4;
 /// How many of those per million give each member a dead peer URL.
 const DEAD_URLS_PPM: u32 = 300_000;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds connections and their faults.
     pub(super) fn connections(&mut self) {
         let own = Random::new(Fate::new(self.settings.seed, "connections").number());

@@ -6,7 +6,7 @@
 //!                      it restarts together with lagging members; the leader returns later
 //! ```
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{FaultKind, Files, Target, Trigger};
@@ -14,7 +14,7 @@ use crate::plan::types::{FaultKind, Files, Target, Trigger};
 /// How many runs in a million have such faults.
 const SHARE_PPM: u32 = 60_000;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds a lost or stale data directory to a few runs.
     pub(super) fn directories(&mut self) {
         let rng = Fate::new(self.settings.seed, "directories");

@@ -1,6 +1,6 @@
 //! The random faults of a run: their kinds, triggers and strengths.
 
-use super::{Draw, Profile};
+use super::{PlanBuilder, Profile};
 use crate::base::time::{FROZEN, MILLI, Micros, SECOND};
 use crate::plan::types::{
     Actor, Direction, Fault, FaultKind, Files, InFlight, Moment, Target, Trigger, Who,
@@ -86,7 +86,7 @@ const ACTORS: [Actor; 8] = [
 /// `backend_replacement.rs` and `membership.rs`.
 const MOMENTS: &[Moment] = Moment::ALL.split_at(Moment::Replaces as usize).0;
 
-impl Draw {
+impl PlanBuilder {
     pub(super) fn faults(&mut self) {
         if self.profile == Profile::FigureEight {
             self.figure_eight();

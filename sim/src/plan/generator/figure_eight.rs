@@ -12,14 +12,14 @@
 //! random schedules produced this. The roles A, B and C emerge only during the run, so the faults
 //! follow the current leader. C is a guess, which is right in a third of the cases.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::time::{MILLI, Micros};
 use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
 
 /// How long a round takes, in election timeouts.
 const ROUND: u64 = 15;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds as many rounds as fit into the run.
     pub(super) fn figure_eight(&mut self) {
         let mut at = 2 * self.settings.election_timeout;

@@ -8,7 +8,7 @@
 //!                          so it must become leader
 //! ```
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{
@@ -20,7 +20,7 @@ const SHARE_PPM: u32 = 100_000;
 /// When the member is removed.
 const REMOVE_AT: u64 = 2 * SECOND;
 
-impl Draw {
+impl PlanBuilder {
     /// Replaces all faults with this scenario in a few runs.
     pub(super) fn known_to_removed(&mut self, ops: &mut Vec<Op>) {
         let rng = Fate::new(self.settings.seed, "known to the removed");

@@ -10,7 +10,7 @@
 //!
 //! The requests come from an additional client, so the rest of the plan does not change.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros};
 use crate::plan::types::{
@@ -22,7 +22,7 @@ const SHARE_PPM: u32 = 30_000;
 /// How long the hubs are stalled.
 const STALL_TIME: Micros = 500 * MILLI;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds the scenario to some plans.
     pub(super) fn late_compaction(&mut self, ops: &mut Vec<Op>) {
         let rng = Fate::new(self.settings.seed, "late-news");

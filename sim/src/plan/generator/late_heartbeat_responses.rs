@@ -9,7 +9,7 @@
 //! A leader that lets later reads join that round serves stale data. No random schedule showed
 //! this.
 
-use super::{Draw, Profile};
+use super::{PlanBuilder, Profile};
 use crate::base::fate::Fate;
 use crate::base::time::SECOND;
 use crate::plan::types::{Actor, Direction, FaultKind, InFlight, Settings, Target, Trigger};
@@ -19,7 +19,7 @@ const SHARE_PPM: u32 = 400_000;
 /// How long it takes until there is one leader again, in election timeouts.
 const ROUND: u64 = 8;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds as many leader stalls as fit into the run.
     pub(super) fn late_heartbeat_responses(&mut self) {
         let rng = Fate::new(self.settings.seed, "late echoes");

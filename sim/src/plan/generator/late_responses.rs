@@ -3,7 +3,7 @@
 //! Each process restarts its request numbers, so a response to an earlier boot resembles one to its
 //! own request. `cluster/late_responses.rs` replays such responses.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Target, Trigger};
@@ -11,7 +11,7 @@ use crate::plan::types::{FaultKind, Target, Trigger};
 /// How many runs in a million have late responses.
 const SHARE_PPM: u32 = 100_000;
 
-impl Draw {
+impl PlanBuilder {
     /// Enables late responses in some runs, and adds periodic crashes.
     pub(super) fn late_responses(&mut self) {
         let rng = Fate::new(self.settings.seed, "late answers");

@@ -3,7 +3,7 @@
 //! A run is long enough for several of them to expire. The renewals that matter come shortly before
 //! the expiry.
 
-use super::{Draw, Profile};
+use super::{PlanBuilder, Profile};
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{Lease, Request};
 
@@ -15,7 +15,7 @@ const FIRST_PRIVATE_ID: i64 = 100;
 /// The possible TTLs, in seconds.
 const TTLS: [i64; 7] = [1, 1, 1, 2, 2, 4, 6];
 
-impl Draw {
+impl PlanBuilder {
     /// Generates a lease request.
     pub(super) fn lease_request(&mut self) -> Request {
         let lease = self.lease();

@@ -6,7 +6,7 @@
 
 use quorate_core::random::Random;
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Target, Trigger};
@@ -16,7 +16,7 @@ const PUBLISH_PERCENT: u64 = 50;
 /// The percentage of runs with graceful shutdowns.
 const STOP_PERCENT: u64 = 15;
 
-impl Draw {
+impl PlanBuilder {
     pub(super) fn lifecycle(&mut self) {
         let own = Random::new(Fate::new(self.settings.seed, "presence").number());
         let main_random = std::mem::replace(&mut self.random, own);

@@ -9,7 +9,7 @@
 //! duplicated and reordered. After the faults, a follower must catch up from another snapshot under
 //! load (`invariants/liveness/catch_up.rs`).
 
-use super::{Draw, Plan, Settings};
+use super::{Plan, PlanBuilder, Settings};
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Target, Trigger};
@@ -20,7 +20,7 @@ const SHARE_PPM: u32 = 4000;
 const PUTS: u8 = 220;
 const SIZE: u32 = 300;
 
-impl Draw {
+impl PlanBuilder {
     /// Returns a complete plan, if the seed selects long links.
     pub(super) fn long_links(&mut self) -> Option<Plan> {
         let rng = Fate::new(self.settings.seed, "long links");

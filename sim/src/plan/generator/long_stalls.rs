@@ -1,7 +1,7 @@
 //! Unusually long stalls: of a leader's applier, and of a snapshotter at the last chunk, when it
 //! syncs the whole file.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::SECOND;
 use crate::plan::types::{Actor, FaultKind, Moment, Settings, Target, Trigger, Who};
@@ -11,7 +11,7 @@ const SHARE_PPM: u32 = 50_000;
 /// The share of applier stalls in single-member clusters.
 const SINGLE_MEMBER_PPM: u32 = 150_000;
 
-impl Draw {
+impl PlanBuilder {
     /// Stalls the leader's applier for so long that it must step down. A single member remains
     /// leader, and is stalled for longer than the request timeout.
     pub(super) fn stalled_store(&mut self) {

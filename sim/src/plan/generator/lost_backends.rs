@@ -1,6 +1,6 @@
 //! Members that lose their backend, but not their WAL.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::{ALWAYS, Fate};
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
@@ -12,7 +12,7 @@ const SLOW_SNAPSHOT_PPM: u32 = 200_000;
 /// The maximum number of backend loss episodes in a run.
 const MAX_LOSSES: u64 = 3;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds backend losses to a few runs. The previous release is excluded, because it cannot start
     /// without a backend.
     pub(super) fn lost_backends(&mut self) {

@@ -4,7 +4,7 @@
 //!   n2 --renew lease 7--> leader n1 is partitioned      n2 or n3 leads: is lease 7 renewed?
 //! ```
 
-use super::{Draw, Profile};
+use super::{PlanBuilder, Profile};
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
@@ -12,7 +12,7 @@ use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
 /// How many of a million runs of the profile `Leases` have it.
 const SHARE_PPM: u32 = 300_000;
 
-impl Draw {
+impl PlanBuilder {
     /// Replaces all faults with such leader failures in some runs.
     pub(super) fn lost_renewals(&mut self) {
         let rng = Fate::new(self.settings.seed, "lost renewals");

@@ -5,7 +5,7 @@
 //!                         --> delete k100.. --compact--> the index drops them; pages merge
 //! ```
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros};
 use crate::plan::types::{
@@ -22,7 +22,7 @@ const CLIENTS: u64 = 2;
 /// The number of keys that one transaction puts.
 const KEYS_PER_TXN: u8 = 100;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds many keys to a few plans.
     pub(super) fn many_keys(&mut self, ops: &mut Vec<Op>) {
         let rng = Fate::new(self.settings.seed, "many-keys");

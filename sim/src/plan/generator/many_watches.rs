@@ -9,7 +9,7 @@
 //! A member finds the watchers of a key in an interval tree, which must keep the bounds of its
 //! subtrees up to date. Watches of the whole keyspace would match even in a broken tree.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
 use crate::plan::types::{Keys, Op, Put, PutLease, Request, Stream, Watch};
@@ -22,7 +22,7 @@ const KEYS: u64 = 40;
 /// The number of open watches before any is canceled.
 const MIN_OPEN_WATCHES: usize = 20;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds many watches to a few plans, and a client that changes their keys.
     pub(super) fn many_watches(&mut self, ops: &mut Vec<Op>) {
         let rng = Fate::new(self.settings.seed, "many watches");

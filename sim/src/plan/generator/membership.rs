@@ -9,7 +9,7 @@
 
 use quorate_core::random::Random;
 
-use super::{Draw, Profile};
+use super::{PlanBuilder, Profile};
 use crate::base::fate::{ALWAYS, Fate};
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{FaultKind, MemberOp, Moment, Target, Trigger, Who};
@@ -18,7 +18,7 @@ use crate::plan::types::{FaultKind, MemberOp, Moment, Target, Trigger, Who};
 const SHARE_PPM: u32 = 150_000;
 const MAX_MACHINES: u64 = 9;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds membership changes to some runs.
     pub(super) fn membership(&mut self) {
         let own = Random::new(Fate::new(self.settings.seed, "membership").number());

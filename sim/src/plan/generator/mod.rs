@@ -131,7 +131,7 @@ impl Profile {
 }
 
 /// A plan under construction.
-struct Draw {
+struct PlanBuilder {
     density: Density,
     random: Random,
     profile: Profile,
@@ -200,7 +200,7 @@ fn draw(seed: u64, density: Density) -> Plan {
     let mut random = Random::new(seed);
     let profile = Profile::draw(&mut random, density);
     let settings = Settings { seed, ..Numbers::default().decode() };
-    let mut draw = Draw { density, random, profile, settings, faults: Vec::new() };
+    let mut draw = PlanBuilder { density, random, profile, settings, faults: Vec::new() };
     draw.settings();
     if let Some(plan) = draw.slow_links().or_else(|| draw.long_links()) {
         return plan;
@@ -252,7 +252,7 @@ const fn whole_ticks(millis: u64) -> Micros {
     millis * MILLI / TICK * TICK
 }
 
-impl Draw {
+impl PlanBuilder {
     fn settings(&mut self) {
         let members = match self.profile {
             Profile::Swarm => self.pick(&[1, 3, 3, 3, 3, 5, 5]),

@@ -5,7 +5,7 @@
 //!   n2              remove                  without n1 and n2, n3 could commit nothing
 //! ```
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, MemberOp, Settings, Target, Trigger};
@@ -13,7 +13,7 @@ use crate::plan::types::{FaultKind, MemberOp, Settings, Target, Trigger};
 /// How many runs per million with three members and membership changes have such a removal.
 const SHARE_PPM: u32 = 300_000;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds such a removal to some runs.
     pub(super) fn needed_member(&mut self) {
         let Settings { seed, members, spare_machines: reserve, election_timeout: election, .. } =

@@ -3,7 +3,7 @@
 //!
 //! Each constant is the number of plans per million that have a feature.
 
-use super::{Draw, Profile, whole_ticks};
+use super::{PlanBuilder, Profile, whole_ticks};
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
 use crate::plan::types::{Plan, Settings};
@@ -31,7 +31,7 @@ const V2_KEYS: u32 = 80_000;
 /// Feature levels and repeated keys. Their deletes keep the keyspace small, which hides other bugs.
 const LATEST_FEATURES: u32 = 150_000;
 
-impl Draw {
+impl PlanBuilder {
     /// Enables each of these features in some plans.
     pub(super) fn operations(&mut self) {
         let rng = Fate::new(self.settings.seed, "operations");

@@ -1,6 +1,6 @@
 //! Generates the clients' requests. Most runs omit most kinds.
 
-use super::{Draw, Profile};
+use super::{PlanBuilder, Profile};
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{Delete, Keys, Only, Op, Put, PutLease, Range, Request, RevisionRef};
 
@@ -29,7 +29,7 @@ pub(super) struct Workload {
     pub kinds: Vec<Kind>,
 }
 
-impl Draw {
+impl PlanBuilder {
     /// Generates enough operations to fill the fault phase if all responses were immediate.
     pub(super) fn ops(&mut self) -> Vec<Op> {
         let think = 2 * self.settings.clients * SECOND / self.rate();

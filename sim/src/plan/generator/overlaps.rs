@@ -90,7 +90,7 @@ fn force_snapshot(plan: &mut Plan, at: Micros, rng: Fate) -> Micros {
         3 => plan.add_fault(on(Moment::CatchesUp, at), longer, stall(Actor::Hub)),
         _ => {}
     }
-    plan.add_fault(start, away, super::Draw::full_partition(member));
+    plan.add_fault(start, away, super::PlanBuilder::full_partition(member));
     if rng.named("slow install").below(3) > 0 {
         plan.add_fault(
             on(Moment::Installs, at),

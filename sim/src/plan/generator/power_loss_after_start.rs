@@ -4,7 +4,7 @@
 //!   crash --> start: announces its start number --> power loss: was that number persisted?
 //! ```
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Target, Trigger};
@@ -12,7 +12,7 @@ use crate::plan::types::{FaultKind, Target, Trigger};
 /// How many runs in a million have such members.
 const SHARE_PPM: u32 = 30_000;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds crashes followed by power losses to a few runs.
     pub(super) fn power_loss_after_start(&mut self) {
         let rng = Fate::new(self.settings.seed, "second falls");

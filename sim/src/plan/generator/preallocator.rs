@@ -3,7 +3,7 @@
 //! A WAL that fills segments faster than they are preallocated must wait. That is rare unless the
 //! preallocator is slow.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{Actor, FaultKind, Target, Trigger};
@@ -11,7 +11,7 @@ use crate::plan::types::{Actor, FaultKind, Target, Trigger};
 /// How many runs in a million have such stalls.
 const SHARE_PPM: u32 = 150_000;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds two stalls to some runs.
     pub(super) fn slow_preallocator(&mut self) {
         let rng = Fate::new(self.settings.seed, "preallocator");

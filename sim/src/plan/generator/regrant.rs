@@ -12,7 +12,7 @@
 //!
 //! The requests come from additional clients, so the rest of the plan does not change.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{Actor, FaultKind, Lease, Op, Put, PutLease, Request, Target, Trigger};
@@ -24,7 +24,7 @@ const CHECKPOINT_PPM: u32 = 20_000;
 /// How long the WALs are stalled. A leader checks its leases more often than that.
 const STALL_TIME: Micros = 600 * MILLI;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds the scenario to some plans. No other client uses these leases.
     pub(super) fn regrant(&mut self, ops: &mut Vec<Op>) {
         let rng = Fate::new(self.settings.seed, "regrant");

@@ -7,7 +7,7 @@
 //! The leader may change the voters only after applying every membership change in its log. Here it
 //! applies one entry at a time, which opens a window between the two.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, MemberOp, Target, Trigger};
@@ -20,7 +20,7 @@ const MAX_LEARNERS: usize = 2;
 const MIXED_RELEASES_PPM: u32 = 500_000;
 const MAX_MACHINES: usize = 9;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds such learners to some runs.
     pub(super) fn removed_learners(&mut self) {
         let rng = Fate::new(self.settings.seed, "removed learners");

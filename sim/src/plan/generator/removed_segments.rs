@@ -5,7 +5,7 @@
 //!     x      x                     power loss: which of the two removals survive?
 //! ```
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Moment, Op, Request, Target, Trigger, Who};
@@ -16,7 +16,7 @@ const MAX_POWER_LOSSES: u64 = 6;
 /// A value size that fills a segment in a few entries.
 const VALUE_BYTES: u32 = 900;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds the scenario to a few runs.
     pub(super) fn removed_segments(&mut self, ops: &mut [Op]) {
         let rng = Fate::new(self.settings.seed, "removed segments");

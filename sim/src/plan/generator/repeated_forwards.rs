@@ -6,14 +6,14 @@
 //! ```
 //! If leaders change only on failures, the two copies rarely arrive on opposite sides of a change.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::time::MILLI;
 use crate::plan::types::{FaultKind, Op, Request, Target, Trigger};
 
 /// The percentage of reads that are replaced by a leadership transfer.
 const TRANSFER_PERCENT: u64 = 10;
 
-impl Draw {
+impl PlanBuilder {
     /// Duplicates and reorders messages, and replaces some reads with leadership transfers.
     pub(super) fn repeat_messages(&mut self, ops: &mut [Op]) {
         let lasts = self.settings.duration;

@@ -6,13 +6,13 @@
 //! ```
 //! The loss is often triggered by the write of a configuration entry.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Files, MemberOp, Moment, Target, Trigger, Who};
 
 const MAX_FAULTS: u64 = 4;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds wiped, stale and corrupted directories, and lost backends, to a run with membership
     /// changes.
     pub(super) fn lose_data(&mut self) {

@@ -1,12 +1,12 @@
 //! Watch streams that require a leader.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 
 /// How many plans in a million have such streams.
 const SHARE_PPM: u32 = 250_000;
 
-impl Draw {
+impl PlanBuilder {
     /// Makes every second stream require a leader, in some plans.
     pub(super) fn require_leader(&mut self) {
         let settings = &mut self.settings;

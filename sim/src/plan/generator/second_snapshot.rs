@@ -8,14 +8,14 @@
 //! ```
 //! Each step is common, but the whole sequence did not occur in 6,000 random runs.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{Actor, FaultKind, Moment, Target, Trigger, Who};
 
 /// How long one round takes.
 const ROUND: Micros = 5 * SECOND;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds as many rounds as fit into the run.
     pub(super) fn second_snapshots(&mut self) {
         let mut at = self.between(300, 800) * MILLI;

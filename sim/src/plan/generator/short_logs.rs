@@ -7,7 +7,7 @@
 //!                     the old leader has a different entry 8, so it needs a snapshot
 //! ```
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{Target, Trigger};
@@ -15,7 +15,7 @@ use crate::plan::types::{Target, Trigger};
 /// How many runs in a million have such leaders.
 const SHARE_PPM: u32 = 30_000;
 
-impl Draw {
+impl PlanBuilder {
     /// Partitions one leader after another, in a few runs.
     pub(super) fn short_logs(&mut self) {
         let rng = Fate::new(self.settings.seed, "short logs");

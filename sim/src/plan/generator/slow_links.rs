@@ -8,7 +8,7 @@
 //! else: one client that writes less than the links can carry and, in half of them, a member that
 //! is down and needs a snapshot.
 
-use super::{Draw, Plan, Settings};
+use super::{Plan, PlanBuilder, Settings};
 use crate::base::fate::Fate;
 use crate::base::time::{Micros, SECOND};
 use crate::plan::types::{FaultKind, Op, Put, PutLease, Request, Target, Trigger};
@@ -19,7 +19,7 @@ const SHARE_PPM: u32 = 4000;
 const SIZE: u32 = 20_000;
 const PUTS: u8 = 6;
 
-impl Draw {
+impl PlanBuilder {
     /// Returns a complete plan, if the seed selects slow links.
     pub(super) fn slow_links(&mut self) -> Option<Plan> {
         let rng = Fate::new(self.settings.seed, "slow links");

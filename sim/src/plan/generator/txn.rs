@@ -4,11 +4,11 @@
 //! Both outcomes are common. A rejected transaction tests little, so only one in twenty may write a
 //! key twice.
 
-use super::Draw;
+use super::PlanBuilder;
 use super::ops::Workload;
 use crate::plan::types::{Aspect, Compare, Keys, Operand, Relation, Txn, TxnOp};
 
-impl Draw {
+impl PlanBuilder {
     /// Generates a transaction with at most `depth` levels of nesting.
     pub(super) fn txn(&mut self, workload: &Workload, depth: u32) -> Txn {
         let compares =

@@ -7,10 +7,13 @@
 //! ```
 //! In some plans one member runs the old release until it is first killed. That release has no
 //! authentication, so no user can be created before then.
+//!
+//! `Give` and `Take` grant and revoke a role, `Allow` and `Forbid` grant and revoke a permission,
+//! and `Check` enables or disables auth.
 
 use quorate_core::random::Random;
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros};
 use crate::plan::types::{
@@ -46,7 +49,7 @@ struct Administrator {
     steps: Vec<(Micros, Change)>,
 }
 
-impl Draw {
+impl PlanBuilder {
     /// Adds users to some plans.
     pub(super) fn users(&mut self, ops: &mut Vec<Op>) {
         let rng = Fate::new(self.settings.seed, "users");
@@ -164,14 +167,17 @@ fn indirect_access(rng: Fate) -> Request {
         0 => TxnOp::Delete(Delete { keys: Keys::One(key), prev }),
         _ => TxnOp::Put(Put { key, size: Some(8), lease: PutLease::None, prev }),
     };
-    let alone = |operation| Txn { success: vec![operation], ..Txn::default() };
+    let single_op_txn = |operation| Txn { success: vec![operation], ..Txn::default() };
     Request::Txn(match rng.named("how").below(3) {
-        0 => alone(inside),
-        1 => alone(TxnOp::Txn(alone(inside))),
+        0 => single_op_txn(inside),
+        1 => single_op_txn(TxnOp::Txn(single_op_txn(inside))),
         _ => {
             let (aspect, relation) = (Aspect::Version, Relation::NotEqual);
             let (keys, operand) = (Keys::One(key), Operand::Number(-1));
-            Txn { compares: vec![Compare { aspect, keys, relation, operand }], ..alone(inside) }
+            Txn {
+                compares: vec![Compare { aspect, keys, relation, operand }],
+                ..single_op_txn(inside)
+            }
         }
     })
 }
@@ -221,7 +227,7 @@ impl Administrator {
     /// Occasionally adds changes that are usually rejected or have no effect.
     fn add_invalid_changes(&mut self, rng: Fate) {
         let (root, user, role) = (Name::Root, Name::Number(0), Name::Number(0));
-        let on = Change::Check(true);
+        let enable_auth = Change::Check(true);
         let changes = match rng.below(20) {
             0 => vec![Change::AddUser(user), Change::AddRole(role), Change::AddRole(root)],
             1 => vec![Change::DeleteUser(root), Change::DeleteRole(root), Change::Take(root, root)],
@@ -230,17 +236,17 @@ impl Administrator {
                 Change::Give(user, root),
                 Change::Take(user, root),
             ],
-            3 => vec![Change::Give(root, root), Change::Take(user, root), on],
+            3 => vec![Change::Give(root, root), Change::Take(user, root), enable_auth],
             // Auth cannot be enabled without the root user and its role.
             4 => vec![
                 Change::Check(false),
                 Change::Take(root, root),
-                on,
+                enable_auth,
                 Change::DeleteUser(root),
-                on,
+                enable_auth,
                 Change::AddUser(root),
                 Change::Give(root, root),
-                on,
+                enable_auth,
             ],
             _ => return,
         };

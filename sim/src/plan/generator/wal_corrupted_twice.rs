@@ -7,7 +7,7 @@
 //! Its lost acknowledgments stop mattering as soon as it has an entry from a later leader. So no
 //! leader may learn which entries it lacks.
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{Direction, FaultKind, Files, InFlight, Target, Trigger};
@@ -15,7 +15,7 @@ use crate::plan::types::{Direction, FaultKind, Files, InFlight, Target, Trigger}
 /// How many runs in a million have such members.
 const SHARE_PPM: u32 = 60_000;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds such a member to a few runs.
     pub(super) fn wal_corrupted_twice(&mut self) {
         let rng = Fate::new(self.settings.seed, "damaged twice");

@@ -5,7 +5,7 @@
 //!                       another corruption soon after         --> both losses must be remembered
 //! ```
 
-use super::Draw;
+use super::PlanBuilder;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Files, Moment, Target, Trigger, Who};
@@ -14,7 +14,7 @@ use crate::plan::types::{FaultKind, Files, Moment, Target, Trigger, Who};
 const SHARE_PPM: u32 = 30_000;
 const MAX_CORRUPTIONS: u64 = 5;
 
-impl Draw {
+impl PlanBuilder {
     /// Adds such faults to a few runs.
     pub(super) fn wal_corruption(&mut self) {
         let rng = Fate::new(self.settings.seed, "damaged logs");

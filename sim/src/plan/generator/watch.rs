@@ -4,12 +4,12 @@
 //! There are few streams with several watches each, because watches disturb each other only on one
 //! stream.
 
-use super::Draw;
+use super::PlanBuilder;
 use super::ops::Workload;
 use crate::base::time::MILLI;
 use crate::plan::types::{Filter, Keys, Op, Request, Stream, Watch};
 
-impl Draw {
+impl PlanBuilder {
     /// Generates a watch request. `assign_cancel_targets` fills in the target of a cancel later.
     pub(super) fn watch_request(&mut self, workload: &Workload) -> Request {
         let stream = Stream(self.pick(&[0, 0, 1]));

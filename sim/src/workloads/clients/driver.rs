@@ -47,7 +47,7 @@ impl Clients {
         let member = self.member(client);
         let catches_up = cluster.timeline.lagging.is_some_and(|lagging| lagging != member);
         if (catches_up && !cluster.hosts[member].retired)
-            || timeline::writes_undisturbed(cluster, member)
+            || timeline::is_spared_by_disturbance(cluster, member)
         {
             let put = Put { key: client as u8, size: Some(0), lease: PutLease::None, prev: false };
             let request = mixed_request(cluster, client).unwrap_or(Request::Put(put));

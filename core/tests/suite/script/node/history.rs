@@ -36,21 +36,25 @@ impl Node {
                 let compaction = CompactionRequest { revision, physical };
                 self.submit(|id| request::compact(id, compaction, MAX_REQUEST_BYTES));
             }
+            // Removes compacted records.
             "sweep" => {
                 let swept = self.store.sweep(words.count(1000)?);
-                let gone: String = swept.rows.iter().map(|row| name(&row.key)).collect();
+                let gone: String =
+                    swept.rows.iter().map(|row| format_record_key(&row.key)).collect();
                 self.rows.extend(swept.rows);
                 self.lines.push(format!("sweep removed{gone}; left: {:?}", swept.left));
             }
+            // Lists the retained revisions.
             "past" => {
-                let past = self.record_keys().iter().map(|key| name(key)).collect::<String>();
-                self.lines.push(format!("past{past}"));
+                let retained =
+                    self.record_keys().iter().map(|key| format_record_key(key)).collect::<String>();
+                self.lines.push(format!("past{retained}"));
             }
             "changes" => {
                 let changes =
                     self.store.events(number(words.next()?)?, i64::MAX, usize::MAX, all_events);
-                let changes =
-                    changes.map(|events| events.changes.iter().map(change).collect::<String>());
+                let changes = changes
+                    .map(|events| events.changes.iter().map(format_change).collect::<String>());
                 self.lines.push(match changes {
                     Ok(changes) => format!("changes{changes}"),
                     Err(error) => format!("changes: {error}"),
@@ -60,7 +64,7 @@ impl Node {
                 let hash = self.store.hash_kv(number(words.next()?)?, None, usize::MAX);
                 self.lines.push(match hash {
                     Ok(HashStep::Done(hash)) => format!("hash {:08x}", hash.hash),
-                    Ok(HashStep::More(_)) => unreachable!("the budget is without end"),
+                    Ok(HashStep::More(_)) => unreachable!("the batch size is unlimited"),
                     Err(error) => format!("hash: {error}"),
                 });
             }
@@ -82,32 +86,32 @@ impl Node {
 
     /// Releases the responses that waited for a physical compaction to be durable.
     pub fn on_compaction_durable(&mut self) {
-        self.held.synced(self.store.removed());
-        let due = self.held.release();
+        self.deferred_responses.synced(self.store.removed());
+        let due = self.deferred_responses.release();
         self.respond(due);
     }
 
     /// Returns the backend keys of the records that the store retains.
     fn record_keys(&self) -> Vec<Vec<u8>> {
-        let mut past = std::collections::BTreeSet::new();
+        let mut retained = std::collections::BTreeSet::new();
         for row in self.rows.iter().filter(|row| row.key[0] == b'k') {
             match row.value {
-                Some(_) => past.insert(row.key.to_vec()),
-                None => past.remove(row.key.as_ref()),
+                Some(_) => retained.insert(row.key.to_vec()),
+                None => retained.remove(row.key.as_ref()),
             };
         }
-        past.into_iter().collect()
+        retained.into_iter().collect()
     }
 }
 
 /// Formats a record key as `2.0`, or `2.0x` for a tombstone.
-fn name(key: &[u8]) -> String {
+fn format_record_key(key: &[u8]) -> String {
     let word = |at: usize| u64::from_be_bytes(key[at..at + 8].try_into().expect("8 bytes"));
     let tombstone = if key.len() > 17 { "x" } else { "" };
     format!(" {}.{}{tombstone}", word(1), word(9))
 }
 
-fn change(change: &Written) -> String {
+fn format_change(change: &Written) -> String {
     let describe = |record: &Record| format_kv(&record.key_value());
     let was =
         change.previous.as_ref().map_or(String::new(), |was| format!(" (was {})", describe(was)));
@@ -129,7 +133,7 @@ fn txn(words: &mut Words<'_>) -> Result<TxnRequest, String> {
             ("if", compare) => txn.compare.push(self::compare(compare)?),
             ("then", word) => txn.success.push(operation(word, words)?),
             ("else", word) => txn.failure.push(operation(word, words)?),
-            _ => return Err(format!("{word:?} stands before if, then and else")),
+            _ => return Err(format!("expected if, then or else, found {word:?}")),
         }
     }
     Ok(txn)
@@ -152,7 +156,7 @@ fn compare(word: &str) -> Result<Compare, String> {
         "!=" => CompareResult::NotEqual,
         "<" => CompareResult::Less,
         ">" => CompareResult::Greater,
-        _ => return Err(format!("{sign:?} compares nothing")),
+        _ => return Err(format!("unknown comparison operator {sign:?}")),
     };
     let (target, union) = match target {
         "version" => (CompareTarget::Version, TargetUnion::Version(number(value)?)),
@@ -187,7 +191,7 @@ fn operation(word: &str, words: &mut Words<'_>) -> Result<RequestOp, String> {
             let (key, range_end, prev_kv) = (text(key), text(end), false);
             Op::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv })
         }
-        _ => return Err(format!("{name:?} is no operation")),
+        _ => return Err(format!("unknown operation {name:?}")),
     };
     Ok(RequestOp { request: Some(request) })
 }
