@@ -197,7 +197,7 @@ fn step_admission(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, input
     for to in recipients.into_iter().map(index_of) {
         let request = JoinRequest { from: member, boot: cluster.hosts[member].boots, to };
         let delay = message_delay(cluster, request, "question");
-        cluster.schedule_after(delay, Event::JoinQuestion(request));
+        cluster.schedule_after(delay, Event::JoinRequest(request));
     }
     match state {
         AdmissionState::Joining | AdmissionState::Listening(_) => {}
@@ -238,7 +238,7 @@ pub fn on_join_request(cluster: &mut Cluster, hooks: &mut Hooks, request: JoinRe
     });
     cluster.schedule_after(
         message_delay(cluster, request, "answer"),
-        Event::JoinAnswer(request, response),
+        Event::JoinResponse(request, response),
     );
 }
 

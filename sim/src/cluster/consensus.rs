@@ -150,7 +150,7 @@ fn dispatch_outputs(
     let has_writes = !round.writes.is_empty();
     if let Some(running) = cluster.hosts[member].running().filter(|_| has_writes) {
         running.writes.extend(round.writes);
-        cluster.wake(member, Actor::Log);
+        cluster.wake(member, Actor::Wal);
     }
     if turn.was_elected() {
         cluster.out.count(Counter::Elections);
@@ -186,7 +186,7 @@ fn dispatch_outputs(
         running.snapshots.install = running.snapshots.install.or(round.install);
         running.entries.extend(round.apply);
         if has_orders && running.snapshots.is_last_chunk_next() {
-            hooks.moment(cluster, member, Moment::Completes);
+            hooks.moment(cluster, member, Moment::ReceivesLastChunk);
         }
         if applies {
             cluster.wake(member, Actor::Applier);
@@ -330,7 +330,7 @@ fn moment_of(message: &Message) -> Option<Moment> {
         Message::AppendAccepted { .. } => Some(Moment::Accepts),
         Message::Vote { granted: true } => Some(Moment::Votes),
         Message::Append { entries, .. } if !entries.is_empty() => Some(Moment::Appends),
-        Message::AskLeases { .. } => Some(Moment::AsksLeases),
+        Message::AskLeases { .. } => Some(Moment::ForwardsLeases),
         Message::Append { .. }
         | Message::Vote { granted: false }
         | Message::RequestPreVote { .. }

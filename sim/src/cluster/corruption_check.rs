@@ -74,7 +74,7 @@ fn request_hash(cluster: &mut Cluster, from: usize, request: HashQuery) {
     let Some(boot) = cluster.hosts[from].boot() else { return };
     let sent = SentHashRequest { from, boot, request };
     let delay = message_delay(cluster, sent, "hash question");
-    cluster.schedule_after(delay, Event::HashQuestion(sent));
+    cluster.schedule_after(delay, Event::HashRequest(sent));
 }
 
 /// Computes the hash at the recipient, and schedules the response.
@@ -87,7 +87,7 @@ pub fn on_hash_request(cluster: &mut Cluster, sent: SentHashRequest) {
         Ok(HashStep::More(_)) | Err(_) => None,
     });
     let delay = message_delay(cluster, sent, "hash answer");
-    cluster.schedule_after(delay, Event::HashAnswer(sent, hash.map(Box::new)));
+    cluster.schedule_after(delay, Event::HashResponse(sent, hash.map(Box::new)));
 }
 
 /// Passes a hash response to the requester, unless it has restarted.

@@ -55,15 +55,15 @@ pub enum Event {
         boot: u64,
     },
     /// A join request arrives at a peer.
-    JoinQuestion(JoinRequest),
+    JoinRequest(JoinRequest),
     /// A join request completes with a response, or fails.
-    JoinAnswer(JoinRequest, JoinResponse),
+    JoinResponse(JoinRequest, JoinResponse),
     /// A request for a member's keyspace hash arrives.
-    HashQuestion(SentHashRequest),
+    HashRequest(SentHashRequest),
     /// A hash request completes with a response, or fails.
-    HashAnswer(SentHashRequest, Option<Box<KvHash>>),
+    HashResponse(SentHashRequest, Option<Box<KvHash>>),
     /// A client sends its next request.
-    Ask {
+    SendRequest {
         /// The client.
         client: usize,
     },
@@ -82,7 +82,7 @@ pub enum Event {
         number: u32,
     },
     /// A client's call times out.
-    GiveUp {
+    CallTimeout {
         /// The client.
         client: usize,
         /// The number of the call.
@@ -113,7 +113,7 @@ pub enum Event {
         client: usize,
     },
     /// A lock client's call times out.
-    LockPatienceOver {
+    LockTimeout {
         /// The call.
         call: u64,
     },
@@ -128,7 +128,7 @@ pub enum Event {
         observer: usize,
     },
     /// A client has read a page of a streamed range.
-    PageTaken {
+    PageRead {
         /// The member that sends it.
         host: usize,
         /// The boot number of its process.
@@ -219,27 +219,27 @@ impl Event {
         match *self {
             Self::Turn { host, actor, .. } => Location::Actor(host, actor),
             Self::Tick { host, .. } => Location::Actor(host, Actor::Consensus),
-            Self::PageTaken { host, .. }
+            Self::PageRead { host, .. }
             | Self::PasswordChecked { host, .. }
             | Self::Read { host, .. } => Location::Actor(host, Actor::Router),
             Self::Deliver(_)
             | Self::Signal(_)
             | Self::JoinTick { .. }
-            | Self::JoinQuestion(_)
-            | Self::JoinAnswer(..)
-            | Self::HashQuestion(_)
-            | Self::HashAnswer(..)
+            | Self::JoinRequest(_)
+            | Self::JoinResponse(..)
+            | Self::HashRequest(_)
+            | Self::HashResponse(..)
             | Self::CallArrives { .. } => Location::Network,
-            Self::Ask { client }
+            Self::SendRequest { client }
             | Self::Reply { client, .. }
-            | Self::GiveUp { client, .. }
+            | Self::CallTimeout { client, .. }
             | Self::OpenStream { client, .. }
             | Self::ReadStream { client, .. }
             | Self::ReadKeepAlive { client } => Location::Client(client),
             Self::Start { .. }
             | Self::Stopped { .. }
             | Self::LockClient { .. }
-            | Self::LockPatienceOver { .. }
+            | Self::LockTimeout { .. }
             | Self::LockClientGone { .. }
             | Self::ObserveElection { .. }
             | Self::FaultBegins { .. }

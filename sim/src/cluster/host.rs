@@ -201,7 +201,7 @@ impl Host {
     /// Whether a fault affects its disks, or stalls its WAL.
     pub fn has_bad_disk(&self) -> bool {
         let faults = self.slow.len() + self.failing.len() + self.full.len() + self.low_space.len();
-        faults > 0 || self.is_stalled(Actor::Log)
+        faults > 0 || self.is_stalled(Actor::Wal)
     }
 
     /// Creates the machine of an initial member, or a spare one.

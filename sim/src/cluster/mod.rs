@@ -180,7 +180,7 @@ impl Cluster {
         }
         match actor {
             Actor::Consensus => consensus::run(self, hooks, member)?,
-            Actor::Log => wal_writer::run(self, hooks, member)?,
+            Actor::Wal => wal_writer::run(self, hooks, member)?,
             Actor::Applier => applier::run(self, hooks, member)?,
             Actor::Sweeper => sweeper::run(self, hooks, member),
             Actor::Storage => applier::run_storage(self, hooks, member),

@@ -135,6 +135,6 @@ fn notify_wal(cluster: &mut Cluster, member: usize, result: &Preallocated) {
     let Some(running) = cluster.hosts[member].running() else { return };
     running.wal.preallocated(result);
     if !running.writes.is_empty() {
-        cluster.wake(member, Actor::Log);
+        cluster.wake(member, Actor::Wal);
     }
 }

@@ -154,7 +154,7 @@ fn finish_persisting(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) ->
     }
     running.inbox.push(input);
     cluster.wake(member, Actor::Consensus);
-    hooks.moment(cluster, member, Moment::Keeps);
+    hooks.moment(cluster, member, Moment::StoresChunk);
     Ok(())
 }
 

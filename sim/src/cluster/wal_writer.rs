@@ -104,7 +104,7 @@ pub fn schedule_next(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if let Some(span) = ops.front().map(|op| latency(cluster, member, &host.data.log, op)) {
         timeline::note_transferee_disk_time(cluster, member, span);
         timeline::note_disk_busy(cluster, member, span);
-        cluster.wake_after(member, Actor::Log, span);
+        cluster.wake_after(member, Actor::Wal, span);
     }
 }
 
@@ -116,8 +116,8 @@ pub fn reschedule(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     else {
         return;
     };
-    if process.stalls[Actor::Log as usize] == 0 {
-        process.due[Actor::Log as usize] = None;
+    if process.stalls[Actor::Wal as usize] == 0 {
+        process.due[Actor::Wal as usize] = None;
         schedule_next(cluster, hooks, member);
     }
 }

@@ -20,6 +20,14 @@ pub(super) fn current<T: Mirror + Clone>(value: &T) -> T::Current {
     value.clone().up()
 }
 
+/// Builds or matches the variant of `$enum` that has the first of the given names.
+macro_rules! variant {
+    ($enum:ident [$name:ident $($former:ident)?] $($fields:tt)?) => {
+        $enum::$name $($fields)?
+    };
+}
+
+/// Mirrors a struct or an enum. `Old(..) => New` maps a variant that the current enum has renamed.
 macro_rules! mirror {
     ($(#[$meta:meta])* struct $name:ident = $current:path {
         $($field:ident: $type:ty,)+
@@ -42,7 +50,8 @@ macro_rules! mirror {
         }
     };
     ($(#[$meta:meta])* enum $name:ident = $current:path {
-        $($variant:ident $(($($item:ident: $of:ty),+))? $({ $($field:ident: $type:ty),+ })?,)+
+        $($variant:ident $(($($item:ident: $of:ty),+))? $({ $($field:ident: $type:ty),+ })?
+            $(=> $renamed:ident)?,)+
     }) => {
         $(#[$meta])*
         pub enum $name {
@@ -56,7 +65,8 @@ macro_rules! mirror {
                 type Current = $current;
                 match self {$(
                     Self::$variant $(($($item),+))? $({ $($field),+ })? => {
-                        Current::$variant $(($($item.up()),+))? $({ $($field: $field.up()),+ })?
+                        variant!(Current [$($renamed)? $variant]
+                            $(($($item.up()),+))? $({ $($field: $field.up()),+ })?)
                     }
                 )+}
             }
@@ -65,7 +75,9 @@ macro_rules! mirror {
             fn down(current: $current) -> Result<Self, $crate::plan::text::PlanError> {
                 type Current = $current;
                 match current {
-                    $(Current::$variant $(($($item),+))? $({ $($field),+ })? => Ok(
+                    $(variant!(
+                        Current [$($renamed)? $variant] $(($($item),+))? $({ $($field),+ })?
+                    ) => Ok(
                         Self::$variant $(($(Mirror::down($item)?),+))?
                             $({ $($field: Mirror::down($field)?),+ })?
                     ),)+

@@ -25,10 +25,10 @@ pub use crate::plan::types::{
 pub const VERSION: u32 = 2;
 
 macro_rules! keywords {
-    ($name:ident { $($variant:ident = $word:literal,)+ }) => {
+    ($name:ident { $($variant:ident = $word:literal $(=> $renamed:ident)?,)+ }) => {
         mirror! {
             #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-            enum $name = types::$name { $($variant,)+ }
+            enum $name = types::$name { $($variant $(=> $renamed)?,)+ }
         }
 
         impl $name {
@@ -43,7 +43,7 @@ macro_rules! keywords {
 
 keywords! {
     Actor {
-        Consensus = "consensus", Log = "log", Applier = "applier", Sweeper = "sweeper",
+        Consensus = "consensus", Log = "log" => Wal, Applier = "applier", Sweeper = "sweeper",
         Storage = "storage", Router = "desk", Snapshotter = "courier", Hub = "hub",
         Preallocator = "preallocator",
     }
@@ -54,23 +54,24 @@ keywords! {
         Accepts = "accepts", Votes = "votes", Appends = "appends", Writes = "writes",
         Operates = "operates", Syncs = "syncs", Leads = "leads", Commits = "commits",
         Applies = "applies", Stores = "stores", Compacts = "compacts", Sweeps = "sweeps",
-        Asks = "asks", CatchesUp = "catches-up", Starts = "starts", Keeps = "keeps",
-        Installs = "installs", Replaces = "replaces", Opens = "opens",
-        Reconfigures = "reconfigures", Removes = "removes", AsksLeases = "asks-leases",
-        Completes = "completes",
+        Asks = "asks" => Reads, CatchesUp = "catches-up", Starts = "starts",
+        Keeps = "keeps" => StoresChunk, Installs = "installs", Replaces = "replaces",
+        Opens = "opens", Reconfigures = "reconfigures", Removes = "removes",
+        AsksLeases = "asks-leases" => ForwardsLeases, Completes = "completes" => ReceivesLastChunk,
     }
 }
 
 keywords! {
     Files {
-        Log = "log", Entries = "entries", Snapshot = "snapshot", WholeLog = "whole-log",
+        Log = "log" => Wal, Entries = "entries" => WalSegments, Snapshot = "snapshot",
+        WholeLog = "whole-log" => WholeWal,
     }
 }
 
 keywords! {
     MemberOp {
         Add = "add", AddLearner = "add-learner", Promote = "promote", Remove = "remove",
-        Readdress = "readdress", Return = "return",
+        Readdress = "readdress" => Update, Return = "return",
     }
 }
 
@@ -114,19 +115,19 @@ mirror! {
         FailingDisk(a: Target),
         FullDisk(a: Target),
         Wipe(a: Target),
-        LoseStore(a: Target),
+        LoseStore(a: Target) => LoseBackend,
         OldCopy(a: Target),
-        Rot(a: Target, b: Files),
+        Rot(a: Target, b: Files) => Corrupt,
         Isolate { target: Target, with: u8, direction: Direction, in_flight: InFlight },
         Cut(a: Vec<(u8, u8)>, b: InFlight),
         Loss(a: Target, b: u32),
         Duplicate(a: Target, b: u32),
         Reorder(a: Target, b: u32, c: Micros),
         Delay(a: Target, b: u32, c: Micros),
-        Undialled(a: Target),
-        Moved(a: Target),
+        Undialled(a: Target) => Undialable,
+        Moved(a: Target) => AddressChange,
         OneWay(a: Target),
-        Strangers(a: Target),
+        Strangers(a: Target) => IdleConnections,
         Drift(a: Target, b: i64),
         Jump(a: Target, b: i64),
         Members(a: Target, b: MemberOp),

@@ -22,7 +22,7 @@ const PROMISED_FILE: &str = "promised.wal";
 /// Kills a member, and flips a bit in one of its files or deletes its WAL, unless too many members
 /// have already lost data.
 pub fn corrupt(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, files: Files, fault: u32) {
-    let is_new = files == Files::WholeLog && !admission::has_joined(cluster, member);
+    let is_new = files == Files::WholeWal && !admission::has_joined(cluster, member);
     if is_spared(cluster, member) || !cluster.hosts[member].wal_initialized || is_new {
         return cluster.log(format_args!("{} is spared", Name(member)));
     }
@@ -30,13 +30,13 @@ pub fn corrupt(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, files: F
     let rng = cluster.keyed_rng("rot").of(u64::from(fault));
     let base = cluster.raft_model.log(member).base.index;
     let host = &mut cluster.hosts[member];
-    if files == Files::WholeLog {
+    if files == Files::WholeWal {
         (host.corrupted, host.needs_repair, host.data.log) = (true, true, Disk::default());
         cluster.out.count(Counter::WalsLost);
         return cluster.log(format_args!("{} has lost its log", Name(member)));
     }
     let disk = if files == Files::Snapshot { &mut host.data.snapshots } else { &mut host.data.log };
-    let among = |name: &str| files != Files::Entries || name != PROMISED_FILE;
+    let among = |name: &str| files != Files::WalSegments || name != PROMISED_FILE;
     let Some((name, offset)) = disk.rot(among, rng) else { return };
     if files != Files::Snapshot {
         (host.corrupted, host.needs_repair) = (true, true);

@@ -137,8 +137,8 @@ impl Faults {
             FaultKind::Crash(_)
             | FaultKind::PowerLoss(_)
             | FaultKind::Wipe(_)
-            | FaultKind::LoseStore(_)
-            | FaultKind::Rot(..) => {
+            | FaultKind::LoseBackend(_)
+            | FaultKind::Corrupt(..) => {
                 hit.iter().for_each(|member| {
                     cluster.schedule_at(cluster.now, Event::Start { host: *member });
                 });
@@ -173,7 +173,7 @@ impl Faults {
             | FaultKind::Delay(..) => {
                 cluster.network.end_fault(fault.id);
             }
-            FaultKind::Undialled(_) | FaultKind::Moved(_) => {
+            FaultKind::Undialable(_) | FaultKind::AddressChange(_) => {
                 hit.iter()
                     .for_each(|member| cluster.network.connections.set_undialable(*member, false));
             }
@@ -181,7 +181,7 @@ impl Faults {
                 cluster.network.connections.set_one_way(*member, false);
             }),
             FaultKind::Drift(..) => drift(cluster, &hit, 0),
-            FaultKind::Strangers(_) | FaultKind::Jump(..) | FaultKind::Members(..) => {}
+            FaultKind::IdleConnections(_) | FaultKind::Jump(..) | FaultKind::Members(..) => {}
         }
     }
 
@@ -263,13 +263,13 @@ fn apply_fault(
         FaultKind::Wipe(_) => {
             targets.iter().for_each(|member| data_loss::wipe(cluster, hooks, *member));
         }
-        FaultKind::LoseStore(_) => {
+        FaultKind::LoseBackend(_) => {
             targets.iter().for_each(|member| data_loss::lose_backend(cluster, hooks, *member));
         }
         FaultKind::OldCopy(_) => {
             targets.iter().for_each(|member| data_loss::copy_directory(cluster, hooks, *member));
         }
-        FaultKind::Rot(_, files) => {
+        FaultKind::Corrupt(_, files) => {
             targets
                 .iter()
                 .for_each(|member| data_loss::corrupt(cluster, hooks, *member, *files, id));
@@ -293,12 +293,12 @@ fn apply_fault(
                 cluster.network.inject(id, what, one.flatten());
             }
         }
-        FaultKind::Undialled(_) => {
+        FaultKind::Undialable(_) => {
             targets
                 .iter()
                 .for_each(|member| cluster.network.connections.set_undialable(*member, true));
         }
-        FaultKind::Moved(_) => targets.iter().for_each(|member| {
+        FaultKind::AddressChange(_) => targets.iter().for_each(|member| {
             cluster.network.connections.set_undialable(*member, true);
             cluster.network.connections.mute_all(*member);
         }),
@@ -306,7 +306,7 @@ fn apply_fault(
             let affected = cluster.network.connections.set_one_way(*member, true);
             cluster.out.add(Counter::OneWayConnections, affected);
         }),
-        FaultKind::Strangers(_) => {
+        FaultKind::IdleConnections(_) => {
             targets.iter().for_each(|member| links::open_silent_connections(cluster, *member));
         }
         FaultKind::Drift(_, ppm) => drift(cluster, targets, *ppm),

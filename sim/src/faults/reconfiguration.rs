@@ -21,7 +21,7 @@ pub fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, target: 
         MemberOp::Return => return start_removed(cluster, target),
         MemberOp::Add | MemberOp::AddLearner => wipe_removed(cluster, target),
         MemberOp::Remove if quorum_guard::must_keep(cluster, target) => return,
-        MemberOp::Remove | MemberOp::Promote | MemberOp::Readdress => {}
+        MemberOp::Remove | MemberOp::Promote | MemberOp::Update => {}
     }
     let target_id = id(target).0;
     let member = |is_learner| Member {
@@ -35,7 +35,7 @@ pub fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, target: 
         MemberOp::AddLearner => Change::Add(member(true)),
         MemberOp::Promote => Change::Promote(target_id),
         MemberOp::Remove => Change::Remove(target_id),
-        MemberOp::Return | MemberOp::Readdress => Change::Update(Member {
+        MemberOp::Return | MemberOp::Update => Change::Update(Member {
             peer_ur_ls: vec![format!("sim://{}/{number}", Name(target))],
             ..member(false)
         }),

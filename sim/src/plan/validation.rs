@@ -215,7 +215,7 @@ fn is_one_bad_disk(fault: &Fault, settings: &Settings) -> bool {
     use FaultKind::{FailingDisk, FullDisk, LowDiskSpace, SlowDisk, Stall};
     let is_of_disk = matches!(
         fault.what,
-        SlowDisk(..) | FailingDisk(_) | FullDisk(_) | LowDiskSpace(_) | Stall(_, Actor::Log)
+        SlowDisk(..) | FailingDisk(_) | FullDisk(_) | LowDiskSpace(_) | Stall(_, Actor::Wal)
     );
     let lasts = |start: Micros| start.saturating_add(fault.lasts) >= settings.duration;
     is_of_disk
@@ -272,7 +272,7 @@ fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
     let rate = |rate| require!((1..=ALWAYS).contains(rate), "a rate is 1 to {ALWAYS} millionths");
     match kind {
         Crash(_) | PowerLoss(_) | Stop(_) | Pause(_) | Stall(..) | FailingDisk(_) | FullDisk(_)
-        | Strangers(_) => Ok(()),
+        | IdleConnections(_) => Ok(()),
         LowDiskSpace(_) => require!(settings.disk_reports, "needs disk-reports on"),
         Members(..) => require!(
             settings.spare_machines > 0 || !settings.invalid_requests,
@@ -280,8 +280,8 @@ fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
         ),
         SlowDisk(_, factor) => require!(*factor > 0, "the factor must be at least 1")
             .and(check_delay(settings.fsync_latency.saturating_mul(u64::from(*factor)))),
-        LoseStore(_) if settings.lose_any_backend => Ok(()),
-        Wipe(target) | LoseStore(target) | OldCopy(target) | Rot(target, _) => require!(
+        LoseBackend(_) if settings.lose_any_backend => Ok(()),
+        Wipe(target) | LoseBackend(target) | OldCopy(target) | Corrupt(target, _) => require!(
             machines >= 3 && *target != Target::All,
             "only a minority of the members can lose data; startup plans cover other losses"
         ),
@@ -300,7 +300,7 @@ fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
         Reorder(_, millionths, by) | Delay(_, millionths, by) => {
             has_peers().and(rate(millionths)).and(check_delay(*by))
         }
-        Undialled(_) | Moved(_) | OneWay(_) => {
+        Undialable(_) | AddressChange(_) | OneWay(_) => {
             has_peers().and(require!(settings.peer_connections, "needs peer-connections on"))
         }
         Drift(_, millionths) => require!(

@@ -65,7 +65,7 @@ fn single_fault(seed: u64, rng: Fate) -> Plan {
             let all = [
                 FaultKind::FailingDisk(target),
                 FaultKind::FullDisk(target),
-                FaultKind::Stall(target, Actor::Log),
+                FaultKind::Stall(target, Actor::Wal),
             ];
             (all.into_iter().nth(rng.named("kind").below(3) as usize), 0)
         }

@@ -47,7 +47,7 @@ impl PlanBuilder {
                 let op = match rng.of(nth).named("what").below(8) {
                     0 => MemberOp::Add,
                     1 => MemberOp::Promote,
-                    2 => MemberOp::Readdress,
+                    2 => MemberOp::Update,
                     _ => MemberOp::Remove,
                 };
                 let target = Target::Member(((first + nth) % machines) as u8 + 1);

@@ -46,13 +46,13 @@ impl PlanBuilder {
         let (short, long) =
             (self.span(50 * MILLI, 500 * MILLI), self.span(500 * MILLI, 5000 * MILLI));
         match self.between(0, 5) {
-            0 => self.add(Trigger::At(at), long, FaultKind::Undialled(target)),
-            1 => self.add(Trigger::At(at), long, FaultKind::Moved(target)),
+            0 => self.add(Trigger::At(at), long, FaultKind::Undialable(target)),
+            1 => self.add(Trigger::At(at), long, FaultKind::AddressChange(target)),
             2 | 3 => self.add(Trigger::At(at), short, FaultKind::OneWay(target)),
             _ => {
                 let starts =
                     Trigger::Nth { who: Who::Anyone, moment: Moment::Starts, nth: 1, after: at };
-                self.add(starts, long, FaultKind::Undialled(Target::It));
+                self.add(starts, long, FaultKind::Undialable(Target::It));
                 self.add(Trigger::At(at), short, FaultKind::Crash(target));
             }
         }

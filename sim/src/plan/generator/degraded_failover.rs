@@ -51,7 +51,7 @@ impl Plan {
             SECOND,
             FaultKind::Stall(target, Actor::Storage),
         );
-        self.add_fault_at(at, RESTART, FaultKind::Rot(target, Files::Entries));
+        self.add_fault_at(at, RESTART, FaultKind::Corrupt(target, Files::WalSegments));
         // The next leader announces itself, and dies before it can resend the lost entries.
         self.add_fault_at(at, RESTART, FaultKind::Crash(Target::All));
         let stall = FaultKind::Stall(Target::It, Actor::Consensus);
@@ -66,7 +66,7 @@ impl Plan {
         // With a complete WAL, the follower would rebuild its backend alone.
         settings.snapshot_count = settings.snapshot_count.min(8);
         settings.snapshot_catchup_entries = settings.snapshot_catchup_entries.min(8);
-        self.add_fault_at(at, RESTART, FaultKind::LoseStore(target));
+        self.add_fault_at(at, RESTART, FaultKind::LoseBackend(target));
         self.add_fault_at(
             at + RESTART + MILLI,
             SECOND,

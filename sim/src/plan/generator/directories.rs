@@ -35,7 +35,7 @@ impl PlanBuilder {
             return;
         }
         if rng.named("log").happens(200_000) {
-            let rot = FaultKind::Rot(Target::Member(member + 1), Files::WholeLog);
+            let rot = FaultKind::Corrupt(Target::Member(member + 1), Files::WholeWal);
             return self.add(Trigger::At(at), 300 * MILLI, rot);
         }
         if rng.named("power").happens(500_000) {

@@ -18,7 +18,7 @@ enum Kind {
     SlowDisks,
     FailingDisk,
     FullDisk,
-    Rot,
+    Corrupt,
     Restart,
     Isolate,
     Split,
@@ -51,7 +51,7 @@ const SWARM: [Kind; 24] = [
     Kind::SlowDisk,
     Kind::FailingDisk,
     Kind::FullDisk,
-    Kind::Rot,
+    Kind::Corrupt,
     Kind::Restart,
     Kind::Isolate,
     Kind::Split,
@@ -73,7 +73,7 @@ const SWARM: [Kind; 24] = [
 /// own.
 const ACTORS: [Actor; 8] = [
     Actor::Consensus,
-    Actor::Log,
+    Actor::Wal,
     Actor::Applier,
     Actor::Sweeper,
     Actor::Storage,
@@ -158,7 +158,7 @@ impl PlanBuilder {
             }
             Kind::FailingDisk => (Trigger::At(at), long, FaultKind::FailingDisk(whom)),
             Kind::FullDisk => (Trigger::At(at), long, FaultKind::FullDisk(whom)),
-            Kind::Rot => (Trigger::At(at), short, FaultKind::Rot(whom, Files::Log)),
+            Kind::Corrupt => (Trigger::At(at), short, FaultKind::Corrupt(whom, Files::Wal)),
             Kind::Restart => (Trigger::At(at), short, FaultKind::Crash(Target::All)),
             Kind::Isolate => (Trigger::At(at), long, self.isolate(whom)),
             Kind::Split => (Trigger::At(at), long, self.split()),
@@ -227,7 +227,7 @@ impl PlanBuilder {
     /// Stalls the actor that matters most for the profile.
     fn stall(&mut self) -> FaultKind {
         let actor = match self.profile {
-            Profile::Leases => self.pick(&[Actor::Applier, Actor::Applier, Actor::Log]),
+            Profile::Leases => self.pick(&[Actor::Applier, Actor::Applier, Actor::Wal]),
             Profile::Behind => self.pick(&[Actor::Storage, Actor::Storage, Actor::Snapshotter]),
             Profile::Swarm
             | Profile::Durable
@@ -303,11 +303,11 @@ impl PlanBuilder {
     fn moment(&mut self, after: Micros) -> Trigger {
         let disk =
             [Moment::Accepts, Moment::Votes, Moment::Writes, Moment::Operates, Moment::Stores];
-        let lead = [Moment::Appends, Moment::Leads, Moment::Asks, Moment::Accepts, Moment::Votes];
-        let read = [Moment::Asks, Moment::Appends, Moment::Leads];
+        let lead = [Moment::Appends, Moment::Leads, Moment::Reads, Moment::Accepts, Moment::Votes];
+        let read = [Moment::Reads, Moment::Appends, Moment::Leads];
         let lease = [Moment::Applies, Moment::Commits, Moment::Appends, Moment::Leads];
         let snapshot = [
-            Moment::Keeps,
+            Moment::StoresChunk,
             Moment::Installs,
             Moment::Installs,
             Moment::Operates,
@@ -333,13 +333,13 @@ impl PlanBuilder {
             | Moment::Opens
             | Moment::Reconfigures
             | Moment::Removes
-            | Moment::Completes
+            | Moment::ReceivesLastChunk
             | Moment::Suspends
             | Moment::Loads
-            | Moment::AsksLeases => 1,
+            | Moment::ForwardsLeases => 1,
             Moment::Votes => 2,
-            Moment::Keeps => 6,
-            Moment::Asks | Moment::Stores | Moment::Sweeps | Moment::CatchesUp => 4,
+            Moment::StoresChunk => 6,
+            Moment::Reads | Moment::Stores | Moment::Sweeps | Moment::CatchesUp => 4,
             Moment::Accepts
             | Moment::Commits
             | Moment::Appends
@@ -350,17 +350,17 @@ impl PlanBuilder {
         };
         let who = match moment {
             Moment::Leads | Moment::Appends | Moment::Commits => Who::Leader,
-            Moment::Asks => self.pick(&[Who::Leader, Who::Leader, Who::Anyone]),
-            Moment::Keeps
+            Moment::Reads => self.pick(&[Who::Leader, Who::Leader, Who::Anyone]),
+            Moment::StoresChunk
             | Moment::Installs
             | Moment::Replaces
             | Moment::Opens
             | Moment::Reconfigures
             | Moment::Removes
-            | Moment::Completes
+            | Moment::ReceivesLastChunk
             | Moment::Suspends
             | Moment::Loads
-            | Moment::AsksLeases => Who::Anyone,
+            | Moment::ForwardsLeases => Who::Anyone,
             Moment::Accepts
             | Moment::Votes
             | Moment::Writes

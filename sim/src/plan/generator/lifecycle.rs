@@ -38,7 +38,7 @@ impl PlanBuilder {
         let at = self.span(500 * MILLI, self.settings.duration);
         let target = self.member();
         let other = 1 + target as u64 % self.settings.members;
-        self.add(Trigger::At(at), MILLI, FaultKind::Strangers(Target::Member(target)));
+        self.add(Trigger::At(at), MILLI, FaultKind::IdleConnections(Target::Member(target)));
         let soon = at + self.span(0, 500 * MILLI);
         let lasts = self.span(50 * MILLI, 500 * MILLI);
         self.add(Trigger::At(soon), lasts, FaultKind::Crash(Target::Member(other as u8)));

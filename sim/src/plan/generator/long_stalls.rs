@@ -34,8 +34,12 @@ impl PlanBuilder {
     pub(super) fn slow_last_chunk(&mut self) {
         let rng = Fate::new(self.settings.seed, "slow last part");
         if rng.happens(self.density.scale(SHARE_PPM)) {
-            let when =
-                Trigger::Nth { who: Who::Anyone, moment: Moment::Completes, nth: 1, after: 0 };
+            let when = Trigger::Nth {
+                who: Who::Anyone,
+                moment: Moment::ReceivesLastChunk,
+                nth: 1,
+                after: 0,
+            };
             let lasts = (1 + rng.named("lasts").below(12)) * self.settings.election_timeout;
             self.add(when, lasts, FaultKind::Stall(Target::It, Actor::Snapshotter));
         }

@@ -37,11 +37,15 @@ impl PlanBuilder {
                 true => Target::Leader,
                 false => Target::Member(rng.named("member").below(members) as u8 + 1),
             };
-            self.add(Trigger::At(at), lasts, FaultKind::LoseStore(target));
+            self.add(Trigger::At(at), lasts, FaultKind::LoseBackend(target));
             // These two would each try the other first.
             if members > 3 && rng.named("both").happens(300_000) {
                 for target in [1, 2] {
-                    self.add(Trigger::At(at), lasts, FaultKind::LoseStore(Target::Member(target)));
+                    self.add(
+                        Trigger::At(at),
+                        lasts,
+                        FaultKind::LoseBackend(Target::Member(target)),
+                    );
                 }
             }
             if rng.named("helper").happens(500_000) {
@@ -63,7 +67,7 @@ impl PlanBuilder {
         let (election, duration) = (settings.election_timeout, settings.duration);
         let target = Target::Member(rng.named("member").below(settings.members) as u8 + 1);
         let at = duration / 4 / MILLI * MILLI;
-        self.add(Trigger::At(at), SECOND, FaultKind::LoseStore(target));
+        self.add(Trigger::At(at), SECOND, FaultKind::LoseBackend(target));
         let slow = FaultKind::Delay(target, ALWAYS, election / 3 / MILLI * MILLI);
         self.add(Trigger::At(at), duration - at, slow);
     }
@@ -71,7 +75,7 @@ impl PlanBuilder {
     /// Crashes a random member, possibly the source, while a keyspace is being fetched.
     fn crash_during_fetch(&mut self, after: Micros, rng: Fate) {
         let nth = 1 + rng.named("part").below(4) as u32;
-        let when = Trigger::Nth { who: Who::Anyone, moment: Moment::Keeps, nth, after };
+        let when = Trigger::Nth { who: Who::Anyone, moment: Moment::StoresChunk, nth, after };
         let target = rng.named("which").below(self.settings.members) as u8 + 1;
         let lasts = (10 + rng.named("away").below(500)) * MILLI;
         self.add(when, lasts, FaultKind::Crash(Target::Member(target)));

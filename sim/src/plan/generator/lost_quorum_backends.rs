@@ -21,7 +21,7 @@ impl Plan {
         for rng in [rng.of(0), rng.of(1)] {
             let at = rng.below(self.settings.duration / MILLI) * MILLI;
             let lasts = (10 + rng.named("lasts").below(500)) * MILLI;
-            self.add_fault_at(at, lasts, FaultKind::LoseStore(Target::All));
+            self.add_fault_at(at, lasts, FaultKind::LoseBackend(Target::All));
         }
         self
     }

@@ -20,7 +20,7 @@ impl PlanBuilder {
             return;
         }
         self.faults.clear();
-        let (who, moment, lasts) = (Who::Anyone, Moment::AsksLeases, 3 * SECOND);
+        let (who, moment, lasts) = (Who::Anyone, Moment::ForwardsLeases, 3 * SECOND);
         for nth in 0..self.settings.duration / lasts + 1 {
             let rng = rng.of(nth);
             let after = nth * lasts + rng.named("after").below(500) * MILLI;

@@ -70,7 +70,7 @@ impl PlanBuilder {
         if self.chance(40) {
             let at = self.span(300 * MILLI, self.settings.duration);
             let target = Target::Member(self.machine());
-            self.change(at, target, MemberOp::Readdress);
+            self.change(at, target, MemberOp::Update);
         }
         if self.chance(60) {
             self.lose_data();

@@ -100,7 +100,7 @@ fn force_snapshot(plan: &mut Plan, at: Micros, rng: Fate) -> Micros {
         if may_lose_backend {
             // That member may request a snapshot from the one that is still installing.
             let other = Target::Member(number % members as u8 + 1);
-            plan.add_fault(on(Moment::Installs, at), 20 * MILLI, FaultKind::LoseStore(other));
+            plan.add_fault(on(Moment::Installs, at), 20 * MILLI, FaultKind::LoseBackend(other));
         }
     }
     at + away

@@ -45,7 +45,7 @@ impl PlanBuilder {
         self.add(
             Trigger::At(again - 10 * MILLI),
             STALL_TIME,
-            FaultKind::Stall(Target::All, Actor::Log),
+            FaultKind::Stall(Target::All, Actor::Wal),
         );
         let clients = self.settings.clients as u8;
         let (one, other, writer) = (clients, clients + 1, clients + 2);

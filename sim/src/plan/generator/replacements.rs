@@ -35,9 +35,9 @@ impl PlanBuilder {
                 FaultKind::Wipe(target),
                 FaultKind::OldCopy(target),
                 FaultKind::OldCopy(target),
-                FaultKind::Rot(target, Files::Log),
-                FaultKind::LoseStore(target),
-                FaultKind::LoseStore(target),
+                FaultKind::Corrupt(target, Files::Wal),
+                FaultKind::LoseBackend(target),
+                FaultKind::LoseBackend(target),
             ]);
             self.add(when, lasts, what);
             if target == machine && self.chance(70) {

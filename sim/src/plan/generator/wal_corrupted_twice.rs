@@ -28,7 +28,7 @@ impl PlanBuilder {
         let election = self.settings.election_timeout;
         let target = Target::Member(rng.named("member").below(self.settings.members) as u8 + 1);
         let begin = 1900 * MILLI + rng.named("at").below(500) * MILLI;
-        let corrupt = FaultKind::Rot(target, Files::Entries);
+        let corrupt = FaultKind::Corrupt(target, Files::WalSegments);
         self.add(Trigger::At(begin), 20 * MILLI, corrupt.clone());
         // A corrupted record of the newest term cannot be repaired, so add older ones for the
         // corruption to hit.

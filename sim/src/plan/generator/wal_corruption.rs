@@ -28,7 +28,7 @@ impl PlanBuilder {
         for nth in 0..2 + rng.named("how many").below(MAX_CORRUPTIONS - 1) {
             let rng = rng.of(nth);
             let lasts = (10 + rng.named("lasts").below(100)) * MILLI;
-            self.add(Trigger::At(at), lasts, FaultKind::Rot(target, Files::Log));
+            self.add(Trigger::At(at), lasts, FaultKind::Corrupt(target, Files::Wal));
             if rng.named("power").below(2) == 0 {
                 // One of the removed files is the record of lost acknowledgments.
                 let (who, moment) = (Who::Anyone, Moment::Removes);

@@ -105,9 +105,9 @@ impl fmt::Display for FaultKind {
             Self::FullDisk(target) => write!(f, "full-disk {target}"),
             Self::LowDiskSpace(target) => write!(f, "low-disk-space {target}"),
             Self::Wipe(target) => write!(f, "wipe {target}"),
-            Self::LoseStore(target) => write!(f, "lose-backend {target}"),
+            Self::LoseBackend(target) => write!(f, "lose-backend {target}"),
             Self::OldCopy(target) => write!(f, "old-copy {target}"),
-            Self::Rot(target, files) => write!(f, "corrupt {target} {}", files.word()),
+            Self::Corrupt(target, files) => write!(f, "corrupt {target} {}", files.word()),
             Self::Isolate { target, with, direction, in_flight } => {
                 write!(f, "isolate {target} with {with} {} {}", direction.word(), in_flight.word())
             }
@@ -119,10 +119,10 @@ impl fmt::Display for FaultKind {
             Self::Duplicate(target, rate) => write!(f, "duplicate {target} {rate}"),
             Self::Reorder(target, rate, by) => write!(f, "reorder {target} {rate} {}", Span(*by)),
             Self::Delay(target, rate, by) => write!(f, "delay {target} {rate} {}", Span(*by)),
-            Self::Undialled(target) => write!(f, "undialable {target}"),
-            Self::Moved(target) => write!(f, "address-change {target}"),
+            Self::Undialable(target) => write!(f, "undialable {target}"),
+            Self::AddressChange(target) => write!(f, "address-change {target}"),
             Self::OneWay(target) => write!(f, "one-way {target}"),
-            Self::Strangers(target) => write!(f, "idle-connections {target}"),
+            Self::IdleConnections(target) => write!(f, "idle-connections {target}"),
             Self::Drift(target, ppm) => write!(f, "drift {target} {ppm}"),
             Self::Jump(target, by) => write!(f, "jump {target} {by}"),
             Self::Members(target, op) => write!(f, "members {target} {}", op.word()),
@@ -145,10 +145,10 @@ impl FaultKind {
             "full-disk" => Self::FullDisk(Target::read(words)?),
             "low-disk-space" => Self::LowDiskSpace(Target::read(words)?),
             "wipe" => Self::Wipe(Target::read(words)?),
-            "lose-backend" => Self::LoseStore(Target::read(words)?),
+            "lose-backend" => Self::LoseBackend(Target::read(words)?),
             "old-copy" => Self::OldCopy(Target::read(words)?),
             "corrupt" => {
-                Self::Rot(Target::read(words)?, words.choice(Files::ALL, |files| files.word())?)
+                Self::Corrupt(Target::read(words)?, words.choice(Files::ALL, |files| files.word())?)
             }
             "isolate" => Self::read_isolate(words)?,
             "cut" => {
@@ -159,10 +159,10 @@ impl FaultKind {
             "duplicate" => Self::Duplicate(Target::read(words)?, words.number()?),
             "reorder" => Self::Reorder(Target::read(words)?, words.number()?, words.span()?),
             "delay" => Self::Delay(Target::read(words)?, words.number()?, words.span()?),
-            "undialable" => Self::Undialled(Target::read(words)?),
-            "address-change" => Self::Moved(Target::read(words)?),
+            "undialable" => Self::Undialable(Target::read(words)?),
+            "address-change" => Self::AddressChange(Target::read(words)?),
             "one-way" => Self::OneWay(Target::read(words)?),
-            "idle-connections" => Self::Strangers(Target::read(words)?),
+            "idle-connections" => Self::IdleConnections(Target::read(words)?),
             "drift" => Self::Drift(Target::read(words)?, words.number()?),
             "jump" => Self::Jump(Target::read(words)?, words.offset()?),
             "members" => {

@@ -54,7 +54,7 @@ words! {
         /// Runs consensus.
         Consensus = "consensus",
         /// Writes the WAL.
-        Log = "wal",
+        Wal = "wal",
         /// Applies committed entries to the store.
         Applier = "apply",
         /// Removes compacted history.
@@ -101,13 +101,13 @@ words! {
         /// One step of removing compacted history was taken.
         Sweeps = "sweeps",
         /// A client requested a linearizable read.
-        Asks = "reads",
+        Reads = "reads",
         /// A watcher is unsynced: its client is slow, or it begins in the past.
         CatchesUp = "catches-up",
         /// The process began its startup.
         Starts = "starts",
         /// A chunk of an incoming snapshot was persisted.
-        Keeps = "stores-chunk",
+        StoresChunk = "stores-chunk",
         /// A snapshot replaced the store, but not yet the backend.
         Installs = "installs",
         /// One step of replacing the backend was taken.
@@ -119,9 +119,9 @@ words! {
         /// A WAL file was removed, and the directory is not synced yet.
         Removes = "removes",
         /// The member forwarded lease requests to the leader.
-        AsksLeases = "forwards-leases",
+        ForwardsLeases = "forwards-leases",
         /// The last chunk of a snapshot has arrived, and is not persisted yet.
-        Completes = "receives-last-chunk",
+        ReceivesLastChunk = "receives-last-chunk",
         /// An entry was suspended between two steps.
         Suspends = "suspends",
         /// A client's load of evicted values was queued. Needs `load-threads` or `slow-read-every`.
@@ -134,13 +134,13 @@ words! {
     #[non_exhaustive]
     Files {
         /// A bit flips in any WAL file.
-        Log = "wal",
+        Wal = "wal",
         /// A bit flips in any WAL file except the record of lost acknowledgments.
-        Entries = "wal-segments",
+        WalSegments = "wal-segments",
         /// Snapshots received from the leader.
         Snapshot = "snapshot",
         /// All WAL files are deleted.
-        WholeLog = "whole-wal",
+        WholeWal = "whole-wal",
     }
 }
 
@@ -157,7 +157,7 @@ words! {
         /// Removes it permanently.
         Remove = "remove",
         /// Updates its peer URL.
-        Readdress = "update",
+        Update = "update",
         /// Restarts a removed member with its existing data.
         Return = "return",
     }
@@ -297,14 +297,14 @@ pub enum FaultKind {
     Wipe(Target),
     /// The process is killed and loses its backend, so it fetches the keyspace from a peer. This is
     /// skipped if too many members have already lost data.
-    LoseStore(Target),
+    LoseBackend(Target),
     /// The process is killed, its data directory is copied, and it restarts. When the fault ends,
     /// it is killed again and the copy is restored, unless some peer has not seen the later start.
     /// At most a minority of the members is affected in a run.
     OldCopy(Target),
     /// The process is killed, and a bit flips in a file at rest. At most a minority of the members
     /// is affected in a run.
-    Rot(Target, Files),
+    Corrupt(Target, Files),
     /// The target and the next `with` members are partitioned from the others.
     Isolate {
         /// The first partitioned member.
@@ -327,15 +327,15 @@ pub enum FaultKind {
     /// At this rate messages are delayed by up to this time, and later ones wait for them.
     Delay(Target, u32, Micros),
     /// The member cannot be dialed, but can dial its peers.
-    Undialled(Target),
+    Undialable(Target),
     /// The member's address changes. Its connections go silent, and it cannot be dialed until the
     /// fault ends, when its name resolves to the new address.
-    Moved(Target),
+    AddressChange(Target),
     /// The member's open connections, and those made during the fault, become one-way for the rest
     /// of their lifetime.
     OneWay(Target),
     /// Many connections are opened to the member's peer port, and send nothing.
-    Strangers(Target),
+    IdleConnections(Target),
     /// The clock drifts at this rate, in parts per million.
     Drift(Target, i64),
     /// The clock jumps by this many microseconds.
@@ -358,18 +358,18 @@ impl FaultKind {
             | Self::FullDisk(target)
             | Self::LowDiskSpace(target)
             | Self::Wipe(target)
-            | Self::LoseStore(target)
+            | Self::LoseBackend(target)
             | Self::OldCopy(target)
-            | Self::Rot(target, _)
+            | Self::Corrupt(target, _)
             | Self::Isolate { target, .. }
             | Self::Loss(target, _)
             | Self::Duplicate(target, _)
             | Self::Reorder(target, ..)
             | Self::Delay(target, ..)
-            | Self::Undialled(target)
-            | Self::Moved(target)
+            | Self::Undialable(target)
+            | Self::AddressChange(target)
             | Self::OneWay(target)
-            | Self::Strangers(target)
+            | Self::IdleConnections(target)
             | Self::Drift(target, _)
             | Self::Jump(target, _)
             | Self::Members(target, _) => Some(*target),

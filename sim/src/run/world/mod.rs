@@ -91,12 +91,12 @@ impl World {
         match event {
             Event::Start { host } => boot::start(cluster, hooks, host)?,
             Event::Stopped { host, boot }
-            | Event::PageTaken { host, boot, .. }
+            | Event::PageRead { host, boot, .. }
             | Event::Read { host, boot, .. }
             | Event::PasswordChecked { host, boot, .. }
                 if !cluster.is_alive(host, boot) => {}
             Event::Stopped { host, .. } => process::crash(cluster, hooks, host, false),
-            Event::PageTaken { host, number, .. } => {
+            Event::PageRead { host, number, .. } => {
                 router::page_taken(cluster, hooks, host, number);
             }
             Event::PasswordChecked { host, attempt, .. } => {
@@ -112,30 +112,30 @@ impl World {
             Event::JoinTick { host, boot } => {
                 admission::on_join_tick(cluster, hooks, host, boot)?;
             }
-            Event::JoinQuestion(request) => admission::on_join_request(cluster, hooks, request),
-            Event::JoinAnswer(request, response) => {
+            Event::JoinRequest(request) => admission::on_join_request(cluster, hooks, request),
+            Event::JoinResponse(request, response) => {
                 admission::on_join_response(cluster, hooks, request, response)?;
             }
-            Event::HashQuestion(request) => corruption_check::on_hash_request(cluster, request),
-            Event::HashAnswer(request, hash) => {
+            Event::HashRequest(request) => corruption_check::on_hash_request(cluster, request),
+            Event::HashResponse(request, hash) => {
                 corruption_check::on_hash_response(cluster, request, hash.map(|hash| *hash));
             }
 
-            Event::Ask { client } => workloads.clients.send_next(cluster, client),
+            Event::SendRequest { client } => workloads.clients.send_next(cluster, client),
             Event::CallArrives { client, number } => {
                 if let Some(member) = workloads.arrive(cluster, checker, client, number) {
                     faults.trigger(
                         cluster,
                         &mut Hooks::new(workloads, checker),
                         member,
-                        Moment::Asks,
+                        Moment::Reads,
                     );
                 }
             }
             Event::Reply { client, number } => {
                 workloads.clients.on_reply(cluster, client, number);
             }
-            Event::GiveUp { client, number } => {
+            Event::CallTimeout { client, number } => {
                 workloads.clients.on_timeout(cluster, client, number);
             }
             Event::OpenStream { client, stream } => {
@@ -151,9 +151,8 @@ impl World {
                 client,
             ),
             Event::LockClient { client } => workloads.locks.step_client(cluster, client),
-            Event::LockPatienceOver { call }
-                if workloads.locks.awaits_final_leader(cluster, call) => {}
-            Event::LockPatienceOver { call } => workloads.locks.on_timeout(cluster, call),
+            Event::LockTimeout { call } if workloads.locks.awaits_final_leader(cluster, call) => {}
+            Event::LockTimeout { call } => workloads.locks.on_timeout(cluster, call),
             Event::LockClientGone { call } => workloads.locks.on_disconnect(cluster, call),
             Event::ObserveElection { observer } => {
                 workloads.locks.observe_election(cluster, observer);

@@ -66,7 +66,7 @@ fn moment(after: Micros, generator: Generator, random: &mut Random) -> Trigger {
     let who = if random.below(2) == 0 { Who::Anyone } else { Who::Leader };
     let moments = match generator {
         Generator::Current => Moment::ALL.len(),
-        Generator::Format2 => Moment::Completes as usize + 1,
+        Generator::Format2 => Moment::ReceivesLastChunk as usize + 1,
     };
     let moment = Moment::ALL[random.below(moments as u64) as usize];
     let max_nth = 1 << random.below(4);

@@ -59,7 +59,7 @@ impl Clients {
     pub fn resume_probers(&mut self, cluster: &mut Cluster) {
         for client in self.all_probers() {
             self.continue_writing(cluster, client);
-            cluster.schedule_after(1, Event::Ask { client });
+            cluster.schedule_after(1, Event::SendRequest { client });
         }
     }
 
@@ -84,13 +84,13 @@ impl Clients {
             let grant = (ttl > 0).then_some(Request::Grant { lease, ttl });
             let requests = [Request::Put(put), Request::Range(everything.clone())];
             self.list[client].probe_queue = grant.into_iter().chain(requests).collect();
-            cluster.schedule_after(1, Event::Ask { client });
+            cluster.schedule_after(1, Event::SendRequest { client });
         }
     }
 
     fn schedule_next_op(&mut self, cluster: &mut Cluster, client: usize) {
         if let Some(op) = self.list[client].script.front() {
-            cluster.schedule_after(op.think, Event::Ask { client });
+            cluster.schedule_after(op.think, Event::SendRequest { client });
         }
     }
 
@@ -249,7 +249,7 @@ impl Clients {
             cluster.plan.settings.scheduling_delay,
             Event::CallArrives { client, number },
         );
-        cluster.schedule_after(timeout, Event::GiveUp { client, number });
+        cluster.schedule_after(timeout, Event::CallTimeout { client, number });
     }
 
     pub fn on_timeout(&mut self, cluster: &mut Cluster, client: usize, number: u32) {
@@ -344,7 +344,7 @@ impl Clients {
             (true, true) => WRITE_PAUSE,
             (false, _) => cluster.plan.settings.heartbeat_interval,
         };
-        cluster.schedule_after(pause, Event::Ask { client });
+        cluster.schedule_after(pause, Event::SendRequest { client });
     }
 
     /// Turns a member's response into the client's reply, and sends it.

@@ -78,7 +78,7 @@ impl Clients {
             && pages as u64 * MAX_PAGE_DELAY > cluster.plan.settings.client_timeout / 2;
         let is_slow = rng.happens(SLOW_PAGE_PPM) && !near_deadline;
         let pause = if is_slow { rng.named("pause").below(MAX_PAGE_DELAY) } else { 1 };
-        let taken = Event::PageTaken { host: member, boot, number };
+        let taken = Event::PageRead { host: member, boot, number };
         cluster.schedule_after(cluster.plan.settings.scheduling_delay + pause, taken);
     }
 

@@ -184,7 +184,7 @@ impl LockCalls {
             resigns: None,
         };
         self.open.insert(id, call);
-        cluster.schedule_after(timeout, Event::LockPatienceOver { call: id });
+        cluster.schedule_after(timeout, Event::LockTimeout { call: id });
         self.advance(cluster, id);
     }
 
