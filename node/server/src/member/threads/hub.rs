@@ -1,9 +1,9 @@
 //! The hub thread, which drives the core's `WatchActor` to deliver watch events.
 //!
 //! ```text
-//!   watch service --requests--> inbox --> WatchActor --> messages --by stream--> queues --> clients
-//!   apply thread --changes----->  ^                                               |
-//!                                 +---- taken, closed ----------------------------+
+//!  watch service --requests--> inbox --> WatchActor --> messages --by stream--> queues --> clients
+//!  apply thread --changes----->  ^                                                 |
+//!                                +---- taken, closed ------------------------------+
 //! ```
 //! The thread takes new tasks only after finishing the previous ones, so the rest wait in the
 //! bounded inbox.
