@@ -8,7 +8,8 @@
 //! The kernel accepts connections for a hung process, so an endpoint is considered reachable only
 //! once it sends data. Any request can fail over from an unreachable endpoint. After an
 //! `Unavailable` status or a broken connection, the request may have been executed, so only reads
-//! are retried. Linearizable reads first try the members that have a leader.
+//! are retried. Linearizable reads first try the members that have a leader. A write that is
+//! rejected with `no leader` was not proposed, so it tries the remaining endpoints.
 //!
 //! When a stream fails, its caller reopens it on the next endpoint ([`Client::connect`]) if
 //! [`Client::is_transient`] returns true.
@@ -39,7 +40,9 @@ use crate::credentials::{self, Login, Token, require_leader};
 use crate::failure::{Exit, Failure};
 use crate::log::log;
 use crate::settings::Settings;
-use crate::status::{error_text, is_of_learner, is_unanswered, is_unprocessed, refusal};
+use crate::status::{
+    error_text, is_leaderless, is_of_learner, is_unanswered, is_unprocessed, refusal,
+};
 
 /// Pause before an endpoint is tried again.
 pub const PAUSE: Duration = Duration::from_millis(25);
@@ -71,6 +74,8 @@ pub struct Client {
     /// The endpoints whose last connection attempt failed, with the error if it has not been logged
     /// yet.
     unreachable: Arc<Mutex<BTreeMap<String, Option<String>>>>,
+    /// The endpoint that sent the latest response, if that was `no leader`.
+    leaderless: Arc<Mutex<Option<usize>>>,
     /// The timeout of a call, including its retries.
     timeout: Option<Duration>,
     /// The credentials, if any.
@@ -154,6 +159,7 @@ impl Client {
             first: Arc::default(),
             tls_error: LastTlsError::default(),
             unreachable: Arc::default(),
+            leaderless: Arc::default(),
             timeout: Some(settings.command_timeout),
             login,
             dial_timeout: settings.dial_timeout,
@@ -276,11 +282,19 @@ impl Client {
     /// Logs the connection errors that may explain a timeout.
     fn log_connection_errors(&self) {
         self.log_tls_error();
+        if let Some(index) = self.leaderless().take() {
+            let (_, target) = &self.endpoints[index];
+            log("warn", &format!("{target} responds with \"no leader\"; see `endpoint status`"));
+        }
         for (endpoint, reason) in self.unreachable().iter_mut() {
             if let Some(reason) = reason.take() {
                 log("warn", &format!("cannot connect to {endpoint}: {reason}"));
             }
         }
+    }
+
+    fn leaderless(&self) -> std::sync::MutexGuard<'_, Option<usize>> {
+        self.leaderless.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn unreachable(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Option<String>>> {
@@ -363,6 +377,7 @@ impl Client {
         let (count, first) = (self.endpoints(), self.current_endpoint());
         let mut needs_leader = count > 1 && retry == RetryPolicy::Harmless;
         loop {
+            let mut rejection = None;
             for index in (first..count).chain(0..first) {
                 let Some((channel, token)) = self.open(index).await? else { continue };
                 let channel = InterceptedService::new(channel, token.needing_leader(needs_leader));
@@ -372,12 +387,17 @@ impl Client {
                 if self.endpoints.len() == 1 && result.as_ref().is_err_and(is_unprocessed) {
                     result = send(channel).await;
                 }
+                *self.leaderless() = result.as_ref().is_err_and(is_leaderless).then_some(index);
                 match result {
                     Err(status) if is_unanswered(&status) && retry != RetryPolicy::Never => {}
+                    Err(status) if is_leaderless(&status) => rejection = Some(status),
                     Err(status) if is_unprocessed(&status) || self.should_skip_learner(&status) => {
                     }
                     result => return result,
                 }
+            }
+            if let Some(status) = rejection {
+                return Err(status);
             }
             needs_leader = false;
             tokio::time::sleep(self.pause()).await;

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use crate::common::cluster::{assert_equal, leader, put_with_retry};
 use crate::common::etcd::can_run;
-use crate::common::{Server, wait};
+use crate::common::{Server, quorate, run_to_exit, wait};
 
 /// Starts a member through `wrapper`, which must end by executing it in the same process.
 fn start_in(member: &mut Server, wrapper: &[&str]) {
@@ -29,6 +29,13 @@ fn fill(member: &Server) -> PathBuf {
     let (disk, file) = (rustix::fs::statvfs(&root).unwrap(), PathBuf::from(root).join("other"));
     fs::write(&file, vec![1; (disk.f_bavail * disk.f_frsize) as usize - (40 << 20)]).unwrap();
     file
+}
+
+fn ctl(members: &[&Server], args: &[&str]) -> (Option<i32>, String) {
+    let urls: Vec<_> = members.iter().map(|member| member.client_url.as_str()).collect();
+    let mut command = quorate();
+    command.args(["ctl", "--endpoints", &urls.join(",")]).args(args);
+    run_to_exit(command)
 }
 
 fn wait_for_log(member: &Server, text: &str) {
@@ -60,6 +67,17 @@ async fn a_full_disk_raises_an_alarm_only_when_no_quorum_has_space() {
     assert!(status == 503 && checks.contains("below its reserve"), "{checks}");
     assert!(of_full.status().await.unwrap().errors[0].contains("below its reserve"));
     assert_eq!((full.get("/livez").0, healthy.get("/health").0), (200, 200));
+
+    assert_eq!(ctl(&[full, healthy], &["put", "key", "2"]), (Some(0), "OK\n".to_owned()));
+    for args in [&["put", "key", "1"][..], &["get", "key"]] {
+        let (code, text) = ctl(&[full], args);
+        assert!(code == Some(1) && text.contains("no leader"), "{text}");
+    }
+    let backup = full.data.with_file_name("backup.db");
+    for (member, is_stale) in [(full, true), (healthy, false)] {
+        let (code, text) = ctl(&[member], &["snapshot", "save", backup.to_str().unwrap()]);
+        assert_eq!((code, text.contains("may lack recent writes")), (Some(0), is_stale), "{text}");
+    }
 
     fs::remove_file(file).unwrap();
     wait("readiness", || (full.get("/readyz").0 == 200).then_some(()));

@@ -15,10 +15,11 @@ use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use bytes::Bytes;
 use quorate_client::client::{Client, UserChannel};
 use quorate_client::failure::{Exit, Failure};
+use quorate_client::log::log;
 use quorate_client::status::{error_text, refusal};
 use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_common::runtime::wait_for_signal;
-use quorate_core::api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use quorate_core::api::etcdserverpb::{SnapshotRequest, SnapshotResponse, StatusRequest};
 use tonic::Streaming;
 
 use super::flags::{Flag, Flags, Kind};
@@ -87,7 +88,16 @@ async fn receive(
             "the backup is truncated or does not match its checksum",
         ));
     }
+    warn_if_stale(client, &mut member).await;
     Ok(version)
+}
+
+/// A member that has no leader or has paused its appends still serves a backup of what it has.
+async fn warn_if_stale(client: &Client, member: &mut MaintenanceClient<UserChannel>) {
+    let Ok(Ok(status)) = client.in_time(member.status(StatusRequest {})).await else { return };
+    for error in status.get_ref().errors.iter().filter(|error| !error.contains("alarm:")) {
+        log("warn", &format!("the backup may lack recent writes; the member reports: {error}"));
+    }
 }
 
 /// Connects to the only endpoint. The error names it, since it may be a default that the user did

@@ -196,7 +196,7 @@ fn check_request_bytes(bytes: usize) -> Option<ConfigNotice> {
 fn check_distinct(flag: &str, urls: &[Url], taken: &[Url]) -> Result<(), UsageError> {
     match urls.iter().find(|url| taken.contains(url) && !url.wants_free_port()) {
         Some(url) => Err(UsageError::new(format!(
-            "{flag}: {url} is already a client listen URL: use another port"
+            "{flag}: {url} is already another listen URL of this member: use another port"
         ))),
         None => Ok(()),
     }

@@ -79,6 +79,10 @@ impl Fence {
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
             Err(error) if is_absent(&error) => return Ok(None),
+            // This is the first read of the directory, and the file usually does not exist.
+            Err(error) if fs::read_dir(&self.root).is_err() => {
+                return Err(super::disk_error("read the data directory", &self.root, error));
+            }
             Err(error) => {
                 return Err(Error::file("read", &path, error));
             }

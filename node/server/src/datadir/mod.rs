@@ -68,7 +68,7 @@ impl DataDir {
             [root.to_owned(), member.clone()].iter().chain(wal.map(Path::to_owned).iter())
         {
             make_directory(directory)
-                .map_err(|error| disk_error("create the data directory", directory, error))?;
+                .map_err(|error| disk_error("create the directory", directory, error))?;
         }
         check_mode(root);
         let mut locks = vec![lock(&member.join(LOCK))?];

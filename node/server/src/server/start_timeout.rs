@@ -8,6 +8,7 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use crate::backend::space::PAUSED;
 use crate::member::Member;
 
 /// Allows another 90 s from now, which is systemd's default start timeout.
@@ -34,23 +35,32 @@ impl StartTimeout {
         Self { loading }
     }
 
-    /// Once the member runs, extends the timeout only while it waits for a keyspace, receives a
-    /// snapshot, or persists or applies entries. A member that merely has no quorum times out, so
-    /// that `systemctl start` reports it.
+    /// Once the member runs, extends the timeout only while it waits for a keyspace or for disk
+    /// space, receives a snapshot, or persists or applies entries. A member that merely has no
+    /// quorum times out, so that `systemctl start` reports it.
     pub async fn extend_while_catching_up(self, member: Arc<Member>) {
         self.loading.abort();
         let position = || {
             let view = member.status.view();
             (view.durable, view.applied)
         };
-        let mut previous = position();
+        let (mut previous, mut was_paused) = (position(), false);
         loop {
             sleep(EXTEND_INTERVAL).await;
-            if member.waiters.is_ready() {
+            let is_ready = member.waiters.is_ready();
+            let is_paused = !is_ready && member.space.is_paused();
+            if std::mem::replace(&mut was_paused, is_paused) != is_paused {
+                notify(&format!("STATUS={}", if is_paused { PAUSED } else { "" }));
+            }
+            if is_ready {
                 return;
             }
             let (current, snapshot) = (position(), &member.snapshot_progress);
-            if current != previous || snapshot.lacks_store() || snapshot.describe().is_some() {
+            if is_paused
+                || current != previous
+                || snapshot.lacks_store()
+                || snapshot.describe().is_some()
+            {
                 notify(EXTEND);
             }
             previous = current;
