@@ -93,7 +93,7 @@ fn a_member_that_restarts_paused_rejects_requests_instead_of_holding_them() {
          fault at 6s for 3s isolate 1; op client 1 think 5s put k1; \
          op client 0 think 8500ms range k1 serializable; op client 0 think 3s range k1 serializable",
     );
-    assert_eq!(run.count("etcdserver: no leader"), 2, "{:#?}", run.0);
+    assert_eq!(run.count("unknown: etcdserver: no leader"), 2);
 }
 
 #[test]
