@@ -6,6 +6,8 @@
 )]
 pub mod actors;
 #[allow(deprecated)]
+pub mod eager;
+#[allow(deprecated)]
 pub mod raft;
 pub mod renamed;
 #[allow(deprecated)]

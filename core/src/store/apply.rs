@@ -18,7 +18,7 @@
 
 use alloc::vec::Vec;
 use core::mem;
-use core::task::Poll;
+use core::task::{Poll, ready};
 
 use prost::Message;
 
@@ -35,6 +35,7 @@ use crate::api::etcdserverpb::{LeaseRevokeRequest, PutRequest};
 use crate::api::wire::command::Action;
 use crate::api::wire::{Caller, Command, LeaseEnd};
 use crate::api::{Refusal, Response, Subject, Unavailable};
+use crate::compat::eager;
 use crate::digest::Digest;
 use crate::entry::Entry;
 use crate::request::{RequestOutcome, check, requester};
@@ -75,29 +76,11 @@ impl Started {
 }
 
 impl Store {
-    /// Applies committed entries. The caller must release the store before it delivers the results,
-    /// and pass the facts to consensus last.
-    pub fn apply(&mut self, entries: &[Entry]) -> Effects {
-        self.apply_each(entries, |_| true, |_, _| {})
-    }
-
     /// Applies an entry that no client or watcher waits for. Its events lack evicted values.
     pub fn replay(&mut self, entry: &Entry) -> Effects {
         let mut applier = Applier::new(Values::default());
-        applier.event_bytes = 0;
+        (applier.event_bytes, applier.inline_bytes) = (0, Some(usize::MAX));
         applier.step(self, core::slice::from_ref(entry), |_| false, |_, _| {}).effects
-    }
-
-    /// Applies entries, and calls `applied` after each with its operation and whether it succeeded,
-    /// so that the caller can time it. Unless a request `is_awaited`, the ranges in its response
-    /// are empty.
-    pub fn apply_each(
-        &mut self,
-        entries: &[Entry],
-        is_awaited: impl Fn(RequestId) -> bool,
-        applied: impl FnMut(&Entry, Option<(Operation, bool)>),
-    ) -> Effects {
-        Applier::new(Values::default()).step(self, entries, is_awaited, applied).effects
     }
 
     /// Executes `action` regardless of permissions and alarms. Only for a store that has not joined
@@ -149,9 +132,9 @@ impl Store {
             response: Some(limits.response_bytes),
             events: limits.event_bytes,
             has_previous: true,
-            omits: limits.inline_bytes.is_some(),
-            inline_response: limits.inline_bytes.unwrap_or(0),
-            inline_events: limits.inline_bytes.unwrap_or(0),
+            is_eager: limits.inline_bytes.is_none(),
+            inline_response: limits.inline_bytes.unwrap_or(usize::MAX),
+            inline_events: limits.inline_bytes.unwrap_or(usize::MAX),
             omitted_pairs: OmittedPairs::default(),
             omitted_previous: OmittedPrevious::default(),
         };
@@ -179,9 +162,17 @@ impl Store {
             Task::Txn(txn) => writer.txn(txn, cx),
             Task::Revoke(revoke) => writer.lease_revoke(*revoke, cx),
             Task::Expire(end) => writer.lease_expire(*end, cx).map(|()| Ok(Response::Done)),
-            Task::Done(outcome) => return Poll::Ready(outcome.take()),
+            Task::Done(outcome) => match outcome.take() {
+                Some(outcome) => Poll::Ready(outcome),
+                None => return Poll::Ready(None),
+            },
         };
-        outcome.map(Some)
+        let mut outcome = ready!(outcome);
+        if cx.allowance.is_eager && eager::complete(self, &mut outcome, cx).is_pending() {
+            *task = Task::Done(Some(outcome));
+            return Poll::Pending;
+        }
+        Poll::Ready(Some(outcome))
     }
 
     /// Makes an entry visible. Its rows and events in `effects` begin at the given positions.

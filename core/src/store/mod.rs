@@ -82,7 +82,7 @@ pub use self::mvcc::{
     KvHash, LazyMessage, Left, PIECE_BYTES, Pin, Recent, Record, Revision, Step, StreamCursor,
     StreamStep, TxnCursor, TxnStep, Values, ValuesRemoved, Written,
 };
-pub(crate) use self::mvcc::{Reference, Selection, sending_memory};
+pub(crate) use self::mvcc::{KeySpace, Reference, Selection, sending_memory};
 pub use self::omitted::{OmittedPairs, OmittedPrevious};
 pub use self::operation::Operation;
 pub use self::refill::{Refill, RefillStep, position_key, position_of};
@@ -92,13 +92,13 @@ pub use self::snapshot_file::SnapshotFile;
 pub use self::steps::{AppliedStep, Applier};
 pub use self::usage::{Usage, UsageEntry, UsageOrder, UsageQuery, UsageReport, UsageScan};
 pub use self::v2::V2Limits;
+pub(crate) use self::write::Context;
 pub use crate::api::v2_path;
 
 use self::alarms::Alarms;
 use self::auth::Authorizer;
 use self::cluster::Cluster;
 use self::lease::Leases;
-use self::mvcc::KeySpace;
 use self::rows::{Position, Tally};
 use self::v2::V2Keys;
 use self::versions::Version;

@@ -21,7 +21,7 @@ use crate::api::etcdserverpb::{DeleteRangeResponse, PutResponse, RangeResponse, 
 const FIELD: [u8; 5] = [0x02, 0x0a, 0x12, 0x1a, 0x22];
 
 /// The key-values that the response to a write omits.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct OmittedPairs {
     /// The key-values that follow those in the response of an operation. Operations are numbered in
     /// the order of their execution, without the nested transactions themselves.
@@ -40,8 +40,12 @@ pub struct OmittedPrevious {
 }
 
 impl OmittedPairs {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.lists.is_empty()
+    }
+
+    pub(crate) fn references(&self) -> impl Iterator<Item = Reference> {
+        self.lists.iter().flat_map(|(_, pairs)| pairs.references())
     }
 
     /// Whether the current operation has omitted a key-value, so that later ones must follow it.
@@ -175,6 +179,11 @@ impl OmittedPrevious {
             };
             event.previous = Some(blocking(read));
         }
+    }
+
+    /// Returns the revision of each change, with its previous key-value.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Revision, Reference)> {
+        self.values.iter().copied()
     }
 
     pub(crate) fn push(&mut self, change: Revision, previous: Reference) {

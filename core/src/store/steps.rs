@@ -33,7 +33,7 @@ pub struct Applier {
     pub budget: usize,
     /// The maximum size of a response. A request that exceeds it takes effect, but returns an error.
     pub response_bytes: usize,
-    /// The bytes of evicted values that an entry loads for its events, or 0 without watchers.
+    /// 0 without watchers. Without `inline_bytes`, the bytes that an entry loads for its events.
     pub event_bytes: usize,
     /// If this is set, an entry loads no value for its events or its response. Each of them holds
     /// up to this many bytes of cached values, and omits the others (see [`AppliedStep`]).
@@ -91,8 +91,9 @@ impl Applier {
         self.suspended.is_some()
     }
 
-    /// Runs one step. `entries` start with the first unfinished one. The callbacks are those of
-    /// [`Store::apply_each`].
+    /// Runs one step. `entries` start with the first unfinished one. Unless a request
+    /// `is_awaited`, the ranges in its response are empty. `applied` is called after each entry with
+    /// its operation and whether it succeeded, so that the caller can time it.
     pub fn step(
         &mut self,
         store: &mut Store,

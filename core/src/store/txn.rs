@@ -34,6 +34,7 @@ use crate::api::etcdserverpb::{
 };
 use crate::api::mvccpb::KeyValue;
 use crate::api::{Refusal, Response};
+use crate::compat::eager;
 use crate::feature::FeatureLevel;
 use crate::request::txn_level;
 
@@ -171,6 +172,7 @@ impl Writer<'_> {
             let response = Some(ready!(self.run_operation(operation, cx)));
             branch.responses.push(ResponseOp { response });
         }
+        ready!(eager::fetch_omitted(self.space, cx));
         Poll::Ready(TxnResponse {
             // As in etcd, a nested response has an empty header, not none (TX-10).
             header: Some(Default::default()),
@@ -206,7 +208,7 @@ impl Writer<'_> {
         if found.is_none() && cx.allowance.reads_ranges {
             let window = Window { newest: self.space.head(), ..self.space.window() };
             let inline = u32::try_from(cx.allowance.inline_response).unwrap_or(u32::MAX);
-            cx.values.hold = if cx.allowance.omits { Hold::Cached(inline) } else { Hold::All };
+            cx.values.hold = Hold::Cached(inline);
             match self.space.find_in(request, window, cursor.take(), &mut cx.budget, cx.values) {
                 Ok(Step::Done(mut all)) => {
                     let bytes = all.encoded_len(None) + all.pairs() * KV_OVERHEAD;

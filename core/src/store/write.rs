@@ -4,7 +4,7 @@
 //! called again with the same arguments in the next step (`steps.rs`).
 //!
 //! A write reads the value that it replaces if it keeps that value. For the response and the
-//! watchers of this member, it either reads it too or omits it (`omitted.rs`). That choice and its
+//! watchers of this member, it omits what is evicted or large (`omitted.rs`). That choice and its
 //! limits never affect the replicated state.
 
 use alloc::vec::Vec;
@@ -56,13 +56,13 @@ pub struct Allowance {
     pub reads_previous: bool,
     /// The bytes that the response may still take, or `None` once it is too large.
     pub response: Option<usize>,
-    /// The bytes of evicted values that may still be loaded for events.
+    /// See [`Applier::event_bytes`](super::Applier::event_bytes).
     pub events: usize,
     /// Whether every event so far has its previous value.
     pub has_previous: bool,
-    /// Whether the entry omits values instead of loading them.
-    pub omits: bool,
-    /// The bytes of cached values that the response and the events may then still hold.
+    /// Whether the entry loads what it has omitted before it finishes (`compat/eager.rs`).
+    pub is_eager: bool,
+    /// The bytes of cached values that the response and the events may still hold.
     pub inline_response: usize,
     pub inline_events: usize,
     pub omitted_pairs: OmittedPairs,
@@ -81,8 +81,6 @@ pub struct Delete {
 /// The next keys to delete.
 pub struct DeleteBatch {
     live: Vec<Revision>,
-    /// The size of the evicted values among them, if those are needed.
-    load_bytes: usize,
     cost: usize,
     /// The first key that did not fit into the budget.
     next: Option<Vec<u8>>,
@@ -104,20 +102,15 @@ impl Allowance {
         self.response.is_some()
     }
 
-    fn needs_previous(&self, prev_kv: bool) -> bool {
-        !self.omits && ((prev_kv && self.reads_previous) || (self.events > 0 && self.has_previous))
-    }
-
     /// Returns the key-value that a change `replaced`, if the response wants it and holds it.
     fn previous(&mut self, change: &Written, replaced: Option<Reference>) -> Option<KeyValue> {
         let (record, replaced) = change.previous.as_ref().zip(replaced)?;
         if !self.reads_previous || !self.charge(replaced.field_len() + KV_OVERHEAD) {
             return None;
         }
-        let holds = !self.omits
-            || (replaced.is_whole(record)
-                && !self.omitted_pairs.has_begun()
-                && take(&mut self.inline_response, replaced));
+        let holds = replaced.is_whole(record)
+            && !self.omitted_pairs.has_begun()
+            && take(&mut self.inline_response, replaced);
         if !holds {
             self.omitted_pairs.current().defer(replaced);
         }
@@ -127,7 +120,6 @@ impl Allowance {
     /// Takes the key-values of a range, unless the response holds them.
     pub fn omit_if_large(&mut self, pairs: &mut Pairs) {
         match self.inline_response.checked_sub(pairs.bytes()) {
-            _ if !self.omits => {}
             Some(left) if !pairs.has_deferred() => self.inline_response = left,
             Some(_) | None => *self.omitted_pairs.current() = mem::take(pairs),
         }
@@ -137,7 +129,7 @@ impl Allowance {
     fn previous_for_event(&mut self, change: &mut Written, replaced: Option<Reference>) {
         let Some((record, replaced)) = change.previous.as_ref().zip(replaced) else { return };
         let is_whole = replaced.is_whole(record);
-        if !self.omits || self.events == 0 {
+        if self.events == 0 {
             self.has_previous &= is_whole;
         } else if !(is_whole && take(&mut self.inline_events, replaced)) {
             self.omitted_previous.push(change.at, replaced);
@@ -161,20 +153,14 @@ impl Delete {
 impl DeleteBatch {
     /// Takes the `latest` records of keys, up to the budget. A key that does not exist gets no
     /// tombstone (KV-5).
-    pub fn of<'a>(
-        latest: impl Iterator<Item = (Revision, &'a Stored)>,
-        prev_kv: bool,
-        cx: &Context<'_>,
-    ) -> Self {
-        let mut batch = Self { live: Vec::new(), load_bytes: 0, cost: 0, next: None };
+    pub fn of<'a>(latest: impl Iterator<Item = (Revision, &'a Stored)>, cx: &Context<'_>) -> Self {
+        let mut batch = Self { live: Vec::new(), cost: 0, next: None };
         for (at, stored) in latest {
             if batch.cost >= cx.budget.min(MAX_LOAD_COST) {
                 batch.next = Some(stored.key().to_vec());
                 break;
             }
-            let is_loaded = stored.is_archived() && cx.allowance.needs_previous(prev_kv);
-            batch.cost += if is_loaded { stored.load_cost() } else { 1 };
-            batch.load_bytes += if is_loaded { stored.len() } else { 0 };
+            batch.cost += 1;
             batch.live.extend((stored.kind() == Kind::Put).then_some(at));
         }
         batch
@@ -206,11 +192,10 @@ impl Writer<'_> {
         put: &PutRequest,
         cx: &mut Context<'_>,
     ) -> Poll<PutResponse> {
-        if self.space.may_have_evicted()
-            && (put.ignore_value || cx.allowance.needs_previous(put.prev_kv))
-            && let Some((at, stored @ Stored::Archived(_))) = self.space.get(&put.key)
+        if put.ignore_value
+            && let Some((at, Stored::Archived(_))) = self.space.get(&put.key)
         {
-            ready!(self.fetch_replaced(&[at], stored.len(), cx));
+            ready!(self.space.fetch(&[at], cx.values));
         }
         let value = (!put.ignore_value).then_some(&*put.value);
         let lease = (!put.ignore_lease).then_some(put.lease);
@@ -238,11 +223,11 @@ impl Writer<'_> {
         loop {
             ready!(cx.has_budget());
             let rest = next.as_deref().map_or(range, |next| range.resume_at(next));
-            let batch = DeleteBatch::of(self.space.latest_in(rest), request.prev_kv, cx);
+            let batch = DeleteBatch::of(self.space.latest_in(rest), cx);
             if next.is_none() && batch.next.is_some() {
                 cx.effects.reserve(self.space.count(range));
             }
-            ready!(self.delete_all(&batch, request.prev_kv.then_some(previous), cx));
+            self.delete_all(&batch, request.prev_kv.then_some(previous), cx);
             (*deleted, *next) = (*deleted + batch.live.len(), batch.next);
             if next.is_none() {
                 cx.allowance.omitted_pairs.end_operation();
@@ -253,16 +238,13 @@ impl Writer<'_> {
         }
     }
 
-    /// Deletes all keys in `batch`, or none if their values must be loaded first.
+    /// Deletes all keys in `batch`.
     pub(super) fn delete_all(
         &mut self,
         batch: &DeleteBatch,
         mut previous: Option<&mut Vec<KeyValue>>,
         cx: &mut Context<'_>,
-    ) -> Poll<()> {
-        if batch.load_bytes > 0 {
-            ready!(self.fetch_replaced(&batch.live, batch.load_bytes, cx));
-        }
+    ) {
         for live in &batch.live {
             let (mut written, replaced) = self.space.delete(*live, cx.values);
             if let Some(previous) = &mut previous {
@@ -285,13 +267,6 @@ impl Writer<'_> {
             cx.effects.write(written);
         }
         cx.budget = cx.budget.saturating_sub(batch.cost);
-        Poll::Ready(())
-    }
-
-    fn fetch_replaced(&self, records: &[Revision], bytes: usize, cx: &mut Context<'_>) -> Poll<()> {
-        ready!(self.space.fetch(records, cx.values));
-        cx.allowance.events = cx.allowance.events.saturating_sub(bytes);
-        Poll::Ready(())
     }
 
     /// Returns the response header as the entry in progress sees it (TX-12).

@@ -18,7 +18,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::limits::Load;
-use crate::store::{OmittedPrevious, Store, Values};
+use crate::store::{OmittedPrevious, Values};
 use crate::types::Ticks;
 use crate::watch::{
     Audience, CloseReason, Fetch, Fetched, Hub, Message, StreamId, WatchInput, WatchOutput,
@@ -38,16 +38,6 @@ pub trait StoreAccess {
     /// [`WatchActor::take_load`] after each drain.
     fn read_with(&self, fetch: Fetch, audience: &Audience<'_>, _values: &mut Values) -> Fetched {
         Fetched::Ready(self.read(fetch, audience))
-    }
-}
-
-impl StoreAccess for Store {
-    fn now(&self) -> [WatchInput; 2] {
-        [WatchInput::now(self), WatchInput::auth(self)]
-    }
-
-    fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
-        fetch.read(self, audience)
     }
 }
 

@@ -23,31 +23,9 @@ pub enum Fetched {
 }
 
 impl Fetch {
-    /// Executes the fetch, reading only the changes that `audience` needs.
-    #[must_use]
-    pub fn read(self, store: &Store, audience: &Audience<'_>) -> WatchInput {
-        match self.read_with(|| store, audience, usize::MAX, &mut Values::default()) {
-            Fetched::Ready(input) => input,
-            Fetched::Omitting(..) | Fetched::Waiting | Fetched::Oversized(..) => {
-                unreachable!("a blocking read without limits is always ready")
-            }
-        }
-    }
-
-    /// Like [`Self::read`], but reads through `values`, and loads at most `max_previous` bytes of
-    /// previous values. It calls `lock` repeatedly for a large revision.
-    pub fn read_with<S: Deref<Target = Store>>(
-        self,
-        lock: impl Fn() -> S,
-        audience: &Audience<'_>,
-        max_previous: usize,
-        values: &mut Values,
-    ) -> Fetched {
-        self.read_limited(lock, audience, (max_previous, usize::MAX), values)
-    }
-
-    /// Like [`Self::read_with`], but the changes omit the previous values beyond `inline_bytes`, so
-    /// that no revision is too large.
+    /// Executes the fetch, reading only the changes that `audience` needs. They omit the previous
+    /// values beyond `inline_bytes`, so that no revision is too large. It calls `lock` repeatedly
+    /// for a large revision.
     pub fn read_omitting<S: Deref<Target = Store>>(
         self,
         lock: impl Fn() -> S,
@@ -55,15 +33,17 @@ impl Fetch {
         inline_bytes: usize,
         values: &mut Values,
     ) -> Fetched {
-        self.read_limited(lock, audience, (usize::MAX, inline_bytes), values)
+        self.read_unless(lock, audience, inline_bytes, values, |_| None)
     }
 
-    fn read_limited<S: Deref<Target = Store>>(
+    /// Like [`Self::read_omitting`], unless `reject` returns a result for the selected changes.
+    pub(crate) fn read_unless<S: Deref<Target = Store>>(
         self,
         lock: impl Fn() -> S,
         audience: &Audience<'_>,
-        (max_previous, inline_bytes): (usize, usize),
+        inline_bytes: usize,
         values: &mut Values,
+        reject: impl FnOnce(&Selection) -> Option<Fetched>,
     ) -> Fetched {
         let Self { from, to, budget } = self;
         let pin = lock().keyspace().pin();
@@ -80,8 +60,8 @@ impl Fetch {
                 Err(_) => return Fetched::Ready(WatchInput::Compacted(store.compact_revision())),
             }
         };
-        if let Some((at, key)) = selection.exceeds(max_previous) {
-            return Fetched::Oversized(at.main, key.to_vec());
+        if let Some(rejection) = reject(&selection) {
+            return rejection;
         }
         let mut omitted = selection.omit_previous(inline_bytes);
         omitted.protect(|| pin);

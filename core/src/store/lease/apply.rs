@@ -19,6 +19,7 @@ use crate::api::etcdserverpb::{
 };
 use crate::api::wire::{LeaseCheckpoint, LeaseEnd, LeaseRemaining};
 use crate::api::{Refusal, Response};
+use crate::compat::eager;
 use crate::store::effects::{Fact, Outcome, Recorder};
 use crate::store::rows::Row;
 use crate::store::write::{Context, DeleteBatch, Writer};
@@ -103,9 +104,10 @@ impl Writer<'_> {
         while self.leases.remaining_count(id) > 0 {
             ready!(cx.has_budget());
             let live = |key| self.space.get(key).expect("an attached key exists");
-            let victims = DeleteBatch::of(self.leases.remaining_keys(id).map(live), false, cx);
-            ready!(self.delete_all(&victims, None, cx));
+            let victims = DeleteBatch::of(self.leases.remaining_keys(id).map(live), cx);
+            self.delete_all(&victims, None, cx);
         }
+        ready!(eager::fetch_omitted(self.space, cx));
         self.leases.revoke(id);
         let row = span.row(id);
         self.tally.remove_row(&row);

@@ -294,11 +294,6 @@ impl KeySpace {
         Some(self.index.get(key)?.first_after(self.revision)?.sub)
     }
 
-    /// Whether any current value may be missing from memory.
-    pub fn may_have_evicted(&self) -> bool {
-        self.records.has_evicted()
-    }
-
     /// Writes a new version of a key. Also returns a reference to the version that it replaces,
     /// whose value `previous` lacks if that is neither cached nor in `values`.
     pub fn put(&mut self, put: Put<'_>, values: &Values) -> (Written, Option<Reference>) {

@@ -93,6 +93,18 @@ impl Found {
         RangeResponse { header, kvs, more: self.more, count: self.count }
     }
 
+    /// The inverse of [`Self::response`], for simulated clients.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn from_response(response: &RangeResponse) -> Self {
+        let mut pairs = Pairs::with_capacity(response.kvs.len());
+        for kv in &response.kvs {
+            pairs.push_back(Record::parse(&kv.encode_to_vec()).expect("a key-value is a record"));
+        }
+        let revision = response.header.map_or(0, |header| header.revision);
+        Self { revision, pairs, more: response.more, count: response.count }
+    }
+
     /// Whether the result holds all its key-values, so that encoding it needs no store.
     #[must_use]
     pub fn is_loaded(&self) -> bool {

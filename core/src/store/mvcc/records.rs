@@ -34,8 +34,6 @@ pub struct Records {
     min_value: Option<usize>,
     /// The total size of the records in memory that have such a value.
     cached_bytes: u64,
-    /// Whether the cache has ever been too small.
-    has_evicted: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -59,7 +57,6 @@ const _: () = assert!(size_of::<Slot>() == 24, "every record pays for it");
 impl Records {
     /// Appends the newest record.
     pub fn push(&mut self, at: Revision, stored: Stored) {
-        self.has_evicted |= stored.is_archived();
         self.cached_bytes += self.cached_len(&stored);
         if let Some(page) = self.pages.last_mut() {
             let newest = page.slots.last().expect("no page is empty").at(page.first);
@@ -82,10 +79,6 @@ impl Records {
     /// Looks up a revision that compaction may have removed.
     pub fn find(&self, at: Revision) -> Option<&Stored> {
         self.pages[self.page(at)?].get(at)
-    }
-
-    pub fn has_evicted(&self) -> bool {
-        self.has_evicted
     }
 
     pub fn cached_bytes(&self) -> u64 {
@@ -133,7 +126,6 @@ impl Records {
         let Some(Stored::Held(record)) = cached else { return 0 };
         let (len, hash) = (record.as_ref().len(), hash_put_row(at, record.as_ref()));
         self.replace(at, Stored::stub(record.without_value(), record.as_ref(), hash));
-        self.has_evicted = true;
         len
     }
 

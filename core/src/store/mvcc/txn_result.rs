@@ -62,6 +62,19 @@ impl FoundTxn {
         TxnResponse { responses, ..self.front(self.header) }
     }
 
+    /// See [`Found::from_response`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn from_response(response: &TxnResponse) -> Self {
+        let range = |operation: &ResponseOp| match &operation.response {
+            Some(OpResponse::ResponseRange(range)) => Found::from_response(range),
+            other => panic!("a read-only transaction returned {other:?}"),
+        };
+        let (header, succeeded) = (response.header, response.succeeded);
+        let ranges = response.responses.iter().map(range).collect();
+        Self { header, succeeded, ranges, is_within_range: false }
+    }
+
     /// See [`Found::is_loaded`].
     #[must_use]
     pub fn is_loaded(&self) -> bool {

@@ -16,7 +16,9 @@ use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::member::Config;
 use quorate_core::store::{Store, Written};
 use quorate_core::types::{Term, Ticks};
-use quorate_core::watch::{Hub, Message, Settings, StreamId, WatchId, WatchInput, WatchOutput};
+use quorate_core::watch::{
+    Hub, Message, Settings, StoreAccess, StreamId, WatchId, WatchInput, WatchOutput,
+};
 
 use super::{Words, number};
 
@@ -154,7 +156,7 @@ impl Watches {
                     }
                     WatchOutput::End(stream, _) => drop(self.streams.remove(&stream)),
                     WatchOutput::Fetch(fetch) => {
-                        inputs.push_back(fetch.read(store, &self.hub.audience(fetch)));
+                        inputs.push_back(store.read(fetch, &self.hub.audience(fetch)));
                     }
                 }
             }

@@ -293,7 +293,7 @@ impl StoreAccess for Member {
     }
 
     fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
-        fetch.read(&self.store(), audience)
+        StoreAccess::read(&*self.store(), fetch, audience)
     }
 
     fn read_with(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched {
