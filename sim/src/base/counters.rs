@@ -397,6 +397,16 @@ counters! {
     GenerationsExpired = "generations expired",
     /// States that were restored from the archive, and compared with the model.
     ArchiveRestores = "archive restores",
+    /// Bases that were completed while their member's archive lacked the entries before them.
+    ArchiveGaps = "archive gaps",
+    /// Responses and watch streams that lost their pin because their client had stalled.
+    ResponsesUnpinned = "responses unpinned",
+    /// Watch messages whose previous values were loaded after their revision was compacted.
+    EventsAcrossCompactions = "events past compaction",
+    /// Leadership transfers that a lack of disk space caused.
+    FullDiskTransfers = "full disk transfers",
+    /// Leadership transfers that a stalled WAL or store caused.
+    StallTransfers = "stall transfers",
 }
 
 impl Counter {
@@ -415,12 +425,15 @@ impl Counter {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Counters {
     counts: [u64; Counter::ALL.len()],
+    /// After a merge, the number of runs in which each counter was not zero.
+    runs: [u64; Counter::ALL.len()],
     pub(crate) overlaps: Overlaps,
 }
 
 impl Default for Counters {
     fn default() -> Self {
-        Self { counts: [0; Counter::ALL.len()], overlaps: Overlaps::default() }
+        let zeros = [0; Counter::ALL.len()];
+        Self { counts: zeros, runs: zeros, overlaps: Overlaps::default() }
     }
 }
 
@@ -441,10 +454,18 @@ impl Counters {
         self.counts[counter as usize]
     }
 
+    /// Returns the number of runs in which an event happened.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn runs_with(&self, counter: Counter) -> u64 {
+        self.runs[counter as usize].max(self.get(counter).min(1))
+    }
+
     /// Adds the counts of other runs.
     pub fn merge(&mut self, other: &Self) {
-        for (mine, theirs) in self.counts.iter_mut().zip(&other.counts) {
-            *mine += theirs;
+        for &counter in Counter::ALL {
+            self.runs[counter as usize] = self.runs_with(counter) + other.runs_with(counter);
+            self.add(counter, other.get(counter));
         }
         self.overlaps.merge(&other.overlaps);
     }

@@ -206,6 +206,10 @@ invariants! {
     SteppedApply = "stepped apply",
     /// The test of an application finishes in time, without an error or a panic.
     Application = "application test",
+    /// A response waits only for memory that is in use, and fails only if its own client stalls.
+    ResponseMemory = "response memory",
+    /// A leader transfers leadership only on request, or because it cannot serve well.
+    TransferCause = "cause of a leadership transfer",
 }
 
 impl fmt::Display for Invariant {

@@ -82,6 +82,7 @@ fn apply_all(
     let resumes = cluster.hosts[member].as_running().is_some_and(|it| it.applier.is_suspended());
     let compacted = |cluster: &Cluster| cluster.hosts[member].store().map(Store::compact_revision);
     let compacted_before = compacted(cluster);
+    let was_compacting = cluster.hosts[member].store().is_some_and(Store::has_pending_compaction);
     let (mut effects, mut applied) = (Effects::default(), 0);
     for entry in entries {
         // A suspended entry has lines of its own.
@@ -102,6 +103,9 @@ fn apply_all(
         effects.version |= more.version;
     }
     if let Some(last) = entries[..applied].last() {
+        if !was_compacting {
+            sweeper::hash_step(cluster, member);
+        }
         pass_effects(cluster, hooks, member, last.id(), effects)?;
     }
     if compacted(cluster) > compacted_before {
@@ -159,22 +163,14 @@ fn apply_one(
     if let Some(command) = &command {
         hooks.checker.before_first_apply(cluster, member, command)?;
     }
-    let inline_bytes = values::inline_bytes(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(None) };
     let v2_expiry_before = running.store.v2_next_end();
-    // Checkers read the response and events of the member that applies an entry first.
-    let is_awaited = |id| is_first || running.waiters.is_own(id);
+    let is_awaited = |id| running.waiters.is_own(id);
     let is_watched = running.hub.backlog.is_open();
-    running.applier.event_bytes = if is_first || is_watched { usize::MAX } else { 0 };
-    running.applier.inline_bytes = inline_bytes.filter(|_| !is_first);
+    running.applier.event_bytes = if is_watched { usize::MAX } else { 0 };
     let before = takes_steps.then(|| Visible::of(&running.store));
     let (entries, resumes) = (std::slice::from_ref(entry), running.applier.is_suspended());
-    let step = || {
-        let mut step = running.applier.step(&mut running.store, entries, is_awaited, |_, _| {});
-        cluster.out.add(Counter::ValuesOmitted, step.omitted_pairs.len() as u64);
-        values::complete_responses(&running.store, &mut step);
-        step
-    };
+    let step = || running.applier.step(&mut running.store, entries, is_awaited, |_, _| {});
     let step = match backend_reads::step(step) {
         Ok(step) => step,
         Err(error) => {
@@ -200,8 +196,6 @@ fn apply_one(
         running.v2_expiry.recheck();
     }
     let state = State::from(&running.store);
-    let effects = step.effects;
-    running.hub.omitted.append(step.omitted_previous);
     if step.lacks_previous && is_watched {
         watch_hub::reopen_hub(cluster, member);
     }
@@ -210,20 +204,36 @@ fn apply_one(
     }
     cluster.raft_model.on_state(member, entry.index, state)?;
     hooks.checker.on_store_change(cluster, member)?;
-    let expiring = command.as_ref().and_then(|command| expiring_lease(cluster, entry, command));
-    let first = cluster.ledger.applied.record_apply(cluster.now, entry.index.0, expiring, &effects);
-    let (Some(first_applied), Some(command)) = (first, &command) else { return Ok(Some(effects)) };
+    if let Some(command) = &command {
+        let applied = AppliedEntry { entry, command, effects: &step.effects, step: &step, state };
+        record_first_apply(cluster, hooks, member, &applied)?;
+    }
+    hooks.checker.on_apply(cluster, member, entry, &step)?;
+    let Some(running) = cluster.hosts[member].running() else { return Ok(None) };
+    cluster.out.add(Counter::ValuesOmitted, step.omitted_pairs.len() as u64);
+    running.hub.omitted.append(step.omitted_previous);
+    running.responses.omitted.extend(step.omitted_pairs);
+    Ok(Some(step.effects))
+}
+
+/// Records and checks an entry that no other member has applied.
+fn record_first_apply(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    applied: &AppliedEntry,
+) -> Check {
+    let AppliedEntry { entry, command, effects, state, .. } = *applied;
+    let expiring = expiring_lease(cluster, entry, command);
+    let first = cluster.ledger.applied.record_apply(cluster.now, entry.index.0, expiring, effects);
+    let Some(first_applied) = first else { return Ok(()) };
     cluster.ledger.tokens.extend(effects.log_ins.iter().cloned());
     if let [(_, RequestOutcome::Applied(Ok(quorate_core::api::Response::V2(v2))))] =
         &effects.answers[..]
     {
         cluster.ledger.v2_index = v2.index;
     }
-    hooks.checker.on_first_apply(
-        cluster,
-        member,
-        &AppliedEntry { entry, command, effects: &effects, state },
-    )?;
+    hooks.checker.on_first_apply(cluster, member, applied)?;
     cluster.out.add(Counter::AlarmsChanged, u64::from(effects.alarms));
     cluster.out.add(Counter::LeasesExpired, u64::from(first_applied.lease_expired));
     let overtaken = expiring.is_some() && !first_applied.lease_expired;
@@ -233,7 +243,7 @@ fn apply_one(
         let tombstone = cluster.ledger.applied.removes(state.compact_revision);
         cluster.out.add(Counter::TombstonesAtCompaction, u64::from(tombstone));
     }
-    Ok(Some(effects))
+    Ok(())
 }
 
 /// The state that readers see without naming a revision, which an unfinished entry must not change.

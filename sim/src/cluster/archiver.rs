@@ -55,6 +55,8 @@ pub enum ArchiveEvent<'a> {
     Disturbed(Lane, Micros),
     /// A request takes effect, as of this time.
     Effect(&'a Request, Micros),
+    /// The archiver learns that a request has succeeded.
+    Acknowledged(&'a Request),
     /// It has nothing more to do for now.
     Polled,
     /// The process exits after a graceful shutdown.
@@ -139,6 +141,14 @@ pub fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 pub fn poll(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     while is_enabled(cluster) {
         take_effects(cluster, hooks);
+        for pending in cluster.destination.pending.iter().filter(|it| it.member == member) {
+            if pending.result.is_ok() && pending.response.is_some_and(|at| at <= cluster.now) {
+                let event = ArchiveEvent::Acknowledged(&pending.request);
+                if let Err(violation) = hooks.checker.on_archive(cluster, member, event) {
+                    return cluster.fail(violation);
+                }
+            }
+        }
         let now = now(cluster, member);
         let Some(running) = cluster.hosts[member].running() else { return };
         let Some(Archiving { archiver, values }) = running.archiving.as_deref_mut() else { return };

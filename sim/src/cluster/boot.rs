@@ -23,13 +23,16 @@ use super::event::ProcessChange;
 use super::hooks::Hooks;
 use super::host::{KeepAliveStreams, Process, Running, Stage};
 use super::inbox::Inputs;
+use super::lazy_responses::LazyResponses;
 use super::lifecycle::Lifecycle;
 use super::links::{self, SILENT_CONNECTIONS};
 use super::loader::Loader;
 use super::passwords::PendingLogIns;
 use super::preallocator::Preallocator;
+use super::response_memory::Budget;
 use super::slow_readers::SlowReaders;
 use super::snapshotter::Snapshots;
+use super::stream_queues::StreamQueues;
 use super::v2_expiry::{self, V2ExpiryState};
 use super::watch_hub::{self, HubActor};
 use super::{
@@ -230,13 +233,17 @@ fn assemble(
             cluster.plan.settings.snapshot_chunk_bytes as usize,
             SnapshotFiles::default(),
         ),
+        installed_revision: None,
         hub,
+        streams: StreamQueues::default(),
         waiters,
         keep_alives: KeepAliveStreams::default(),
         tokens: Tokens::new(TOKEN_TTL),
         log_ins: PendingLogIns::new(),
         open_pages: BTreeMap::new(),
-        readers: SlowReaders::new(cluster.plan.settings.response_pin_timeout),
+        readers: SlowReaders::default(),
+        responses: LazyResponses::default(),
+        budget: Budget::new(&cluster.plan.settings),
         calls: VecDeque::new(),
         member_changes: 0,
         limits,

@@ -7,8 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_checks::history::{Operation, Outcome, Refusal, Request};
+use quorate_checks::history::{self, Operation, Outcome, Refusal, Request, TxnOperation};
 use quorate_core::api::Response;
+use quorate_core::api::etcdserverpb::TxnResponse;
+use quorate_core::api::etcdserverpb::response_op::Response as OpResponse;
 use quorate_core::request::RequestOutcome;
 use quorate_core::types::RequestId;
 
@@ -55,6 +57,9 @@ impl CallOutcomes {
             let unknown = matches!(operation.outcome, Outcome::Unknown { .. });
             if unknown && is_logged(&operation.request) {
                 operation.outcome = self.outcome(operation.number.0, end);
+                if matches!(operation.outcome, Outcome::Ok { .. }) {
+                    remove_requested_reads(&mut operation.request);
+                }
             }
         }
         record.into_iter().map(record::without_sorted).collect()
@@ -69,10 +74,60 @@ impl CallOutcomes {
             }
             None => {
                 let (code, message) = ("Unknown".to_owned(), "never applied".to_owned());
-                let returned = quorate_checks::history::Micros(end);
+                let returned = history::Micros(end);
                 Outcome::Refused { returned, refusal: Refusal { code, message } }
             }
         }
+    }
+}
+
+/// Returns the part of a response that all members compute. Only the member that received the
+/// request reads its ranges and previous values.
+pub fn without_reads(mut response: Response) -> Response {
+    if let Response::Put(put) = &mut response {
+        put.prev_kv = None;
+    } else if let Response::DeleteRange(delete) = &mut response {
+        delete.prev_kvs.clear();
+    } else if let Response::Txn(txn) = &mut response {
+        remove_reads(txn);
+    }
+    response
+}
+
+fn remove_reads(txn: &mut TxnResponse) {
+    txn.responses.retain(|it| !matches!(it.response, Some(OpResponse::ResponseRange(_))));
+    for response in txn.responses.iter_mut().filter_map(|it| it.response.as_mut()) {
+        match response {
+            OpResponse::ResponseRange(_) => {}
+            OpResponse::ResponsePut(put) => put.prev_kv = None,
+            OpResponse::ResponseDeleteRange(delete) => delete.prev_kvs.clear(),
+            OpResponse::ResponseTxn(nested) => remove_reads(nested),
+        }
+    }
+}
+
+/// Makes a request match its response [`without_reads`].
+fn remove_requested_reads(request: &mut Request) {
+    if let Request::Put(put) = request {
+        put.prev_kv = false;
+    } else if let Request::DeleteRange(delete) = request {
+        delete.prev_kv = false;
+    } else if let Request::Txn(txn) = request {
+        remove_reads_of_branches(txn);
+    }
+}
+
+fn remove_reads_of_branches(txn: &mut history::TxnRequest) {
+    for branch in [&mut txn.success, &mut txn.failure] {
+        branch.retain_mut(|operation| {
+            match operation {
+                TxnOperation::Range(_) => return false,
+                TxnOperation::Put(put) => put.prev_kv = false,
+                TxnOperation::DeleteRange(delete) => delete.prev_kv = false,
+                TxnOperation::Txn(nested) => remove_reads_of_branches(nested),
+            }
+            true
+        });
     }
 }
 
@@ -86,7 +141,9 @@ fn reply(result: &RequestOutcome) -> Option<Reply> {
             | Response::Members { .. }
             | Response::V2(_),
         )) => None,
-        RequestOutcome::Applied(Ok(response)) => Some(Reply::applied(response.clone())),
+        RequestOutcome::Applied(Ok(response)) => {
+            Some(Reply::applied(without_reads(response.clone())))
+        }
         RequestOutcome::Applied(Err(rejection)) => Some(Reply::Failed((*rejection).into())),
         RequestOutcome::Ready
         | RequestOutcome::Readable

@@ -7,13 +7,13 @@ use quorate_core::api::etcdserverpb::{Compare, RangeRequest, WatchResponse};
 use quorate_core::api::wire::Command;
 use quorate_core::api::{Credentials, Failure, Login, Refusal};
 use quorate_core::maintenance::{CompactionInput, CompactionStep};
-use quorate_core::member::{Input, Round};
+use quorate_core::member::{DiskOutput, Input, Round};
 use quorate_core::raft::{Entry, Envelope};
 use quorate_core::request::{Request as ConsensusRequest, RequestOutcome};
-use quorate_core::router::Request;
+use quorate_core::router::{Request, ResponseAction};
 use quorate_core::snap::Order;
 use quorate_core::startup::{Incarnation, Roster};
-use quorate_core::store::Effects;
+use quorate_core::store::{AppliedStep, Effects};
 use quorate_core::types::RequestId;
 use quorate_core::wal::{FileOp, Recovered, Write};
 use quorate_core::watch::{Dispatch, WatchInput};
@@ -25,6 +25,7 @@ use super::cache::CacheChange;
 use super::hooks::CallResult;
 use super::loader::LoadDecision;
 use super::reply::Reply;
+use super::response_memory::Owner;
 use super::router::CallOrigin;
 use super::slow_readers::SlowRead;
 use crate::base::violation::Violation;
@@ -37,7 +38,9 @@ pub type Check = Result<(), Violation>;
 pub struct AppliedEntry<'a> {
     pub entry: &'a Entry,
     pub command: &'a Command,
+    /// They lack the key-values that `step` omits, or that no client of the member needs.
     pub effects: &'a Effects,
+    pub step: &'a AppliedStep,
     pub state: State,
 }
 
@@ -134,6 +137,8 @@ observations! {
     fn before_first_apply(member: usize, command: &Command);
     /// It has applied that command.
     fn on_first_apply(member: usize, applied: &AppliedEntry);
+    /// Any member has applied an entry. This follows `on_first_apply`.
+    fn on_apply(member: usize, entry: &Entry, step: &AppliedStep);
     /// A store has applied an entry, was loaded, or was replaced by a snapshot.
     fn on_store_change(member: usize);
     /// A member has run an eviction step, or offered values to its cache.
@@ -142,10 +147,18 @@ observations! {
     fn on_load(member: usize, decision: LoadDecision);
     /// A slow reader has received its whole response, or an error.
     fn on_slow_read(member: usize, read: &SlowRead, result: &Result<(), Failure>);
+    /// A response begins to wait for memory.
+    fn on_response_wait(member: usize, owner: Owner);
+    /// A response is about to be resumed, canceled or unpinned.
+    fn on_response_action(member: usize, owner: Owner, action: ResponseAction);
+    /// Reservations may have changed, and all resulting actions are recorded.
+    fn on_response_memory(member: usize);
+    /// A member has looked for stalled clients, and acted.
+    fn on_clients_checked(member: usize);
     /// The response to another client's small read would have to wait for memory.
     fn on_small_read_queued(member: usize);
-    /// A member has decided how its disk space affects it.
-    fn on_space_state(member: usize);
+    /// A member has decided how its disks affect it.
+    fn on_disks(member: usize, output: &DiskOutput);
     /// The applier wakes consensus.
     fn on_apply_wakeup(member: usize);
     /// A member accepts the snapshot chunk at this offset.
@@ -178,7 +191,7 @@ observations! {
     fn on_hub_inputs(member: usize, inputs: &VecDeque<WatchInput>);
     /// It has handled the first `taken` of them.
     fn on_hub_turn(member: usize, taken: usize, dispatch: &Dispatch);
-    /// It sends a response on any stream.
+    /// It sends a response without events.
     fn on_hub_response(member: usize, response: &WatchResponse);
     /// A client's call arrives.
     fn on_client_request(member: usize, number: u32, request: &Request);

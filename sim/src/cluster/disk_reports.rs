@@ -8,19 +8,32 @@ use quorate_core::member::{DiskReport, SpaceState};
 use quorate_core::types::{NodeId, Ticks};
 
 use super::hooks::Hooks;
+use super::member_time::MemberTime;
 use super::{Cluster, Name, disk_space, links, router};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
+use crate::base::spec;
 use crate::base::time::{Micros, Span, TICK};
 
 /// A process's disk space state, and its peers' pending reports.
 #[derive(Debug, Default)]
 pub struct Disks {
     pub state: SpaceState,
-    /// For the checker: the [spare bytes](disk_space::spare) that each peer really had when it sent
-    /// its last delivered report, or `None` if its release predates reports.
-    pub spare_at_peers: BTreeMap<NodeId, Option<u64>>,
+    /// For the checkers: the last delivered report of each peer, and when it was delivered.
+    pub delivered: BTreeMap<NodeId, (Facts, MemberTime)>,
+    /// Whether the reports before its last decision could justify a pause: it has space and hears
+    /// a quorum with space, or it is short of space and hears a voter for which that is true.
+    pub hears_quorum_with_space: bool,
     incoming: Vec<InFlight>,
+}
+
+/// What was really true of a member when it sent a report.
+#[derive(Clone, Copy, Debug)]
+pub struct Facts {
+    pub sent: Micros,
+    /// Its [spare bytes](disk_space::spare), or `None` if its release predates reports.
+    pub spare: Option<u64>,
+    pub hears_quorum_with_space: bool,
 }
 
 #[derive(Debug)]
@@ -28,7 +41,7 @@ struct InFlight {
     arrival: Micros,
     sender: NodeId,
     report: Option<DiskReport>,
-    spare: u64,
+    facts: Facts,
 }
 
 impl Disks {
@@ -47,12 +60,16 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: Tick
         return broadcast(cluster, member, false);
     }
     let ([data, wal], now) = (disk_space::file_systems(cluster, member), cluster.now);
+    let time = cluster.time_of(member);
     let Some(running) = cluster.hosts[member].running() else { return };
     let arrived = running.disks.incoming.extract_if(.., |it| it.arrival <= now);
-    for InFlight { sender, report, spare, .. } in arrived {
+    for InFlight { sender, report, facts, .. } in arrived {
         running.consensus.report_peer_disks(sender, report);
-        running.disks.spare_at_peers.insert(sender, report.map(|_| spare));
+        running.disks.delivered.insert(sender, (facts, time));
     }
+    let hears_quorum = hears_quorum_with_space(cluster, member);
+    let Some(running) = cluster.hosts[member].running() else { return };
+    running.disks.hears_quorum_with_space = hears_quorum;
     let (disks, in_use) = ([data.measured, wal.measured], running.store.size_in_use());
     let output = running.consensus.tick_disks(ticks, disks, in_use);
     let before = std::mem::replace(&mut running.disks.state, output.state);
@@ -72,12 +89,43 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: Tick
     if output.is_report_due {
         broadcast(cluster, member, true);
     }
-    cluster.report(hooks.checker.on_space_state(cluster, member));
+    cluster.report(hooks.checker.on_disks(cluster, member, &output));
     router::deliver_responses(cluster, hooks, member, rejections);
 }
 
+/// Returns a peer's last report to a member, unless it is older than two election timeouts.
+pub fn recent(cluster: &Cluster, member: usize, peer: NodeId) -> Option<Facts> {
+    let (facts, at) = cluster.hosts[member].as_running()?.disks.delivered.get(&peer)?;
+    let age = cluster.time_of(member).usable_since(*at);
+    (age <= 2 * cluster.plan.settings.election_timeout).then_some(*facts)
+}
+
+/// Like [`recent`], but only if the report cannot have expired, however the member counts pauses.
+pub fn current(cluster: &Cluster, member: usize, peer: NodeId) -> Option<Facts> {
+    let (facts, at) = cluster.hosts[member].as_running()?.disks.delivered.get(&peer)?;
+    let age = cluster.time_of(member).clock_since(*at);
+    (age < cluster.plan.settings.election_timeout).then_some(*facts)
+}
+
+fn hears_quorum_with_space(cluster: &Cluster, member: usize) -> bool {
+    let Some(running) = cluster.hosts[member].as_running() else { return false };
+    let (spare, voters) = (disk_space::spare(cluster, member), running.consensus.configuration());
+    let with_space = |peer| recent(cluster, member, peer).filter(|it| it.spare > Some(0));
+    let could_lead = |peer: &NodeId| {
+        spec::is_voter(voters, *peer)
+            && with_space(*peer).is_some_and(|it| it.hears_quorum_with_space)
+    };
+    (spare > 0 && spec::is_quorum(voters, |it| it == id(member) || with_space(it).is_some()))
+        || (spare < disk_space::AMPLE && running.disks.delivered.keys().any(could_lead))
+}
+
 fn broadcast(cluster: &mut Cluster, member: usize, has_reports: bool) {
-    let spare = disk_space::spare(cluster, member);
+    let Some(running) = cluster.hosts[member].as_running() else { return };
+    let facts = Facts {
+        sent: cluster.now,
+        spare: has_reports.then(|| disk_space::spare(cluster, member)),
+        hears_quorum_with_space: running.disks.hears_quorum_with_space,
+    };
     for peer in (0..cluster.hosts.len()).filter(|peer| *peer != member) {
         let sender = cluster.hosts[member].as_running().filter(|_| has_reports);
         let report =
@@ -86,7 +134,7 @@ fn broadcast(cluster: &mut Cluster, member: usize, has_reports: bool) {
             && let Some(arrival) = cluster.network.report_arrival(cluster.now, member, peer)
             && let Some(running) = cluster.hosts[peer].running()
         {
-            running.disks.incoming.push(InFlight { arrival, sender: id(member), report, spare });
+            running.disks.incoming.push(InFlight { arrival, sender: id(member), report, facts });
         }
     }
 }

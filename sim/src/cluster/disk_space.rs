@@ -22,6 +22,8 @@ const FILLING_RUNS_PPM: u32 = 600_000;
 const PERIOD: Micros = 500 * MILLI;
 /// In how many of a million periods a disk is nearly full.
 const NEARLY_FULL_PPM: u32 = 400_000;
+/// The spare bytes from which a member must no longer consider its disk full.
+pub const AMPLE: u64 = 8 * MIB;
 /// The bytes charged for a key-value in addition to its key and value.
 pub const KV_OVERHEAD: u64 = 256;
 
@@ -49,6 +51,9 @@ pub fn quota(cluster: &Cluster) -> Option<u64> {
 
 /// The data disk and the WAL disk of a member, at this moment.
 pub fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
+    if quota(cluster).is_none() && cluster.hosts[member].low_space.is_empty() {
+        return [FileSystem::UNLIMITED; 2];
+    }
     let run = cluster.keyed_rng("disk space");
     let fills = cluster.plan.settings.nearly_full_disks && run.happens(FILLING_RUNS_PPM);
     ["data", "wal"].map(|name| {

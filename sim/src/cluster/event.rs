@@ -2,6 +2,7 @@
 
 use quorate_core::limits::Attempt;
 use quorate_core::store::KvHash;
+use quorate_core::watch::StreamId;
 
 use super::admission::{JoinRequest, JoinResponse};
 use super::corruption_check::SentHashRequest;
@@ -168,7 +169,7 @@ pub enum Event {
     },
 }
 
-/// An event of the load or the slow reader with the given number.
+/// An event of the load, response or slow reader with the given number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadEvent {
     /// A thread for loads has started.
@@ -187,6 +188,10 @@ pub enum ReadEvent {
     ClientLeaves(u32),
     /// The member looks for clients that have stopped reading.
     ClientsAreChecked,
+    /// A response begins to load the values that it omits.
+    ResponseBegins(u64),
+    /// A watch stream has its memory, or its client has read a message or left.
+    StreamContinues(StreamId),
 }
 
 /// Where an event happens.

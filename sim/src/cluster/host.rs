@@ -19,15 +19,18 @@ use super::backups::ActiveBackup;
 use super::consensus::Arrival;
 use super::disk_reports::Disks;
 use super::inbox::Inputs;
+use super::lazy_responses::LazyResponses;
 use super::lifecycle::Lifecycle;
 use super::links::PeerLink;
 use super::loader::Loader;
 use super::passwords::PendingLogIns;
 use super::planner::Startup;
 use super::preallocator::Preallocator;
+use super::response_memory::Budget;
 use super::router::{CallOrigin, PendingCall};
 use super::slow_readers::SlowReaders;
 use super::snapshotter::Snapshots;
+use super::stream_queues::StreamQueues;
 use super::v2_expiry::V2ExpiryState;
 use super::values::SlowLoads;
 use super::watch_hub::HubActor;
@@ -185,7 +188,10 @@ pub struct Running {
     pub synced_at: Micros,
 
     pub snapshots: Snapshots,
+    /// The revision of the last snapshot that this process has installed.
+    pub installed_revision: Option<i64>,
     pub hub: HubActor,
+    pub streams: StreamQueues,
 
     pub waiters: Waiters<PendingCall>,
     pub keep_alives: KeepAliveStreams,
@@ -193,6 +199,8 @@ pub struct Running {
     pub log_ins: PendingLogIns,
     pub open_pages: OpenPages,
     pub readers: SlowReaders,
+    pub responses: LazyResponses,
+    pub budget: Budget,
     pub calls: VecDeque<PendingCall>,
     /// The number of membership change requests in progress.
     pub member_changes: usize,

@@ -9,11 +9,14 @@ use std::{fmt, mem};
 
 use quorate_core::router::Route;
 use quorate_core::store::{CacheBypass, LoadQueue, QueuedLoad, Values};
+use quorate_core::watch::StreamId;
 
 use super::event::ReadEvent;
 use super::hooks::Hooks;
 use super::router::{self, CallOrigin};
-use super::{Cluster, activities, backend_reads, cache, slow_readers, values};
+use super::{
+    Cluster, activities, backend_reads, cache, lazy_responses, slow_readers, stream_queues, values,
+};
 use crate::base::counters::Counter;
 use crate::base::time::{Micros, SECOND};
 use crate::plan::types::{Moment, Settings};
@@ -39,6 +42,8 @@ struct Load {
 pub enum Waiter {
     Call(CallOrigin, Box<Route>),
     SlowReader(u32),
+    Response(CallOrigin, u64),
+    Stream(StreamId),
 }
 
 /// A decision of the core about a load, for the invariants.
@@ -65,17 +70,21 @@ impl Loader {
         self.loads.len()
     }
 
-    /// Returns the calls that wait for a load.
+    /// Returns the calls that wait for a load before their response.
     pub fn calls(&self) -> impl Iterator<Item = CallOrigin> {
-        self.loads.values().map(|load| load.waiter.origin())
+        self.loads.values().filter_map(|load| match load.waiter {
+            Waiter::Call(origin, _) => Some(origin),
+            Waiter::SlowReader(_) | Waiter::Response(..) | Waiter::Stream(_) => None,
+        })
     }
 }
 
-impl Waiter {
-    fn origin(&self) -> CallOrigin {
+impl fmt::Display for Waiter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Call(origin, _) => *origin,
-            Self::SlowReader(number) => CallOrigin::SlowRead(*number),
+            Self::Call(origin, _) | Self::Response(origin, _) => Purpose(*origin).fmt(f),
+            Self::SlowReader(number) => Purpose(CallOrigin::SlowRead(*number)).fmt(f),
+            Self::Stream(stream) => stream.fmt(f),
         }
     }
 }
@@ -154,8 +163,7 @@ pub fn read(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64
         return;
     }
     let Some(mut load) = remove(cluster, member, number) else { return };
-    let read =
-        backend_reads::load(cluster, member, Purpose(load.waiter.origin()), &mut load.values);
+    let read = backend_reads::load(cluster, member, &load.waiter, &mut load.values);
     if let Some(loader) = loader(cluster, member) {
         loader.loads.insert(number, load);
     }
@@ -176,6 +184,11 @@ pub fn finish(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u
             router::advance(cluster, hooks, member, origin, *route);
         }
         Waiter::SlowReader(reader) => slow_readers::send(cluster, hooks, member, reader, values),
+        Waiter::Response(_, number) => lazy_responses::send(cluster, hooks, member, number, values),
+        Waiter::Stream(stream) => {
+            stream_queues::load(cluster, hooks, member, stream, values);
+            stream_queues::flush(cluster, hooks, member, stream);
+        }
     }
 }
 

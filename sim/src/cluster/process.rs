@@ -100,7 +100,7 @@ pub fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, power_loss
         Stage::Running(mut running) => {
             lost.extend(running.waiters.stop().chain(running.calls).map(|call| call.origin()));
             lost.extend(running.loads.calls.iter().map(|(origin, _)| *origin));
-            lost.extend(running.loader.calls());
+            lost.extend(running.loader.calls().chain(running.responses.calls()));
         }
     }
     hooks.callers.on_crash(cluster, member, &lost);

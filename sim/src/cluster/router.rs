@@ -14,11 +14,12 @@ use quorate_core::types::RequestId;
 
 use super::event::{Event, ReadEvent};
 use super::hooks::Hooks;
-use super::loader::{self, Purpose, Waiter};
+use super::loader::{self, Waiter};
+use super::response_memory::{self, Owner};
 use super::timeline::Phase;
 use super::{
-    Cluster, Name, backend_reads, disk_space, feature_levels, lifecycle, passwords, responses,
-    slow_readers, values,
+    Cluster, Name, backend_reads, disk_space, feature_levels, lazy_responses, lifecycle, passwords,
+    responses, slow_readers, stream_queues, values,
 };
 use crate::base::counters::Counter;
 use crate::base::spec;
@@ -206,7 +207,9 @@ pub fn advance(
     origin: CallOrigin,
     mut route: Route,
 ) {
-    let Some(running) = cluster.hosts[member].running() else { return };
+    if cluster.hosts[member].as_running().is_none() {
+        return;
+    }
     match route.next() {
         Next::Ask => submit_to_consensus(cluster, hooks, member, origin, route),
         Next::Look if route.values().is_waiting() => load(cluster, hooks, member, origin, route),
@@ -216,14 +219,7 @@ pub fn advance(
         Next::Done if matches!(origin, CallOrigin::SlowRead(_)) => {
             responses::respond(cluster, hooks, member, origin, Ok(route.finish()));
         }
-        Next::Done => {
-            let mut response = route.finish();
-            let result = values::fill(&running.store, &mut response).map(|loaded| {
-                backend_reads::trace(cluster, member, Purpose(origin), &loaded);
-                response
-            });
-            responses::respond(cluster, hooks, member, origin, result.map_err(Failure::from));
-        }
+        Next::Done => lazy_responses::begin(cluster, hooks, member, origin, (route.finish(), None)),
     }
 }
 
@@ -249,7 +245,11 @@ pub fn on_read_event(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ev
         }
         ReadEvent::RequestResumes(reader) => slow_readers::resume(cluster, hooks, member, reader),
         ReadEvent::ClientLeaves(reader) => slow_readers::disconnect(cluster, hooks, member, reader),
-        ReadEvent::ClientsAreChecked => slow_readers::check_clients(cluster, hooks, member),
+        ReadEvent::ClientsAreChecked => response_memory::check_clients(cluster, hooks, member),
+        ReadEvent::ResponseBegins(number) => {
+            lazy_responses::send(cluster, hooks, member, number, Values::deferred());
+        }
+        ReadEvent::StreamContinues(stream) => stream_queues::flush(cluster, hooks, member, stream),
     }
 }
 
@@ -294,12 +294,12 @@ fn read_store(
     if let CallOrigin::SlowRead(_) = origin {
         limits.page = limits.page.min(slow_readers::STEP_KEYS);
     }
-    let (readers, now) = (&mut running.readers, cluster.now);
+    let (budget, now) = (&mut running.budget, cluster.now);
     let mut lacks_memory = false;
     let reserve = |bytes| match origin {
-        CallOrigin::SlowRead(number) => readers.reserve(number, bytes, now),
+        CallOrigin::SlowRead(number) => budget.reserve(Owner::SlowReader(number), bytes, now),
         _ => {
-            lacks_memory = !readers.admits_small(bytes);
+            lacks_memory = !budget.admits_small(bytes);
             true
         }
     };
@@ -412,6 +412,7 @@ pub fn deliver_responses(
     let Some(running) = cluster.hosts[member].running() else { return };
     let mut completed = Vec::new();
     running.waiters.settle(responses, |id, item, response| completed.push((id, item, response)));
+    let mut omitted = std::mem::take(&mut running.responses.omitted);
     for (id, item, response) in completed {
         let (origin, mut route) = match item {
             PendingCall::Admitted(origin, route) => (origin, route),
@@ -436,7 +437,8 @@ pub fn deliver_responses(
         } else if route.next() == Next::Done {
             let line = format_args!("{} answers {id}", Name(member));
             cluster.out.trace.numbers(cluster.now, &[member as u64, id.boot, id.n], line);
-            responses::respond(cluster, hooks, member, origin, Ok(route.finish()));
+            let response = (route.finish(), omitted.remove(&id));
+            lazy_responses::begin(cluster, hooks, member, origin, response);
         } else {
             requeue(cluster, member, PendingCall::Admitted(origin, route));
         }

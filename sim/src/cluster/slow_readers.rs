@@ -8,31 +8,22 @@ use std::collections::BTreeMap;
 use std::task::Poll;
 
 use quorate_core::api::{Failure, Unavailable, short_header};
-use quorate_core::router::{
-    Call, Request, Response, ResponseAction, ResponseId, ResponseLimits, ResponseMemory, Route,
-};
+use quorate_core::router::{Call, Request, Response, Route};
 use quorate_core::store::{InParts, LazyMessage, Pin, Record, Values};
-use quorate_core::types::Ticks;
 
 use super::event::ReadEvent;
 use super::hooks::{CallResult, Hooks};
 use super::loader::{self, Waiter};
+use super::response_memory::{self, Owner};
 use super::router::{self, CallOrigin};
 use super::{Cluster, Name, backend_reads, values};
 use crate::base::counters::Counter;
-use crate::base::time::{Micros, TICK};
+use crate::base::time::Micros;
 use crate::base::violation::{Invariant, Violation};
 
 /// The keys per step. It is small so that these requests behave like large ranges, which take many
 /// steps.
 pub const STEP_KEYS: usize = 6;
-/// Simulated responses are tiny, and so are the limits of their memory.
-const CAPACITY: usize = 2048;
-const SMALL: usize = 256;
-/// The readers of a member take turns on this many connections.
-const CONNECTIONS: u32 = 3;
-/// The ratio of the pin timeout to the stall timeout, as in the server.
-const STALLS_PER_PIN: u64 = 6;
 
 /// How a client reads. When the faults end, it reads the rest at once or disconnects.
 #[derive(Clone, Copy, Debug)]
@@ -45,26 +36,17 @@ pub struct Pace {
 }
 
 /// The slow readers of one process, by number.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct SlowReaders {
     all: BTreeMap<u32, Reader>,
-    memory: ResponseMemory,
-    /// The time between two checks for stalled clients, which is also the stall timeout.
-    period: Micros,
-    is_check_scheduled: bool,
 }
 
 #[derive(Debug)]
 struct Reader {
-    id: ResponseId,
     read: SlowRead,
     pace: Pace,
     /// The request, between two of its steps.
     route: Option<Route>,
-    /// Since when it waits for memory.
-    waiting_since: Option<Micros>,
-    /// Since when its client has not accepted the last piece.
-    pending_since: Option<Micros>,
     body: Option<(LazyMessage, Option<Pin>)>,
 }
 
@@ -89,24 +71,10 @@ pub struct SlowRead {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Interruption {
     ValuesRemoved,
-    Canceled {
-        /// Whether it had made no progress for the stall timeout.
-        had_stalled: bool,
-        /// Whether any response was waiting for memory.
-        was_needed: bool,
-    },
+    Canceled,
 }
 
 impl SlowReaders {
-    pub fn new(pin_timeout: Micros) -> Self {
-        let mut limits = ResponseLimits::new(CAPACITY);
-        let stall = (pin_timeout / STALLS_PER_PIN).div_ceil(TICK).max(1);
-        (limits.small, limits.stall_timeout) = (SMALL, Ticks(stall));
-        limits.pin_timeout = Ticks(pin_timeout.div_ceil(TICK));
-        let memory = ResponseMemory::new(limits);
-        Self { all: BTreeMap::new(), memory, period: stall * TICK, is_check_scheduled: false }
-    }
-
     /// Returns the number of unfinished responses.
     pub fn responses(&self) -> usize {
         self.all.values().filter(|reader| reader.body.is_some()).count()
@@ -117,23 +85,13 @@ impl SlowReaders {
         self.all.values_mut().for_each(|reader| reader.read.is_unpinned = true);
     }
 
-    /// Whether another client gets memory for a small response, which it reads immediately.
-    pub fn admits_small(&mut self, bytes: usize) -> bool {
-        if self.all.is_empty() {
-            return true;
-        }
-        let id = self.memory.open(CONNECTIONS.into());
-        let is_granted = self.memory.reserve(id, bytes.min(SMALL));
-        self.memory.close(id);
-        is_granted
-    }
-
-    /// Reserves the memory that a step of a request needs. If not, the request must start over.
-    pub fn reserve(&mut self, number: u32, bytes: usize, now: Micros) -> bool {
-        let Some(reader) = self.all.get_mut(&number) else { return true };
-        let is_granted = self.memory.reserve(reader.id, bytes);
-        reader.waiting_since = (!is_granted).then_some(now);
-        is_granted
+    /// Lets compaction remove a response's values. Returns whether they were pinned.
+    pub fn unpin(&mut self, number: u32) -> bool {
+        let Some(Reader { read, body: Some((_, pin)), .. }) = self.all.get_mut(&number) else {
+            return false;
+        };
+        read.is_unpinned |= pin.is_some();
+        pin.take().is_some()
     }
 }
 
@@ -150,18 +108,8 @@ pub fn submit(cluster: &mut Cluster, member: usize, number: u32, call: Call, pac
         is_unpinned: false,
         interruption: None,
     };
-    let id = running.readers.memory.open(u64::from(number % CONNECTIONS));
-    let reader = Reader {
-        id,
-        read,
-        pace,
-        route: None,
-        waiting_since: None,
-        pending_since: None,
-        body: None,
-    };
-    running.readers.all.insert(number, reader);
-    schedule_check(cluster, member);
+    running.readers.all.insert(number, Reader { read, pace, route: None, body: None });
+    response_memory::open(cluster, member, Owner::SlowReader(number));
     cluster.submit(member, CallOrigin::SlowRead(number), call);
 }
 
@@ -169,15 +117,14 @@ pub fn submit(cluster: &mut Cluster, member: usize, number: u32, call: Call, pac
 pub fn suspend(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32, route: Route) {
     let Some(reader) = reader(cluster, member, number) else { return };
     reader.route = Some(route);
-    let pause = reader.pace.pause.unwrap_or(0);
-    if reader.waiting_since.is_some() {
-        cluster.log(format_args!("{} delays slow reader {number} for memory", Name(member)));
-        cluster.out.count(Counter::ResponsesDelayed);
+    let (pause, owner) = (reader.pace.pause.unwrap_or(0), Owner::SlowReader(number));
+    if cluster.hosts[member].as_running().is_some_and(|it| it.budget.is_waiting(owner)) {
+        response_memory::report_wait(cluster, hooks, member, owner);
     } else {
         let pause = values::within_faults(cluster, pause);
         router::schedule(cluster, member, pause, ReadEvent::RequestResumes(number));
     }
-    perform_actions(cluster, hooks, member);
+    response_memory::perform_actions(cluster, hooks, member);
 }
 
 pub fn resume(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
@@ -208,7 +155,7 @@ pub fn respond(
     };
     let Some(running) = cluster.hosts[member].running() else { return };
     let Some(reader) = running.readers.all.get_mut(&number) else { return };
-    running.readers.memory.shrink(reader.id, message.memory());
+    running.budget.shrink(Owner::SlowReader(number), message.memory());
     reader.read.preloaded = held.saturating_sub(keys * size_of::<Record>());
     reader.read.announced = Some((revision, message.len()));
     let pin = message.take_pin();
@@ -221,7 +168,7 @@ pub fn respond(
         "{} responds to slow reader {number} with {keys} keys at revision {revision}",
         Name(member)
     ));
-    perform_actions(cluster, hooks, member);
+    response_memory::perform_actions(cluster, hooks, member);
     send(cluster, hooks, member, number, Values::deferred());
 }
 
@@ -234,7 +181,7 @@ pub fn send(
     mut values: Values,
 ) {
     let Some(running) = cluster.hosts[member].running() else { return };
-    let Some(Reader { read, pace, pending_since, body: Some((message, _)), .. }) =
+    let Some(Reader { read, pace, body: Some((message, _)), .. }) =
         running.readers.all.get_mut(&number)
     else {
         return;
@@ -242,7 +189,7 @@ pub fn send(
     let (store, Pace { piece_bytes, pause, .. }) = (&running.store, *pace);
     let piece = backend_reads::step(|| message.next_piece(|| store, piece_bytes, &mut values));
     read.largest_load.0 = read.largest_load.0.max(values.requested().count());
-    *pending_since = None;
+    running.budget.set_unread_since(Owner::SlowReader(number), None);
     match piece {
         Err(error) => backend_reads::exit(cluster, hooks, member, error),
         Ok(Poll::Pending) => {
@@ -253,7 +200,7 @@ pub fn send(
         }
         Ok(Poll::Ready(Ok(piece))) => {
             read.received.extend_from_slice(&piece);
-            *pending_since = Some(cluster.now);
+            running.budget.set_unread_since(Owner::SlowReader(number), Some(cluster.now));
             if message.is_empty() {
                 finish(cluster, hooks, member, number, Ok(()));
             } else if let Some(pause) = pause.map(|pause| values::within_faults(cluster, pause)) {
@@ -263,54 +210,9 @@ pub fn send(
     }
 }
 
-/// Reports to the memory budget which clients have stalled since the last check.
-pub fn check_clients(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
-    let Some(running) = cluster.hosts[member].running() else { return };
-    let SlowReaders { all, memory, period, is_check_scheduled } = &mut running.readers;
-    let is_overdue = |since: Option<Micros>| since.is_some_and(|at| at + *period <= cluster.now);
-    let is_stalled = |id| all.values().any(|it| it.id == id && is_overdue(it.pending_since));
-    memory.tick(Ticks(*period / TICK), running.held.is_blocked(), is_stalled);
-    *is_check_scheduled = false;
-    perform_actions(cluster, hooks, member);
-    schedule_check(cluster, member);
-}
-
-fn schedule_check(cluster: &mut Cluster, member: usize) {
-    let Some(readers) = cluster.hosts[member].running().map(|it| &mut it.readers) else { return };
-    if !readers.all.is_empty() && !std::mem::replace(&mut readers.is_check_scheduled, true) {
-        let period = readers.period;
-        router::schedule(cluster, member, period, ReadEvent::ClientsAreChecked);
-    }
-}
-
-fn perform_actions(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
-    let Some(readers) = cluster.hosts[member].running().map(|it| &mut it.readers) else { return };
-    let was_needed = readers.all.values().any(|reader| reader.waiting_since.is_some());
-    let period = readers.period;
-    for (id, action) in readers.memory.take_actions() {
-        let Some(running) = cluster.hosts[member].running() else { return };
-        let found = running.readers.all.iter_mut().find(|(_, reader)| reader.id == id);
-        let Some((&number, reader)) = found else { continue };
-        if action == ResponseAction::Resume {
-            reader.waiting_since = None;
-            router::schedule(cluster, member, 1, ReadEvent::RequestResumes(number));
-        } else if action == ResponseAction::Cancel {
-            let had_stalled = reader.waiting_since.is_some()
-                || reader.pending_since.is_some_and(|since| since + period <= cluster.now);
-            cluster.out.count(Counter::ResponsesCanceled);
-            interrupt(
-                cluster,
-                hooks,
-                member,
-                number,
-                Interruption::Canceled { had_stalled, was_needed },
-            );
-        } else if reader.body.as_mut().and_then(|(_, pin)| pin.take()).is_some() {
-            reader.read.is_unpinned = true;
-            cluster
-                .log(format_args!("{} unpins the history of slow reader {number}", Name(member)));
-        }
-    }
+/// Fails a response that has lost its memory.
+pub fn cancel(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
+    interrupt(cluster, hooks, member, number, Interruption::Canceled);
 }
 
 /// Drops the response of a client that has disconnected.
@@ -350,9 +252,7 @@ fn finish(
         (Err(_), Some(Interruption::ValuesRemoved)) => {
             cluster.log(format_args!("{name} fails slow reader {number}: its values are removed"));
         }
-        (Err(_), Some(Interruption::Canceled { .. })) => {
-            cluster.log(format_args!("{name} cancels slow reader {number}, which has stalled"));
-        }
+        (Err(_), Some(Interruption::Canceled)) => {}
         (Err(reason), None) => {
             cluster.log(format_args!("{name} fails slow reader {number}: {reason}"));
         }
@@ -367,22 +267,18 @@ fn remove(
     number: u32,
 ) -> Option<SlowRead> {
     let running = cluster.hosts[member].running()?;
-    let Reader { id, read, body, .. } = running.readers.all.remove(&number)?;
-    let SlowReaders { all, memory, .. } = &mut running.readers;
-    memory.close(id);
+    let Reader { read, body, .. } = running.readers.all.remove(&number)?;
     let message = body.map(|(message, _)| message);
     let pins = running.store.readers();
     drop(message);
-    let leak = match (pins - running.store.readers(), memory.reserved()) {
-        (hidden @ 1.., _) => Some(format!("{hidden} pins that no timeout releases")),
-        (0, bytes @ 1..) if all.is_empty() => Some(format!("{bytes} bytes of response memory")),
-        (0, _) => None,
-    };
-    if let Some(leak) = leak {
-        let what = format!("{} held {leak} for slow reader {number}; expected none", Name(member));
+    if let hidden @ 1.. = pins - running.store.readers() {
+        let what = format!(
+            "{} held {hidden} pins for slow reader {number} that no timeout releases; expected none",
+            Name(member)
+        );
         cluster.fail(Violation::new(Invariant::NoLeak, what));
     }
-    perform_actions(cluster, hooks, member);
+    response_memory::close(cluster, hooks, member, Owner::SlowReader(number));
     Some(read)
 }
 

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use quorate_core::member::Input;
 use quorate_core::snap::{
@@ -327,7 +328,9 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     let (_, input) = quorate_core::member::install(&mut running.store, ready);
     std::mem::replace(&mut running.history, history).clear();
     running.readers.on_install();
-    running.hub.was_store_replaced = true;
+    running.streams.on_install();
+    running.installed_revision = Some(running.store.revision());
+    running.held.note_blocked(false, Duration::from_micros(cluster.now));
     let loads = running.loads.len() + running.loader.len();
     cluster.out.add(Counter::LoadsAcrossInstalls, loads as u64);
     cluster.out.add(Counter::ResponsesAcrossInstalls, running.readers.responses() as u64);

@@ -21,6 +21,15 @@ pub fn wake_sweeper(cluster: &mut Cluster, member: usize) {
     }
 }
 
+/// Hashes a part of the keyspace, if a compaction waits for that. Returns whether it did.
+pub fn hash_step(cluster: &mut Cluster, member: usize) -> bool {
+    let (settings, running) = (&cluster.plan.settings, cluster.hosts[member].running());
+    let budget = (settings.compaction_batch_limit as usize).max(1);
+    let running =
+        running.filter(|it| settings.compaction_hashes && it.store.has_pending_compaction());
+    running.is_some_and(|running| running.store.hash_compaction(budget))
+}
+
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let budget = (cluster.plan.settings.compaction_batch_limit as usize).max(1);
     let Some(running) = cluster.hosts[member].running() else { return };
@@ -35,10 +44,11 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if !running.store.has_pending_compaction() {
         return;
     }
-    if cluster.plan.settings.compaction_hashes && running.store.hash_compaction(budget) {
+    if hash_step(cluster, member) {
         extend_deadline(cluster, budget);
         return wake_sweeper(cluster, member);
     }
+    let Some(running) = cluster.hosts[member].running() else { return };
     let swept = running.store.sweep(budget);
     let removed = swept.rows.len();
     running.image.push(swept.rows);

@@ -5,12 +5,8 @@
 
 use std::sync::Arc;
 
-use quorate_core::api::Refusal;
-use quorate_core::request::RequestOutcome;
-use quorate_core::router::{Response, Route};
-use quorate_core::store::{
-    AppliedStep, Applier, InParts, OmittedPairs, Recent, Revision, Store, Values,
-};
+use quorate_core::router::Route;
+use quorate_core::store::{Applier, Recent, Store, Values};
 
 use super::hooks::Hooks;
 use super::loader::Purpose;
@@ -86,26 +82,15 @@ pub fn applier(cluster: &Cluster, member: usize) -> Applier {
     let keys = cluster.plan.settings.apply_step_keys;
     applier.budget = limit(cluster, member, keys, "apply step", &[1, 2, 5, 1000])
         .map_or(usize::MAX, |keys| keys as usize);
+    applier.inline_bytes = Some(inline_bytes(cluster, member));
     applier
 }
 
-/// Returns the bytes of cached values that a response or the events of an entry hold, if entries
-/// omit the others.
-pub fn inline_bytes(cluster: &Cluster, member: usize) -> Option<usize> {
+/// Returns the bytes of cached values that a response or the events of an entry hold.
+pub fn inline_bytes(cluster: &Cluster, member: usize) -> usize {
     let bytes = cluster.plan.settings.inline_value_bytes;
-    limit(cluster, member, bytes, "event bytes", &[1, 150, UNLIMITED]).map(|bytes| bytes as usize)
-}
-
-/// Completes the responses that omit key-values, for clients that read them at once.
-pub fn complete_responses(store: &Store, step: &mut AppliedStep) {
-    for (id, omitted) in step.omitted_pairs.drain(..) {
-        let found = step.effects.answers.iter_mut().find(|(other, _)| *other == id);
-        let Some((_, RequestOutcome::Applied(Ok(response)))) = found else {
-            panic!("{id} omits key-values, but has no response")
-        };
-        let message = omitted.into_message(response).read_all(store).expect("it is pinned");
-        *response = OmittedPairs::decode(response, message);
-    }
+    limit(cluster, member, bytes, "event bytes", &[1, 150, UNLIMITED])
+        .map_or(usize::MAX, |bytes| bytes as usize)
 }
 
 /// Whether a step or load that starts now is slow. Slowness is a fault, and ends with the others.
@@ -182,24 +167,4 @@ pub fn load_for_call(
         running.calls.push_back(PendingCall::Admitted(origin, route));
     }
     result
-}
-
-/// Loads the values that a range has left in the store, for a client that reads them at once.
-/// Returns their revisions. See `slow_readers.rs` for other clients.
-pub fn fill(store: &Store, response: &mut Response) -> Result<Vec<Revision>, Refusal> {
-    fn all(store: &Store, found: &mut impl InParts) -> Result<Vec<Revision>, Refusal> {
-        let (mut values, mut loaded) = (Values::deferred(), Vec::new());
-        while found.fill(store, 100, &mut values)? {
-            loaded.extend(values.requested());
-            values.load();
-        }
-        Ok(loaded)
-    }
-    if let Response::Range(found) = response {
-        all(store, found)
-    } else if let Response::Txn(found) = response {
-        all(store, found)
-    } else {
-        Ok(Vec::new())
-    }
 }

@@ -6,19 +6,16 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 
-use prost::Message as _;
-use quorate_core::api::etcdserverpb::WatchResponse;
 use quorate_core::limits::Load;
-use quorate_core::store::{OmittedPrevious, Store, Values, ValuesRemoved, Written};
+use quorate_core::store::{OmittedPrevious, Store, Values, Written};
 use quorate_core::types::{Term, Ticks};
 use quorate_core::watch::{
-    Audience, Backlog, CloseReason, Dispatch, Fetch, Fetched, Hub, Message, Settings, StoreAccess,
-    StreamId, WatchActor, WatchInput,
+    Audience, Backlog, Dispatch, Fetch, Fetched, Hub, Settings, StoreAccess, WatchActor, WatchInput,
 };
 
 use super::checker::Check;
 use super::hooks::Hooks;
-use super::{CLUSTER, Cluster, Name, backend_reads, values};
+use super::{CLUSTER, Cluster, Name, backend_reads, stream_queues, values};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::time::{Micros, TICK};
@@ -40,10 +37,6 @@ pub struct HubActor {
     pub backlog: Backlog,
     /// The previous values that the next changes to publish omit.
     pub omitted: OmittedPrevious,
-    /// Whether this process has installed a snapshot.
-    pub was_store_replaced: bool,
-    /// The streams that have failed because their omitted values were gone.
-    failed: Vec<StreamId>,
     /// Ticks that have passed since the hub ran last.
     ticks: u64,
     /// The term last reported to the hub, and whether a leader was known.
@@ -55,8 +48,9 @@ pub struct HubActor {
 /// A store wrapper that detects reading too much history in one step.
 struct MeteredStore<'a> {
     store: &'a Store,
-    /// The bytes of previous values that a read holds, if it defers its loads.
-    inline_bytes: Option<usize>,
+    /// The bytes of previous values that a read holds.
+    inline_bytes: usize,
+    defers_loads: bool,
     /// The size of an oversized read, excluding its last revision, and the limit.
     excess: Cell<Option<(usize, usize)>>,
 }
@@ -67,14 +61,12 @@ impl StoreAccess for MeteredStore<'_> {
     }
 
     fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
-        fetch.read(self.store, audience)
+        self.store.read(fetch, audience)
     }
 
     fn read_with(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched {
-        let read = match self.inline_bytes {
-            Some(bytes) => fetch.read_omitting(|| self.store, audience, bytes, values),
-            None => Fetched::Ready(self.read(fetch, audience)),
-        };
+        let values = if self.defers_loads { values } else { &mut Values::default() };
+        let read = fetch.read_omitting(|| self.store, audience, self.inline_bytes, values);
         if let Fetched::Ready(WatchInput::History(past))
         | Fetched::Omitting(WatchInput::History(past), _) = &read
         {
@@ -108,8 +100,6 @@ impl HubActor {
             inbox: VecDeque::new(),
             inputs: VecDeque::new(),
             backlog,
-            was_store_replaced: false,
-            failed: Vec::new(),
             omitted: OmittedPrevious::default(),
             ticks: 0,
             leader: (Term(0), false),
@@ -210,6 +200,7 @@ pub fn reopen_hub(cluster: &mut Cluster, member: usize) {
 
 /// Puts an input into the inbox of the hub.
 pub fn send(cluster: &mut Cluster, member: usize, input: WatchInput) {
+    stream_queues::on_input(cluster, member, &input);
     let Some(running) = cluster.hosts[member].running() else { return };
     if !matches!(input, WatchInput::Drained { .. }) {
         let line = format_args!("{} hub: {input}", Name(member));
@@ -268,7 +259,8 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let inline_bytes = values::inline_bytes(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let hub = &mut running.hub;
-    let store = MeteredStore { store: &running.store, inline_bytes, excess: Cell::default() };
+    let (defers_loads, excess) = (cluster.plan.settings.value_cache, Cell::default());
+    let store = MeteredStore { store: &running.store, inline_bytes, defers_loads, excess };
     let dispatch = match backend_reads::step(|| hub.watching.drain(&mut inputs, &store)) {
         Ok(dispatch) => dispatch,
         Err(error) => {
@@ -295,7 +287,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
         );
         return Violation::of(Invariant::NoMissedWakeup, what);
     }
-    let is_slow = inline_bytes.is_some() && values::is_slow(cluster, member);
+    let is_slow = defers_loads && values::is_slow(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let hub = &mut running.hub;
     let is_lagging = hub.has_unsynced();
@@ -321,71 +313,20 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     if has_more {
         wake_hub(cluster, member);
     }
-    send_messages(cluster, hooks, member, dispatch.messages)?;
+    for (stream, message) in dispatch.messages {
+        if message.event_count() == 0 {
+            hooks.checker.on_hub_response(cluster, member, message.head())?;
+        }
+        stream_queues::push(cluster, hooks, member, stream, message);
+    }
     for (stream, reason) in dispatch.endings {
-        hooks.callers.on_watch_end(cluster, stream, reason);
+        stream_queues::end(cluster, hooks, member, stream, reason);
+    }
+    if let Some(running) = cluster.hosts[member].running() {
+        running.streams.has_replaced_changes &= has_more;
     }
     if is_lagging {
         hooks.moment(cluster, member, Moment::CatchesUp);
     }
-    Ok(())
-}
-
-/// Sends messages with their omitted values. As in the server, a stream whose values are gone fails.
-fn send_messages(
-    cluster: &mut Cluster,
-    hooks: &mut Hooks,
-    member: usize,
-    messages: Vec<(StreamId, Message)>,
-) -> Check {
-    for (stream, message) in messages {
-        let Some(running) = cluster.hosts[member].running() else { break };
-        if running.hub.failed.contains(&stream) {
-            continue;
-        }
-        let response = if message.omits_values() {
-            cluster.out.count(Counter::ValuesOmitted);
-            match backend_reads::step(|| message.to_lazy().read_all(&running.store)) {
-                Ok(Ok(bytes)) => WatchResponse::decode(bytes).expect("it was just encoded"),
-                Ok(Err(removed)) => {
-                    fail_stream(cluster, hooks, member, stream, removed)?;
-                    continue;
-                }
-                Err(error) => {
-                    backend_reads::exit(cluster, hooks, member, error);
-                    break;
-                }
-            }
-        } else {
-            message.response()
-        };
-        cluster.log(format_args!("{} tells {stream} {message}", Name(member)));
-        hooks.checker.on_hub_response(cluster, member, &response)?;
-        let response = (response, message.encoded_len());
-        hooks.callers.on_watch_response(cluster, hooks.checker, member, stream, response);
-    }
-    Ok(())
-}
-
-fn fail_stream(
-    cluster: &mut Cluster,
-    hooks: &mut Hooks,
-    member: usize,
-    stream: StreamId,
-    reason: ValuesRemoved,
-) -> Check {
-    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
-    if !running.hub.was_store_replaced {
-        let what = format!(
-            "{} lost the previous values for {stream} without installing a snapshot; expected its \
-             pin to keep them",
-            Name(member)
-        );
-        return Violation::of(Invariant::WatchPrevKv, what);
-    }
-    running.hub.failed.push(stream);
-    cluster.log(format_args!("{} fails {stream}: {reason}", Name(member)));
-    send(cluster, member, WatchInput::Close(stream));
-    hooks.callers.on_watch_end(cluster, stream, CloseReason::Stopped);
     Ok(())
 }

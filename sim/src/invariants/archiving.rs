@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use quorate_core::archive::{CLOCK, Lane, Notice, Request};
+use quorate_core::archive::{CLOCK, Config, Lane, Notice, Request};
+use quorate_core::store::Store;
 
 use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros, Span};
@@ -17,13 +18,13 @@ use crate::cluster::{Cluster, Name};
 use crate::env::bucket::TIMEOUT;
 
 /// A member that polls less often than this is stalled, and need not keep up.
-const POLL_INTERVAL: Micros = 30 * MILLI;
+pub const POLL_INTERVAL: Micros = 30 * MILLI;
 /// The time to abandon a stalled base, and to wait out the longest backoff.
 const RECOVERY: Micros = 2 * TIMEOUT;
 /// The time to recover, and for two rounds of retention.
 const CLEANUP: Micros = RECOVERY + 2 * (TIMEOUT + POLL_INTERVAL);
 /// The memory that a buffered entry may need besides its command.
-const ENTRY_OVERHEAD: usize = 256;
+pub const ENTRY_OVERHEAD: usize = 256;
 
 #[derive(Debug, Default)]
 pub struct Archiving(BTreeMap<usize, Member>);
@@ -39,6 +40,8 @@ struct Member {
     polled: Micros,
     /// When the last excuse for lagging ended.
     disturbed: Micros,
+    /// When the last slow or failed request of retention returned. It delays only removals.
+    retention_disturbed: Micros,
 }
 
 #[derive(Debug, Default)]
@@ -86,6 +89,9 @@ impl Member {
             ArchiveEvent::Notice(notice @ (Notice::Lost(_) | Notice::RecordIgnored)) => {
                 return Err(format!("reports a fault that did not happen: {notice}"));
             }
+            ArchiveEvent::Disturbed(Lane::Retention, until) => {
+                self.retention_disturbed = until.max(self.retention_disturbed)
+            }
             ArchiveEvent::Disturbed(lane, until) => {
                 self.disturbed = self.disturbed.max(until);
                 self.generations.iter_mut().for_each(|it| it.is_orphan |= lane == Lane::Record);
@@ -95,7 +101,7 @@ impl Member {
                 if stored.is_some_and(|(bytes, _)| *bytes != upload.encode()) {
                     return Err(format!("changes the content of {upload:?}"));
                 }
-                self.put(upload.name(), at)?;
+                self.put(cluster, upload.name(), at)?;
             }
             ArchiveEvent::Effect(Request::Delete(name), _) => self.delete(cluster, member, name)?,
             ArchiveEvent::Effect(Request::SaveRecord(file), _) => self.record = Some(file.clone()),
@@ -107,7 +113,7 @@ impl Member {
                     return Err(format!("shuts down without archiving entry {index}"));
                 }
             }
-            ArchiveEvent::Notice(_) | ArchiveEvent::Effect(..) => {}
+            ArchiveEvent::Notice(_) | ArchiveEvent::Effect(..) | ArchiveEvent::Acknowledged(_) => {}
         }
         Ok(())
     }
@@ -118,13 +124,15 @@ impl Member {
         position.ok_or_else(|| format!("touches {name}, which another member created"))
     }
 
-    fn put(&mut self, name: String, at: Micros) -> Result<(), String> {
-        let index = name.rsplit('-').nth(4).and_then(|hex| u64::from_str_radix(hex, 16).ok());
-        let index = index.ok_or_else(|| format!("uploads {name}, which has no index"))?;
+    fn put(&mut self, cluster: &Cluster, name: String, at: Micros) -> Result<(), String> {
+        let index =
+            last_index(&name).ok_or_else(|| format!("uploads {name}, which has no index"))?;
         let position = self.position(&name)?;
+        let follows_gap = last_restorable(&self.generations).is_some_and(|last| last + 1 < index);
         let generation = &mut self.generations[position];
-        if name.ends_with(".last") {
-            generation.completed.get_or_insert(at);
+        if name.ends_with(".last") && generation.completed.is_none() {
+            generation.completed = Some(at);
+            cluster.out.tally(Counter::ArchiveGaps, follows_gap.into());
         }
         generation.objects.insert(name, index);
         Ok(())
@@ -184,8 +192,7 @@ impl Member {
             ));
         }
 
-        let is_near_quota = config.quota.is_some_and(|quota| store.size_in_use() > quota / 4 * 3);
-        if now > self.polled + POLL_INTERVAL || (is_near_quota && store.has_pending_compaction()) {
+        if now > self.polled + POLL_INTERVAL || needs_history_removed(&config, store) {
             self.disturbed = self.disturbed.max(now);
         }
         self.polled = now;
@@ -195,11 +202,23 @@ impl Member {
 
         let is_garbage =
             |it: &&Generation| it.completed.is_none() && !it.is_orphan && !it.objects.is_empty();
-        match self.generations.iter().find(is_garbage).filter(|_| now > self.disturbed + CLEANUP) {
+        let is_overdue = now > self.disturbed.max(self.retention_disturbed) + CLEANUP;
+        match self.generations.iter().find(is_garbage).filter(|_| is_overdue) {
             Some(garbage) => Err(format!("never removes the abandoned generation {}", garbage.id)),
             None => Ok(()),
         }
     }
+}
+
+/// Returns the index of the last entry in an object.
+pub fn last_index(name: &str) -> Option<u64> {
+    u64::from_str_radix(name.rsplit('-').nth(4)?, 16).ok()
+}
+
+/// Whether a store is near its quota, and a compaction can free space.
+pub fn needs_history_removed(config: &Config, store: &Store) -> bool {
+    let is_near_quota = config.quota.is_some_and(|quota| store.size_in_use() > quota / 4 * 3);
+    is_near_quota && store.has_pending_compaction()
 }
 
 fn last_restorable(generations: &[Generation]) -> Option<u64> {

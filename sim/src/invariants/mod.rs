@@ -12,6 +12,7 @@
 //! Raft's safety properties are checked by [`crate::invariants::raft`], client histories by [`crate::invariants::history`],
 //! and progress by [`crate::invariants::liveness`].
 
+mod archive_gaps;
 mod archiving;
 mod availability;
 mod bounded_queues;
@@ -32,6 +33,7 @@ pub mod liveness;
 mod loads;
 mod maintenance;
 mod monotonic_revision;
+mod pauses;
 mod permissions;
 mod power_loss;
 mod proposals;
@@ -44,11 +46,14 @@ mod reference;
 mod rejections;
 mod replies;
 mod require_leader;
+mod response_memory;
 mod restart;
 mod restore;
+mod results;
 mod retention;
 mod snapshot_transfer;
 mod stepped_apply;
+mod transfers;
 mod v2_keys;
 mod value_cache;
 mod wakeups;
@@ -85,9 +90,13 @@ pub fn all(machines: usize) -> impl Checker + Send {
         .and(range_options::RangeOptions::default())
         .and(rejections::Rejections)
         .and(quota::Quota)
+        .and(pauses::Pauses::new(machines))
+        .and(transfers::Transfers::new(machines))
+        .and(response_memory::ResponseMemory)
         .and(power_loss::PowerLoss::default())
         .and(restore::Restore)
         .and(archiving::Archiving::default())
+        .and(archive_gaps::ArchiveGaps::default())
         .and(join_quorum::JoinQuorum::default())
         .and(bounded_queues::BoundedQueues)
         .and(require_leader::RequireLeader::default())

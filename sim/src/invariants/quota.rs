@@ -12,7 +12,6 @@ use quorate_core::member::SpaceState;
 use quorate_core::request::Request as ConsensusRequest;
 use quorate_core::store::{Step, Store};
 
-use crate::base::ids::id;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::disk_space::{self, KV_OVERHEAD};
@@ -20,8 +19,6 @@ use crate::cluster::{Cluster, Name};
 
 /// The bytes charged for a lease.
 const LEASE: u64 = 64;
-/// The spare bytes from which a member must no longer consider its disk full.
-const AMPLE: u64 = 8 << 20;
 /// An upper bound on the bytes charged per byte of a request.
 const MAX_CHARGE_PER_BYTE: u64 = 48;
 
@@ -29,31 +26,6 @@ const MAX_CHARGE_PER_BYTE: u64 = 48;
 pub struct Quota;
 
 impl Checker for Quota {
-    /// Compares a member's state with the simulated disks: its own now, and each peer's when that
-    /// sent its last delivered report. `isolation.rs` checks when a full member must pause.
-    fn on_space_state(&mut self, cluster: &Cluster, member: usize) -> Check {
-        let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
-        let (spare, peers) = (disk_space::spare(cluster, member), &running.disks.spare_at_peers);
-        let (state, voters) = (running.disks.state, running.consensus.configuration());
-        let is_dispensable = voters.is_quorum(|voter| voter != id(member));
-        let has_space = |voter| peers.get(&voter).copied().flatten().is_none_or(|it| it >= AMPLE);
-        let is_justified = match state {
-            SpaceState::Available => spare > 0 && is_dispensable,
-            SpaceState::QuorumFull => !voters.is_quorum(has_space),
-            SpaceState::Paused | SpaceState::Undecided => spare < AMPLE,
-            _ => spare < AMPLE || !is_dispensable || peers.values().any(Option::is_none),
-        };
-        if is_justified {
-            return Ok(());
-        }
-        let what = format!(
-            "{} is in the disk space state {state:?}; expected another, with {spare} bytes beyond \
-             its reserve and {peers:?} at its peers",
-            Name(member)
-        );
-        Violation::of(Invariant::Isolation, what)
-    }
-
     /// Checks a request of `weight` bytes that a member has just proposed or rejected. It must accept
     /// what certainly fits, and must not propose what exceeds any of its limits.
     fn on_routed(
@@ -69,7 +41,7 @@ impl Checker for Quota {
         };
         let (spare, used) = (disk_space::spare(cluster, member), store.size_in_use());
         let of_quota = quota.saturating_sub(used);
-        // `on_space_state` has verified this state.
+        // `pauses.rs` has verified this state.
         let left = match disk_space::state(cluster, member) {
             SpaceState::Available | SpaceState::Paused => of_quota,
             SpaceState::QuorumFull => 0,

@@ -48,8 +48,7 @@ fn a_replay_names_the_keys_and_entries_of_evictions_loads_and_steps() {
         "n1 finishes entry 4",
         "n1 evicts k01 (revision 2), k02 (revision 2), k03 (revision 2)",
         "n1 loads k01 (revision 2), k02 (revision 2), k03 (revision 2) for request #3 of c0",
-        "n1 suspends entry 6 to load values, before its first change",
-        "n1 loads k01 (revision 2) for entry 6",
+        "n1 loads k01 (revision 2) for request #4 of c0",
     ] {
         assert!(
             lines.iter().any(|line| line.ends_with(expected)),
@@ -88,6 +87,25 @@ fn large_responses_wait_for_memory_and_stalled_ones_lose_it_only_after_the_timeo
     assert!(long.get(Counter::ResponsesDelayed) > 0);
     assert_eq!(long.get(Counter::ResponsesCanceled), 0);
     assert!(short.get(Counter::ResponsesCanceled) > 0);
+}
+
+#[test]
+fn the_first_member_to_apply_an_entry_omits_values_too() {
+    assert_eq!(run(plan("seed 1")).get(Counter::ValuesOmitted), 30, "one for each put with prev");
+}
+
+#[test]
+fn a_slow_watcher_gets_compacted_previous_values_until_its_pin_expires() {
+    let run_with = |timeout| {
+        let watcher = "op 901 client 1 think 0s watch s0 k1.. prev; \
+                       op 902 client 1 think 1s pace s0 400ms";
+        run(plan(&format!("response-pin-timeout {timeout}; {watcher}")))
+    };
+    let (pinned, expired) = (run_with("60s"), run_with("100ms"));
+    assert!(pinned.get(Counter::EventsAcrossCompactions) > 0);
+    assert_eq!(pinned.get(Counter::WatchesResumed), 0);
+    assert!(expired.get(Counter::ResponsesUnpinned) > 0);
+    assert!(expired.get(Counter::WatchesResumed) > 0);
 }
 
 #[test]

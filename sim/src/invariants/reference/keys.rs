@@ -99,7 +99,7 @@ impl Keys {
     }
 
     /// Describes how a store's events differ from the model's, if they do.
-    pub fn difference(&self, written: &[Written]) -> Option<String> {
+    pub fn difference(&self, written: &[Written], lacks_previous: bool) -> Option<String> {
         let same = written.len() == self.changes.len()
             && written.iter().zip(&self.changes).zip(0..).all(|((written, change), sub)| {
                 let (key, after, before) = change;
@@ -109,7 +109,7 @@ impl Keys {
                     && written
                         .previous
                         .as_ref()
-                        .is_none_or(|it| record_matches(it, key, before.as_ref()))
+                        .is_none_or(|it| lacks_previous || record_matches(it, key, before.as_ref()))
             });
         (!same).then(|| {
             let actual = written.iter().map(|it| {

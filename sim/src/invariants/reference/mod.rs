@@ -21,8 +21,9 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{Command, v2_change};
 use quorate_core::api::{Failure, Refusal, Response};
+use quorate_core::raft::Entry;
 use quorate_core::request::RequestOutcome;
-use quorate_core::store::{Effects, Fact, Span, Store};
+use quorate_core::store::{AppliedStep, Effects, Fact, Span, Store};
 use quorate_core::types::{Index, LeaseId, LogId, RequestId, Seconds, Term};
 
 use self::archive::{Restores, State};
@@ -30,11 +31,12 @@ use self::keys::Keys;
 use self::members::Members;
 use super::permissions::is_denial;
 use crate::base::violation::{Invariant, Violation};
-use crate::cluster::Cluster;
 use crate::cluster::archiver::{self, ArchiveEvent};
+use crate::cluster::call_outcomes::without_reads;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::slow_readers::SlowRead;
-use crate::invariants::wording;
+use crate::cluster::{Cluster, Name};
+use crate::invariants::{results, wording};
 
 /// The reference model of the state machine.
 #[derive(Debug, Default)]
@@ -47,6 +49,8 @@ pub struct Reference {
     removed_leases: (Term, BTreeSet<(LeaseId, Index)>),
     /// Whether a downgrade is in progress.
     is_downgrading: bool,
+    /// The expected responses, until the member that received the request applies their entry.
+    responses: BTreeMap<Index, Response>,
     restores: Restores,
     first_violation: Option<Violation>,
 }
@@ -75,12 +79,12 @@ impl Reference {
     }
 
     /// Applies a new entry to the model, and compares the effects with the store's.
-    pub fn check(&mut self, entry: LogId, command: &Command, effects: &Effects, store: &Store) {
+    pub fn check(&mut self, entry: LogId, command: &Command, step: &AppliedStep, store: &Store) {
         if self.first_violation.is_some() {
             return; // The model has diverged.
         }
         let Some(action) = &command.action else { return };
-        let index = entry.index.0;
+        let (index, effects) = (entry.index.0, &step.effects);
         if self.removed_leases.0 != entry.term {
             self.removed_leases = (entry.term, BTreeSet::new());
         }
@@ -93,9 +97,13 @@ impl Reference {
             Some((_, RequestOutcome::Applied(actual))) => Some(actual),
             _ => None,
         };
-        let expected = self.step(index, action);
-        let difference = difference(&expected, actual)
-            .or_else(|| self.keys.difference(&effects.events))
+        let mut expected = self.step(index, action);
+        self.responses.extend(expected.response.clone().map(|response| (entry.index, response)));
+        expected.response = expected.response.map(without_reads);
+        let common = actual.map(|actual| actual.clone().map(without_reads));
+        let events = results::whole_events(store, step);
+        let difference = difference(&expected, common.as_ref())
+            .or_else(|| self.keys.difference(&events, step.lacks_previous))
             .or_else(|| difference_of_leases(&expected.leases, &effects.facts))
             .or_else(|| self.difference_of_rest(action, actual, store));
         self.is_downgrading = store.version().target.is_some();
@@ -317,10 +325,10 @@ impl Checker for Reference {
         member: usize,
         applied: &AppliedEntry,
     ) -> Check {
-        let AppliedEntry { entry, command, effects, .. } = *applied;
+        let AppliedEntry { entry, command, step, .. } = *applied;
         let was_right = self.first_violation.is_none();
         if let Some(store) = cluster.hosts[member].store() {
-            self.check(entry.id(), command, effects, store);
+            self.check(entry.id(), command, step, store);
             if archiver::is_enabled(cluster) {
                 self.restores.record(entry.index, State::expected(self, store), cluster.now);
             }
@@ -329,6 +337,28 @@ impl Checker for Reference {
         if was_right {
             self.first_violation =
                 self.first_violation.take().map(|violation| violation.at(cluster.now));
+        }
+        Ok(())
+    }
+
+    fn on_apply(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        entry: &Entry,
+        step: &AppliedStep,
+    ) -> Check {
+        if let Some((id, RequestOutcome::Applied(Ok(actual)))) = step.effects.answers.first()
+            && let Some(running) = cluster.hosts[member].as_running()
+            && running.waiters.is_own(*id)
+            && let Some(expected) = self.responses.remove(&entry.index)
+        {
+            let actual = results::whole_response(&running.store, &step.omitted_pairs, *id, actual);
+            let actual = Ok(actual.into_owned());
+            if let Some(what) = difference(&Expected::response(expected), Some(&actual)) {
+                let what = format!("applying entry {} at {}: {what}", entry.index, Name(member));
+                self.defer_violation(Violation::new(Invariant::EntryEffects, what).at(cluster.now));
+            }
         }
         Ok(())
     }

@@ -47,13 +47,8 @@ pub fn check(
                 format!("an error, because its values were removed with compact revision {compacted}; expected its pin to keep them")
             })
         }
-        (Err(_), _)
-            if let Some(Interruption::Canceled { had_stalled, was_needed }) = read.interruption =>
-        {
-            let reason = if had_stalled { "no other response waited" } else { "it was reading" };
-            (!had_stalled || !was_needed)
-                .then(|| format!("a cancellation, although {reason}; expected the whole response"))
-        }
+        // `response_memory.rs` checks the cause.
+        (Err(_), _) if read.interruption == Some(Interruption::Canceled) => None,
         (Err(Failure::Unavailable(_)), None) => None,
         (Err(Failure::Refused(Refusal::Compacted)), None) if is_compacted => None,
         (Err(reason), _) => Some(format!(

@@ -15,14 +15,15 @@ use prost::Message;
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
+use quorate_core::request::RequestOutcome;
 use quorate_core::store::{Applier, Image, Revision, Store, Values};
 
 use crate::base::fate::Fate;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
-use crate::cluster::values;
 use crate::env::archive::History;
+use crate::invariants::results;
 use crate::plan::types::Limit;
 
 /// More steps than any entry of a plan needs.
@@ -124,7 +125,13 @@ impl Stores {
     /// Runs and checks one step. Returns the number of entries that finished.
     fn step(&mut self, entries: &[Entry], is_awaited: bool) -> Result<usize, String> {
         let mut step = self.applier.step(&mut self.stepped, entries, |_| is_awaited, |_, _| {});
-        values::complete_responses(&self.stepped, &mut step);
+        for (id, result) in &mut step.effects.answers {
+            if let RequestOutcome::Applied(Ok(response)) = result {
+                let omitted = &step.omitted_pairs;
+                *response =
+                    results::whole_response(&self.stepped, omitted, *id, response).into_owned();
+            }
+        }
         step.omitted_previous.restore(&mut step.effects.events, &self.stepped);
         let (finished, rest) = entries.split_at(step.entries);
         let expected: Vec<_> = finished.chunks(1).map(|entry| self.plain.apply(entry)).collect();

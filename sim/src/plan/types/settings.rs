@@ -265,7 +265,7 @@ settings! {
         /// requests.
         keep_alive_read_delay: Micros = 0, TIME.up_to(5);
         /// One in N operations is accompanied by a range whose client reads slowly or never; 0 for
-        /// none.
+        /// none. Response memory, which watch streams share, is then only 2 KiB.
         slow_read_every: u64 = 0, COUNT;
         /// One in N watch streams requires a leader; 0 for none.
         require_leader_every: u64 = 0, COUNT;

@@ -357,12 +357,12 @@ impl Clients {
         result: CallResult,
     ) {
         let call = self.client_call(client, number);
-        if result.is_ok() {
-            cluster.report(checker.on_client_read(cluster, member, call));
-        } else if let Some((_, Credentials::Token(token))) = call.pending {
+        if result.is_err()
+            && let Some((_, Credentials::Token(token))) = call.pending
+        {
             tokens::report_rejected_token(cluster, checker, member, token, number, &result);
         }
-        let reply = if self.is_interrupted(cluster, client, number, &result) {
+        let reply = if self.is_interrupted(cluster, member, (client, number), &result) {
             Reply::Lost
         } else {
             result.map_or_else(Reply::Failed, Reply::of)

@@ -39,13 +39,13 @@ impl Clients {
     pub fn is_interrupted(
         &self,
         cluster: &Cluster,
-        client: usize,
-        number: u32,
+        member: usize,
+        (client, number): (usize, u32),
         result: &CallResult,
     ) -> bool {
         let compacted = matches!(result, Err(Failure::Refused(Refusal::Compacted)));
         compacted
-            && cluster.out.counters.get(Counter::SnapshotsInstalled) > 0
+            && cluster.hosts[member].as_running().is_some_and(|it| it.installed_revision.is_some())
             && is_streamed(cluster, number)
             && matches!(self.client_call(client, number).pending, Some((Request::Range(range), _)) if range.revision <= 0)
     }

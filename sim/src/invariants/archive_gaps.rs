@@ -1,0 +1,251 @@
+//! Each gap in a member's archive has a cause that really happened to that member.
+//!
+//! Once a base is complete, every later revision must become restorable, until the buffer overflows,
+//! a snapshot skips entries, the process exits or the next base is complete. An overflow needs that
+//! many unacknowledged bytes, and an abandoned base the stall, snapshot or quota that it names.
+//! `archiving.rs` limits how long a gap lasts after its cause.
+
+use std::collections::BTreeMap;
+
+use quorate_core::archive::{Config, Lane, Notice, Request};
+use quorate_core::store::Store;
+
+use super::archiving::{ENTRY_OVERHEAD, POLL_INTERVAL, last_index, needs_history_removed};
+use crate::base::time::{Micros, Span};
+use crate::base::violation::{Invariant, Violation};
+use crate::cluster::archiver::{self, ArchiveEvent};
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::{Cluster, Name};
+use crate::env::bucket::TIMEOUT;
+
+/// The time to retry a failed upload.
+const RETRY: Micros = TIMEOUT / 5;
+
+#[derive(Debug, Default)]
+pub struct ArchiveGaps(BTreeMap<usize, Process>);
+
+#[derive(Debug, Default)]
+struct Process {
+    entries: BTreeMap<u64, Applied>,
+    /// The generations that were not abandoned, oldest first.
+    generations: Vec<Generation>,
+    /// The applied index and the revision of the store.
+    position: (u64, i64),
+    /// Notices are delivered by the next poll, so their causes lie after this one.
+    polled: Micros,
+    /// When each possible cause last existed.
+    segments_disturbed: Micros,
+    bases_disturbed: Micros,
+    installed: Option<Micros>,
+    near_quota: Option<Micros>,
+}
+
+#[derive(Debug)]
+struct Applied {
+    at: Micros,
+    revision: i64,
+    creates_revision: bool,
+    bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct Generation {
+    id: String,
+    started: Micros,
+    /// When it started, or a part of its base was last acknowledged.
+    progress: Micros,
+    /// The revision of its base, and the last one that it must hold, once that is known.
+    revisions: (i64, Option<i64>),
+    /// The index of its base, once that is complete.
+    base: Option<u64>,
+    /// The last acknowledged index, now and at the previous poll.
+    acknowledged: u64,
+    released: u64,
+}
+
+impl Checker for ArchiveGaps {
+    fn on_store_change(&mut self, cluster: &Cluster, member: usize) -> Check {
+        if archiver::is_enabled(cluster)
+            && let Some((process, store)) =
+                self.0.get_mut(&member).zip(cluster.hosts[member].store())
+            && process.position != position(store)
+        {
+            (process.position, process.installed) = (position(store), Some(cluster.now));
+        }
+        Ok(())
+    }
+
+    fn on_archive(&mut self, cluster: &Cluster, member: usize, event: ArchiveEvent) -> Check {
+        let store = cluster.hosts[member].store().filter(|_| archiver::is_enabled(cluster));
+        let Some(store) = store else { return Ok(()) };
+        let config = archiver::config(cluster, member);
+        let result = self.0.entry(member).or_default().observe(cluster, &config, store, event);
+        result.or_else(|what| Violation::of(Invariant::Backups, format!("{} {what}", Name(member))))
+    }
+}
+
+fn position(store: &Store) -> (u64, i64) {
+    (store.applied().index.0, store.revision())
+}
+
+impl Process {
+    fn observe(
+        &mut self,
+        cluster: &Cluster,
+        config: &Config,
+        store: &Store,
+        event: ArchiveEvent,
+    ) -> Result<(), String> {
+        let now = cluster.now;
+        if needs_history_removed(config, store) {
+            self.near_quota = Some(now);
+        }
+        if now > self.polled + POLL_INTERVAL {
+            self.segments_disturbed = self.segments_disturbed.max(now);
+            self.bases_disturbed = self.bases_disturbed.max(now);
+        }
+        match event {
+            ArchiveEvent::Created => {
+                *self = Self { position: position(store), polled: now, ..Self::default() };
+            }
+            ArchiveEvent::Applied(entry) => {
+                let (revision, bytes) = (store.revision(), entry.command.len() + ENTRY_OVERHEAD);
+                let creates_revision = revision > self.position.1;
+                let applied = Applied { at: now, revision, creates_revision, bytes };
+                self.entries.insert(entry.index.0, applied);
+                self.position = position(store);
+            }
+            ArchiveEvent::Disturbed(Lane::Log, until) => self.segments_disturbed = until,
+            ArchiveEvent::Disturbed(Lane::Base, until) => self.bases_disturbed = until,
+            ArchiveEvent::Acknowledged(Request::Put(upload)) => {
+                self.acknowledge(cluster, &upload.name());
+            }
+            ArchiveEvent::Notice(notice) => self.check_notice(notice, config, now)?,
+            ArchiveEvent::Polled => {
+                self.polled = now;
+                self.generations.iter_mut().for_each(|it| it.released = it.acknowledged);
+                self.check_revisions(config)?;
+            }
+            ArchiveEvent::Disturbed(..)
+            | ArchiveEvent::Acknowledged(_)
+            | ArchiveEvent::Effect(..)
+            | ArchiveEvent::Stopped => {}
+        }
+        Ok(())
+    }
+
+    fn acknowledge(&mut self, cluster: &Cluster, name: &str) {
+        let found = self.generations.iter_mut().find(|it| name.split('/').nth(1) == Some(&it.id));
+        let Some((generation, index)) = found.zip(last_index(name)) else { return };
+        generation.acknowledged = generation.acknowledged.max(index);
+        if name.ends_with(".last") {
+            generation.base = Some(index);
+        } else if name.ends_with(".part") {
+            generation.progress = cluster.now;
+        }
+    }
+
+    fn check_notice(&mut self, notice: Notice, config: &Config, now: Micros) -> Result<(), String> {
+        match notice {
+            Notice::Started(id, revision) => self.generations.push(Generation {
+                id: id.to_string(),
+                started: self.polled,
+                progress: self.polled,
+                revisions: (revision, None),
+                ..Generation::default()
+            }),
+            Notice::Completed(_) => self.close(self.generations.len() - 1, self.position.1),
+            Notice::Overflowed(revision) => {
+                self.close(self.generations.len(), revision);
+                let (bytes, limit) = (self.unacknowledged_bytes(), config.buffer_bytes);
+                if bytes <= limit {
+                    return Err(format!(
+                        "stops archiving after revision {revision} with {bytes} unacknowledged \
+                         bytes; expected more than its buffer of {limit}"
+                    ));
+                }
+            }
+            Notice::Stalled(id) | Notice::NearQuota(id) | Notice::Replaced(id) => {
+                let base = self.generations.pop().expect("a generation has started");
+                if let Some(what) = self.missing_cause(notice, &base, now) {
+                    return Err(format!("abandons the base of generation {id}, although {what}"));
+                }
+            }
+            Notice::Lost(_) | Notice::Removed(_) | Notice::RecordIgnored => {}
+        }
+        Ok(())
+    }
+
+    fn missing_cause(&self, notice: Notice, base: &Generation, now: Micros) -> Option<String> {
+        // An acknowledgment of this poll can follow the decision.
+        let progress = if base.progress == now { base.started } else { base.progress };
+        match notice {
+            Notice::Stalled(_) if now < progress + TIMEOUT => {
+                Some(format!("it made progress {} ago", Span(now - progress)))
+            }
+            Notice::Stalled(_) if self.bases_disturbed < progress => {
+                Some("none of its uploads was slow or failed".to_owned())
+            }
+            Notice::NearQuota(_) if self.near_quota < Some(self.polled) => {
+                Some("it pins no compacted history near the quota".to_owned())
+            }
+            Notice::Replaced(_) if self.installed < Some(base.started) => {
+                Some("no snapshot has replaced its store".to_owned())
+            }
+            _ => None,
+        }
+    }
+
+    /// Lets the first `count` generations end with `revision`.
+    fn close(&mut self, count: usize, revision: i64) {
+        for generation in &mut self.generations[..count] {
+            generation.revisions.1.get_or_insert(revision);
+        }
+    }
+
+    fn unacknowledged_bytes(&self) -> usize {
+        let of = |generation: &Generation| -> usize {
+            let (first, last) = generation.revisions;
+            let entries = self.entries.range(generation.released + 1..).map(|(_, entry)| entry);
+            let entries = entries.filter(|it| it.revision >= first && Some(it.revision) <= last);
+            entries.map(|entry| entry.bytes).sum()
+        };
+        self.generations.iter().map(of).sum()
+    }
+
+    /// Once segments have had the time to arrive, finds a revision that no generation has.
+    fn check_revisions(&mut self, config: &Config) -> Result<(), String> {
+        if self.polled <= self.segments_disturbed + RETRY {
+            return Ok(());
+        }
+        let holds = |it: &Generation, index| {
+            it.base.is_some_and(|base| (base..=it.acknowledged).contains(&index))
+        };
+        let mut finished = 0;
+        for (number, generation) in self.generations.iter().enumerate() {
+            let (Some(_), (_, last)) = (generation.base, generation.revisions) else { continue };
+            let missing = (generation.acknowledged + 1..)
+                .map_while(|index| Some((index, self.entries.get(&index)?)))
+                .take_while(|(_, entry)| last.is_none_or(|last| entry.revision <= last))
+                .filter(|(_, entry)| entry.creates_revision)
+                .find(|(index, _)| !self.generations.iter().any(|it| holds(it, *index)));
+            match missing {
+                Some((_, entry))
+                    if self.polled > entry.at + config.max_lag.as_micros() as Micros =>
+                {
+                    return Err(format!(
+                        "leaves a gap at revision {}, {} after applying it; expected generation {} \
+                         to continue, because no buffer overflowed and no later base was complete",
+                        entry.revision,
+                        Span(self.polled - entry.at),
+                        generation.id
+                    ));
+                }
+                None if last.is_some() && number == finished => finished += 1,
+                Some(_) | None => {}
+            }
+        }
+        self.generations.drain(..finished);
+        Ok(())
+    }
+}
