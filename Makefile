@@ -94,7 +94,7 @@ sweep: ## Simulate a range of seeds (SEEDS=1..1000 ENGINE=raw|madsim BUG=name RE
 	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(ENGINE) $(GENERATE) $(if $(BUG),--bug $(BUG))
 
 explore: ## Run a coverage-guided search for failures (MINUTES=10 SEED=n BUG=name COMPARE=20 FORMAT=2|3 RELEASE=1 PGO=1)
-	$(if $(COMPARE),$(PLANTED),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) $(WRITE_FORMAT) \
+	$(if $(COMPARE),$(PLANTED),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) $(WRITE_FORMAT) $(GENERATE) \
 	  $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(BUG),--bug $(BUG)) $(if $(COMPARE),--compare $(COMPARE))
 
 experiment: ## Measure a plan over a grid of settings, as CSV and SVG (NAME=figure-16|partial-partitions|regions|file SEEDS=1..11 OUT=directory)

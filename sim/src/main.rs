@@ -111,7 +111,7 @@ fn main() -> ExitCode {
         Command::Startup(args) => cli::startup::startup(&args),
         Command::Plan(args) => cli::source::print_plan(&args),
         Command::Hash { seeds, engine, generator } => {
-            cli::sweep::print_hashes(&seeds, engine, generator.value)
+            cli::sweep::print_hashes(&seeds, engine, generator.value())
         }
     };
     match result {

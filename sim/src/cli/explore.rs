@@ -19,6 +19,7 @@ use quorate_sim::search::shrink::Budget;
 
 use super::bugs::read_seeds;
 use super::shrink::runs_bar;
+use super::source::GeneratorArg;
 use crate::{CliError, CliResult, check_build, file_error};
 
 /// The default of `--runs` with `--compare`.
@@ -43,9 +44,11 @@ pub struct ExploreArgs {
     /// Directory in which to save a failing plan.
     #[arg(long, default_value = FOLDER)]
     folder: PathBuf,
-    /// Format of that plan: 2, unless the plan needs format 3; or 3.
-    #[arg(long, default_value = "2")]
-    format: Format,
+    /// Format of that plan: 2 or 3 (default: 2, unless the plan needs format 3).
+    #[arg(long)]
+    format: Option<Format>,
+    #[command(flatten)]
+    generator: GeneratorArg,
     /// Number of parallel runs (default: the number of CPUs).
     #[arg(long)]
     threads: Option<usize>,
@@ -72,7 +75,8 @@ pub fn explore(args: &ExploreArgs) -> CliResult {
     if let Some(count) = args.compare {
         return compare(args, count, seed, threads);
     }
-    let mut search = Search::new(seed, args.bug);
+    args.generator.adapt_to(args.format);
+    let mut search = Search::with_generator(seed, args.bug, args.generator.value());
     let bar = runs_bar("{spinner} {elapsed} {pos} runs");
     let (start, time) = (Instant::now(), Duration::from_secs(60 * args.minutes));
     let found =
@@ -89,9 +93,10 @@ pub fn explore(args: &ExploreArgs) -> CliResult {
 
 /// Saves a failing plan, and prints its summary.
 fn report(args: &ExploreArgs, found: &Finding) -> Result<(), CliError> {
-    let saved = found.save(&args.folder, args.bug, args.format);
+    let format = args.format.unwrap_or(Format::V2);
+    let saved = found.save(&args.folder, args.bug, format);
     say!("{}", saved.map_err(|error| file_error(&args.folder, &error))?);
-    let origin = Origin::File(found.file(&args.folder, args.format));
+    let origin = Origin::File(found.file(&args.folder, format));
     if let Some(summary) = Replay::new(found.plan.clone(), origin, Engine::Raw, args.bug).summary()
     {
         say!("\n{summary}");

@@ -53,6 +53,7 @@ struct Job {
 }
 
 pub fn shrink_one(args: &ShrinkArgs) -> CliResult {
+    args.source.adapt_to(args.format);
     let (plan, default) = args.source.read(args.bug)?;
     let bug = args.bug.or_else(|| plan.expect.broken.map(|broken| broken.bug));
     check_build(Engine::Raw, bug)?;

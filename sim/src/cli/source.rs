@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use clap::Args;
 use quorate_sim::base::bug::Bug;
@@ -29,9 +30,28 @@ pub struct Source {
 
 #[derive(Args)]
 pub struct GeneratorArg {
-    /// Plans that seeds generate: current, or 0.3 for those of that release.
-    #[arg(long = "generator", value_name = "GENERATOR", value_parser = generator, default_value = "current")]
-    pub value: Generator,
+    /// Plans that seeds generate: current, or 0.4 or 0.3 for those of that release (default:
+    /// current, or 0.4 with --format 2).
+    #[arg(long = "generator", value_name = "GENERATOR", value_parser = generator)]
+    explicit: Option<Generator>,
+    #[arg(skip)]
+    default: OnceLock<Generator>,
+}
+
+impl GeneratorArg {
+    pub fn value(&self) -> Generator {
+        self.explicit.or(self.default.get().copied()).unwrap_or(Generator::Current)
+    }
+
+    /// Adapts the default to the format that the user has requested.
+    pub fn adapt_to(&self, format: Option<Format>) {
+        if format == Some(Format::V2) && self.explicit.is_none() {
+            self.default.get_or_init(|| Generator::V0_4);
+            eprintln!(
+                "note: --format 2 selects --generator 0.4, because current plans need format 3"
+            );
+        }
+    }
 }
 
 #[derive(Args)]
@@ -47,16 +67,24 @@ pub struct PlanArgs {
 }
 
 pub fn print_plan(args: &PlanArgs) -> CliResult {
+    args.source.adapt_to(args.format);
     let (plan, default) = args.source.read(args.bug)?;
     show(&plan.to_text(args.format.unwrap_or(default))?);
     Ok(true)
 }
 
 impl Source {
+    /// See [`GeneratorArg::adapt_to`].
+    pub fn adapt_to(&self, format: Option<Format>) {
+        self.generator.adapt_to(format.filter(|_| self.plan.is_none()));
+    }
+
     /// Returns the plan, and the format in which commands write it by default.
     pub fn read(&self, planted: Option<Bug>) -> Result<(Plan, Format), CliError> {
         let (plan, format) = match &self.plan {
-            None => (self.generator.value.plan(self.seed.unwrap_or_default(), planted), Format::V2),
+            None => {
+                (self.generator.value().plan(self.seed.unwrap_or_default(), planted), Format::V2)
+            }
             Some(file) => {
                 let Parsed { plan, format, warnings, .. } = read_plan(file)?;
                 self.warn(&warnings);
@@ -76,7 +104,7 @@ impl Source {
     }
 
     pub fn origin(&self) -> Origin {
-        let seed = Origin::Seed(self.seed.unwrap_or_default(), self.generator.value);
+        let seed = Origin::Seed(self.seed.unwrap_or_default(), self.generator.value());
         self.plan.clone().map_or(seed, Origin::File)
     }
 }
@@ -117,7 +145,8 @@ fn first_messages(all: &str) -> String {
 fn generator(name: &str) -> Result<Generator, &'static str> {
     match name {
         "current" => Ok(Generator::Current),
+        "0.4" => Ok(Generator::V0_4),
         "0.3" => Ok(Generator::Format2),
-        _ => Err("expected current or 0.3"),
+        _ => Err("expected current, 0.4 or 0.3"),
     }
 }

@@ -50,7 +50,8 @@ pub fn run_many(args: &SweepArgs) -> CliResult {
     check_build(args.engine, args.planted)?;
     let mut sweep = Sweep::new(args.seeds.clone(), args.engine);
     (sweep.planted, sweep.enough) = (args.planted, args.failures);
-    sweep.generator = args.generator.value;
+    args.generator.adapt_to(args.format);
+    sweep.generator = args.generator.value();
     sweep.threads = args.threads.unwrap_or(sweep.threads);
     let bar = progress(args.seeds.end.saturating_sub(args.seeds.start), "seeds");
     let start = Instant::now();

@@ -21,6 +21,7 @@ impl fmt::Display for Origin {
         match self {
             Self::Seed(seed, Generator::Current) => write!(f, "SEED={seed}"),
             Self::Seed(seed, Generator::Format2) => write!(f, "SEED={seed} GENERATOR=0.3"),
+            Self::Seed(seed, Generator::V0_4) => write!(f, "SEED={seed} GENERATOR=0.4"),
             Self::File(file) => {
                 let file = file.to_string_lossy();
                 if file.chars().all(|it| it.is_alphanumeric() || "/._-+".contains(it)) {

@@ -6,6 +6,7 @@
 //! regressions   stored plans pass, and still reach their scenario
 //! determinism   runs are identical across processes and thread counts
 //! plans, fuzz   the text format of plans
+//! generators    earlier generators keep their plans
 //! replay        a replay reproduces and locates a failure
 //! shrinking     failing plans are minimized
 //! explore       guided search
@@ -30,6 +31,7 @@ mod experiments;
 mod explore;
 mod failover;
 mod fuzz;
+mod generators;
 mod guard;
 mod layers;
 mod links;

@@ -95,7 +95,7 @@ fn target(rng: Fate, machines: u64) -> Target {
 }
 
 /// Each member has a client that sends requests throughout.
-fn small_requests(settings: &Settings, rng: Fate) -> Vec<Op> {
+pub(super) fn small_requests(settings: &Settings, rng: Fate) -> Vec<Op> {
     const PAUSE: Micros = 150 * MILLI;
     let op = |index: u64| {
         let (rng, lease) = (rng.of(index), Lease::Id(1));

@@ -15,7 +15,7 @@ use crate::base::fate::Fate;
 use crate::base::time::MILLI;
 use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
 
-/// One in this many runs simulates connections. For busy plans the rate is doubled.
+/// One in this many runs has connection faults. For busy plans the rate is doubled.
 const ONE_IN: u64 = 4;
 /// How many of those per million give each member a dead peer URL.
 const DEAD_URLS_PPM: u32 = 300_000;
@@ -27,7 +27,7 @@ impl PlanBuilder {
         let main_random = std::mem::replace(&mut self.random, own);
         let share = self.density.if_busy(ONE_IN / 2, ONE_IN);
         if self.settings.members > 1 && self.random.below(share) == 0 {
-            self.settings.peer_connections = true;
+            (self.settings.peer_connections, self.has_connection_faults) = (true, true);
             if self.chance(30) {
                 self.settings.undialable_member = u64::from(self.member());
             }

@@ -5,18 +5,18 @@ use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{Actor, FaultKind, Files, MemberOp, Moment, Plan, Target, Trigger, Who};
 
-/// The share of suitable plans with connections or membership changes, per million.
+/// The share of suitable plans with connection faults or membership changes, per million.
 const SHARE_PPM: u32 = 300_000;
 /// The downtime of the follower that loses data.
 const RESTART: Micros = 50 * MILLI;
 const KILL_LEADER: FaultKind = FaultKind::Crash(Target::Leader);
 
 impl Plan {
-    pub(super) fn with_degraded_failover(mut self) -> Self {
+    pub(super) fn with_degraded_failover(mut self, has_connection_faults: bool) -> Self {
         let (rng, settings) =
             (Fate::new(self.settings.seed, "degraded failover"), &mut self.settings);
         let has_spare = settings.spare_machines > 0;
-        let is_suitable = (settings.peer_connections || has_spare)
+        let is_suitable = (has_connection_faults || has_spare)
             && settings.members >= 3
             && settings.background_requests
             && !settings.require_success;

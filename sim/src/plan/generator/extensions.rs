@@ -5,12 +5,20 @@ use super::Density;
 use crate::plan::types::Plan;
 
 impl Plan {
-    pub(super) fn with_extensions(self, density: Density) -> Self {
-        self.with_degraded_failover()
+    /// The additions of release 0.4.0, which must not change.
+    pub(super) fn with_extensions(self, density: Density, has_connection_faults: bool) -> Self {
+        self.with_degraded_failover(has_connection_faults)
             .with_mixed_levels()
             .with_lost_quorum_backends()
             .with_overlaps()
             .with_bad_disks(density)
             .with_continuous_backup()
+    }
+
+    pub(super) fn with_latest_extensions(self, density: Density) -> Self {
+        self.with_small_responses()
+            .with_raft_switches()
+            .with_slow_leaders(density)
+            .with_stalled_clients(density)
     }
 }

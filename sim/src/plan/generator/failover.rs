@@ -1,4 +1,4 @@
-//! Adds fast failover to the plans that simulate connections, with faults that give followers true
+//! Adds fast failover to the plans with connection faults, and faults that give followers true
 //! and false evidence of a dead leader.
 //!
 //! The choices have their own RNG key, so the rest of a seed's plan does not depend on them.
@@ -9,7 +9,7 @@ use crate::plan::types::{FaultKind, InFlight, Plan, Target, Trigger};
 
 impl Plan {
     pub(super) fn with_fast_failover(mut self) -> Self {
-        if !self.settings.peer_connections || self.settings.machines() == 1 {
+        if self.settings.machines() == 1 {
             return self;
         }
         (self.settings.fast_failover, self.settings.rejecting_firewalls) = (true, true);

@@ -11,7 +11,7 @@ use crate::base::fate::Fate;
 use crate::base::time::{MILLI, SECOND};
 use crate::plan::types::{FaultKind, Target, Trigger};
 
-/// The percentage of runs in which members publish their URLs.
+/// The percentage of runs in which members publish their URLs, if the base settings omit that.
 const PUBLISH_PERCENT: u64 = 50;
 /// The percentage of runs with graceful shutdowns.
 const STOP_PERCENT: u64 = 15;
@@ -20,13 +20,13 @@ impl PlanBuilder {
     pub(super) fn lifecycle(&mut self) {
         let own = Random::new(Fate::new(self.settings.seed, "presence").number());
         let main_random = std::mem::replace(&mut self.random, own);
-        self.settings.publish_attributes = self.chance(PUBLISH_PERCENT);
+        self.settings.publish_attributes |= self.chance(PUBLISH_PERCENT);
         if self.chance(STOP_PERCENT) {
             for _ in 0..self.between(1, 3) {
                 self.stop();
             }
         }
-        if self.settings.peer_connections && self.chance(50) {
+        if self.has_connection_faults && self.chance(50) {
             self.silent_connections();
         }
         self.random = main_random;

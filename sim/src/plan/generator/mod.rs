@@ -52,6 +52,7 @@ mod lost_quorum_backends;
 mod lost_renewals;
 mod many_keys;
 mod many_watches;
+mod mechanisms;
 mod membership;
 mod mixed_levels;
 mod needed_members;
@@ -69,7 +70,9 @@ mod require_leader;
 mod second_snapshot;
 mod short_logs;
 mod slow_consumers;
+mod slow_leaders;
 mod slow_links;
+mod stalled_clients;
 mod txn;
 mod users;
 mod wal_corrupted_twice;
@@ -138,6 +141,7 @@ struct PlanBuilder {
     profile: Profile,
     settings: Settings,
     faults: Vec<Fault>,
+    has_connection_faults: bool,
 }
 
 /// Which plans seeds generate.
@@ -148,6 +152,8 @@ pub enum Generator {
     Current,
     /// The plans of release 0.3.0, which format 2 can express.
     Format2,
+    /// The plans of release 0.4.0, most of which turn off some of the server's mechanisms.
+    V0_4,
 }
 
 impl Generator {
@@ -158,18 +164,29 @@ impl Generator {
     }
 
     pub(crate) fn with_density(self, seed: u64, density: Density, planted: Option<Bug>) -> Plan {
-        let mut plan = draw(seed, density);
+        let base = match self {
+            Self::Current => mechanisms::base(seed),
+            Self::Format2 | Self::V0_4 => Settings { seed, ..Numbers::default().decode() },
+        };
+        let mut builder = PlanBuilder::new(base, density);
+        let mut plan = draw(&mut builder);
         if let Some(bug) = planted {
             plan = plan.with_lock_clients_for(bug);
         }
-        // A released bug keeps its plans, so that its recorded seed rarely changes.
-        if !planted.is_some_and(Bug::is_in_format2) {
-            plan = plan.with_variations().with_fast_failover();
-            if self == Self::Current {
-                plan = plan.with_extensions(density);
+        // Earlier releases search for the bugs of format 2 with simpler plans.
+        if self == Self::Current || !planted.is_some_and(Bug::is_in_format2) {
+            plan = plan.with_variations();
+            if builder.has_connection_faults {
+                plan = plan.with_fast_failover();
+            }
+            if self != Self::Format2 {
+                plan = plan.with_extensions(density, builder.has_connection_faults);
             }
         }
         if self == Self::Current {
+            plan = plan.with_latest_extensions(density);
+        }
+        if self != Self::Format2 {
             plan.prune();
         }
         plan
@@ -197,11 +214,7 @@ impl Plan {
 }
 
 /// Generates the base plan of a seed.
-fn draw(seed: u64, density: Density) -> Plan {
-    let mut random = Random::new(seed);
-    let profile = Profile::draw(&mut random, density);
-    let settings = Settings { seed, ..Numbers::default().decode() };
-    let mut draw = PlanBuilder { density, random, profile, settings, faults: Vec::new() };
+fn draw(draw: &mut PlanBuilder) -> Plan {
     draw.settings();
     if let Some(plan) = draw.slow_links().or_else(|| draw.long_links()) {
         return plan;
@@ -244,8 +257,8 @@ fn draw(seed: u64, density: Density) -> Plan {
     draw.availability();
     draw.require_leader();
     draw.widen_window();
-    let plan = Plan { settings: draw.settings, faults: draw.faults, ops, ..Plan::default() };
-    plan.with_drawn_lock_clients()
+    let (settings, faults) = (draw.settings.clone(), std::mem::take(&mut draw.faults));
+    Plan { settings, faults, ops, ..Plan::default() }.with_drawn_lock_clients()
 }
 
 /// Rounds milliseconds down to the resolution of the core.
@@ -254,6 +267,12 @@ const fn whole_ticks(millis: u64) -> Micros {
 }
 
 impl PlanBuilder {
+    fn new(settings: Settings, density: Density) -> Self {
+        let mut random = Random::new(settings.seed);
+        let (profile, faults) = (Profile::draw(&mut random, density), Vec::new());
+        Self { density, random, profile, settings, faults, has_connection_faults: false }
+    }
+
     fn settings(&mut self) {
         let members = match self.profile {
             Profile::Swarm => self.pick(&[1, 3, 3, 3, 3, 5, 5]),
@@ -333,7 +352,9 @@ impl PlanBuilder {
             client_timeout: timeout * MILLI,
             client_failover: self.profile != Profile::Stale && self.chance(60),
             small_worlds: true,
-            ..Numbers::default().decode()
+            background_requests: true,
+            small_request_queues: true,
+            ..self.settings
         };
         if !figure_eight && Fate::new(seed, "default times").happens(DEFAULT_TIMING_PPM) {
             (self.settings.heartbeat_interval, self.settings.election_timeout) =

@@ -9,7 +9,7 @@
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{
-    Actor, Delete, FaultKind, Keys, Moment, Op, Plan, Put, PutLease, Request, RevisionRef,
+    Actor, Delete, FaultKind, Keys, Limit, Moment, Op, Plan, Put, PutLease, Request, RevisionRef,
     Settings, Stream, Target, Trigger, Txn, TxnOp, Watch, Who,
 };
 
@@ -25,15 +25,16 @@ impl Plan {
     pub(super) fn with_overlaps(mut self) -> Self {
         let settings = &self.settings;
         let rng = Fate::new(settings.seed, "overlaps");
+        let has_tiny_caches = settings.value_cache_bytes == Limit::Random;
         // Permissions or a quota would reject the large entries, and the catch-up check is
         // calibrated for small ones.
         let is_suitable = settings.background_requests
             && !settings.require_success
-            && (settings.value_cache || settings.spare_machines > 0)
+            && (has_tiny_caches || settings.spare_machines > 0)
             && settings.members >= 3
             && settings.clients <= 16
             && !(settings.auth || settings.has_alarms() || settings.catchup_check);
-        let share = if settings.value_cache { SHARE } else { MEMBERSHIP_SHARE };
+        let share = if has_tiny_caches { SHARE } else { MEMBERSHIP_SHARE };
         if !is_suitable || !rng.happens(share) {
             return self;
         }
@@ -66,7 +67,7 @@ fn prolong_activities(settings: &mut Settings, rng: Fate) {
 }
 
 /// Partitions a member until it needs a snapshot. Returns when the partition ends.
-fn force_snapshot(plan: &mut Plan, at: Micros, rng: Fate) -> Micros {
+pub(super) fn force_snapshot(plan: &mut Plan, at: Micros, rng: Fate) -> Micros {
     let Settings { members, old_release_member, old_release_count, .. } = plan.settings;
     let may_lose_backend = old_release_member + old_release_count == 0
         && plan.settings.spare_machines == 0
@@ -107,7 +108,12 @@ fn force_snapshot(plan: &mut Plan, at: Micros, rng: Fate) -> Micros {
 }
 
 /// Adds a client that pauses for up to `max_pause` milliseconds between requests.
-fn add_client(plan: &mut Plan, rng: Fate, max_pause: u64, request: fn(Fate, u32) -> Request) {
+pub(super) fn add_client(
+    plan: &mut Plan,
+    rng: Fate,
+    max_pause: u64,
+    request: fn(Fate, u32) -> Request,
+) {
     let client = plan.settings.clients as u8;
     plan.settings.clients += 1;
     let first = plan.ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
@@ -121,7 +127,7 @@ fn add_client(plan: &mut Plan, rng: Fate, max_pause: u64, request: fn(Fate, u32)
     }
 }
 
-fn write(rng: Fate, _: u32) -> Request {
+pub(super) fn write(rng: Fate, _: u32) -> Request {
     let first = FIRST_KEY + rng.named("first").below(u64::from(KEYS - 2)) as u8;
     let end = (first + 2 + rng.named("keys").below(12) as u8).min(FIRST_KEY + KEYS);
     let prev = rng.named("prev").below(2) == 0;
@@ -139,7 +145,7 @@ fn write(rng: Fate, _: u32) -> Request {
 }
 
 /// Watches from the compact revision, and closes the stream after every second watch.
-fn watch(rng: Fate, index: u32) -> Request {
+pub(super) fn watch(rng: Fate, index: u32) -> Request {
     if index % 3 == 2 {
         return Request::Close(Stream(0));
     }
@@ -155,6 +161,6 @@ fn watch(rng: Fate, index: u32) -> Request {
     })
 }
 
-fn millis(rng: Fate, name: &str, min: u64, max: u64) -> Micros {
+pub(super) fn millis(rng: Fate, name: &str, min: u64, max: u64) -> Micros {
     (min + rng.named(name).below(max - min + 1)) * MILLI
 }

@@ -21,7 +21,7 @@ pub(super) fn draw(settings: &mut Settings) {
     settings.keep_alive_read_delay = pick("keepers", &[0, 0, 1, 200, 900]) * MILLI;
     lower(&mut settings.peer_inbox_bytes, "inbox", &[0, 0, 0, 2000, 10_000]);
     lower(&mut settings.pending_request_bytes, "calls", &[0, 0, 0, 0, 0, 0, 0, 0, 0, 1200]);
-    settings.batching_threshold = pick("crowd", &[0, 0, 0, 1, 4]);
+    lower(&mut settings.batching_threshold, "crowd", &[0, 0, 0, 1, 4]);
     settings.watch_hub_delay = pick("hub", &[0, 0, 0, 2, 20, 100]) * MILLI;
     lower(&mut settings.watch_responses_per_step, "messages", &[0, 0, 1, 3, 30]);
     lower(&mut settings.v2_history_events, "events of version 2", &[0, 0, 1, 5, 50]);
@@ -32,7 +32,7 @@ pub(super) fn draw(settings: &mut Settings) {
     lower(&mut settings.max_unapplied_bytes, "unapplied", &[0, 0, 0, 0, 0, 0, 300, 3000]);
     lower(&mut settings.max_chunk_timeouts, "repeats", &[0, 0, 0, 2, 5]);
     lower(&mut settings.cached_entries, "loaded", &[0, 0, 0, 1, 10]);
-    settings.recent_changes = pick("recent", &[0, 1, 2, 10, 40]);
+    lower(&mut settings.recent_changes, "recent", &[0, 1, 2, 10, 40]);
     if rng.named("spoils").happens(CORRUPT_CHUNKS_PPM) {
         settings.corrupt_chunk_every = pick("spoiled", &[1, 1, 2, 5]);
         // Otherwise members would rarely need a snapshot.

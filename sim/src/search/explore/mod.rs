@@ -107,7 +107,14 @@ impl Search {
     /// Creates a search, optionally with a planted bug.
     #[must_use]
     pub fn new(seed: u64, planted: Option<Bug>) -> Self {
-        Self::with(seed, planted, Generator::Current, |plan| plan)
+        Self::with_generator(seed, planted, Generator::Current)
+    }
+
+    /// Like [`Self::new`], with the plans of this generator.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_generator(seed: u64, planted: Option<Bug>, generator: Generator) -> Self {
+        Self::with(seed, planted, generator, |plan| plan)
     }
 }
 

@@ -1,0 +1,114 @@
+//! Seeds run the server's configuration, with other sizes and timings. A few turn off what an older
+//! peer lacks, or what a user of the libraries can omit.
+
+use crate::base::fate::Fate;
+use crate::plan::types::{Limit, Plan, Settings};
+
+/// Everything that the server cannot turn off. A new mechanism is off in plan files, and on here.
+pub(super) const SERVER: Settings = Settings::DEFAULT;
+
+/// The share of seeds that turn off mechanisms, per million.
+const SWITCHED_PPM: u32 = 50_000;
+
+/// Returns the settings from which a seed's plan is drawn.
+pub(super) fn base(seed: u64) -> Settings {
+    let is_on = |name| is_on(seed, name);
+    let or_zero = |name, value| if is_on(name) { value } else { 0 };
+    Settings {
+        seed,
+        publish_attributes: is_on("attributes"),
+        feature_levels: is_on("feature levels"),
+        peer_connections: is_on("connections"),
+        fast_failover: is_on("connections") && is_on("failover"),
+        disk_reports: is_on("disk reports"),
+        compaction_hashes: is_on("hashes"),
+        value_cache: is_on("eviction") && is_on("cache"),
+        recent_changes: or_zero("eviction", SERVER.recent_changes),
+        batching_threshold: or_zero("batching", SERVER.batching_threshold),
+        load_threads: or_zero("load threads", SERVER.load_threads),
+        ..SERVER
+    }
+}
+
+fn is_on(seed: u64, mechanism: &str) -> bool {
+    let rng = Fate::new(seed, "mechanisms");
+    !rng.happens(SWITCHED_PPM) || rng.named(mechanism).below(2) == 0
+}
+
+impl Plan {
+    /// Turns off pre-vote or the quorum check, unless a check of the plan needs them.
+    pub(super) fn with_raft_switches(mut self) -> Self {
+        let it = &mut self.settings;
+        if !(it.has_availability_check()
+            || it.catchup_check
+            || it.require_success
+            || it.isolation_check)
+        {
+            it.pre_vote = is_on(it.seed, "pre-vote");
+            it.check_quorum = is_on(it.seed, "check quorum");
+        }
+        self
+    }
+
+    /// Lets responses and events omit values in half of the plans with the server's cache. Its own
+    /// limits exceed any value of a plan.
+    pub(super) fn with_small_responses(mut self) -> Self {
+        let it = &mut self.settings;
+        if it.value_cache && Fate::new(it.seed, "small responses").below(2) == 0 {
+            (it.eager_response_bytes, it.inline_value_bytes) = (Limit::Random, Limit::Random);
+        }
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::bug::Bug;
+    use crate::plan::generator::Generator;
+    use crate::plan::types::Setting;
+
+    /// The groups of settings that describe the test, and not the members.
+    const OF_THE_TEST: [&str; 4] = ["Background faults", "Clients", "Operators", "Further checks"];
+    /// The other settings that a real cluster can have at zero or off.
+    const OPTIONAL: &str = "spare_machines bootstrap old_release_member old_release_count \
+        base_level_count feature_rollbacks small_worlds max_election_timeout \
+        snapshot_catchup_entries auto_compaction_retention corrupt_check_interval jitter bandwidth \
+        undialable_member dead_peer_urls";
+
+    /// A new setting is a mechanism until it is listed above.
+    fn mechanisms() -> impl Iterator<Item = &'static Setting> {
+        Settings::ALL.iter().filter(|it| {
+            !OF_THE_TEST.contains(&it.reference.0)
+                && !OPTIONAL.split(' ').any(|name| name == it.field)
+        })
+    }
+
+    fn turned_off(settings: &Settings) -> Vec<&'static str> {
+        let is_off = |it: &&Setting| ["off", "0", "0s"].contains(&(it.print)(settings).as_str());
+        mechanisms().filter(is_off).map(|it| it.field).collect()
+    }
+
+    #[test]
+    fn four_in_five_seeds_run_every_mechanism_of_the_server_on_all_members() {
+        assert_eq!(turned_off(&SERVER), [""; 0], "turn it on in SERVER, or list it in OPTIONAL");
+        for bug in [None, Bug::all().next(), Bug::all().last()] {
+            let all = (1..=1000).map(|seed| Generator::Current.plan(seed, bug).settings);
+            let complete = all
+                .filter(|it| {
+                    it.old_release_member + it.old_release_count + it.base_level_count == 0
+                })
+                .filter(|it| turned_off(it).is_empty())
+                .count();
+            assert!(complete >= 800, "{complete} of 1000 seeds with {bug:?}");
+        }
+    }
+
+    #[test]
+    fn the_other_seeds_turn_off_each_switch() {
+        let off: Vec<_> = (1..=1000).flat_map(|it| turned_off(&Plan::draw(it).settings)).collect();
+        for switch in mechanisms().filter(|it| (it.print)(&SERVER) == "on") {
+            assert!(off.contains(&switch.field), "{} is always on", switch.field);
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Earlier generators keep their plans.
+
+use std::process::Command;
+
+use quorate_sim::plan::generator::Generator;
+use quorate_sim::plan::text::Format;
+
+/// The hashes are those of `plan --format 3` in release 0.4.0.
+#[test]
+fn earlier_generators_draw_the_plans_of_their_releases() {
+    let old_bug = Some("commit-older-term".parse().unwrap());
+    for (generator, bug, expected) in [
+        (Generator::Format2, None, 0x3d71_2fe8_caaf_744a),
+        (Generator::Format2, old_bug, 0xc0aa_39b7_806e_cf9c),
+        (Generator::V0_4, None, 0x140b_1b9d_59b7_087b),
+        (Generator::V0_4, old_bug, 0x5c0f_4138_4022_12a4),
+    ] {
+        let texts = (1..=200).flat_map(|seed| generator.plan(seed, bug).to_text(Format::V3));
+        let bytes = texts.flat_map(String::into_bytes).map(u64::from);
+        let hash = bytes.fold(0_u64, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte));
+        assert_eq!(hash, expected, "{generator:?} with {bug:?}");
+    }
+}
+
+#[test]
+fn format_2_selects_generator_0_4_unless_one_is_named() {
+    let fits = |seed: &u64| Generator::V0_4.plan(*seed, None).to_text(Format::V2).is_ok();
+    let seed = (1..).find(fits).unwrap();
+    for (flags, generator, has_note) in [
+        ("", Generator::Current, false),
+        ("--format 2", Generator::V0_4, true),
+        ("--generator 0.4", Generator::V0_4, false),
+        ("--format 2 --generator 0.3", Generator::Format2, false),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-sim"));
+        command.args(format!("plan --seed {seed} {flags}").split_whitespace());
+        let output = command.output().unwrap();
+        let [plan, note] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+        assert_eq!(plan, generator.plan(seed, None).text(Format::V2), "{flags}");
+        assert_eq!(note.contains("--generator 0.4"), has_note, "{flags}: {note}");
+    }
+}
